@@ -8,7 +8,8 @@ use tokio::task::JoinSet;
 
 use crate::lab::{Lab, WITHIN, wait, wait_until_millisecond};
 
-/// The round trip becomes this long at once. For a minute, only heartbeats keep the leader.
+/// The round trip suddenly takes this many milliseconds. The cluster is almost idle for a minute, so heartbeats alone
+/// must keep the leader.
 pub(crate) async fn idle(round_trip: u64) -> String {
     let mut lab = Lab::idle().await;
     every("t/rare", "10s", &lab.receiver.url("/")).create(&lab.cluster.api(1)).await.unwrap();
@@ -22,8 +23,8 @@ pub(crate) async fn idle(round_trip: u64) -> String {
     lab.check().await
 }
 
-/// The leader is killed three times under load. `shares` are those of the nodes in a round trip, and `limit` the most
-/// seconds until the next firing arrives.
+/// The leader is killed three times under load. `shares` is what each node adds to a round trip, in milliseconds. The
+/// next firing must arrive within `limit` seconds.
 pub(crate) async fn failover(shares: [u64; 3], limit: Option<f64>) -> String {
     let mut lab = Lab::idle().await;
     fill_log(&mut lab).await;

@@ -29,7 +29,7 @@ pub(crate) async fn wait(seconds: f64) {
     tokio::time::sleep(Duration::from_secs_f64(seconds)).await;
 }
 
-/// Waits until the next second has had this many milliseconds.
+/// Waits until this many milliseconds after the next full second.
 pub(crate) async fn wait_until_millisecond(millis: i64) {
     wait((1_000 + millis - now().as_millis() % 1_000) as f64 / 1e3).await;
 }

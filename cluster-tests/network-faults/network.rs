@@ -56,7 +56,7 @@ pub(crate) struct Rules {
     pub(crate) cut: BTreeSet<(usize, usize)>,
     /// The percentage of packets that are dropped.
     pub(crate) loss: u64,
-    /// The share of each host in a round trip. That between two hosts is the sum of theirs.
+    /// What each host adds to a round trip. The round trip between two hosts is the sum of their values.
     pub(crate) delays: BTreeMap<usize, Duration>,
     /// The TCP connections that were seen, each direction by its hosts and ports.
     pub(crate) connections: BTreeSet<(usize, usize, [u8; 4])>,
@@ -174,7 +174,7 @@ impl Network {
         *self.rules() = Rules::default();
     }
 
-    /// Lets a node fail at once to connect to a second address of this process, which the others reach. Returns it.
+    /// Returns a second address of this process that only this node cannot reach. Its connections fail immediately.
     pub(crate) fn address_unreachable_from(&self, node: usize) -> Ipv4Addr {
         // The router reads only the last byte of an address.
         let address = Ipv4Addr::new(10, 77, 1, OWN as u8);
@@ -189,8 +189,8 @@ fn namespace(folder: &TempDir) -> Process {
     let mut command = Command::new("unshare");
     command.args(["--net", "sleep", "3600"]);
     let process = Process::start(command, &folder.path().join("hosts.log")).unwrap();
-    let of = |pid: &str| std::fs::read_link(format!("/proc/{pid}/ns/net")).unwrap();
-    while of(&process.pid().to_string()) == of("self") {
+    let namespace_of = |pid: &str| std::fs::read_link(format!("/proc/{pid}/ns/net")).unwrap();
+    while namespace_of(&process.pid().to_string()) == namespace_of("self") {
         std::thread::yield_now();
     }
     process

@@ -9,7 +9,7 @@ use reqwest::{Client, Method, RequestBuilder};
 use serde_json::Value;
 
 /// Longer than the node's own deadline for a write that waits for a leader.
-const PATIENCE: Duration = Duration::from_secs(40);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The API of one node.
 #[derive(Debug, Clone)]
@@ -22,7 +22,6 @@ pub struct Api {
 /// The response to a request.
 #[derive(Debug, Clone)]
 pub struct ApiResponse {
-    /// The status.
     pub status: u16,
     /// The `ETag` header.
     pub etag: Option<String>,
@@ -32,13 +31,11 @@ pub struct ApiResponse {
 
 impl ApiResponse {
     /// The `code` field of a problem response.
-    #[must_use]
     pub fn code(&self) -> &str {
         self.body["code"].as_str().unwrap_or_default()
     }
 
     /// Returns whether the status is 2xx.
-    #[must_use]
     pub fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
@@ -46,13 +43,11 @@ impl ApiResponse {
 
 impl Api {
     /// Creates a client for `url` (without a path) that sends `token`.
-    #[must_use]
     pub fn new(http: Client, base: &str, token: &str) -> Self {
         Self { http, base: base.to_owned(), token: token.to_owned() }
     }
 
     /// Returns the URL of the node, without a path.
-    #[must_use]
     pub fn base(&self) -> &str {
         &self.base
     }
@@ -62,10 +57,7 @@ impl Api {
         self.http.request(method, format!("{}{path}", self.base)).bearer_auth(&self.token)
     }
 
-    /// Sends a request.
-    ///
-    /// # Errors
-    /// If no complete response arrives.
+    /// Fails only if no complete response arrives, not for an error status.
     pub async fn send(request: RequestBuilder) -> reqwest::Result<ApiResponse> {
         let response = request.send().await?;
         let status = response.status().as_u16();
@@ -78,41 +70,25 @@ impl Api {
         Ok(ApiResponse { status, etag, body })
     }
 
-    /// `GET`.
-    ///
-    /// # Errors
-    /// As [`Api::send`].
     pub async fn get(&self, path: &str) -> reqwest::Result<ApiResponse> {
         Self::send(self.request(Method::GET, path)).await
     }
 
-    /// `PUT`.
-    ///
-    /// # Errors
-    /// As [`Api::send`].
     pub async fn put(&self, path: &str, body: &Value) -> reqwest::Result<ApiResponse> {
         Self::send(self.request(Method::PUT, path).json(body)).await
     }
 
-    /// `POST`.
-    ///
-    /// # Errors
-    /// As [`Api::send`].
     pub async fn post(&self, path: &str, body: &Value) -> reqwest::Result<ApiResponse> {
         Self::send(self.request(Method::POST, path).json(body)).await
     }
 }
 
 /// Creates an HTTP client that several [`Api`]s can share.
-///
-/// # Panics
-/// If no TLS provider can be installed.
-#[must_use]
 pub fn client() -> Client {
     // The tests do not use TLS, but the client requires a provider. An error means that one is installed already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     Client::builder()
-        .timeout(PATIENCE)
+        .timeout(REQUEST_TIMEOUT)
         .connect_timeout(Duration::from_secs(5))
         .redirect(reqwest::redirect::Policy::none())
         .retry(reqwest::retry::never())

@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use std::sync::OnceLock;
 use std::time::SystemTime;
 
-/// Names the variable for another binary to test.
+/// The environment variable that selects another binary to test.
 const CHOSEN: &str = "CAMPANILE_BINARY";
 
 /// The result of a finished process.
@@ -16,9 +16,7 @@ const CHOSEN: &str = "CAMPANILE_BINARY";
 pub struct CommandOutput {
     /// The exit code. `None` if a signal ended the process.
     pub code: Option<i32>,
-    /// Standard output.
     pub stdout: String,
-    /// Standard error.
     pub stderr: String,
 }
 
@@ -28,11 +26,7 @@ impl fmt::Display for CommandOutput {
     }
 }
 
-/// Runs a command and waits for its end.
-///
-/// # Panics
-/// If the command cannot be started, or its output is not UTF-8.
-#[must_use]
+/// Runs a command and waits for its end. Panics if the command cannot be started, or its output is not UTF-8.
 pub fn run_to_end(mut command: Command) -> CommandOutput {
     let Output { status, stdout, stderr } =
         command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
@@ -40,10 +34,8 @@ pub fn run_to_end(mut command: Command) -> CommandOutput {
     CommandOutput { code: status.code(), stdout: text(stdout), stderr: text(stderr) }
 }
 
-/// Returns the command `campanile …` without the developer's environment variables for Campanile.
-///
-/// # Panics
-/// If the binary cannot be built, see [`path`].
+/// Returns the command `campanile …` without the developer's environment variables for Campanile. Panics if the binary
+/// cannot be built, see [`path`].
 pub fn campanile(arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
     command(path(), arguments)
 }
@@ -63,10 +55,7 @@ pub fn command(binary: &Path, arguments: impl IntoIterator<Item = impl AsRef<OsS
 ///
 /// `cargo test --workspace` has already built it. A run of only this package has not, so a missing or old binary is
 /// built here. An up-to-date one is not built again: a build of one package can choose other features and recompile
-/// much of the tree.
-///
-/// # Panics
-/// If the build fails.
+/// much of the tree. Panics if the build fails.
 pub fn path() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {

@@ -19,13 +19,11 @@ use crate::wait;
 /// lease margin (10 s), and one retry.
 const FINISH_WITHIN: Duration = Duration::from_secs(75);
 /// How long a node may take to receive the rows that another node has.
-const LEVEL_WITHIN: Duration = Duration::from_secs(20);
-const LOOK_EVERY: Duration = Duration::from_millis(300);
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// Waits until everything up to `until` is decided and delivered, then verifies and checks all ledgers.
-///
-/// # Errors
-/// If a node does not answer, or `campanile verify` prints no result.
+/// Waits until everything up to `until` is decided and delivered, then verifies and checks all ledgers. Fails if a node
+/// does not answer, or `campanile verify` prints no result.
 pub async fn check_after_delivery(
     cluster: &Cluster,
     receiver: &Receiver,
@@ -34,11 +32,8 @@ pub async fn check_after_delivery(
     Ok(check_history(&collect_history(cluster, receiver, until).await?))
 }
 
-/// As [`check_after_delivery`], for receivers that may reject a firing for good: waits until every firing up to `until`
-/// has ended. `calls` returns the calls that have arrived at receivers and workers.
-///
-/// # Errors
-/// As [`check_after_delivery`].
+/// As [`check_after_delivery`], for receivers that may reject a firing permanently: waits until every firing up to
+/// `until` has ended. `calls` returns the calls that have arrived at receivers and workers.
 pub async fn check_after_settling(
     cluster: &Cluster,
     calls: impl Fn() -> Vec<Call>,
@@ -48,17 +43,11 @@ pub async fn check_after_settling(
 }
 
 /// Collects the history without checking it.
-///
-/// # Errors
-/// As [`check_after_delivery`].
 pub async fn collect_history(cluster: &Cluster, receiver: &Receiver, until: Timestamp) -> Result<History> {
     collect_history_for(Expectation::Delivered, cluster, &|| receiver.calls(), until).await
 }
 
 /// Collects the history for the given expectation.
-///
-/// # Errors
-/// As [`check_after_delivery`].
 pub async fn collect_history_for(
     expectation: Expectation,
     cluster: &Cluster,
@@ -78,11 +67,11 @@ pub async fn collect_history_for(
     // read.
     history.calls = calls();
     history.ledgers.extend(cluster.node_numbers().skip(1).map(|node| (node, Ledger::default())));
-    level_all(cluster, &mut history).await?;
+    read_all_to_same_end(cluster, &mut history).await?;
     // Verify when all nodes have the same rows and before the ledgers are read on, because the reported ends must be in
     // the rows.
     history.verify_outputs = verify_command::verify_every_ledger(cluster, until).await?;
-    level_all(cluster, &mut history).await?;
+    read_all_to_same_end(cluster, &mut history).await?;
     Ok(history)
 }
 
@@ -101,27 +90,27 @@ async fn finish(cluster: &Cluster, calls: &impl Fn() -> Vec<Call>, history: &mut
         if is_over || Instant::now() >= deadline {
             return Ok(());
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Reads every ledger up to the end of the longest.
-async fn level_all(cluster: &Cluster, history: &mut History) -> Result<()> {
+async fn read_all_to_same_end(cluster: &Cluster, history: &mut History) -> Result<()> {
     for (node, ledger) in &mut history.ledgers {
         ledger.read_on(&cluster.api(*node)).await?;
     }
     let furthest = history.ledgers.iter().filter_map(|(_, ledger)| ledger.last()).max();
     history.position = furthest.unwrap_or(history.position);
     for (node, ledger) in &mut history.ledgers {
-        level(cluster, *node, ledger, history.position).await;
+        read_up_to(cluster, *node, ledger, history.position).await;
     }
     Ok(())
 }
 
 /// Waits until a node has the row at `position`. If it never does, the checker reports it.
-async fn level(cluster: &Cluster, node: usize, ledger: &mut Ledger, position: Position) {
+async fn read_up_to(cluster: &Cluster, node: usize, ledger: &mut Ledger, position: Position) {
     let api = cluster.api(node);
-    wait::poll_until(LEVEL_WITHIN, async || {
+    wait::poll_until(CAUGHT_UP_WITHIN, async || {
         let read = ledger.read_on(&api).await;
         (read.is_ok() && ledger.last() >= Some(position)).then_some(())
     })

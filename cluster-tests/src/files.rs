@@ -4,9 +4,6 @@ use std::fs;
 use std::path::Path;
 
 /// Copies a directory with all that is in it. Its node must not run meanwhile.
-///
-/// # Panics
-/// If a file cannot be copied.
 pub fn copy_directory(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory for the copy");
     for entry in fs::read_dir(from).expect("a directory to copy").flatten() {

@@ -3,10 +3,7 @@
 use std::fs::canonicalize;
 use std::path::Path;
 
-/// Checks that a program has loaded its SDK from this folder.
-///
-/// # Panics
-/// If it has printed another path, or none.
+/// Checks that a program has loaded its SDK from this folder. Panics if it has printed another path, or none.
 #[track_caller]
 pub fn assert_sdk_is_below(folder: &Path, printed: &str) {
     let loaded = printed.lines().find_map(|line| line.strip_prefix("sdk "));

@@ -2,40 +2,21 @@
 //!
 //! The input is public: the output of `campanile verify`, the ledger of every node, and the calls that the receiver
 //! recorded. The checker uses no counters, status or metrics of a node. It does not know which faults were injected,
-//! because no fault excuses a violation.
+//! because the guarantees hold under all of them.
 //!
-//! Each submodule checks one property. `campanile verify` decides which times are scheduled; it has its own tests with
-//! injected violations.
-
-mod verify_agrees;
-
-mod never_early;
-
-mod begin_before_send;
-
-mod tokens_increase;
-
-mod stale_token_rejected;
-
-mod at_most_once;
-
-mod retry_after;
-
-mod wrong_url;
-
-mod every_firing_ends;
-
-mod eventually_delivered;
-
-mod ledgers_match;
+//! Each `check_` function checks one property. `campanile verify` decides which times are scheduled; it has its own
+//! tests with injected violations.
 
 #[cfg(test)]
 mod detects_violations;
+mod verify_agrees;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use campanile_core::cron::timestamp_text;
 use campanile_core::time::Timestamp;
+use serde_json::Value;
 
 use crate::ledger_reader::{Ledger, LedgerEvent, Position, Row};
 use crate::receiver::Call;
@@ -64,11 +45,10 @@ pub struct History {
 pub enum Expectation {
     /// The receiver accepts it in the end.
     Delivered,
-    /// It ends. The receiver may reject it for good; every firing that succeeded was delivered.
+    /// It ends. The receiver may reject it permanently; every firing that succeeded was delivered.
     Settled,
 }
 
-/// The kinds of violations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ViolationKind {
     /// A scheduled time was not decided.
@@ -101,19 +81,15 @@ pub enum ViolationKind {
     Broken,
 }
 
-/// A violation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// Its kind.
     pub fault: ViolationKind,
     /// A description with names and times.
     pub detail: String,
 }
 
-/// The result of a check.
 #[derive(Debug, Clone)]
 pub struct CheckResult {
-    /// All violations.
     pub violations: Vec<Violation>,
     /// How much was checked.
     pub counts: Counts,
@@ -150,26 +126,22 @@ pub struct Counts {
     pub unknown: usize,
 }
 
-/// Checks a history.
-///
-/// # Panics
-/// If there is no ledger, or no output of `verify`.
-#[must_use]
+/// Checks a history. Panics if there is no ledger, or no output of `verify`.
 pub fn check_history(history: &History) -> CheckResult {
     let (_, first) = history.ledgers.first().expect("a history has at least one ledger");
     let rows = first.up_to(history.position);
     let mut violations = Vec::new();
     verify_agrees::check(rows, &history.verify_outputs, &mut violations);
-    never_early::check(&history.calls, &mut violations);
-    begin_before_send::check(rows, &history.calls, &mut violations);
-    tokens_increase::check(rows, &mut violations);
-    stale_token_rejected::check(&history.calls, &mut violations);
-    at_most_once::check(rows, &history.calls, &mut violations);
-    retry_after::check(&history.calls, &mut violations);
-    wrong_url::check(rows, &history.calls, &mut violations);
-    check_kept(history, rows, &mut violations);
-    ledgers_match::check(&history.ledgers, history.position, &mut violations);
-    let (ledgers, schedules) = (history.ledgers.len(), tokens_increase::names(rows).len());
+    check_never_early(&history.calls, &mut violations);
+    check_begin_before_send(rows, &history.calls, &mut violations);
+    check_tokens_increase(rows, &mut violations);
+    check_stale_token_rejected(&history.calls, &mut violations);
+    check_at_most_once(rows, &history.calls, &mut violations);
+    check_retry_after(&history.calls, &mut violations);
+    check_urls(rows, &history.calls, &mut violations);
+    check_expectation(history, rows, &mut violations);
+    check_ledgers_match(&history.ledgers, history.position, &mut violations);
+    let (ledgers, schedules) = (history.ledgers.len(), schedule_names(rows).len());
     let counts = Counts { ledgers, schedules, ..count(rows, &history.calls) };
     CheckResult {
         violations,
@@ -179,25 +151,24 @@ pub fn check_history(history: &History) -> CheckResult {
 }
 
 /// Returns whether a firing does not meet the expectation yet, by the first ledger and the recorded calls.
-#[must_use]
 pub fn has_unfinished_firings(history: &History) -> bool {
     let mut violations = Vec::new();
     let rows = history.ledgers.first().map_or(&[][..], |(_, first)| first.up_to(history.position));
-    check_kept(history, rows, &mut violations);
+    check_expectation(history, rows, &mut violations);
     !violations.is_empty()
 }
 
-fn check_kept(history: &History, rows: &[Row], violations: &mut Vec<Violation>) {
+fn check_expectation(history: &History, rows: &[Row], violations: &mut Vec<Violation>) {
     if history.expectation == Expectation::Settled {
-        every_firing_ends::check(rows, history.until, violations);
+        check_every_firing_ends(rows, history.until, violations);
     }
-    eventually_delivered::check(rows, &history.calls, (history.until, history.expectation), violations);
+    check_eventually_delivered(rows, &history.calls, (history.until, history.expectation), violations);
 }
 
 fn count(rows: &[Row], calls: &[Call]) -> Counts {
     let mut counts = Counts { rows: rows.len(), calls: calls.len(), ..Counts::default() };
     for row in rows {
-        match &row.fact {
+        match &row.event {
             LedgerEvent::LeaderEpoch { .. } => counts.leader_epochs += 1,
             LedgerEvent::Fired { .. } => counts.fired += 1,
             LedgerEvent::Skipped { count, .. } => counts.skipped += count,
@@ -211,21 +182,17 @@ fn count(rows: &[Row], calls: &[Call]) -> Counts {
     }
     let firings: BTreeSet<&str> = calls.iter().map(|call| call.firing.as_str()).collect();
     counts.repeated = calls.len() - firings.len();
-    counts.refused = stale_token_rejected::count_refused(calls);
+    counts.refused = count_refused(calls);
     counts
 }
 
 impl CheckResult {
     /// Returns whether there is a violation of this kind.
-    #[must_use]
     pub fn has(&self, fault: ViolationKind) -> bool {
         self.violations.iter().any(|finding| finding.fault == fault)
     }
 
     /// Asserts that there is no violation.
-    ///
-    /// # Panics
-    /// If there is one.
     #[track_caller]
     pub fn assert_clean(&self) {
         assert!(self.violations.is_empty(), "{self}");
@@ -257,4 +224,262 @@ impl fmt::Display for CheckResult {
         writeln!(out, "{} finding(s)", self.violations.len())?;
         self.violations.iter().take(SHOWN).try_for_each(|finding| writeln!(out, "  {finding}"))
     }
+}
+
+/// No call arrives before its scheduled time, by the receiver's clock.
+fn check_never_early(calls: &[Call], violations: &mut Vec<Violation>) {
+    for call in calls {
+        if let Some(scheduled_at) = call.scheduled_at
+            && call.received_at < scheduled_at
+        {
+            let (at, scheduled_at) = (timestamp_text(call.received_at), timestamp_text(scheduled_at));
+            let detail =
+                format!("{} was received at {at}, before its scheduled time {scheduled_at}", call.firing);
+            violations.push(Violation { fault: ViolationKind::Early, detail });
+        }
+    }
+}
+
+/// Every call has a committed lease for its firing and attempt, with the same fencing token, from before the call.
+fn check_begin_before_send(rows: &[Row], calls: &[Call], violations: &mut Vec<Violation>) {
+    let mut leases: BTreeMap<(&str, u32), (u64, Timestamp)> = BTreeMap::new();
+    for row in rows {
+        if let LedgerEvent::AttemptStarted { firing, attempt, fencing_token } = &row.event {
+            leases.insert((&firing.firing, *attempt), (*fencing_token, row.at));
+        }
+    }
+    for call in calls {
+        if let Some(why) = lease_violation(call, leases.get(&(call.firing.as_str(), call.attempt)).copied()) {
+            let Call { schedule, firing, attempt, fencing_token, received_at, .. } = call;
+            let at = timestamp_text(*received_at);
+            let what =
+                format!("{schedule}: {firing}, attempt {attempt}, token {fencing_token}, received at {at}");
+            violations.push(Violation { fault: ViolationKind::NotStarted, detail: format!("{what}: {why}") });
+        }
+    }
+}
+
+/// The receiver and the nodes use the same clock, so the comparison needs no tolerance.
+fn lease_violation(call: &Call, lease: Option<(u64, Timestamp)>) -> Option<String> {
+    match lease {
+        None => Some("nothing was begun".into()),
+        Some((token, _)) if token != call.fencing_token => Some(format!("was begun with token {token}")),
+        Some((_, at)) if at > call.received_at => Some(format!("was begun later, at {}", timestamp_text(at))),
+        Some(_) => None,
+    }
+}
+
+/// Returns the name of every schedule that was defined, by its uid.
+fn schedule_names(rows: &[Row]) -> BTreeMap<&str, &str> {
+    rows.iter().filter_map(|row| defined_name(&row.event)).collect()
+}
+
+fn defined_name(event: &LedgerEvent) -> Option<(&str, &str)> {
+    match event {
+        LedgerEvent::Defined { uid, schedule, .. } => Some((uid, schedule)),
+        _ => None,
+    }
+}
+
+/// The fencing tokens of a schedule name only increase, whichever node leads.
+fn check_tokens_increase(rows: &[Row], violations: &mut Vec<Violation>) {
+    let names = schedule_names(rows);
+    let mut highest: BTreeMap<&str, u64> = BTreeMap::new();
+    for row in rows {
+        let LedgerEvent::AttemptStarted { firing, attempt, fencing_token } = &row.event else { continue };
+        let name = names.get(&*firing.uid).copied().unwrap_or(&firing.uid);
+        let before = highest.insert(name, *fencing_token).unwrap_or_default();
+        if *fencing_token <= before {
+            let detail =
+                format!("{name}: attempt {attempt} of {} got {fencing_token} after {before}", firing.firing);
+            violations.push(Violation { fault: ViolationKind::OutOfOrder, detail });
+        }
+    }
+}
+
+/// A receiver that compares fencing tokens accepts no token that is older than an accepted one of the same schedule.
+fn check_stale_token_rejected(calls: &[Call], violations: &mut Vec<Violation>) {
+    let mut greatest: BTreeMap<&str, u64> = BTreeMap::new();
+    for call in calls.iter().filter(|call| call.is_fenced && call.is_delivered()) {
+        let Call { schedule, firing, attempt, fencing_token, .. } = call;
+        let before = greatest.insert(schedule, *fencing_token).unwrap_or_default();
+        if *fencing_token <= before {
+            let detail = format!(
+                "{schedule}: {fencing_token} of {firing}, attempt {attempt}, was accepted after {before}"
+            );
+            violations.push(Violation { fault: ViolationKind::Stale, detail });
+        }
+    }
+}
+
+/// Returns the number of calls that had an older token than an earlier call of the same schedule, where tokens are
+/// compared.
+fn count_refused(calls: &[Call]) -> usize {
+    calls.iter().filter(|call| call.is_fenced && call.answered == Some(412)).count()
+}
+
+/// At-most-once firings reach their receiver at most once, whatever nodes are killed.
+fn check_at_most_once(rows: &[Row], calls: &[Call], violations: &mut Vec<Violation>) {
+    let promised: BTreeSet<&str> = rows.iter().filter_map(|row| at_most_once_schedule(&row.event)).collect();
+    let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
+    for call in calls.iter().filter(|call| promised.contains(&*call.schedule)) {
+        let count = seen.entry(&call.firing).or_default();
+        *count += 1;
+        if *count == 2 {
+            let Call { schedule, firing, attempt, .. } = call;
+            let detail = format!("{schedule}: {firing} came again, as attempt {attempt}");
+            violations.push(Violation { fault: ViolationKind::Resent, detail });
+        }
+    }
+}
+
+/// Returns the schedule if this row defines it with at-most-once delivery.
+fn at_most_once_schedule(event: &LedgerEvent) -> Option<&str> {
+    match event {
+        LedgerEvent::Defined { schedule, definition, .. } if definition["delivery"] == "at_most_once" => {
+            Some(schedule)
+        }
+        _ => None,
+    }
+}
+
+/// No retry arrives before the end of `Retry-After`, even if another node sends it.
+fn check_retry_after(calls: &[Call], violations: &mut Vec<Violation>) {
+    let mut not_before: BTreeMap<&str, (u32, Timestamp)> = BTreeMap::new();
+    for call in calls {
+        let Call { firing, attempt, received_at, .. } = call;
+        // The attempt that got the `Retry-After` does not have to wait itself.
+        if let Some((earlier, until)) = not_before.get(&**firing)
+            && attempt > earlier
+            && received_at < until
+        {
+            let (at, until) = (timestamp_text(*received_at), timestamp_text(*until));
+            let detail =
+                format!("attempt {attempt} of {firing} came at {at}, and was asked not before {until}");
+            violations.push(Violation { fault: ViolationKind::RetriedEarly, detail });
+        }
+        if let Some(wait) = call.asked_to_wait {
+            not_before.insert(firing, (*attempt, *received_at + wait));
+        }
+    }
+}
+
+/// Every call arrives at a URL that a definition of its schedule contains. Nodes never follow redirects.
+fn check_urls(rows: &[Row], calls: &[Call], violations: &mut Vec<Violation>) {
+    let mut paths: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for row in rows {
+        if let LedgerEvent::Defined { schedule, definition, .. } = &row.event {
+            collect_paths(definition, paths.entry(schedule).or_default());
+        }
+    }
+    for call in calls {
+        // A schedule without a URL has a queue as its target. Its workers may call anything.
+        if let Some(paths) = paths.get(&*call.schedule)
+            && !paths.is_empty()
+            && !paths.contains(&*call.path)
+        {
+            let Call { schedule, firing, attempt, path, .. } = call;
+            let detail = format!("{schedule}: attempt {attempt} of {firing} went to {path}");
+            violations.push(Violation { fault: ViolationKind::WrongTarget, detail });
+        }
+    }
+}
+
+/// Collects the paths of all URLs in a definition: the target and the follow-up jobs.
+fn collect_paths<'a>(json: &'a Value, paths: &mut BTreeSet<&'a str>) {
+    match json {
+        Value::Object(fields) => {
+            for (name, value) in fields {
+                match value.as_str().filter(|_| name == "url") {
+                    Some(url) => drop(paths.insert(path_of(url))),
+                    None => collect_paths(value, paths),
+                }
+            }
+        }
+        Value::Array(items) => items.iter().for_each(|item| collect_paths(item, paths)),
+        _ => {}
+    }
+}
+
+fn path_of(url: &str) -> &str {
+    let behind = url.split_once("://").map_or(url, |(_, behind)| behind);
+    let path = behind.find('/').map_or("/", |slash| &behind[slash..]);
+    path.split(['?', '#']).next().unwrap_or(path)
+}
+
+/// Returns the final state of each firing that has ended.
+fn final_states(rows: &[Row]) -> BTreeMap<&str, &str> {
+    rows.iter().filter_map(|row| final_state(&row.event)).collect()
+}
+
+fn final_state(event: &LedgerEvent) -> Option<(&str, &str)> {
+    match event {
+        LedgerEvent::AttemptEnded { firing, state: Some(state), .. } => Some((&firing.firing, state)),
+        LedgerEvent::Cancelled { firing } => Some((&firing.firing, "cancelled")),
+        _ => None,
+    }
+}
+
+/// Every firing ends, and the ledger has its final state.
+fn check_every_firing_ends(rows: &[Row], until: Timestamp, violations: &mut Vec<Violation>) {
+    let ended: BTreeSet<&str> = final_states(rows).into_keys().collect();
+    for row in rows {
+        if let LedgerEvent::Fired { firing, .. } = &row.event
+            && firing.scheduled_at <= until
+            && !ended.contains(firing.firing.as_str())
+        {
+            let (id, scheduled_at) = (&firing.firing, timestamp_text(firing.scheduled_at));
+            let detail = format!("{id} of {scheduled_at} fired and never ended");
+            violations.push(Violation { fault: ViolationKind::Unsettled, detail });
+        }
+    }
+}
+
+/// Every firing reaches its receiver: at least one call was answered with 2xx. If receivers may reject a firing
+/// permanently, this applies only to firings that succeeded.
+fn check_eventually_delivered(
+    rows: &[Row],
+    calls: &[Call],
+    (until, expectation): (Timestamp, Expectation),
+    violations: &mut Vec<Violation>,
+) {
+    let delivered: BTreeSet<&str> =
+        calls.iter().filter(|call| call.is_delivered()).map(|call| call.firing.as_str()).collect();
+    let ends = final_states(rows);
+    let must_arrive = |firing: &str| match expectation {
+        Expectation::Delivered => true,
+        Expectation::Settled => ends.get(firing) == Some(&"succeeded"),
+    };
+    for row in rows {
+        if let LedgerEvent::Fired { firing, .. } = &row.event
+            && firing.scheduled_at <= until
+            && !delivered.contains(firing.firing.as_str())
+            && must_arrive(&firing.firing)
+        {
+            let detail = format!(
+                "{} of {} fired and no receiver took it",
+                firing.firing,
+                timestamp_text(firing.scheduled_at)
+            );
+            violations.push(Violation { fault: ViolationKind::Undelivered, detail });
+        }
+    }
+}
+
+/// All nodes have the same rows at the same positions, with the same running hash.
+fn check_ledgers_match(ledgers: &[(usize, Ledger)], position: Position, violations: &mut Vec<Violation>) {
+    let Some(((first, of_first), others)) = ledgers.split_first() else { return };
+    for (node, ledger) in others {
+        if let Some(difference) = difference(of_first.up_to(position), ledger.up_to(position)) {
+            let detail = format!("nodes {first} and {node}: {difference}");
+            violations.push(Violation { fault: ViolationKind::Different, detail });
+        }
+    }
+}
+
+fn difference(one: &[Row], other: &[Row]) -> Option<String> {
+    if let Some((left, right)) = one.iter().zip(other).find(|(left, right)| left.json != right.json) {
+        return Some(format!("{} and {}", left.json, right.json));
+    }
+    (one.len() != other.len()).then(|| format!("{} rows and {}", one.len(), other.len()))
 }

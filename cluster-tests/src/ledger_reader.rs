@@ -22,15 +22,13 @@ pub struct Position {
     pub n: u64,
 }
 
-/// A row.
 #[derive(Debug, Clone)]
 pub struct Row {
-    /// Its position.
     pub position: Position,
     /// The log's time.
     pub at: Timestamp,
     /// The fields that the checker uses.
-    pub fact: LedgerEvent,
+    pub event: LedgerEvent,
     /// The whole row, to compare nodes.
     pub json: Value,
 }
@@ -38,11 +36,9 @@ pub struct Row {
 /// The fields that identify a firing.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 pub struct Firing {
-    /// Its id.
     pub firing: String,
     /// The uid of its schedule.
     pub uid: String,
-    /// The scheduled time.
     #[serde(deserialize_with = "instant")]
     pub scheduled_at: Timestamp,
 }
@@ -60,17 +56,14 @@ pub enum LedgerEvent {
     },
     /// A scheduled time fired.
     Fired {
-        /// The firing.
         #[serde(flatten)]
         firing: Firing,
-        /// The kind of the firing.
         kind: String,
     },
     /// Scheduled times were skipped.
     Skipped {
         /// The uid of the schedule.
         uid: String,
-        /// The reason.
         reason: String,
         /// The first time.
         #[serde(deserialize_with = "instant")]
@@ -83,39 +76,30 @@ pub enum LedgerEvent {
     },
     /// An attempt got a lease.
     AttemptStarted {
-        /// The firing.
         #[serde(flatten)]
         firing: Firing,
-        /// The attempt.
         attempt: u32,
         /// The fencing token that the receiver compares.
         fencing_token: u64,
     },
-    /// An attempt ended.
     AttemptEnded {
-        /// The firing.
         #[serde(flatten)]
         firing: Firing,
-        /// The attempt.
         attempt: u32,
-        /// The outcome of the attempt.
         outcome: String,
         /// The final state of the firing; `None` if another attempt follows.
         state: Option<String>,
     },
     /// A firing was cancelled.
     Cancelled {
-        /// The firing.
         #[serde(flatten)]
         firing: Firing,
     },
     /// A schedule was created or changed.
     Defined {
-        /// The uid.
         uid: String,
         /// `namespace/name`.
         schedule: String,
-        /// The definition.
         definition: Value,
     },
     /// All other rows.
@@ -131,10 +115,8 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Reads the rows after the last known one, up to the current end.
-    ///
-    /// # Errors
-    /// If the node does not answer, or the response is not a page of the ledger.
+    /// Reads the rows after the last known one, up to the current end. Fails if the node does not answer, or the
+    /// response is not a page of the ledger.
     pub async fn read_on(&mut self, api: &Api) -> Result<()> {
         loop {
             let after = self.last().map(|at| format!("&after={}.{}", at.index, at.n)).unwrap_or_default();
@@ -143,7 +125,7 @@ impl Ledger {
             ensure!(reply.status == 200, "{path} of {}: {} {}", api.base(), reply.status, reply.body);
             let items = reply.body["items"].as_array().context("a page has items")?;
             for item in items {
-                self.push(Row::of(item)?)?;
+                self.push(Row::parse(item)?)?;
             }
             if items.len() < PAGE {
                 return Ok(());
@@ -152,13 +134,11 @@ impl Ledger {
     }
 
     /// Returns the position of the last row.
-    #[must_use]
     pub fn last(&self) -> Option<Position> {
         self.rows.last().map(|row| row.position)
     }
 
     /// Returns the rows up to and including a position.
-    #[must_use]
     pub fn up_to(&self, position: Position) -> &[Row] {
         &self.rows[..self.rows.partition_point(|row| row.position <= position)]
     }
@@ -173,11 +153,7 @@ impl Ledger {
 }
 
 impl Row {
-    /// Parses a row.
-    ///
-    /// # Errors
-    /// If the JSON is not a row.
-    pub fn of(json: &Value) -> Result<Self> {
+    pub fn parse(json: &Value) -> Result<Self> {
         let wrong = || format!("no row of the ledger: {json}");
         let text = |field: &str| json[field].as_str().with_context(wrong);
         let position = text("position")?;
@@ -189,7 +165,7 @@ impl Row {
                 n: n.parse().with_context(wrong)?,
             },
             at: parse_timestamp(text("at")?).with_context(wrong)?,
-            fact: LedgerEvent::deserialize(json).with_context(wrong)?,
+            event: LedgerEvent::deserialize(json).with_context(wrong)?,
             json: json.clone(),
         })
     }

@@ -11,41 +11,24 @@
 //!
 //! The history is checked after the test has run, so the checker does not affect the timing.
 
-pub mod seed;
-
-pub mod wait;
-
-pub mod binary;
-
-pub mod files;
-
-pub mod frozen_program;
-
-pub mod ports;
-
-pub mod process;
-
 pub mod api;
-
+pub mod binary;
 pub mod cluster;
-
-pub mod receiver;
-
-pub mod ledger_reader;
-
-pub mod stream_readers;
-
-pub mod schedule_fixtures;
-
-pub mod workers;
-
-pub mod nemesis;
-
-pub mod verify_command;
-
-pub mod history_checker;
-
 pub mod collect_history;
+pub mod files;
+pub mod frozen_program;
+pub mod history_checker;
+pub mod ledger_reader;
+pub mod nemesis;
+pub mod ports;
+pub mod process;
+pub mod receiver;
+pub mod schedule_fixtures;
+pub mod seed;
+pub mod stream_readers;
+pub mod verify_command;
+pub mod wait;
+pub mod workers;
 
 #[cfg(feature = "sim")]
 pub mod sim;

@@ -1,8 +1,8 @@
 //! Ports for nodes that no other process takes, also while their node is down.
 //!
-//! A port that the kernel chooses (bind to 0) is in the range of outgoing connections, so one of those could take it while its
-//! node is down. Therefore ports come from below that range. Each stays bound by this process, without listening and with
-//! `SO_REUSEADDR`: a node can then listen on it, and no process that looks for a free port gets it.
+//! A port that the kernel chooses (bind to 0) is in the range of outgoing connections, so one of those could take it
+//! while its node is down. Therefore ports come from below that range. Each stays bound by this process, without
+//! listening and with `SO_REUSEADDR`: a node can then listen on it, and no process that looks for a free port gets it.
 
 use std::io;
 use std::mem::ManuallyDrop;
@@ -25,10 +25,6 @@ pub struct Reserved {
 
 impl Reserved {
     /// Reserves the next free port of loopback.
-    ///
-    /// # Panics
-    /// If none is free.
-    #[must_use]
     pub fn take() -> Self {
         (0..LAST - FIRST).find_map(|_| Self::bind(next()).ok()).expect("a free port below 32768")
     }
@@ -43,13 +39,11 @@ impl Reserved {
 }
 
 /// Returns a loopback address at which nothing listens. It stays reserved until this process ends.
-#[must_use]
 pub fn free_address() -> SocketAddr {
     ManuallyDrop::new(Reserved::take()).address
 }
 
 /// Returns the port of a new [`free_address`].
-#[must_use]
 pub fn free_port() -> u16 {
     free_address().port()
 }

@@ -26,9 +26,6 @@ pub struct Process {
 
 impl Process {
     /// Starts `command` and appends its output to `log`. The spool of a worker is beside that file.
-    ///
-    /// # Errors
-    /// If the process cannot be started or the log cannot be opened.
     pub fn start(mut command: Command, log: &Path) -> io::Result<Self> {
         let mut file = OpenOptions::new().create(true).append(true).open(log)?;
         writeln!(file, "--- started")?;
@@ -39,20 +36,17 @@ impl Process {
         Ok(Self { child, log: log.to_owned(), mark })
     }
 
-    /// Returns the process id.
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Returns whether the process is running.
     pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
     /// Sends `SIGKILL` and waits until the process is gone.
     pub fn kill(&mut self) {
-        // If the process has exited already, there is nothing to kill, and `wait` returns at once.
+        // If the process has exited already, there is nothing to kill, and `wait` returns immediately.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -68,7 +62,6 @@ impl Process {
     }
 
     /// Returns the ids of the process and of its descendants, also after their parents have ended.
-    #[must_use]
     pub fn family(&self) -> Vec<i32> {
         let mark = format!("{MARK}={}", self.mark);
         let has_mark = |pid: &i32| {
@@ -97,7 +90,6 @@ impl Process {
     }
 
     /// Returns everything that was written to its log, including the output of earlier processes.
-    #[must_use]
     pub fn output(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
@@ -118,7 +110,6 @@ impl Drop for Process {
 }
 
 /// Returns the last lines of a file.
-#[must_use]
 pub fn tail(file: &Path, lines: usize) -> String {
     let text = fs::read_to_string(file).unwrap_or_default();
     let all: Vec<&str> = text.lines().collect();

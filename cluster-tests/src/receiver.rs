@@ -2,25 +2,23 @@
 //!
 //! It records duplicate calls and calls without Campanile's headers like any other; the checker finds them.
 
-mod behavior;
-
 mod broken_server;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::Router;
+use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, Uri};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use campanile_core::cron::parse_timestamp;
 use campanile_core::time::{Span, Timestamp};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-pub use behavior::Behavior;
 pub use broken_server::ConnectionFault;
 
 /// A recorded call.
@@ -54,7 +52,6 @@ pub struct Call {
 
 impl Call {
     /// Returns whether the response was 2xx.
-    #[must_use]
     pub fn is_delivered(&self) -> bool {
         self.answered.is_some_and(|status| (200..300).contains(&status))
     }
@@ -87,24 +84,18 @@ struct Calls {
 
 /// Where a call was recorded.
 struct Added {
-    place: usize,
+    position: usize,
     /// Whether its token was the greatest, where tokens are compared.
     accepted: bool,
 }
 
 impl Receiver {
     /// Starts a receiver on a free port of loopback. It answers 200 unless configured otherwise.
-    ///
-    /// # Panics
-    /// If there is no free port.
     pub async fn start() -> Self {
         Self::start_at(Ipv4Addr::LOCALHOST).await
     }
 
     /// Starts a receiver on a free port of this address.
-    ///
-    /// # Panics
-    /// If there is no free port.
     pub async fn start_at(ip: Ipv4Addr) -> Self {
         let (listener, address) = listen(ip).await;
         let record = Record::default();
@@ -117,7 +108,6 @@ impl Receiver {
     }
 
     /// Returns the URL of a path, which begins with a slash.
-    #[must_use]
     pub fn url(&self, path: &str) -> String {
         format!("http://{}{path}", self.address)
     }
@@ -128,28 +118,23 @@ impl Receiver {
     }
 
     /// Opens a port whose connections fail in this way, and returns its URL without a path.
-    ///
-    /// # Panics
-    /// If there is no free port.
-    pub async fn open(&mut self, rough: ConnectionFault) -> String {
+    pub async fn open(&mut self, fault: ConnectionFault) -> String {
         let (listener, address) = listen(Ipv4Addr::LOCALHOST).await;
-        self.servers.push(tokio::spawn(broken_server::serve(listener, rough, self.record.clone())));
+        self.servers.push(tokio::spawn(broken_server::serve(listener, fault, self.record.clone())));
         format!("http://{address}")
     }
 
     /// Returns all calls so far, in the order of arrival.
-    #[must_use]
     pub fn calls(&self) -> Vec<Call> {
         lock(&self.record.0.calls).all.clone()
     }
 
     /// Returns the number of calls that have arrived.
-    #[must_use]
     pub fn count(&self) -> usize {
         lock(&self.record.0.calls).all.len()
     }
 
-    /// Deletes the recorded calls and keeps their number, for long measurements.
+    /// Deletes the recorded calls, so that a measurement counts from zero.
     pub fn forget(&self) {
         lock(&self.record.0.calls).all.clear();
     }
@@ -174,12 +159,12 @@ impl Record {
             is_greater
         };
         calls.all.push(call);
-        Added { place: calls.all.len() - 1, accepted }
+        Added { position: calls.all.len() - 1, accepted }
     }
 
-    fn answered(&self, place: usize, status: u16, asked_to_wait: Option<Span>) {
+    fn answered(&self, position: usize, status: u16, asked_to_wait: Option<Span>) {
         // The call is gone if `forget` was called meanwhile.
-        if let Some(call) = lock(&self.0.calls).all.get_mut(place) {
+        if let Some(call) = lock(&self.0.calls).all.get_mut(position) {
             call.answered = Some(status);
             call.asked_to_wait = asked_to_wait;
         }
@@ -191,7 +176,6 @@ impl Record {
 }
 
 /// Returns the wall clock of this machine, which the nodes share.
-#[must_use]
 pub fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp::from_millis(since.as_millis() as i64)
@@ -206,9 +190,9 @@ async fn listen(ip: Ipv4Addr) -> (TcpListener, SocketAddr) {
 async fn receive(State(record): State<Record>, uri: Uri, headers: HeaderMap) -> Response {
     let call = call(uri.path(), &headers);
     let (behavior, attempt) = (record.behavior(uri.path()), call.attempt);
-    let Added { place, accepted } = record.add(call, matches!(behavior, Behavior::Fenced(_)));
+    let Added { position, accepted } = record.add(call, matches!(behavior, Behavior::Fenced(_)));
     let reply = behavior.respond(attempt, accepted).await;
-    record.answered(place, reply.status, reply.asked_to_wait());
+    record.answered(position, reply.status, reply.asked_to_wait());
     reply.into_response()
 }
 
@@ -233,4 +217,91 @@ fn call(path: &str, headers: &HeaderMap) -> Call {
 /// Locks a mutex. No holder of these locks can panic.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no code panics while it holds the lock")
+}
+
+/// How calls to a path are answered: with success, with errors, late, or with responses that a sender must reject.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Behavior {
+    /// This status, immediately.
+    Status(u16),
+    /// This status, after a delay.
+    After(Duration, u16),
+    /// 503 up to this attempt, then 200.
+    FailFirst(u32),
+    /// An error with `Retry-After` up to this attempt, then 200.
+    BusyFirst {
+        /// The last attempt that fails.
+        failing: u32,
+        /// The status of the error: 429 or 503.
+        status: u16,
+        /// `Retry-After` in seconds.
+        retry_after: u32,
+    },
+    /// No response.
+    Hang,
+    /// 302, to this path of the same receiver.
+    Redirect(&'static str),
+    /// After a delay: 200 if the fencing token is greater than all earlier ones of the schedule, otherwise 412.
+    Fenced(Duration),
+}
+
+/// The response to one call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct WebhookReply {
+    status: u16,
+    retry_after: Option<u32>,
+    location: Option<&'static str>,
+}
+
+impl Behavior {
+    /// Waits as configured and returns the response. `accepted` tells whether the token is the greatest.
+    async fn respond(self, attempt: u32, accepted: bool) -> WebhookReply {
+        match self {
+            Self::Status(status) => WebhookReply::status(status),
+            Self::FailFirst(failing) => WebhookReply::status(if attempt <= failing { 503 } else { 200 }),
+            Self::BusyFirst { failing, status, retry_after } if attempt <= failing => {
+                WebhookReply { retry_after: Some(retry_after), ..WebhookReply::status(status) }
+            }
+            Self::BusyFirst { .. } => WebhookReply::status(200),
+            Self::After(wait, status) => {
+                tokio::time::sleep(wait).await;
+                WebhookReply::status(status)
+            }
+            Self::Hang => std::future::pending().await,
+            Self::Redirect(path) => WebhookReply { location: Some(path), ..WebhookReply::status(302) },
+            Self::Fenced(wait) => {
+                tokio::time::sleep(wait).await;
+                WebhookReply::status(if accepted { 200 } else { 412 })
+            }
+        }
+    }
+}
+
+impl WebhookReply {
+    fn status(status: u16) -> Self {
+        Self { status, retry_after: None, location: None }
+    }
+
+    /// Returns the `Retry-After` of the response.
+    fn asked_to_wait(&self) -> Option<Span> {
+        self.retry_after.map(|seconds| Span::from_secs(seconds.into()))
+    }
+}
+
+impl IntoResponse for WebhookReply {
+    fn into_response(self) -> Response {
+        let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let mut response = Response::new(Body::empty());
+        *response.status_mut() = status;
+        let headers = [
+            ("retry-after", self.retry_after.map(|seconds| seconds.to_string())),
+            ("location", self.location.map(str::to_owned)),
+        ];
+        for (name, value) in headers {
+            if let Some(value) = value.and_then(|value| value.parse().ok()) {
+                response.headers_mut().insert(name, value);
+            }
+        }
+        response
+    }
 }

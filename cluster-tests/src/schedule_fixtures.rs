@@ -25,32 +25,27 @@ pub struct Schedule {
 }
 
 /// Returns the schedules of a typical crontab with 200 jobs.
-#[must_use]
 pub fn crontab() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/data/crontab-200")
 }
 
 /// Returns `{"cron": text}` in UTC; six fields include seconds.
-#[must_use]
 pub fn cron(name: &str, text: &str, url: &str) -> Schedule {
     schedule(name, &json!({ "cron": text }), url)
 }
 
 /// Returns `{"every": span}`, counted from the epoch.
-#[must_use]
 pub fn every(name: &str, span: &str, url: &str) -> Schedule {
     schedule(name, &json!({ "every": span }), url)
 }
 
 /// Returns a spec that runs every second, with an offset in milliseconds.
-#[must_use]
 pub fn every_second(offset_ms: u64) -> Value {
     let anchor = Timestamp::EPOCH + Span::from_millis(offset_ms % 1000);
     json!({ "every": "1s", "anchor": timestamp_text(anchor) })
 }
 
 /// Returns a schedule with one spec.
-#[must_use]
 pub fn schedule(name: &str, spec: &Value, url: &str) -> Schedule {
     let body = json!({ "specs": [spec], "target": { "webhook": { "url": url, "timeout": TIMEOUT } } });
     Schedule { name: name.to_owned(), body }
@@ -60,20 +55,16 @@ impl Schedule {
     /// Merges `fields` into the body.
     #[must_use]
     pub fn with(mut self, fields: &Value) -> Self {
-        lay_over(&mut self.body, fields);
+        merge_into(&mut self.body, fields);
         self
     }
 
     /// Returns its path in the API.
-    #[must_use]
     pub fn path(&self) -> String {
         format!("/v1/schedules/{}", self.name)
     }
 
-    /// Creates the schedule.
-    ///
-    /// # Errors
-    /// If the response is not 201.
+    /// Creates the schedule. Fails if the response is not 201.
     pub async fn create(&self, api: &Api) -> Result<()> {
         let reply = api.put(&self.path(), &self.body).await?;
         ensure!(reply.status == 201, "{}: {} {}", self.name, reply.status, reply.body);
@@ -82,9 +73,6 @@ impl Schedule {
 }
 
 /// Creates schedules one after another.
-///
-/// # Errors
-/// If one of them cannot be created.
 pub async fn create_all(api: &Api, schedules: &[Schedule]) -> Result<()> {
     for schedule in schedules {
         schedule.create(api).await?;
@@ -93,10 +81,10 @@ pub async fn create_all(api: &Api, schedules: &[Schedule]) -> Result<()> {
 }
 
 /// Merges `over` into `below`. Values of `over` win.
-fn lay_over(below: &mut Value, over: &Value) {
+fn merge_into(below: &mut Value, over: &Value) {
     match (below, over) {
         (Value::Object(below), Value::Object(over)) => {
-            over.iter().for_each(|(name, value)| lay_over(below.entry(name).or_insert(Value::Null), value));
+            over.iter().for_each(|(name, value)| merge_into(below.entry(name).or_insert(Value::Null), value));
         }
         (below, over) => *below = over.clone(),
     }

@@ -11,11 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub struct Seed(pub u64);
 
 impl Seed {
-    /// Reads `SEED`, or takes the current time, and prints the seed.
-    ///
-    /// # Panics
-    /// If `SEED` is not a number.
-    #[must_use]
+    /// Reads `SEED`, or takes the current time, and prints the seed. Panics if `SEED` is not a number.
     #[allow(clippy::print_stderr, reason = "the output of a failed test must contain its seed")]
     pub fn from_environment() -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -25,7 +21,6 @@ impl Seed {
     }
 
     /// Returns a generator for one purpose. Other purposes get independent numbers.
-    #[must_use]
     pub fn rng(self, purpose: &str) -> Rng {
         let mixed = purpose.bytes().fold(self.0, |state, byte| scramble(state ^ u64::from(byte)));
         Rng { state: mixed }
@@ -38,15 +33,12 @@ impl fmt::Display for Seed {
     }
 }
 
-/// Reads a number from an environment variable.
-///
-/// # Panics
-/// If the value is not a number, since the test would otherwise ignore it.
-#[must_use]
-pub fn env_number(name: &str, otherwise: u64) -> u64 {
+/// Reads a number from an environment variable. Panics if the value is not a number, since the test would otherwise
+/// ignore it.
+pub fn env_number(name: &str, default: u64) -> u64 {
     match std::env::var(name) {
         Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name}={text}: a whole number is needed")),
-        Err(_) => otherwise,
+        Err(_) => default,
     }
 }
 
@@ -57,16 +49,12 @@ pub struct Rng {
 }
 
 impl Rng {
-    /// Returns a random number.
     pub fn next_u64(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         scramble(self.state)
     }
 
-    /// Returns a number below `bound`.
-    ///
-    /// # Panics
-    /// If `bound` is zero.
+    /// Returns a number below `bound`, which must not be zero.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.next_u64() % bound
     }
@@ -76,24 +64,20 @@ impl Rng {
         self.below(100) < chances
     }
 
-    /// Returns a random element.
-    ///
-    /// # Panics
-    /// If the slice is empty.
+    /// Returns a random element. Panics if the slice is empty.
     pub fn pick<T: Copy>(&mut self, among: &[T]) -> T {
         among[self.below(among.len() as u64) as usize]
     }
 
     /// Returns an independent generator for a parallel task.
-    #[must_use]
     pub fn fork(&mut self) -> Self {
         Self { state: self.next_u64() }
     }
 
-    /// Returns a duration from `least` up to but not including `most`, in whole microseconds.
-    pub fn between(&mut self, least: Duration, most: Duration) -> Duration {
-        let room = most.saturating_sub(least).as_micros() as u64;
-        least + Duration::from_micros(self.below(room.max(1)))
+    /// Returns a duration from `min` up to but not including `max`, in whole microseconds.
+    pub fn between(&mut self, min: Duration, max: Duration) -> Duration {
+        let range = max.saturating_sub(min).as_micros() as u64;
+        min + Duration::from_micros(self.below(range.max(1)))
     }
 }
 

@@ -14,9 +14,9 @@ use tokio::time::sleep;
 use crate::api::Api;
 
 /// Delay before a reader connects again.
-const AGAIN: Duration = Duration::from_millis(50);
+const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 /// Pause of a slow reader after each chunk.
-const DAWDLES: Duration = Duration::from_millis(700);
+const SLOW_READ_PAUSE: Duration = Duration::from_millis(700);
 /// The client needs a timeout, but a stream has no end.
 const FOR_EVER: Duration = Duration::from_secs(24 * 3600);
 
@@ -32,12 +32,12 @@ pub enum ReadSpeed {
 /// A reader of one node's stream, from the oldest row on. Dropping it closes the connection.
 #[derive(Debug)]
 pub struct Reader {
-    notes: Arc<Notes>,
+    shared: Arc<Shared>,
     task: JoinHandle<()>,
 }
 
 #[derive(Debug, Default)]
-struct Notes {
+struct Shared {
     rows: Mutex<Vec<Value>>,
     connections: AtomicUsize,
     refusals: Mutex<Vec<String>>,
@@ -46,40 +46,35 @@ struct Notes {
 
 impl Reader {
     /// Connects to a node, and reconnects whenever the connection breaks.
-    #[must_use]
     pub fn attach(api: Api, pace: ReadSpeed) -> Self {
-        let notes = Arc::new(Notes::default());
-        notes.hurries.store(pace == ReadSpeed::Quick, Ordering::SeqCst);
-        Self { task: tokio::spawn(read(api, Arc::clone(&notes))), notes }
+        let shared = Arc::new(Shared::default());
+        shared.hurries.store(pace == ReadSpeed::Quick, Ordering::SeqCst);
+        Self { task: tokio::spawn(read(api, Arc::clone(&shared))), shared }
     }
 
     /// Removes the pauses of a slow reader.
     pub fn hurry(&self) {
-        self.notes.hurries.store(true, Ordering::SeqCst);
+        self.shared.hurries.store(true, Ordering::SeqCst);
     }
 
     /// Returns all received rows in the order of arrival.
-    #[must_use]
     pub fn rows(&self) -> Vec<Value> {
-        self.notes.rows().clone()
+        self.shared.rows().clone()
     }
 
     /// Returns the `position` of the last row.
-    #[must_use]
     pub fn last(&self) -> Option<String> {
-        self.notes.last()
+        self.shared.last()
     }
 
     /// Returns how often it has connected.
-    #[must_use]
     pub fn connections(&self) -> usize {
-        self.notes.connections.load(Ordering::SeqCst)
+        self.shared.connections.load(Ordering::SeqCst)
     }
 
     /// Returns responses that were neither a stream nor a temporary error.
-    #[must_use]
     pub fn refusals(&self) -> Vec<String> {
-        self.notes.refusals.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.shared.refusals.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
@@ -89,7 +84,7 @@ impl Drop for Reader {
     }
 }
 
-impl Notes {
+impl Shared {
     fn rows(&self) -> MutexGuard<'_, Vec<Value>> {
         self.rows.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -103,55 +98,55 @@ impl Notes {
     }
 }
 
-async fn read(api: Api, notes: Arc<Notes>) {
+async fn read(api: Api, shared: Arc<Shared>) {
     loop {
         let mut request = api.request(Method::GET, "/v1/ledger/stream").timeout(FOR_EVER);
-        if let Some(last) = notes.last() {
+        if let Some(last) = shared.last() {
             request = request.header("Last-Event-ID", last);
         }
         match request.send().await {
             Ok(response) if response.status() == 200 => {
-                notes.connections.fetch_add(1, Ordering::SeqCst);
-                take_all(response, &notes).await;
+                shared.connections.fetch_add(1, Ordering::SeqCst);
+                take_all(response, &shared).await;
             }
             Ok(response) if response.status() == 503 => {}
             Ok(response) => {
                 let status = response.status();
-                notes.refuse(format!("{status} {}", response.text().await.unwrap_or_default()));
+                shared.refuse(format!("{status} {}", response.text().await.unwrap_or_default()));
             }
             Err(_) => {}
         }
-        sleep(AGAIN).await;
+        sleep(RECONNECT_DELAY).await;
     }
 }
 
 /// Reads until the connection breaks. An incomplete event at the end is dropped.
-async fn take_all(mut response: Response, notes: &Notes) {
+async fn take_all(mut response: Response, shared: &Shared) {
     let mut bytes = Vec::new();
     while let Ok(Some(chunk)) = response.chunk().await {
         bytes.extend_from_slice(&chunk);
         while let Some(end) = bytes.windows(2).position(|pair| pair == b"\n\n") {
             let block: Vec<u8> = bytes.drain(..end + 2).collect();
-            take(&String::from_utf8_lossy(&block), notes);
+            take(&String::from_utf8_lossy(&block), shared);
         }
-        if !notes.hurries.load(Ordering::SeqCst) {
-            sleep(DAWDLES).await;
+        if !shared.hurries.load(Ordering::SeqCst) {
+            sleep(SLOW_READ_PAUSE).await;
         }
     }
 }
 
-fn take(block: &str, notes: &Notes) {
+fn take(block: &str, shared: &Shared) {
     let field = |name: &str| block.lines().find_map(|line| line.strip_prefix(name));
     match field("event: ") {
         Some("row") => {
             let row: Value =
                 field("data: ").and_then(|data| serde_json::from_str(data).ok()).unwrap_or_default();
             if row["position"].as_str() != field("id: ") {
-                notes.refuse(format!("an id that is not the position of its row: {block}"));
+                shared.refuse(format!("an id that is not the position of its row: {block}"));
             }
-            notes.rows().push(row);
+            shared.rows().push(row);
         }
-        Some("expired") => notes.refuse(block.to_owned()),
+        Some("expired") => shared.refuse(block.to_owned()),
         // Other events: "reader is slow" and "nothing new".
         _ => {}
     }

@@ -23,10 +23,8 @@ pub struct VerifyOutput {
     pub report: Value,
 }
 
-/// Verifies the ledger of every node, then an export of the first node's ledger.
-///
-/// # Errors
-/// If a process fails, or its exit code contradicts its result.
+/// Verifies the ledger of every node, then an export of the first node's ledger. Fails if a process fails, or its exit
+/// code contradicts its result.
 pub async fn verify_every_ledger(cluster: &Cluster, until: Timestamp) -> Result<Vec<VerifyOutput>> {
     let until = timestamp_text(until);
     let mut outputs = Vec::new();

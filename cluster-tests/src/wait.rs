@@ -24,10 +24,7 @@ pub async fn poll_until<T>(within: Duration, mut check: impl AsyncFnMut() -> Opt
     }
 }
 
-/// As [`poll_until`], but the condition must become true.
-///
-/// # Panics
-/// If it does not in time. `what` describes the condition.
+/// As [`poll_until`], but panics at the deadline. `what` describes the condition in that message.
 pub async fn wait_for<T>(what: &str, within: Duration, check: impl AsyncFnMut() -> Option<T>) -> T {
     match poll_until(within, check).await {
         Some(found) => found,

@@ -33,7 +33,6 @@ note done
 /// Options for the workers of one queue.
 #[derive(Debug, Clone)]
 pub struct WorkerOptions {
-    /// The queue.
     pub queue: String,
     /// Number of processes.
     pub count: usize,
@@ -60,74 +59,61 @@ pub struct Workers {
 pub struct CommandRun {
     /// Its firing, and when it began.
     pub call: Call,
-    /// The lease.
     pub lease: String,
 }
 
 impl Workers {
     /// Starts the workers. The journal and their logs are in `folder`.
-    #[must_use]
     pub fn start_all(cluster: &Cluster, folder: &Path, plan: WorkerOptions) -> Self {
         let processes = (0..plan.count).map(|_| None).collect();
         let mut workers = Self { plan, folder: folder.to_owned(), processes };
-        (0..workers.count()).for_each(|place| workers.start(cluster, place));
+        (0..workers.count()).for_each(|index| workers.start(cluster, index));
         workers
     }
 
-    /// Returns the numbers of the workers, from 0.
-    #[must_use]
+    /// Returns how many workers there are. They are numbered from 0.
     pub fn count(&self) -> usize {
         self.processes.len()
     }
 
     /// Starts a worker that is not running, with its old name.
-    ///
-    /// # Panics
-    /// If it cannot be started.
-    pub fn start(&mut self, cluster: &Cluster, place: usize) {
-        let (name, seconds) = (self.name(place), |span: Duration| span.as_secs_f64().to_string());
+    pub fn start(&mut self, cluster: &Cluster, index: usize) {
+        let (name, seconds) = (self.name(index), |span: Duration| span.as_secs_f64().to_string());
         let mut command =
             cluster.command(&["worker", "--queue", &self.plan.queue, "--name", &name, "--quiet"]);
         command.arg("--concurrency").arg(self.plan.concurrency.to_string());
         command.arg("--ttl").arg(format!("{}s", self.plan.ttl.as_secs()));
         command.args(["--", "sh", "-c", COMMAND, "sh"]).arg(self.journal()).arg(&name);
         command.args([seconds(self.plan.works), self.plan.retried.to_string()]);
-        let process = Process::start(command, &self.log(place)).expect("the worker's process starts");
-        self.processes[place] = Some(process);
+        let process = Process::start(command, &self.log(index)).expect("the worker's process starts");
+        self.processes[index] = Some(process);
     }
 
     /// Kills a worker with its supervisors and commands, as the loss of its machine does.
-    pub fn kill(&mut self, place: usize) {
-        self.processes[place] = None;
+    pub fn kill(&mut self, index: usize) {
+        self.processes[index] = None;
     }
 
     /// Stops a worker with its supervisors and commands, by `SIGSTOP`.
-    pub fn pause(&self, place: usize) {
-        self.processes[place].iter().for_each(|worker| worker.signal_family(Signal::STOP));
+    pub fn pause(&self, index: usize) {
+        self.processes[index].iter().for_each(|worker| worker.signal_family(Signal::STOP));
     }
 
     /// Continues them with `SIGCONT`.
-    pub fn resume(&self, place: usize) {
-        self.processes[place].iter().for_each(|worker| worker.signal_family(Signal::CONT));
+    pub fn resume(&self, index: usize) {
+        self.processes[index].iter().for_each(|worker| worker.signal_family(Signal::CONT));
     }
 
-    /// Returns the name of a worker.
-    #[must_use]
-    pub fn name(&self, place: usize) -> String {
-        format!("worker-{place}")
+    pub fn name(&self, index: usize) -> String {
+        format!("worker-{index}")
     }
 
-    /// Returns the path of a worker's log.
-    #[must_use]
-    pub fn log(&self, place: usize) -> PathBuf {
-        self.folder.join(format!("{}.log", self.name(place)))
+    pub fn log(&self, index: usize) -> PathBuf {
+        self.folder.join(format!("{}.log", self.name(index)))
     }
 
-    /// Returns the commands in the journal, in the order in which they began.
-    ///
-    /// # Panics
-    /// If the journal has an invalid line.
-    #[must_use]
+    /// Returns the commands in the journal, in the order in which they began. Panics if the journal has an invalid
+    /// line.
     pub fn ran(&self) -> Vec<CommandRun> {
         let text = fs::read_to_string(self.journal()).unwrap_or_default();
         let whole = text.rfind('\n').map_or("", |end| &text[..end]);
@@ -135,7 +121,6 @@ impl Workers {
     }
 
     /// Returns the commands as calls: 200 for success, 503 for a retry.
-    #[must_use]
     pub fn calls(&self) -> Vec<Call> {
         self.ran().into_iter().map(|ran| ran.call).collect()
     }
@@ -147,20 +132,20 @@ impl Workers {
 
 fn read(journal: &str) -> Vec<CommandRun> {
     let mut ran: Vec<CommandRun> = Vec::new();
-    let mut places: BTreeMap<String, usize> = BTreeMap::new();
+    let mut indexes: BTreeMap<String, usize> = BTreeMap::new();
     for line in journal.lines() {
         let (word, one) = line_of(line).unwrap_or_else(|| panic!("no line of a journal: {line:?}"));
         let answered = match word {
             "began" => {
-                places.insert(one.lease.clone(), ran.len());
+                indexes.insert(one.lease.clone(), ran.len());
                 ran.push(one);
                 continue;
             }
             "done" => 200,
             _ => 503,
         };
-        if let Some(place) = places.get(&one.lease) {
-            ran[*place].call.answered = Some(answered);
+        if let Some(index) = indexes.get(&one.lease) {
+            ran[*index].call.answered = Some(answered);
         }
     }
     ran

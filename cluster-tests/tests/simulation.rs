@@ -19,7 +19,14 @@ const FRESH: u64 = 10;
 const MINUTES: u64 = 3;
 
 fn simulate(seed: u64, minutes: u64) -> RunReport {
-    run(&RunConfig { seed, minutes, loud: false, kinds: FaultKind::ALL.to_vec(), plan: None, mutant: None })
+    run(&RunConfig {
+        seed,
+        minutes,
+        verbose: false,
+        kinds: FaultKind::ALL.to_vec(),
+        plan: None,
+        mutant: None,
+    })
 }
 
 /// Runs the seeds on as many threads as there are cores. Each run uses one thread.

@@ -22,7 +22,8 @@ pub(crate) async fn check(cluster: &Cluster, stage: &str, version: u16, upgraded
     check_mistakes(cluster, stage).await;
 }
 
-/// A field that no release knows is a mistake, and no reason to upgrade. A follower may not have the schedule yet.
+/// A field that no release knows must be refused as a typo, not with `upgrade_required`, even by a follower that does
+/// not have the schedule yet.
 async fn check_mistakes(cluster: &Cluster, stage: &str) {
     for node in cluster.node_numbers() {
         let schedule = Schedule::create(cluster.api(node), format!("{stage}-mistyped-{node}")).await;

@@ -76,7 +76,8 @@ impl OldClients {
     }
 }
 
-/// The command line reads a backup before it keeps it. So that of the release keeps only those of its own version.
+/// The command line verifies a backup before it keeps the file, so the old command line must refuse one with a newer
+/// format version.
 pub(crate) fn check_backup(cluster: &Cluster, is_old_version: bool) {
     let folder = TempDir::new().unwrap();
     let file = folder.path().join("backup");

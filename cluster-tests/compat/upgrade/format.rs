@@ -1,4 +1,5 @@
-//! Checks the format version: the upgrade raises it once, when every node reads the new one, and the release is refused after that.
+//! Checks the format version: the upgrade raises it once, when every node reads the new one, and the release is refused
+//! after that.
 
 use std::path::Path;
 

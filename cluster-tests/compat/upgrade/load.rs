@@ -136,7 +136,7 @@ impl Load {
         let mut uids = BTreeSet::new();
         let (mut fired, mut timer_keys) = (Vec::new(), Vec::new());
         for row in &history.ledgers[0].1.rows {
-            match &row.fact {
+            match &row.event {
                 LedgerEvent::Defined { uid, schedule, .. } if schedule.starts_with("writes/") => {
                     uids.insert(uid);
                 }

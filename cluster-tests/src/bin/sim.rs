@@ -8,7 +8,7 @@
 //! - `FAULTS`: the enabled kinds of faults, separated by commas
 //! - `FAULT_SCHEDULE`: faults as a run prints them, instead of random ones
 //! - `TRACE=1`: print the last 4,000 events
-//! - `SHRINK`: maximum number of runs to reduce the faults of a failure; 0 to disable
+//! - `SHRINK`: maximum number of runs to shrink the faults of a failure; 0 to disable
 //! - `SEED_TIMEOUT`: maximum real time of one run in seconds
 //! - `SOAK=1` with `DAYS` and `SCHEDULES`: run a cluster without faults for months
 //! - `MUTANT`: known bugs to enable one at a time, or `all`, in a build with the feature `mutants`; succeeds if each
@@ -22,18 +22,18 @@ use std::time::{Duration, Instant};
 use campanile_cluster_tests::seed::env_number;
 use campanile_cluster_tests::sim::fault::FaultKind;
 use campanile_cluster_tests::sim::fault_schedule::FaultSchedule;
-use campanile_cluster_tests::sim::mutants::{VARIABLE, asked_for, expected, is_detected};
+use campanile_cluster_tests::sim::mutants::{VARIABLE, expected, is_detected, requested};
 use campanile_cluster_tests::sim::shrink::shrink;
 use campanile_cluster_tests::sim::soak;
-use campanile_cluster_tests::sim::sweep::{SeedResult, Sweep, tried};
+use campanile_cluster_tests::sim::sweep::{SeedResult, Sweep, run_catching_panics};
 use campanile_core::mutant::Mutant;
 
-/// How many failures are reduced.
-const SHRUNK: usize = 3;
+/// Only the first few failing seeds are shrunk, because each takes many runs.
+const MAX_SHRUNK: usize = 3;
 
 fn main() -> ExitCode {
     if env_number("SOAK", 0) > 0 {
-        return quiet();
+        return run_soak();
     }
     let kinds = match std::env::var("FAULTS").map(|names| FaultKind::named(&names)) {
         Err(_) => FaultKind::ALL.to_vec(),
@@ -44,7 +44,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let mutants = match asked_for() {
+    let mutants = match requested() {
         Ok(mutants) => mutants,
         Err(why) => {
             eprintln!("{VARIABLE}: {why}");
@@ -65,11 +65,11 @@ fn main() -> ExitCode {
         seeds: env_number("SEEDS", 1),
         minutes: env_number("MINUTES", 10),
         threads: env_number("THREADS", cores) as usize,
-        loud: env_number("TRACE", 0) > 0,
+        verbose: env_number("TRACE", 0) > 0,
         kinds,
         plan,
         mutant: None,
-        patience: Duration::from_secs(env_number("SEED_TIMEOUT", 120)),
+        timeout: Duration::from_secs(env_number("SEED_TIMEOUT", 120)),
     };
     if !mutants.is_empty() {
         return detect(&mutants, &sweep);
@@ -77,15 +77,15 @@ fn main() -> ExitCode {
     let summary = sweep.run(print_run);
     let runs = env_number("SHRINK", 60) as usize;
     if runs > 0 {
-        summary.found.iter().take(SHRUNK).for_each(|played| cut_down(played, runs));
+        summary.found.iter().take(MAX_SHRUNK).for_each(|finished| shrink_and_print(finished, runs));
     }
     print!("{}", summary.text());
     if summary.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn print_run(played: &SeedResult) {
-    print!("{}", played.text());
-    played.report.lines.iter().for_each(|line| println!("{line}"));
+fn print_run(finished: &SeedResult) {
+    print!("{}", finished.text());
+    finished.report.lines.iter().for_each(|line| println!("{line}"));
 }
 
 /// Runs the sweep with each mutant. Fails unless each violates the invariant that is expected of it.
@@ -95,11 +95,11 @@ fn detect(mutants: &[Mutant], sweep: &Sweep) -> ExitCode {
     for &mutant in mutants {
         println!("== {}", mutant.name());
         let summary = Sweep { mutant: Some(mutant), ..sweep.clone() }.run(print_run);
-        let detecting = summary.found.iter().find(|played| is_detected(mutant, &played.report.found));
-        if let Some(played) = detecting.filter(|_| runs > 0) {
-            cut_down(played, runs);
+        let detecting = summary.found.iter().find(|finished| is_detected(mutant, &finished.report.found));
+        if let Some(finished) = detecting.filter(|_| runs > 0) {
+            shrink_and_print(finished, runs);
         }
-        results.push((mutant, detecting.map(|played| played.config.seed)));
+        results.push((mutant, detecting.map(|finished| finished.config.seed)));
     }
     println!();
     for (mutant, seed) in &results {
@@ -112,7 +112,7 @@ fn detect(mutants: &[Mutant], sweep: &Sweep) -> ExitCode {
     if results.iter().all(|(_, seed)| seed.is_some()) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn quiet() -> ExitCode {
+fn run_soak() -> ExitCode {
     let config = soak::SoakConfig {
         seed: env_number("SEED", 1),
         begins: soak::BEGINS,
@@ -128,10 +128,10 @@ fn quiet() -> ExitCode {
     if report.found.is_clean() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn cut_down(played: &SeedResult, runs: usize) {
-    let Some((name, _)) = played.report.found.details.first() else { return };
-    let seed = played.config.seed;
-    let cut = shrink(&played.config, name, runs, tried);
+fn shrink_and_print(finished: &SeedResult, runs: usize) {
+    let Some((name, _)) = finished.report.found.details.first() else { return };
+    let seed = finished.config.seed;
+    let cut = shrink(&finished.config, name, runs, run_catching_panics);
     println!("\nseed {seed}: {name}: cut down in {} runs to {} min and", cut.runs, cut.config.minutes);
     print!("{}", cut.config.faults());
     for (name, what) in &cut.report.found.details {
@@ -139,7 +139,7 @@ fn cut_down(played: &SeedResult, runs: usize) {
     }
     println!("the last events before it:");
     cut.report.before.iter().for_each(|line| println!("  {line}"));
-    println!("all of it: make sim SEED={seed} MINUTES={} TRACE=1", played.config.minutes);
+    println!("all of it: make sim SEED={seed} MINUTES={} TRACE=1", finished.config.minutes);
     println!(
         "this: the same with MINUTES={} and the lines of faults as FAULT_SCHEDULE\n",
         cut.config.minutes

@@ -15,7 +15,7 @@ const SECRET: &str = "cluster.secret";
 
 /// Files and addresses of one node.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct NodeLayout {
     pub(super) api: SocketAddr,
     pub(super) peer: SocketAddr,
     pub(super) configuration: PathBuf,
@@ -27,21 +27,21 @@ pub(super) struct Place {
     _ports: Option<[Reserved; 2]>,
 }
 
-pub(super) fn write(folder: &Path, options: &Options, token: &str) -> Vec<Place> {
+pub(super) fn write(folder: &Path, options: &Options, token: &str) -> Vec<NodeLayout> {
     put(&folder.join(TOKEN), token);
     put(&folder.join(SECRET), &format!("secret-of-the-cluster-{}", options.seed.0));
-    let places: Vec<Place> =
-        (1..=options.nodes).map(|node| place(folder, node, options.hosts.get(node - 1).copied())).collect();
-    let peers: Vec<String> = places.iter().map(|place| place.peer.to_string()).collect();
-    for place in &places {
-        let mut table = configuration(folder, place, &peers, options);
-        lay_over(&mut table, &options.extra);
-        put(&place.configuration, &table.to_string());
+    let layouts: Vec<NodeLayout> =
+        (1..=options.nodes).map(|node| layout(folder, node, options.hosts.get(node - 1).copied())).collect();
+    let peers: Vec<String> = layouts.iter().map(|layout| layout.peer.to_string()).collect();
+    for layout in &layouts {
+        let mut table = configuration(folder, layout, &peers, options);
+        merge_into(&mut table, &options.extra);
+        put(&layout.configuration, &table.to_string());
     }
-    places
+    layouts
 }
 
-fn place(folder: &Path, node: usize, host: Option<Host>) -> Place {
+fn layout(folder: &Path, node: usize, host: Option<Host>) -> NodeLayout {
     let (ports, [api, peer]) = match host {
         Some(host) => (None, [7700, 7701].map(|port| SocketAddr::from((host.ip, port)))),
         None => {
@@ -50,7 +50,7 @@ fn place(folder: &Path, node: usize, host: Option<Host>) -> Place {
             (Some(ports), addresses)
         }
     };
-    Place {
+    NodeLayout {
         api,
         peer,
         host,
@@ -62,8 +62,8 @@ fn place(folder: &Path, node: usize, host: Option<Host>) -> Place {
     }
 }
 
-fn configuration(folder: &Path, place: &Place, peers: &[String], options: &Options) -> Table {
-    let Place { api, peer, data, .. } = place;
+fn configuration(folder: &Path, layout: &NodeLayout, peers: &[String], options: &Options) -> Table {
+    let NodeLayout { api, peer, data, .. } = layout;
     let (token, secret) = (folder.join(TOKEN), folder.join(SECRET));
     let raft =
         ["heartbeat", "election_min", "election_max"].into_iter().zip(options.raft.into_iter().flatten());
@@ -80,10 +80,10 @@ fn configuration(folder: &Path, place: &Place, peers: &[String], options: &Optio
 }
 
 /// Merges `over` into `table`. Values of `over` win.
-pub(super) fn lay_over(table: &mut Table, over: &Table) {
+pub(super) fn merge_into(table: &mut Table, over: &Table) {
     for (key, value) in over {
         match (table.get_mut(key), value) {
-            (Some(Value::Table(below)), Value::Table(above)) => lay_over(below, above),
+            (Some(Value::Table(below)), Value::Table(above)) => merge_into(below, above),
             _ => {
                 table.insert(key.clone(), value.clone());
             }

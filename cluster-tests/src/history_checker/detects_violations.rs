@@ -1,10 +1,7 @@
 //! Tests of the checker: a clean history has no violation, and each injected violation is found. Violations of
 //! decisions are injected in the tests of `verify` (`core/tests/verify/plant.rs`); here `verify` reports none.
 
-mod delivery;
-
-mod verify;
-
+use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use super::*;
@@ -12,20 +9,21 @@ use crate::receiver::Call;
 
 const START: i64 = 1_800_000_000_000;
 
-/// Three firings of an every-second schedule, each with lease, call and result. `spoil` changes them before the check.
-fn record(spoil: impl FnOnce(&mut Vec<Value>, &mut Vec<Call>)) -> CheckResult {
-    record_of(Expectation::Delivered, spoil)
+/// Three firings of an every-second schedule, each with lease, call and result. `corrupt` changes them before the
+/// check.
+fn record(corrupt: impl FnOnce(&mut Vec<Value>, &mut Vec<Call>)) -> CheckResult {
+    record_of(Expectation::Delivered, corrupt)
 }
 
 /// As [`record`], with another expectation.
-fn record_of(expectation: Expectation, spoil: impl FnOnce(&mut Vec<Value>, &mut Vec<Call>)) -> CheckResult {
+fn record_of(expectation: Expectation, corrupt: impl FnOnce(&mut Vec<Value>, &mut Vec<Call>)) -> CheckResult {
     let mut rows = vec![defined()];
     let mut calls = Vec::new();
     for second in 1..=3 {
         rows.extend([fired(second), started(second, 1), settled(second)]);
         calls.push(call(second, 1));
     }
-    spoil(&mut rows, &mut calls);
+    corrupt(&mut rows, &mut calls);
     check_history(&history(&rows, calls, expectation))
 }
 
@@ -34,8 +32,7 @@ fn history(rows: &[Value], calls: Vec<Call>, expectation: Expectation) -> Histor
     let ledger = ledger(rows);
     let position = ledger.last().expect("rows");
     let until = Timestamp::from_millis(START + 3_500);
-    let verify_outputs =
-        ["node 1", "node 2", "an export"].map(|source| verify::clean(source, &ledger)).into();
+    let verify_outputs = ["node 1", "node 2", "an export"].map(|source| clean_output(source, &ledger)).into();
     History {
         ledgers: vec![(1, ledger.clone()), (2, ledger)],
         position,
@@ -51,13 +48,13 @@ fn ledger(rows: &[Value]) -> Ledger {
         let mut row = row.clone();
         row["position"] = json!(format!("{index}.0"));
         row["hash"] = json!("0".repeat(32));
-        Row::of(&row).expect("a row")
+        Row::parse(&row).expect("a row")
     });
     Ledger { rows: rows.collect() }
 }
 
 fn at(millis: i64) -> String {
-    campanile_core::cron::timestamp_text(Timestamp::from_millis(START + millis))
+    timestamp_text(Timestamp::from_millis(START + millis))
 }
 
 fn defined() -> Value {
@@ -178,11 +175,192 @@ fn different_rows_on_two_nodes_are_found() {
         let history = History {
             ledgers: vec![(1, one.clone()), (2, other)],
             position,
-            verify_outputs: vec![verify::clean("node 1", &one)],
+            verify_outputs: vec![clean_output("node 1", &one)],
             calls: vec![call(1, 1)],
             until,
             expectation: Expectation::Delivered,
         };
         assert_found(&check_history(&history), &[ViolationKind::Different]);
+    }
+}
+
+/// As [`record`], with a receiver that may reject a firing permanently.
+fn settled_record(corrupt: impl FnOnce(&mut Vec<Value>, &mut Vec<Call>)) -> CheckResult {
+    record_of(Expectation::Settled, corrupt)
+}
+
+#[test]
+fn a_firing_without_a_final_result_is_unsettled() {
+    assert_found(&settled_record(|_, _| {}), &[]);
+    assert_found(&settled_record(|rows, _| drop(rows.remove(6))), &[ViolationKind::Unsettled]);
+    // An attempt that is followed by another does not end the firing.
+    assert_found(&settled_record(|rows, _| rows[6]["state"] = Value::Null), &[ViolationKind::Unsettled]);
+}
+
+#[test]
+fn only_successful_firings_need_an_accepted_call() {
+    assert_found(
+        &settled_record(|rows, calls| {
+            rows[6]["state"] = json!("failed");
+            calls[1].answered = Some(500);
+        }),
+        &[],
+    );
+    assert_found(&settled_record(|_, calls| calls[1].answered = Some(500)), &[ViolationKind::Undelivered]);
+    let cancelled = |rows: &mut Vec<Value>, calls: &mut Vec<Call>| {
+        rows[6] = row(2, 9, "cancelled");
+        calls[1].answered = None;
+    };
+    assert_found(&settled_record(cancelled), &[]);
+}
+
+#[test]
+fn an_older_token_that_a_fencing_receiver_accepted_is_stale() {
+    let swapped = |rows: &mut Vec<Value>, calls: &mut Vec<Call>| {
+        for call in calls.iter_mut() {
+            call.is_fenced = true;
+        }
+        // The second firing gets a second attempt and ends. The call of the first attempt arrives after that.
+        rows.insert(6, started(2, 2));
+        let mut second = call(2, 2);
+        second.is_fenced = true;
+        calls.insert(1, second);
+    };
+    assert_found(&record(swapped), &[ViolationKind::Stale]);
+    let result = record(|rows, calls| {
+        swapped(rows, calls);
+        calls[2].answered = Some(412);
+    });
+    assert_found(&result, &[]);
+    assert_eq!(result.counts.refused, 1);
+}
+
+#[test]
+fn a_second_call_of_an_at_most_once_firing_is_resent() {
+    assert_found(
+        &record(|rows, calls| {
+            rows[0]["definition"]["delivery"] = json!("at_most_once");
+            rows.insert(6, started(2, 2));
+            calls.push(call(2, 2));
+        }),
+        &[ViolationKind::Resent],
+    );
+}
+
+#[test]
+fn a_retry_before_the_retry_after_time_is_found() {
+    let again_after = |wait: u64| {
+        record(|rows, calls| {
+            calls[1].answered = Some(503);
+            calls[1].asked_to_wait = Some(Span::from_millis(1_000));
+            rows.insert(6, started(2, 2));
+            let mut second = call(2, 2);
+            second.received_at = second.received_at + Span::from_millis(wait);
+            calls.push(second);
+        })
+    };
+    assert_found(&again_after(999), &[ViolationKind::RetriedEarly]);
+    assert_found(&again_after(1_000), &[]);
+}
+
+#[test]
+fn a_call_to_another_path_than_the_definition_has_is_found() {
+    let defined_with = |path: &str, called: &str| {
+        record(|rows, calls| {
+            let url = format!("http://127.0.0.1:9{path}");
+            rows[0]["definition"]["target"] = json!({ "webhook": { "url": url } });
+            calls.iter_mut().for_each(|call| call.path = "/fine".into());
+            calls[1].path = called.into();
+        })
+    };
+    assert_found(&defined_with("/fine", "/fine"), &[]);
+    assert_found(&defined_with("/fine?again=1", "/fine"), &[]);
+    assert_found(&defined_with("/fine", "/elsewhere"), &[ViolationKind::WrongTarget]);
+}
+
+#[test]
+fn expired_leases_and_unknown_results_are_counted() {
+    let result = settled_record(|rows, _| {
+        rows[6]["outcome"] = json!("lease_ended");
+        rows[6]["state"] = json!("unknown");
+    });
+    assert_found(&result, &[]);
+    assert_eq!((result.counts.leases_ended, result.counts.unknown), (1, 1));
+}
+
+/// The output of `verify` for this ledger without a violation.
+fn clean_output(source: &str, ledger: &Ledger) -> VerifyOutput {
+    let head =
+        ledger.rows.last().map(|row| json!({ "position": row.json["position"], "hash": row.json["hash"] }));
+    let report = json!({
+        "clean": true, "decided": 3, "fired": 3, "skipped": {}, "missing": 0, "doubled": 0, "phantom": 0, "early": 0,
+        "never_started": 0, "out_of_order": 0, "pending": 0, "unverified": 0, "violations": [], "chain": { "head": head },
+    });
+    VerifyOutput { source: source.to_owned(), report }
+}
+
+/// Checks a clean history after `corrupt` has changed the output of `verify`.
+fn check_outputs(corrupt: impl FnOnce(&mut Vec<VerifyOutput>)) -> CheckResult {
+    let mut history =
+        history(&[defined(), fired(1), started(1, 1), settled(1)], vec![call(1, 1)], Expectation::Delivered);
+    corrupt(&mut history.verify_outputs);
+    check_history(&history)
+}
+
+/// Checks a clean history with this value in the output for every ledger.
+fn check_with_field(field: &str, value: &Value) -> CheckResult {
+    check_outputs(|outputs| outputs.iter_mut().for_each(|one| one.report[field] = value.clone()))
+}
+
+#[test]
+fn each_violation_that_verify_reports_is_found_once() {
+    let words = [
+        ("missing", ViolationKind::Missing),
+        ("doubled", ViolationKind::Doubled),
+        ("phantom", ViolationKind::Phantom),
+        ("early", ViolationKind::Early),
+        ("never_started", ViolationKind::NotStarted),
+        ("out_of_order", ViolationKind::OutOfOrder),
+        ("chain", ViolationKind::Broken),
+    ];
+    for (word, fault) in words {
+        let offender = json!({ "fault": word, "detail": "default/a did it" });
+        let result = check_with_field("violations", &json!([offender]));
+        assert_found(&result, &[fault]);
+        assert_eq!(result.violations.len(), 1);
+        assert!(result.violations[0].detail.contains("default/a did it"), "{result}");
+    }
+}
+
+#[test]
+fn pending_times_in_the_verify_report_are_missing() {
+    assert_found(&check_with_field("pending", &json!(2)), &[ViolationKind::Missing]);
+}
+
+#[test]
+fn unverified_rows_in_the_verify_report_are_a_violation() {
+    assert_found(&check_with_field("unverified", &json!(1)), &[ViolationKind::Broken]);
+}
+
+#[test]
+fn a_verify_report_that_is_not_clean_but_has_no_details_is_a_violation() {
+    assert_found(&check_with_field("clean", &json!(false)), &[ViolationKind::Broken]);
+}
+
+#[test]
+fn a_different_verify_report_for_an_export_is_found() {
+    assert_found(
+        &check_outputs(|outputs| outputs[2].report["decided"] = json!(4)),
+        &[ViolationKind::Different],
+    );
+}
+
+#[test]
+fn a_verify_report_that_ends_at_another_row_than_the_ledger_is_found() {
+    for (field, value) in [("position", "4.1"), ("hash", "f".repeat(32).as_str())] {
+        assert_found(
+            &check_outputs(|outputs| outputs[1].report["chain"]["head"][field] = json!(value)),
+            &[ViolationKind::Different],
+        );
     }
 }

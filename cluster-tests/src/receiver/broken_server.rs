@@ -28,25 +28,25 @@ const MAX_REQUEST: usize = 64 * 1024;
 const TRICKLE_EVERY: Duration = Duration::from_millis(100);
 
 /// Accepts connections until the task is aborted.
-pub(super) async fn serve(listener: TcpListener, rough: ConnectionFault, record: Record) {
+pub(super) async fn serve(listener: TcpListener, fault: ConnectionFault, record: Record) {
     while let Ok((connection, _)) = listener.accept().await {
         let record = record.clone();
         tokio::spawn(async move {
             // The sender may disconnect at any time. Its request is recorded by then.
-            let _ = one(connection, rough, &record).await;
+            let _ = one(connection, fault, &record).await;
         });
     }
 }
 
-async fn one(mut connection: TcpStream, rough: ConnectionFault, record: &Record) -> io::Result<()> {
+async fn one(mut connection: TcpStream, fault: ConnectionFault, record: &Record) -> io::Result<()> {
     let Some((path, headers)) = read(&mut connection).await? else { return Ok(()) };
-    let place = record.add(call(&path, &headers), false).place;
-    match rough {
+    let position = record.add(call(&path, &headers), false).position;
+    match fault {
         ConnectionFault::Resets => connection.set_zero_linger(),
         ConnectionFault::Hangs => wait_for_end(&mut connection).await,
         ConnectionFault::Trickles => {
             connection.write_all(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n").await?;
-            record.answered(place, 200, None);
+            record.answered(position, 200, None);
             loop {
                 connection.write_all(b"1\r\n.\r\n").await?;
                 tokio::time::sleep(TRICKLE_EVERY).await;

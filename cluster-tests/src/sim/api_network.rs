@@ -23,14 +23,11 @@ pub struct ApiNetwork {
     rng: Arc<Mutex<Rng>>,
 }
 
-/// A call of the API.
 #[derive(Debug, Clone)]
 pub struct ApiCall {
-    /// The client.
     pub client: usize,
     /// The number of the node, from 0.
     pub node: usize,
-    /// `PUT`, `POST`, …
     pub method: &'static str,
     /// The path with its query.
     pub path: String,
@@ -43,20 +40,16 @@ pub struct ApiCall {
 }
 
 impl ApiNetwork {
-    /// Creates the network for these nodes.
-    #[must_use]
-    pub fn of(sim_nodes: Arc<Vec<SimNode>>, history: Arc<Mutex<History>>, trace: Trace, rng: Rng) -> Self {
+    pub fn new(sim_nodes: Arc<Vec<SimNode>>, history: Arc<Mutex<History>>, trace: Trace, rng: Rng) -> Self {
         Self { sim_nodes, history, trace, rng: Arc::new(Mutex::new(rng)) }
     }
 
     /// Returns the number of nodes.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.sim_nodes.len()
     }
 
     /// Returns the virtual milliseconds since the start of the run.
-    #[must_use]
     pub fn moment(&self) -> SimMillis {
         self.trace.moment()
     }
@@ -68,26 +61,23 @@ impl ApiNetwork {
 
     /// As [`ApiNetwork::send`], with a condition. Also returns the entity tag of the response.
     pub async fn send_if(&self, call: ApiCall, condition: Option<Condition>) -> (CallResult, Option<String>) {
-        let place = self.begin(&call);
+        let position = self.begin(&call);
         if let Some(condition) = &condition {
-            self.history().conditions.insert(place, condition.clone());
+            self.history().conditions.insert(position, condition.clone());
         }
-        let (outcome, tag) = self.call(place, call, condition).await;
+        let (outcome, tag) = self.call(position, call, condition).await;
         let moment = self.trace.moment();
         let result = match &outcome {
             CallResult::Ok(status, _) => u64::from(*status),
             CallResult::Fail(status, _) => 1_000 + u64::from(*status),
             CallResult::Unknown => 0,
         };
-        self.trace.note("told", &[place as u64, result], || format!("call {place}: {outcome:?}"));
-        self.history().calls[place].ended = Some((moment, outcome.clone()));
+        self.trace.note("told", &[position as u64, result], || format!("call {position}: {outcome:?}"));
+        self.history().calls[position].ended = Some((moment, outcome.clone()));
         (outcome, tag)
     }
 
-    /// Downloads a backup of a node, and adds it to the history.
-    ///
-    /// # Errors
-    /// Returns why the node has given none.
+    /// Downloads a backup of a node, and adds it to the history. The error says why the node returned none.
     pub async fn take_backup(&self, node: usize, within: Duration) -> Result<(), String> {
         let running = self.sim_nodes[node].running().ok_or("it does not run")?;
         let request = Request::get("/v1/backup").body(String::new()).expect("a valid request");
@@ -106,7 +96,7 @@ impl ApiNetwork {
 
     fn begin(&self, call: &ApiCall) -> usize {
         let mut history = self.history();
-        let place = history.calls.len();
+        let position = history.calls.len();
         history.calls.push(Call {
             client: call.client,
             node: call.node,
@@ -117,18 +107,18 @@ impl ApiNetwork {
             sent_at: self.trace.moment(),
             ended: None,
         });
-        self.trace.note("call", &[place as u64, call.node as u64], || {
+        self.trace.note("call", &[position as u64, call.node as u64], || {
             format!(
-                "call {place}: client {} -> machine {}: {} {}",
+                "call {position}: client {} -> machine {}: {} {}",
                 call.client, call.node, call.method, call.path
             )
         });
-        place
+        position
     }
 
     async fn call(
         &self,
-        place: usize,
+        position: usize,
         call: ApiCall,
         condition: Option<Condition>,
     ) -> (CallResult, Option<String>) {
@@ -157,7 +147,7 @@ impl ApiNetwork {
         if let Some(response) = &response
             && let Some(defect) = defect(response.status, &response.body)
         {
-            self.history().defects.push((place, defect));
+            self.history().defects.push((position, defect));
         }
         tokio::time::sleep(back).await;
         match response {

@@ -10,17 +10,14 @@ use campanile_server::history::read_row;
 /// The content of a backup.
 #[derive(Debug, Clone)]
 pub struct OpenedBackup {
-    /// Its state.
     pub machine: Machine,
     /// Its rows with their log index.
     pub rows: Vec<(u64, EventRow)>,
 }
 
 impl OpenedBackup {
-    /// Reads a whole file, and verifies its hash chain and its scheduled times.
-    ///
-    /// # Errors
-    /// Returns why it cannot be restored, or what the verifier has found.
+    /// Reads a whole file, and verifies its hash chain and its scheduled times. The error says why it cannot be
+    /// restored, or what the verifier has found.
     pub fn open(file: &[u8]) -> Result<Self, String> {
         let mut reader = BackupReader::open(file).map_err(|error| error.to_string())?;
         let mut rows = Vec::new();
@@ -41,7 +38,6 @@ impl OpenedBackup {
     }
 
     /// Returns its last log entry.
-    #[must_use]
     pub fn index(&self) -> u64 {
         self.machine.applied().0
     }

@@ -23,12 +23,11 @@ use super::invariants::{self, Findings, Invariant};
 use super::node::SimNode;
 use super::trace::{Trace, digest};
 
-/// Name of the violations that this file finds.
+// The names under which violations are reported.
 const ONE_PAYLOAD: &str = "one entry per term and index";
 const EQUAL_MACHINES: &str = "replicas agree at every index";
 const NO_DEFECT: &str = "no unreadable entry";
 
-/// See the module documentation.
 pub struct LogChecker {
     time: SimTime,
     trace: Trace,
@@ -39,17 +38,16 @@ pub struct LogChecker {
     logs: Vec<BTreeMap<u64, Bytes>>,
     /// The index up to which each node was compared.
     compared: Vec<u64>,
-    /// Since when the log of each node differs from the committed log.
+    /// For each node, the moment since which its log has differed from the committed log.
     differs: Vec<Option<u64>>,
     /// The digest of the entry for each term and index.
     payloads: BTreeMap<(u64, u64), u64>,
     invariants: Vec<Box<dyn Invariant>>,
     /// All rows of the committed log.
     pub rows: Vec<(u64, EventRow)>,
-    /// All violations.
     pub found: Findings,
     steps: u64,
-    met: super::coverage::Reached,
+    branches: super::coverage::Reached,
 }
 
 /// Number of states that are kept for the comparison.
@@ -62,7 +60,6 @@ const PURGED_WITHIN: u64 = 50_000;
 
 impl LogChecker {
     /// Creates a checker for this number of nodes with tables of these sizes.
-    #[must_use]
     pub fn new(machines: usize, capacities: Capacities, time: SimTime, trace: Trace) -> Self {
         Self {
             time,
@@ -78,30 +75,27 @@ impl LogChecker {
             rows: Vec::new(),
             found: Findings::default(),
             steps: 0,
-            met: super::coverage::Reached::new(),
+            branches: super::coverage::Reached::new(),
         }
     }
 
     /// Returns the state after the last committed entry.
-    #[must_use]
     pub fn machine(&self) -> &Machine {
         &self.machine
     }
 
     /// Returns the number of checked commands.
-    #[must_use]
     pub fn steps(&self) -> u64 {
         self.steps
     }
 
-    /// Returns the operations, the full tables and the branches of the product that the log shows.
-    #[must_use]
-    pub fn met(&self) -> &super::coverage::Reached {
-        &self.met
+    /// Returns what the log adds to the coverage: its operations, the tables that were full, and branches of the
+    /// product.
+    pub fn branches(&self) -> &super::coverage::Reached {
+        &self.branches
     }
 
     /// Returns the number of terms in which a leader wrote an entry.
-    #[must_use]
     pub fn terms(&self) -> u64 {
         let mut terms: Vec<u64> = self.payloads.keys().map(|(term, _)| *term).collect();
         terms.dedup();
@@ -113,14 +107,14 @@ impl LogChecker {
         sim_nodes.iter().for_each(|sim_node| self.observe(sim_node));
         for sim_node in sim_nodes {
             if let Some(why) = sim_node.panicked() {
-                self.found.add(NO_DEFECT, || format!("machine {}: {why}", sim_node.place()));
+                self.found.add(NO_DEFECT, || format!("machine {}: {why}", sim_node.number()));
             }
             // Entries that a process had applied when it was killed are committed, and clients may know their results.
             let last = sim_node.take_applied();
             let running = sim_node.running().map(|running| running.consensus.applied().0);
             for applied in last.into_iter().chain(running) {
-                self.advance(sim_node.place(), applied);
-                self.compare(sim_node.place(), applied);
+                self.advance(sim_node.number(), applied);
+                self.compare(sim_node.number(), applied);
             }
         }
     }
@@ -133,11 +127,8 @@ impl LogChecker {
             let own = self.recent.iter().find(|own| own.applied() == view.applied());
             if let Some(own) = own.filter(|own| **own != *view) {
                 self.found.add(EQUAL_MACHINES, || {
-                    let (place, index) = (sim_node.place(), view.applied());
-                    format!(
-                        "machine {place} differs at entry {index}: {}",
-                        invariants::difference(&view, own)
-                    )
+                    let (node, index) = (sim_node.number(), view.applied());
+                    format!("machine {node} differs at entry {index}: {}", invariants::difference(&view, own))
                 });
             }
         }
@@ -150,23 +141,23 @@ impl LogChecker {
 
     /// Reads what was written to a disk.
     fn observe(&mut self, sim_node: &SimNode) {
-        let place = sim_node.place();
+        let node = sim_node.number();
         for change in sim_node.disk().take_changes() {
             match change {
-                LogChange::Written(index, bytes) => self.written(place, index, bytes),
-                LogChange::CutFrom(index) => drop(self.logs[place].split_off(&index)),
+                LogChange::Written(index, bytes) => self.written(node, index, bytes),
+                LogChange::CutFrom(index) => drop(self.logs[node].split_off(&index)),
                 // Keep applied entries for lagging nodes. Entries that a snapshot replaced may never have been
                 // committed.
                 LogChange::Purged(upto) => {
-                    let compared = self.compared[place];
-                    self.logs[place].retain(|index, _| *index <= compared || *index > upto);
+                    let compared = self.compared[node];
+                    self.logs[node].retain(|index, _| *index <= compared || *index > upto);
                 }
             }
         }
     }
 
-    fn written(&mut self, place: usize, index: u64, bytes: Bytes) {
-        let log = &mut self.logs[place];
+    fn written(&mut self, node: usize, index: u64, bytes: Bytes) {
+        let log = &mut self.logs[node];
         if log.last_key_value().is_some_and(|(last, _)| *last >= index) {
             log.split_off(&index);
         }
@@ -176,16 +167,16 @@ impl LogChecker {
         log.insert(index, bytes);
         if known != content {
             self.found.add(ONE_PAYLOAD, || {
-                format!("term {} index {}: machine {place} writes another content", id.0, id.1)
+                format!("term {} index {}: machine {node} writes another content", id.0, id.1)
             });
         }
     }
 
     /// Adds the entries that a node has applied to the committed log.
-    fn advance(&mut self, place: usize, applied: u64) {
+    fn advance(&mut self, node: usize, applied: u64) {
         while self.machine.applied().0 < applied {
             let next = self.machine.applied().0 + 1;
-            let Some(bytes) = self.entry(place, next) else { return };
+            let Some(bytes) = self.entry(node, next) else { return };
             self.committed.insert(next, digest(&bytes));
             self.apply(next, &bytes);
         }
@@ -198,17 +189,18 @@ impl LogChecker {
     ///
     /// A leader with a hanging disk has not written the entry yet. It is then the entry of the latest term that at
     /// least two nodes have; a single copy may be from a leader that lost it.
-    fn entry(&self, place: usize, next: u64) -> Option<Bytes> {
-        let own = &self.logs[place];
+    fn entry(&self, node: usize, next: u64) -> Option<Bytes> {
+        let own = &self.logs[node];
         if let Some(bytes) = own.get(&next) {
             return Some(bytes.clone());
         }
-        let Some((first, met)) = own.range(next..).next() else {
+        let Some((first, first_bytes)) = own.range(next..).next() else {
             let others = self.logs.iter().filter_map(|log| log.get(&next));
             let latest = others.clone().max_by_key(|bytes| entry::log_id(bytes).ok())?;
             return (others.filter(|bytes| *bytes == latest).count() > 1).then(|| latest.clone());
         };
-        let meets = |log: &&BTreeMap<u64, Bytes>| log.get(first) == Some(met) && log.contains_key(&next);
+        let meets =
+            |log: &&BTreeMap<u64, Bytes>| log.get(first) == Some(first_bytes) && log.contains_key(&next);
         self.logs.iter().find(meets).and_then(|log| log.get(&next)).cloned()
     }
 
@@ -230,7 +222,7 @@ impl LogChecker {
             }
             Content::Command(command) => {
                 if command.at == before.clock() && command.at > self.time.at(seen) {
-                    *self.met.entry("log time held back").or_default() += 1;
+                    *self.branches.entry("log time held back").or_default() += 1;
                 }
                 let (reply, rows) = self.machine.apply(LogIndex(index), &command);
                 self.steps += 1;
@@ -242,12 +234,12 @@ impl LogChecker {
                         Rejection::KeyReused => "key reused",
                         _ => "refused",
                     };
-                    *self.met.entry(name).or_default() += 1;
+                    *self.branches.entry(name).or_default() += 1;
                 } else {
-                    *self.met.entry(command.body.name()).or_default() += 1;
+                    *self.branches.entry(command.body.name()).or_default() += 1;
                 }
                 for fill in self.machine.fills().into_iter().filter(|fill| fill.len >= fill.capacity) {
-                    *self.met.entry(fill.table).or_default() += 1;
+                    *self.branches.entry(fill.table).or_default() += 1;
                 }
                 let step = CommittedEntry {
                     index,
@@ -274,27 +266,27 @@ impl LogChecker {
     }
 
     /// Checks that the node's log contains the committed entries up to its applied index.
-    fn compare(&mut self, place: usize, applied: u64) {
+    fn compare(&mut self, node: usize, applied: u64) {
         let upto = applied.min(self.machine.applied().0);
-        let (own, committed) = (&self.logs[place], &self.committed);
+        let (own, committed) = (&self.logs[node], &self.committed);
         let is_other = |index: &u64| own.get(index).map(|own| digest(own)) != committed.get(index).copied();
         let both = |index: &u64| own.contains_key(index) && committed.contains_key(index);
-        let other = (self.compared[place] + 1..=upto).find(|index| both(index) && is_other(index));
+        let other = (self.compared[node] + 1..=upto).find(|index| both(index) && is_other(index));
         if let Some(index) = other {
-            let since = *self.differs[place].get_or_insert(self.trace.moment());
+            let since = *self.differs[node].get_or_insert(self.trace.moment());
             if self.trace.moment() - since < PURGED_WITHIN {
-                self.compared[place] = index - 1;
+                self.compared[node] = index - 1;
                 return;
             }
             self.found.add(ONE_PAYLOAD, || {
-                format!("machine {place} has applied another entry at {index} than was committed")
+                format!("machine {node} has applied another entry at {index} than was committed")
             });
         }
-        self.differs[place] = None;
-        self.compared[place] = self.compared[place].max(upto);
+        self.differs[node] = None;
+        self.compared[node] = self.compared[node].max(upto);
         let old = upto.saturating_sub(TAIL);
-        if self.logs[place].first_key_value().is_some_and(|(first, _)| *first + TAIL < old) {
-            self.logs[place] = self.logs[place].split_off(&old);
+        if self.logs[node].first_key_value().is_some_and(|(first, _)| *first + TAIL < old) {
+            self.logs[node] = self.logs[node].split_off(&old);
         }
     }
 }

@@ -16,25 +16,21 @@ pub struct SimTime {
 
 impl SimTime {
     /// Starts at `base`.
-    #[must_use]
     pub fn begin(base: Timestamp) -> Self {
         Self { base, began: Instant::now() }
     }
 
     /// Returns the current time.
-    #[must_use]
     pub fn now(&self) -> Timestamp {
         self.at(self.moment())
     }
 
     /// Returns the time at a moment of the run.
-    #[must_use]
     pub fn at(&self, moment: u64) -> Timestamp {
         Timestamp::from_millis(self.base.as_millis() + moment as i64)
     }
 
     /// Returns the virtual milliseconds since the start of the run.
-    #[must_use]
     pub fn moment(&self) -> u64 {
         self.began.elapsed().as_millis() as u64
     }
@@ -58,14 +54,12 @@ pub struct NodeClock {
 
 impl NodeClock {
     /// Creates a correct clock. It is never freed, because nodes copy the reference.
-    #[must_use]
-    pub fn right(time: SimTime) -> &'static Self {
+    pub fn accurate(time: SimTime) -> &'static Self {
         let clock = Self { time, ahead: 0.into(), drift: 0.into(), since: time.micros().into() };
         Box::leak(Box::new(clock))
     }
 
     /// Returns the offset to true time in milliseconds; negative if the clock is behind.
-    #[must_use]
     pub fn ahead_millis(&self) -> i64 {
         self.ahead_at(self.time.micros()).div_euclid(1_000)
     }

@@ -16,7 +16,6 @@ use super::trace::Trace;
 use super::webhook_receivers::Receivers;
 use crate::seed::Seed;
 
-/// See the module documentation.
 pub(super) struct SimCluster {
     /// The founders come first.
     pub(super) sim_nodes: Arc<Vec<SimNode>>,
@@ -44,29 +43,29 @@ impl SimCluster {
         let receivers = Receivers::new(seed.rng("receivers"), Arc::clone(&history), trace.clone());
         let addresses: Vec<String> = (1..=machines).map(|n| format!("machine-{n}:7400")).collect();
         let on_applied = Arc::new(Notify::new());
-        let sim_nodes = addresses.iter().enumerate().map(|(place, address)| {
+        let sim_nodes = addresses.iter().enumerate().map(|(number, address)| {
             // Founders know the founders. Other nodes know the founders and themselves.
             let mut peers = addresses[..FOUNDERS].to_vec();
-            if place >= FOUNDERS {
+            if number >= FOUNDERS {
                 peers.push(address.clone());
             }
             let environment = Environment {
                 net: net.clone(),
-                exit: receivers.exit(),
+                webhook_transport: receivers.webhook_transport(),
                 messages: Some(receivers.messages()),
                 trace: trace.clone(),
                 peers: Arc::new(peers),
                 settings,
                 on_applied: Arc::clone(&on_applied),
             };
-            let data = folder.path().join(format!("machine-{place}"));
-            let disk = Disk::new(place as u64, &data, seed.rng(&format!("disk {place}")), trace.clone());
-            let clock = NodeClock::right(time);
-            SimNode::new(place, address, disk, clock, environment, seed.rng(&format!("machine {place}")))
+            let data = folder.path().join(format!("machine-{number}"));
+            let disk = Disk::new(number as u64, &data, seed.rng(&format!("disk {number}")), trace.clone());
+            let clock = NodeClock::accurate(time);
+            SimNode::new(number, address, disk, clock, environment, seed.rng(&format!("machine {number}")))
         });
         let sim_nodes: Arc<Vec<SimNode>> = Arc::new(sim_nodes.collect());
         let api_network =
-            ApiNetwork::of(Arc::clone(&sim_nodes), Arc::clone(&history), trace.clone(), seed.rng("doors"));
+            ApiNetwork::new(Arc::clone(&sim_nodes), Arc::clone(&history), trace.clone(), seed.rng("doors"));
         Self { sim_nodes, net, api_network, history, on_applied, folder }
     }
 }

@@ -15,7 +15,6 @@ use super::history::{CallResult, History};
 pub type Reached = BTreeMap<&'static str, u64>;
 
 /// Returns the branches that a run has reached.
-#[must_use]
 pub fn reached(rows: &[(u64, EventRow)], history: &History, met: &Reached) -> Reached {
     let mut reached = met.clone();
     let mut note = |name| *reached.entry(name).or_default() += 1;
@@ -125,7 +124,6 @@ pub const WANTED: &[&str] = &[
 ];
 
 /// Returns the faults and branches that a sweep with these kinds of faults has not reached.
-#[must_use]
 pub fn missing(
     faults: &BTreeMap<FaultKind, u64>,
     reached: &Reached,
@@ -133,7 +131,8 @@ pub fn missing(
 ) -> Vec<&'static str> {
     let absent = kinds.iter().filter(|kind| !faults.contains_key(kind));
     let tables: Vec<&str> = Machine::default().fills().iter().map(|fill| fill.table).collect();
-    // These belong to a restored cluster, whose log has no trace. The random transcripts of `core` reach them.
+    // These occur only in a restored cluster, whose log the checker does not follow. The random transcripts of `core`
+    // cover them.
     let operations =
         Operation::NAMES.iter().filter(|name| !["record_restore", "release_restore"].contains(name));
     let wanted = WANTED.iter().chain(operations).chain(&tables).chain(super::workload::WANTED);

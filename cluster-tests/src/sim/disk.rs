@@ -24,9 +24,9 @@ use crate::seed::Rng;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskBehavior {
     /// Minimum duration of a sync.
-    pub least: Duration,
+    pub min_sync: Duration,
     /// Maximum duration of a sync.
-    pub most: Duration,
+    pub max_sync: Duration,
     /// No operation ends.
     pub hangs: bool,
     /// Writes fail because the disk is full.
@@ -36,8 +36,8 @@ pub struct DiskBehavior {
 impl Default for DiskBehavior {
     /// An SSD.
     fn default() -> Self {
-        let (least, most) = (Duration::from_micros(300), Duration::from_micros(1_500));
-        Self { least, most, hangs: false, full: false }
+        let (min_sync, max_sync) = (Duration::from_micros(300), Duration::from_micros(1_500));
+        Self { min_sync, max_sync, hangs: false, full: false }
     }
 }
 
@@ -46,7 +46,7 @@ impl Default for DiskBehavior {
 pub struct Disk(Arc<Shared>);
 
 struct Shared {
-    place: u64,
+    number: u64,
     folder: PathBuf,
     trace: Trace,
     inner: Mutex<Inner>,
@@ -75,7 +75,6 @@ pub(super) fn folder() -> tempfile::TempDir {
     made.expect("a directory for the files of a world")
 }
 
-/// A change of a log.
 #[derive(Debug, Clone)]
 pub enum LogChange {
     /// An entry was written at this index, and all later ones were removed.
@@ -88,38 +87,31 @@ pub enum LogChange {
 
 impl Disk {
     /// Creates an empty disk with its files in `folder`.
-    #[must_use]
-    pub fn new(place: u64, folder: &Path, rng: Rng, trace: Trace) -> Self {
+    pub fn new(number: u64, folder: &Path, rng: Rng, trace: Trace) -> Self {
         let inner = Mutex::new(Inner { rng, log: MemoryDisk::default(), changes: Vec::new() });
         let behavior = watch::Sender::new(DiskBehavior::default());
-        Self(Arc::new(Shared { place, folder: folder.to_owned(), trace, inner, behavior }))
+        Self(Arc::new(Shared { number, folder: folder.to_owned(), trace, inner, behavior }))
     }
 
     /// Returns the directory of the files.
-    #[must_use]
     pub fn folder(&self) -> &Path {
         &self.0.folder
     }
 
-    /// Returns the current behavior.
-    #[must_use]
     pub fn behavior(&self) -> DiskBehavior {
         *self.0.behavior.borrow()
     }
 
-    /// Sets the behavior.
-    pub fn behave(&self, behavior: DiskBehavior) {
+    pub fn set_behavior(&self, behavior: DiskBehavior) {
         self.0.behavior.send_replace(behavior);
     }
 
     /// Returns the changes of the log since the last call, in order.
-    #[must_use]
     pub fn take_changes(&self) -> Vec<LogChange> {
         std::mem::take(&mut self.lock().changes)
     }
 
     /// Returns the entries in the log up to `index`.
-    #[must_use]
     pub fn entries_up_to(&self, index: u64) -> Vec<Entry> {
         let log = MemoryLog::open(&self.lock().log);
         // After a node has installed a snapshot, its log begins after the snapshot.
@@ -153,7 +145,6 @@ impl Disk {
     }
 
     /// Copies the disk, as a snapshot of a volume does.
-    #[must_use]
     pub fn copy(&self) -> DiskCopy {
         let files = folder();
         copy_directory(&self.0.folder, files.path());
@@ -161,9 +152,6 @@ impl Disk {
     }
 
     /// Replaces everything by a copy.
-    ///
-    /// # Panics
-    /// If the files cannot be removed.
     pub fn put_back(&self, copy: &DiskCopy) {
         std::fs::remove_dir_all(&self.0.folder).expect("the files of a simulated node can be removed");
         copy_directory(copy.files.path(), &self.0.folder);
@@ -171,12 +159,12 @@ impl Disk {
     }
 
     /// Returns a function that opens the log on this disk for any directory.
-    #[must_use]
     pub fn opener(&self) -> LogOpener {
         let disk = self.clone();
         Arc::new(move |_| {
             let mut inner = disk.lock();
-            // The log is not in the directory, so it was not moved aside with it.
+            // A node moves a damaged data directory aside. The simulated log is in memory, so it must be dropped
+            // separately.
             if std::fs::remove_dir_all(disk.0.folder.with_extension("damaged-1")).is_ok() {
                 inner.log = MemoryDisk::default();
             }
@@ -187,12 +175,11 @@ impl Disk {
             if log.bounds().purged.is_some() {
                 disk.0.trace.reach("restart from snapshot");
             }
-            Ok(Box::new(Watched { disk: disk.clone(), log }))
+            Ok(Box::new(RecordingLog { disk: disk.clone(), log }))
         })
     }
 
     /// Starts a log whose writer is a task of the process that opens it.
-    #[must_use]
     pub fn starter(&self) -> LogStarter {
         let disk = self.clone();
         Arc::new(move |store| {
@@ -204,15 +191,15 @@ impl Disk {
 
     /// Writes batches until the log is closed.
     async fn write(self, mut writer: Writer) {
-        let bell = Arc::new(Notify::new());
-        let ringing = Arc::clone(&bell);
-        writer.set_waker(Box::new(move || ringing.notify_one()));
+        let wakeup = Arc::new(Notify::new());
+        let waker = Arc::clone(&wakeup);
+        writer.set_waker(Box::new(move || waker.notify_one()));
         loop {
             while writer.has_work() {
                 let written = writer.write();
-                self.works().await;
+                self.wait_for_sync().await;
                 if let Some(written) = written {
-                    self.0.trace.note("sync", &[self.0.place], || format!("disk {}", self.0.place));
+                    self.0.trace.note("sync", &[self.0.number], || format!("disk {}", self.0.number));
                     writer.sync(written);
                 }
                 // Purges do not wait for a sync.
@@ -221,14 +208,14 @@ impl Disk {
             if writer.is_finished() {
                 return;
             }
-            bell.notified().await;
+            wakeup.notified().await;
         }
     }
 
     /// Waits as long as a sync takes.
-    async fn works(&self) {
+    async fn wait_for_sync(&self) {
         let behavior = self.behavior();
-        let took = self.lock().rng.between(behavior.least, behavior.most);
+        let took = self.lock().rng.between(behavior.min_sync, behavior.max_sync);
         tokio::time::sleep(took).await;
         let mut behavior = self.0.behavior.subscribe();
         // The disk owns the sender, so this cannot fail.
@@ -241,12 +228,12 @@ impl Disk {
 }
 
 /// A log that records its changes, and fails if the disk is full.
-struct Watched {
+struct RecordingLog {
     disk: Disk,
     log: MemoryLog,
 }
 
-impl LogStore for Watched {
+impl LogStore for RecordingLog {
     fn bounds(&self) -> Bounds {
         self.log.bounds()
     }

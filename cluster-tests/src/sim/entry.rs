@@ -10,15 +10,11 @@ use campanile_raft::versioned;
 use campanile_storage::codec::{CodecError, Kind};
 use serde::Deserialize;
 
-/// A log entry.
 pub(super) struct Entry {
-    /// Its term.
     pub(super) term: u64,
-    /// The content of the entry.
     pub(super) content: Content,
 }
 
-/// The content of an entry.
 pub(super) enum Content {
     /// No content. A new leader begins its term with such an entry.
     Blank,
@@ -53,9 +49,6 @@ struct Members {
     nodes: Vec<(u64, (String, String))>,
 }
 
-/// Decodes an entry.
-///
-/// # Errors
 /// Fails if the bytes are not an entry, or if its command has a newer format version.
 pub(super) fn decode(bytes: &Bytes) -> Result<Entry, CodecError> {
     let Head { term, content, .. } = head(bytes)?;
@@ -75,9 +68,6 @@ pub(super) fn decode(bytes: &Bytes) -> Result<Entry, CodecError> {
 }
 
 /// Decodes the term and the index of an entry.
-///
-/// # Errors
-/// Fails if the bytes are not an entry.
 pub(super) fn log_id(bytes: &Bytes) -> Result<(u64, u64), CodecError> {
     head(bytes).map(|head| (head.term, head.index))
 }

@@ -10,48 +10,40 @@ pub struct Fault {
     pub at: u64,
     /// Duration in milliseconds. A killed process is started again after it.
     pub lasts: u64,
-    /// The kind.
     pub kind: FaultKind,
     /// The target. `Leader` is resolved when the fault starts.
     pub target: Target,
 }
 
-/// The target of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
     /// The current leader. If there is none, the fault is skipped.
     Leader,
     /// The node with this number.
-    Place(usize),
+    Node(usize),
 }
 
 macro_rules! kinds {
     ($($(#[doc = $doc:literal])+ $kind:ident $name:literal,)+) => {
-        /// The kinds of faults.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum FaultKind { $($(#[doc = $doc])+ $kind,)+ }
 
         impl FaultKind {
-            /// All kinds.
             pub const ALL: &[Self] = &[$(Self::$kind,)+];
 
             /// Returns the name, as in tables and in `FAULTS=`.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$kind => $name,)+ }
             }
 
-            /// Parses a comma-separated list of names.
-            ///
-            /// # Errors
-            /// Returns the first unknown name.
+            /// Parses a comma-separated list of names. Fails with the first unknown name.
             pub fn named(list: &str) -> Result<Vec<Self>, String> {
-                let named = |name: &str| Self::of(name).ok_or_else(|| name.to_owned());
+                let named = |name: &str| Self::from_name(name).ok_or_else(|| name.to_owned());
                 list.split(',').map(str::trim).map(named).collect()
             }
 
             /// Returns the kind with this name.
-            fn of(name: &str) -> Option<Self> {
+            fn from_name(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|kind| kind.name() == name)
             }
         }
@@ -74,13 +66,13 @@ kinds! {
     /// A founder runs with its disk from an earlier cluster with the same name and addresses, then with its own again.
     ForeignDisk "disk of another cluster",
     /// A process is stopped for longer than any leadership lease.
-    Freeze "pause past lease",
+    Pause "pause past lease",
     /// A node can neither send nor receive.
     Isolate "isolate node",
     /// A node cannot send.
-    Mute "outbound partition",
+    OutboundPartition "outbound partition",
     /// A node cannot receive.
-    Deaf "inbound partition",
+    InboundPartition "inbound partition",
     /// One link fails in both directions.
     Link "link partition",
     /// One link fails in one direction.
@@ -96,11 +88,11 @@ kinds! {
     /// Packets are lost on all links.
     Lossy "packet loss",
     /// Packets are duplicated and reordered on all links.
-    Twice "packet duplication and reordering",
+    Duplication "packet duplication and reordering",
     /// All links are slow.
     SlowNetwork "slow network",
     /// All links have a round trip of 200 ms.
-    Distance "long delays",
+    LongDelays "long delays",
     /// A clock is set ahead, within the allowed limit or beyond it.
     ClockAhead "clock ahead",
     /// A clock is set back.
@@ -113,18 +105,18 @@ kinds! {
     ClockLeapMost "most clocks a year ahead",
     /// All clocks are a year ahead for some seconds.
     ClockLeapAll "all clocks a year ahead",
-    /// A disk is slow.
+    /// Each sync of a disk takes 20 to 250 ms.
     DiskSlow "slow disk",
     /// No disk operation ends.
     DiskHang "hanging disk",
-    /// A disk is full.
+    /// Writes to the log fail because the disk is full.
     DiskFull "full disk",
     /// Clients open more connections than a node allows, and send nothing.
-    Silent "silent connections",
+    SilentConnections "silent connections",
     /// The leadership is transferred.
     Transfer "leader transfer",
     /// A node creates a snapshot.
-    Image "snapshot",
+    Snapshot "snapshot",
     /// A node is shut down and started again.
     Restart "graceful restart",
     /// A node joins the cluster.
@@ -132,19 +124,19 @@ kinds! {
     /// A node is removed from the cluster.
     Leave "remove node",
     /// The leader is killed during a membership change.
-    HalfChange "kill leader during membership change",
+    KillDuringMembershipChange "kill leader during membership change",
     /// A node runs an earlier release and is upgraded later. It lacks a time zone and the newer format versions.
-    Older "older version",
+    OlderVersion "older version",
 }
 
 impl FaultKind {
     /// Returns how often this kind is drawn, relative to the others.
     pub(super) const fn weight(self) -> u64 {
         match self {
-            Self::Kill | Self::Transfer | Self::Freeze => 8,
+            Self::Kill | Self::Transfer | Self::Pause => 8,
             Self::PowerCut | Self::Isolate => 6,
             Self::KillAll | Self::PowerCutAll | Self::Replace | Self::OldCopy | Self::ForeignDisk => 2,
-            Self::Join | Self::Leave | Self::HalfChange | Self::Older => 2,
+            Self::Join | Self::Leave | Self::KillDuringMembershipChange | Self::OlderVersion => 2,
             _ => 4,
         }
     }
@@ -154,9 +146,9 @@ impl FaultKind {
         match self {
             Self::Kill | Self::PowerCut | Self::KillAll | Self::PowerCutAll | Self::Restart => 6_000,
             Self::Replace => 3_000,
-            Self::Transfer | Self::Image | Self::Join | Self::Leave => 100,
+            Self::Transfer | Self::Snapshot | Self::Join | Self::Leave => 100,
             Self::DiskHang => 45_000,
-            Self::ForeignDisk | Self::Distance => 20_000,
+            Self::ForeignDisk | Self::LongDelays => 20_000,
             Self::ClockAhead | Self::ClockBack | Self::ClockDrift => 30_000,
             Self::ClockLeap | Self::ClockLeapMost | Self::ClockLeapAll => 30_000,
             _ => 12_000,
@@ -170,7 +162,7 @@ impl fmt::Display for Fault {
         let Self { at, lasts, kind, target } = self;
         let target = match target {
             Target::Leader => "leader".to_owned(),
-            Target::Place(place) => place.to_string(),
+            Target::Node(number) => number.to_string(),
         };
         write!(out, "{:.3}, {}, {target}, {:.3}", *at as f64 / 1e3, kind.name(), *lasts as f64 / 1e3)
     }
@@ -189,9 +181,9 @@ impl FromStr for Fault {
         };
         let target = match target {
             "leader" => Target::Leader,
-            place => Target::Place(place.parse().map_err(|_| wrong())?),
+            number => Target::Node(number.parse().map_err(|_| wrong())?),
         };
-        let kind = FaultKind::of(kind).ok_or_else(wrong)?;
+        let kind = FaultKind::from_name(kind).ok_or_else(wrong)?;
         Ok(Self { at: millis(at)?, lasts: millis(lasts)?, kind, target })
     }
 }

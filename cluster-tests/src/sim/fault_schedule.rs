@@ -12,7 +12,7 @@ pub const FOUNDERS: usize = 3;
 /// Number of all nodes; the others may join later.
 pub const MACHINES: usize = 5;
 /// No fault starts earlier, so that the cluster can form. In milliseconds.
-const CALM: u64 = 8_000;
+const FIRST_FAULT_AFTER: u64 = 8_000;
 
 /// The faults of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -24,18 +24,16 @@ pub struct FaultSchedule {
 }
 
 /// Returns when the faults of a run end, in milliseconds.
-#[must_use]
 pub const fn healed_at(minutes: u64) -> u64 {
     minutes * 60_000 * 7 / 10
 }
 
 impl FaultSchedule {
     /// Draws the schedule of a seed.
-    #[must_use]
     pub fn drawn(seed: u64, minutes: u64, kinds: &[FaultKind]) -> Self {
         let (seed, until) = (Seed(seed), healed_at(minutes));
         let mut faults = drawn(&mut seed.rng("faults"), until, kinds);
-        if kinds.contains(&FaultKind::Older) {
+        if kinds.contains(&FaultKind::OlderVersion) {
             let old = older(&mut seed.rng("older"), until);
             faults.splice(0..0, old);
         }
@@ -83,15 +81,15 @@ fn older(rng: &mut Rng, until: u64) -> Vec<Fault> {
     let count = [0, 0, 1, 2][rng.below(4) as usize];
     let first = rng.below(FOUNDERS as u64) as usize;
     let old = (0..count).map(|n| {
-        let target = Target::Place((first + n) % FOUNDERS);
-        Fault { at: 0, lasts: (5_000 + rng.below(until)).min(until), kind: FaultKind::Older, target }
+        let target = Target::Node((first + n) % FOUNDERS);
+        Fault { at: 0, lasts: (5_000 + rng.below(until)).min(until), kind: FaultKind::OlderVersion, target }
     });
     old.collect()
 }
 
 fn drawn(rng: &mut Rng, until: u64, kinds: &[FaultKind]) -> Vec<Fault> {
     let total: u64 = kinds.iter().map(|kind| kind.weight()).sum();
-    let (mut plan, mut at) = (Vec::new(), CALM);
+    let (mut plan, mut at) = (Vec::new(), FIRST_FAULT_AFTER);
     if total == 0 {
         return plan;
     }
@@ -113,7 +111,7 @@ fn drawn(rng: &mut Rng, until: u64, kinds: &[FaultKind]) -> Vec<Fault> {
         let kind = kind.unwrap_or(kinds[0]);
         let target = match rng.below(10) {
             0..6 => Target::Leader,
-            _ => Target::Place(rng.below(MACHINES as u64) as usize),
+            _ => Target::Node(rng.below(MACHINES as u64) as usize),
         };
         let lasts = (100 + rng.below(kind.longest())).min(until.saturating_sub(at));
         plan.push(Fault { at, lasts, kind, target });

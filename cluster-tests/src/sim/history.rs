@@ -27,13 +27,11 @@ pub type SimMillis = u64;
 pub struct CommittedEntry<'a> {
     /// Its log index.
     pub index: u64,
-    /// Its term.
     pub term: u64,
     /// When the first node had applied it.
     pub seen: SimMillis,
     /// The true time at that moment.
     pub now: Timestamp,
-    /// The command.
     pub command: &'a Command,
     /// The state before the entry.
     pub before: &'a Machine,
@@ -52,7 +50,6 @@ pub struct Call {
     pub client: usize,
     /// The number of the called node, from 0.
     pub node: usize,
-    /// `PUT`, `POST`, …
     pub method: &'static str,
     /// The path with its query.
     pub path: String,
@@ -73,7 +70,7 @@ pub enum CallResult {
     Ok(u16, Value),
     /// It was certainly not applied: the status and the error code.
     Fail(u16, String),
-    /// The result is unknown: no response, or an error that does not tell.
+    /// The result is unknown: there was no response, or an error that leaves open whether the call was applied.
     Unknown,
 }
 
@@ -84,7 +81,6 @@ pub struct WebhookRequest {
     pub node: u64,
     /// The firing, from the request header.
     pub firing: FiringId,
-    /// The attempt.
     pub attempt: u32,
     /// The fencing token.
     pub token: u64,
@@ -98,10 +94,10 @@ pub struct WebhookRequest {
     pub answered: Option<u16>,
 }
 
-/// A message to people that a node sent.
+/// An alert that a node sent to a notification channel.
 #[derive(Debug, Clone)]
 pub struct Message {
-    /// The URL of the recipient.
+    /// The URL of the notification channel.
     pub url: String,
     /// The body: a `NotifyMessage`, or what Slack or PagerDuty expects.
     pub body: Value,
@@ -120,7 +116,6 @@ pub struct Backup {
     pub node: usize,
     /// When it was received.
     pub taken_at: SimMillis,
-    /// The file.
     pub file: Vec<u8>,
     /// Its content, or why it does not open.
     pub opened: Result<OpenedBackup, String>,
@@ -140,15 +135,12 @@ pub enum Condition {
 pub struct LeaseHistory {
     /// The number of the worker, as in [`Call::client`].
     pub worker: usize,
-    /// The queue.
     pub queue: String,
     /// The lease id.
     pub lease: String,
-    /// The firing.
     pub firing: FiringId,
     /// Its schedule, `namespace/name`.
     pub schedule: String,
-    /// The attempt.
     pub attempt: u32,
     /// The fencing token.
     pub token: u64,
@@ -209,7 +201,7 @@ pub struct History {
     pub leases: Vec<LeaseHistory>,
     /// All webhook requests, in the order in which they were sent.
     pub sends: Vec<WebhookRequest>,
-    /// All messages to people, in the order in which they were sent.
+    /// All alerts, in the order in which they were sent.
     pub messages: Vec<Message>,
     /// All backups, in the order in which they were received.
     pub backups: Vec<Backup>,

@@ -1,92 +1,52 @@
 //! The invariants that every run must satisfy, one in each file.
 //!
 //! Invariants see the committed log as the checker applies it, and the calls and requests of the run. They never read
-//! from a node. A fault excuses a violation only through the [`History`](super::history::History) or the [`Bounds`].
-
-mod unique_firing;
-
-mod no_unscheduled_firing;
-
-mod firing_order;
-
-mod never_early;
-
-mod no_missed_time;
-
-mod catch_up_policy;
-
-mod paused_schedules;
-
-mod overlap_policy;
-
-mod monotonic_log_time;
-
-mod leader_epochs;
-
-mod rejections_change_nothing;
-
-mod state_machine;
-
-mod size_limits;
-
-mod lease_exclusivity;
-
-mod settle_fencing;
-
-mod exclusive_attempts;
-
-mod success_is_final;
-
-mod firing_ends_once;
-
-mod begin_before_send;
-
-mod at_least_once;
-
-mod at_most_once;
-
-mod queue_limits;
-
-mod chained_firings;
+//! from a node. An invariant learns of faults, and so tolerates their effects, only through the
+//! [`History`](super::history::History) or the [`Bounds`].
 
 mod after_starts_once;
-
-mod timers_fire_once;
-
-mod freezes_hold;
-
-mod namespace_limits;
-
-mod worker_selection;
-
-mod undone_work;
-
-mod trouble_is_reported;
-
-mod no_false_alarm;
-
-mod dropped_keys;
-
-mod effect_once;
-
-mod replies_by_key;
-
-mod idempotency_keys;
-
-mod durable_writes;
-
-mod durable_settles;
-
-mod linearizability;
-
-mod ledgers_match;
-
-mod verify_agrees;
-
+mod at_least_once;
+mod at_most_once;
 mod backups_open;
-
+mod begin_before_send;
+mod catch_up_policy;
+mod chained_firings;
+mod dropped_keys;
+mod durable_settles;
+mod durable_writes;
+mod effect_once;
+mod exclusive_attempts;
+mod firing_ends_once;
+mod firing_order;
+mod freezes_hold;
+mod idempotency_keys;
+mod leader_epochs;
+mod lease_exclusivity;
+mod ledgers_match;
+mod linearizability;
+mod monotonic_log_time;
+mod namespace_limits;
+mod never_early;
+mod no_false_alarm;
+mod no_missed_time;
+mod no_unscheduled_firing;
+mod overlap_policy;
+mod paused_schedules;
+mod queue_limits;
+mod rejections_change_nothing;
+mod replies_by_key;
 mod restore_continues;
 mod restore_repeats_nothing;
+mod settle_fencing;
+mod size_limits;
+mod state_machine;
+mod success_is_final;
+mod timers_fire_once;
+mod trouble_is_reported;
+mod undone_work;
+mod unique_firing;
+mod verify_agrees;
+mod worker_selection;
 
 #[cfg(test)]
 mod detects_violations;
@@ -132,7 +92,6 @@ pub struct Findings {
 const MAX_DETAILS: usize = 5;
 
 impl Findings {
-    /// Adds a violation.
     pub fn add(&mut self, name: &'static str, what: impl FnOnce() -> String) {
         self.count += 1;
         if self.details.iter().filter(|(known, _)| *known == name).count() < MAX_DETAILS {
@@ -141,7 +100,6 @@ impl Findings {
     }
 
     /// Returns whether there is no violation.
-    #[must_use]
     pub const fn is_clean(&self) -> bool {
         self.count == 0
     }
@@ -160,14 +118,14 @@ pub struct Bounds {
     pub stall: Span,
     /// Maximum delay until the checker sees an applied entry.
     pub watch: Span,
-    /// Setting of the cluster: later times than this are never missed.
+    /// Setting of the cluster: a scheduled time that is less late than this always fires, whatever the catch-up policy.
     pub failover_grace: Span,
-    /// Setting of the cluster: how many missed times of one schedule can fire at once.
+    /// Setting of the cluster: how many missed times of one schedule can fire in one decision.
     pub max_catch_up: usize,
     /// Setting of the cluster: about how many times fit into a tick.
     pub instants_per_tick: usize,
     /// Setting of the cluster: how long due work can wait before its schedule is unhealthy.
-    pub patience: Span,
+    pub grace_period: Span,
 }
 
 impl Default for Bounds {
@@ -181,19 +139,17 @@ impl Default for Bounds {
             failover_grace: Span::from_secs(30),
             max_catch_up: 1_000,
             instants_per_tick: 3_000,
-            patience: NodeSettings::default().pace.grace_period,
+            grace_period: NodeSettings::default().pace.grace_period,
         }
     }
 }
 
 /// Returns all invariants with the default bounds.
-#[must_use]
 pub fn all() -> Vec<Box<dyn Invariant>> {
     with(Bounds::default())
 }
 
 /// Returns all invariants with these bounds.
-#[must_use]
 pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(unique_firing::UniqueFiring::default()),
@@ -238,7 +194,6 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
 }
 
 /// Describes where two states begin to differ.
-#[must_use]
 pub fn difference(found: &Machine, expected: &Machine) -> String {
     let [found, expected] = [found, expected].map(|machine| format!("{machine:?}"));
     let equal = found.chars().zip(expected.chars()).take_while(|(one, other)| one == other).count();
@@ -258,7 +213,7 @@ fn is_admitted(step: &CommittedEntry<'_>) -> bool {
 
 /// Returns the firing of a row if it was scheduled, and the revision of its schedule. If a scheduled time has a
 /// firing for each worker, returns only the first one.
-fn by_plan(row: &EventRow) -> Option<(FiringId, Revision, FiringKind)> {
+fn scheduled_firing(row: &EventRow) -> Option<(FiringId, Revision, FiringKind)> {
     match row.event {
         Event::Fired {
             firing, revision, kind: kind @ (FiringKind::Scheduled | FiringKind::CatchUp), ..
@@ -267,8 +222,9 @@ fn by_plan(row: &EventRow) -> Option<(FiringId, Revision, FiringKind)> {
     }
 }
 
-/// Returns the definition that a firing of this entry runs with. Only a notification has another one than its schedule,
-/// and none begins and ends in one entry.
+/// Returns the definition that a firing of this entry runs with. A firing that begins and ends within the entry is in
+/// neither state, so the definition of its schedule is used. That would be wrong only for a notification, which never
+/// ends so early.
 fn definition_of<'a>(step: &CommittedEntry<'a>, id: FiringId) -> Option<&'a Definition> {
     let firing = step.before.firing(id).or_else(|| step.after.firing(id));
     firing.map(|firing| &*firing.definition).or_else(|| Some(&*step.before.schedule(id.uid)?.definition))
@@ -279,7 +235,8 @@ fn expects_ping(step: &CommittedEntry<'_>, id: FiringId) -> bool {
     definition_of(step, id).is_some_and(|definition| definition.target.ping().is_some())
 }
 
-/// Returns whether a firing is one of those for each worker, and not the first of its time in this entry.
+/// With `deliver: every_worker`, one scheduled time creates a firing for each worker. Returns whether this is one of
+/// them other than the first, so that the caller can count the time once.
 fn is_for_further_worker(step: &CommittedEntry<'_>, id: FiringId) -> bool {
     let mut assigned = step.rows.iter().filter_map(|row| match row.event {
         Event::WorkerAssigned { firing, .. } => Some(firing),

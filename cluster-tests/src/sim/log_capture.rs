@@ -110,7 +110,6 @@ impl Subscriber for LogCapture {
     fn exit(&self, _: &Id) {}
 }
 
-/// The text of an event.
 #[derive(Default)]
 struct EventText {
     message: String,

@@ -1,8 +1,8 @@
 //! Tests the simulation with known bugs (mutants), which are enabled one at a time.
 //!
-//! A mutant is also active in the checker's state machine, as a real bug would be. So a bug that all replicas share must
-//! violate an invariant of the domain. If no seed shows the violation that [`expected`] names, the simulation lacks a
-//! fault, a branch or an invariant. [`Mutant`] documents where each bug is.
+//! A mutant is also active in the checker's state machine, as a real bug would be. So a bug that all replicas share
+//! must violate an invariant of the domain. If no seed shows the violation that [`expected`] names, the simulation
+//! lacks a fault, a branch or an invariant. [`Mutant`] documents where each bug is.
 
 use campanile_core::mutant::Mutant;
 
@@ -11,11 +11,10 @@ use super::invariants::Findings;
 /// The environment variable with the names of the mutants, separated by spaces, or `all`.
 pub const VARIABLE: &str = "MUTANT";
 
-/// Returns the name of the invariant that must detect a mutant. `None` for a bug of a rule that one state machine shows
-/// alone, which the random transcripts of `core` must find.
+/// Returns the name of the invariant that must detect a mutant. `None` for a bug that needs no cluster to show, which
+/// the random transcripts of `core` must find instead.
 ///
 /// Only bugs that make replicas differ may expect a comparison of nodes with the checker.
-#[must_use]
 pub const fn expected(mutant: Mutant) -> Option<&'static str> {
     Some(match mutant {
         Mutant::NoDuplicateRefusal => "one firing per identity",
@@ -43,16 +42,12 @@ pub const fn expected(mutant: Mutant) -> Option<&'static str> {
 }
 
 /// Returns whether the violations of a run include the one that is expected of this mutant.
-#[must_use]
 pub fn is_detected(mutant: Mutant, found: &Findings) -> bool {
     found.details.iter().any(|(name, _)| Some(*name) == expected(mutant))
 }
 
-/// Returns the mutants that the environment requests.
-///
-/// # Errors
-/// If a name is unknown, or this build has no mutants.
-pub fn asked_for() -> Result<Vec<Mutant>, String> {
+/// Returns the mutants that the environment requests. Fails if a name is unknown, or this build has no mutants.
+pub fn requested() -> Result<Vec<Mutant>, String> {
     match std::env::var(VARIABLE) {
         Ok(_) if !cfg!(feature = "mutants") => Err("this build has no mutants: run `make mutants`".into()),
         Ok(names) => named(&names),

@@ -5,28 +5,26 @@
 //!   sender ── request ──> [link] ──> handler, a task of the receiving process ── response ──> [link] ──> sender
 //! ```
 //! A packet is delivered even if its sender dies. If a link is cut, the sender notices only by its own timeout, or when
-//! a ping would fail (2 s). A node without a running process refuses connections at once.
+//! a ping would fail (2 s). A node without a running process refuses connections immediately.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use campanile_raft::runtime::SimProcess;
-use campanile_raft::transport::Purpose;
 use campanile_raft::transport::handshake::Credentials;
 use campanile_raft::transport::network::{
-    Body, Handler, Listener, Network, Request, RequestFailed, Response, read_body,
+    Body, Handler, Listener, Network, Request, RequestFailed, Response, buffer_response, full_body, read_body,
 };
+use campanile_raft::transport::{KEEP_ALIVE, Purpose, path};
+use campanile_server::peer::forward_frame;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::trace::Trace;
+use super::trace::{Trace, digest};
 use crate::seed::Rng;
-
-mod packet;
-
-use packet::{Packet, patience};
 
 /// The conditions of a link in one direction.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -36,18 +34,18 @@ pub struct LinkConditions {
     /// Lost packets per thousand.
     pub loss: u64,
     /// Duplicated packets per thousand.
-    pub twice: u64,
+    pub duplicates: u64,
     /// Minimum delay.
-    pub least: Duration,
+    pub min_delay: Duration,
     /// Maximum delay. Packets can overtake each other.
-    pub most: Duration,
+    pub max_delay: Duration,
 }
 
 impl Default for LinkConditions {
     /// A link within a rack: half a millisecond, without losses.
     fn default() -> Self {
-        let (least, most) = (Duration::from_micros(200), Duration::from_micros(700));
-        Self { cut: false, loss: 0, twice: 0, least, most }
+        let (min_delay, max_delay) = (Duration::from_micros(200), Duration::from_micros(700));
+        Self { cut: false, loss: 0, duplicates: 0, min_delay, max_delay }
     }
 }
 
@@ -60,14 +58,14 @@ struct Inner {
     trace: Trace,
     sim_nodes: BTreeMap<String, Host>,
     links: BTreeMap<(String, String), LinkConditions>,
-    fair: LinkConditions,
+    normal: LinkConditions,
     dropped: u64,
 }
 
 #[derive(Clone)]
 struct Host {
-    place: u64,
-    door: Option<(SimProcess, Handler)>,
+    number: u64,
+    server: Option<(SimProcess, Handler)>,
     /// How often a process ended on this node, to detect packets of an earlier process.
     deaths: u64,
 }
@@ -81,39 +79,36 @@ enum Fate {
 
 impl SimNetwork {
     /// Creates a network with default conditions on all links.
-    #[must_use]
     pub fn new(rng: Rng, trace: Trace) -> Self {
         Self(Arc::new(Mutex::new(Inner {
             rng,
             trace,
             sim_nodes: BTreeMap::new(),
             links: BTreeMap::new(),
-            fair: LinkConditions::default(),
+            normal: LinkConditions::default(),
             dropped: 0,
         })))
     }
 
-    /// Adds a node. `place` is its number in the trace.
-    pub fn add_host(&self, address: &str, place: u64) {
-        self.lock().sim_nodes.insert(address.to_owned(), Host { place, door: None, deaths: 0 });
+    /// Adds a node. `number` is its number in the trace.
+    pub fn add_host(&self, address: &str, number: u64) {
+        self.lock().sim_nodes.insert(address.to_owned(), Host { number, server: None, deaths: 0 });
     }
 
     /// Returns the transport with which the node at `address` sends.
-    #[must_use]
     pub fn from(&self, address: &str) -> Arc<dyn Network> {
         Arc::new(Port { net: self.clone(), from: address.to_owned() })
     }
 
     /// Returns the listener of the node at `address` for this process.
-    #[must_use]
     pub fn listener(&self, address: &str, process: &SimProcess) -> SimListener {
         SimListener { net: self.clone(), address: address.to_owned(), process: process.clone() }
     }
 
     /// Closes the port at `address`, because its process has ended.
-    pub fn hang_up(&self, address: &str) {
+    pub fn close_port(&self, address: &str) {
         if let Some(sim_node) = self.lock().sim_nodes.get_mut(address) {
-            sim_node.deaths += u64::from(sim_node.door.take().is_some());
+            sim_node.deaths += u64::from(sim_node.server.take().is_some());
         }
     }
 
@@ -123,7 +118,6 @@ impl SimNetwork {
     }
 
     /// Returns the conditions from one node to another.
-    #[must_use]
     pub fn conditions(&self, from: &str, to: &str) -> LinkConditions {
         self.lock().conditions(from, to)
     }
@@ -134,7 +128,6 @@ impl SimNetwork {
     }
 
     /// Returns the number of lost packets.
-    #[must_use]
     pub fn dropped(&self) -> u64 {
         self.lock().dropped
     }
@@ -150,7 +143,7 @@ impl SimNetwork {
 
 impl Inner {
     fn conditions(&self, from: &str, to: &str) -> LinkConditions {
-        self.links.get(&(from.to_owned(), to.to_owned())).copied().unwrap_or(self.fair)
+        self.links.get(&(from.to_owned(), to.to_owned())).copied().unwrap_or(self.normal)
     }
 
     fn fate(&mut self, from: &str, to: &str, may_repeat: bool) -> Fate {
@@ -159,9 +152,9 @@ impl Inner {
             self.dropped += 1;
             return Fate::Lost;
         }
-        let first = self.rng.between(conditions.least, conditions.most);
-        match may_repeat && conditions.twice > 0 && self.rng.below(1_000) < conditions.twice {
-            true => Fate::Twice(first, self.rng.between(conditions.least, 4 * conditions.most)),
+        let first = self.rng.between(conditions.min_delay, conditions.max_delay);
+        match may_repeat && conditions.duplicates > 0 && self.rng.below(1_000) < conditions.duplicates {
+            true => Fate::Twice(first, self.rng.between(conditions.min_delay, 4 * conditions.max_delay)),
             false => Fate::After(first),
         }
     }
@@ -191,7 +184,7 @@ impl Network for Port {
             let packet = Packet { net, from, to, uri: head.uri.to_string(), headers, body, deaths };
             let (sender, receiver) = oneshot::channel();
             packet.launch(purpose, sender);
-            match tokio::time::timeout(patience(purpose), receiver).await {
+            match tokio::time::timeout(request_timeout(purpose), receiver).await {
                 Ok(Ok(response)) => response,
                 Ok(Err(_)) | Err(_) => {
                     Err(RequestFailed { sent: true, why: "the connection is dead".into() })
@@ -220,11 +213,159 @@ impl Listener for SimListener {
         stop: CancellationToken,
     ) -> BoxFuture<'static, ()> {
         if let Some(sim_node) = self.net.lock().sim_nodes.get_mut(&self.address) {
-            sim_node.door = Some((self.process.clone(), handler));
+            sim_node.server = Some((self.process.clone(), handler));
         }
         Box::pin(async move {
             stop.cancelled().await;
-            self.net.hang_up(&self.address);
+            self.net.close_port(&self.address);
         })
+    }
+}
+
+/// After this time, the real transport closes a silent connection: it waits, sends a ping, and waits again. For a
+/// snapshot it waits half a minute, which would only make runs longer.
+const DEAD_AFTER: Duration = KEEP_ALIVE.saturating_mul(2);
+
+/// A complete request on its way to its receiver.
+#[derive(Clone)]
+struct Packet {
+    net: SimNetwork,
+    from: String,
+    to: String,
+    uri: String,
+    headers: Vec<(String, Vec<u8>)>,
+    body: Bytes,
+    /// How often the sender's process had ended when the packet was sent.
+    deaths: u64,
+}
+
+/// Returns the timeout for a request. Snapshots and forwarded requests may take long while the connection is open.
+fn request_timeout(purpose: Purpose) -> Duration {
+    match purpose {
+        Purpose::Snapshot | Purpose::Forward => Duration::from_secs(60),
+        Purpose::Heartbeat | Purpose::Append | Purpose::Vote => DEAD_AFTER,
+    }
+}
+
+type ResponseSender = oneshot::Sender<Result<Response<Body>, RequestFailed>>;
+
+impl Packet {
+    /// Sends the packet. It is delivered even if the sender dies.
+    fn launch(self, purpose: Purpose, sender: ResponseSender) {
+        let mut net = self.net.lock();
+        let may_repeat = !matches!(purpose, Purpose::Forward | Purpose::Snapshot);
+        let fate = net.fate(&self.from, &self.to, may_repeat);
+        let numbers = [host_number(&net, &self.from), host_number(&net, &self.to), digest(&self.body)];
+        let lost = matches!(fate, Fate::Lost);
+        net.trace.note(if lost { "lost" } else { "send" }, &numbers, || {
+            format!("{} -> {} {} {} bytes", self.from, self.to, self.uri, self.body.len())
+        });
+        drop(net);
+        match fate {
+            Fate::Lost => drop(tokio::spawn(drop_later(sender))),
+            Fate::After(delay) => drop(tokio::spawn(self.arrive(delay, Some(sender)))),
+            Fate::Twice(delay, again) => {
+                tokio::spawn(self.clone().arrive(again, None));
+                tokio::spawn(self.arrive(delay, Some(sender)));
+            }
+        }
+    }
+
+    /// Runs as a task of the simulation, not of a process.
+    async fn arrive(self, delay: Duration, sender: Option<ResponseSender>) {
+        tokio::time::sleep(delay).await;
+        let server = self.net.lock().sim_nodes.get(&self.to).and_then(|sim_node| sim_node.server.clone());
+        let Some((process, handler)) = server else {
+            let refused = RequestFailed { sent: false, why: "connection refused".into() };
+            return sender.into_iter().for_each(|sender| drop(sender.send(Err(refused.clone()))));
+        };
+        if self.net.deaths(&self.from) > self.deaths {
+            self.net.lock().trace.reach("packet arrived after its sender died");
+        }
+        let Some(request) = self.request() else { return };
+        let served = process.spawn(async move { handler(request).await }).await;
+        let Some(sender) = sender else { return };
+        let Ok(response) = served else {
+            let dead = RequestFailed { sent: true, why: "connection reset by peer".into() };
+            return drop(sender.send(Err(dead)));
+        };
+        let (body, response) = buffer_response(response).await;
+        let fate = self.way_back(&body, response.status().as_u16());
+        match fate {
+            Fate::Lost => drop_later(sender).await,
+            Fate::After(delay) | Fate::Twice(delay, _) => {
+                tokio::time::sleep(delay).await;
+                drop(sender.send(Ok(response)));
+            }
+        }
+    }
+
+    fn way_back(&self, body: &Bytes, status: u16) -> Fate {
+        let mut net = self.net.lock();
+        let fate = net.fate(&self.to, &self.from, false);
+        let numbers = [host_number(&net, &self.to), host_number(&net, &self.from), digest(body)];
+        let lost = matches!(fate, Fate::Lost);
+        net.trace.note(if lost { "unheard" } else { "answer" }, &numbers, || {
+            format!("{} -> {} {} {status}", self.to, self.from, self.uri)
+        });
+        if let Some(branch) = self.branch(body, status) {
+            net.trace.reach(branch);
+        }
+        fate
+    }
+
+    /// Returns the branch of the product that a response shows.
+    fn branch(&self, body: &Bytes, status: u16) -> Option<&'static str> {
+        let uri: axum::http::Uri = self.uri.parse().ok()?;
+        match (uri.path(), status) {
+            (path::SNAPSHOT, 200) => Some("snapshot installed"),
+            (path::SNAPSHOT, _) => Some("snapshot refused"),
+            (path::TRANSFER, 200) => Some("leadership transferred"),
+            (path::JOIN, 200) => Some("join requested"),
+            (path::FORWARD, 200) => {
+                match forward_frame::ForwardedResponse::decode(body).ok()?.head.undone?.kind {
+                    forward_frame::FailureKind::NotSent => Some("forwarded request rejected"),
+                    forward_frame::FailureKind::Unknown => Some("forward of unknown outcome"),
+                }
+            }
+            (path::FORWARD, _) => Some("forwarded request rejected"),
+            _ => None,
+        }
+    }
+
+    fn request(&self) -> Option<Request<Body>> {
+        let mut request = Request::builder().method("POST").uri(&self.uri);
+        for (name, value) in &self.headers {
+            request = request.header(name.as_str(), value.as_slice());
+        }
+        request.body(full_body(self.body.clone())).ok()
+    }
+}
+
+/// Fails a request after a lost packet, when the sender would close the connection.
+async fn drop_later(sender: ResponseSender) {
+    tokio::time::sleep(DEAD_AFTER).await;
+    drop(sender);
+}
+
+fn host_number(net: &Inner, address: &str) -> u64 {
+    net.sim_nodes.get(address).map_or(u64::MAX, |sim_node| sim_node.number)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::seed::Seed;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_on_a_cut_link_fails_as_soon_as_with_sockets() {
+        let net = SimNetwork::new(Seed(1).rng("net"), Trace::begin(false));
+        net.set("a", "b", LinkConditions { cut: true, ..LinkConditions::default() });
+        for purpose in [Purpose::Append, Purpose::Forward] {
+            let started = tokio::time::Instant::now();
+            let response = net.from("a").send("b", purpose, Request::new(full_body(Bytes::new()))).await;
+            assert!(response.is_err_and(|failed| failed.sent));
+            assert_eq!(started.elapsed(), DEAD_AFTER, "{purpose:?}");
+        }
     }
 }

@@ -4,45 +4,60 @@
 //!   start ─> Process ─> Consensus::start ─> NodeServices  the same parts as `campanile serve` without ports and signals
 //!   kill, power cut, freeze: the process, at once         fatal: the process exits by itself and is started again
 //! ```
+//!
+//! A node can also be started with an old copy of its disk, or with the disk of another cluster.
 
-mod configuration;
-mod disk_contents;
-mod environment;
-mod wrong_disks;
-
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use campanile_core::format::FormatVersion;
 use campanile_core::id::NodeId;
 use campanile_core::plan;
 use campanile_raft::runtime::{SimProcess, watch};
-use campanile_raft::{Consensus, Options};
+use campanile_raft::{Absence, Consensus, Options};
 use campanile_server::backup::BackupService;
 use campanile_server::clock::Clock;
 use campanile_server::clock::skew::ClockSkewPolicy;
+use campanile_server::config::{Config, EncryptionKey, NotifyRule, ServeArgs, load_from};
+use campanile_server::dispatch::transport::WebhookTransport;
 use campanile_server::dispatch::{DispatchLimits, webhook};
 use campanile_server::egress::{EgressPolicy, EgressRules};
 use campanile_server::history::{HISTORY_KEYS, HistoryStore};
 use campanile_server::http::BackupServices;
+use campanile_server::notify::{Notifier, PostJson};
 use campanile_server::run::services::{self, NodeDependencies, NodeServices};
+use campanile_server::secret_cipher::SecretCipher;
 use campanile_server::service::restore::RestoreService;
 use campanile_storage::ledger::{MaintenanceMode, Options as LedgerOptions};
+use tempfile::TempDir;
+use tokio::sync::Notify;
 
-use self::disk_contents::DiskContents;
-pub(super) use self::disk_contents::can_miss_disk;
-pub use self::environment::Environment;
 use super::clock::NodeClock;
-use super::disk::Disk;
+use super::disk::{Disk, DiskCopy};
+use super::network::SimNetwork;
+use super::node_settings::NodeSettings;
 use super::port::Port;
+use super::trace::Trace;
 use crate::seed::Rng;
+
+/// The configuration of all nodes. Every notice has a recipient, unless its schedule or its namespace says otherwise.
+static CONFIG: LazyLock<Config> = LazyLock::new(|| {
+    let loaded = load_from(Vec::new(), &ServeArgs { dev: true, ..ServeArgs::default() });
+    let mut config = loaded.expect("the default configuration is valid").config;
+    config.cluster.name = "simulated".into();
+    config.api.public_url = Some("http://campanile.example".into());
+    config.pagerduty.url = "http://pagerduty.example/ok".into();
+    config.notify =
+        vec![NotifyRule { webhook: Some("http://operators.example/ok".into()), ..NotifyRule::default() }];
+    config
+});
 
 /// A node. Clones share the same state.
 #[derive(Clone)]
 pub struct SimNode(Arc<Inner>);
 
 struct Inner {
-    place: usize,
+    number: usize,
     address: String,
     disk: Disk,
     clock: &'static NodeClock,
@@ -74,96 +89,104 @@ struct NodeState {
     reverted: Option<NodeId>,
 }
 
-/// A running node.
 #[derive(Clone)]
 pub struct RunningNode {
-    /// Its process.
     pub process: SimProcess,
     /// Its API port.
     pub port: Port,
-    /// Its consensus.
     pub consensus: Consensus,
+}
+
+/// What all nodes of a run share.
+#[derive(Clone)]
+pub struct Environment {
+    pub net: SimNetwork,
+    /// The connection to the webhook receivers.
+    pub webhook_transport: Arc<dyn WebhookTransport>,
+    /// The connection to the notification channels. Without it, the nodes have no notifier.
+    pub messages: Option<PostJson>,
+    pub trace: Trace,
+    /// The peer addresses of all nodes that may take part.
+    pub peers: Arc<Vec<String>>,
+    pub settings: NodeSettings,
+    /// Notified whenever a node has applied an entry.
+    pub on_applied: Arc<Notify>,
+}
+
+/// The owner of a disk, and the sets of voters in its log.
+#[derive(Debug, Clone)]
+struct DiskContents {
+    node: NodeId,
+    /// The sets of voters. Each needs a majority.
+    voters: Vec<Vec<NodeId>>,
 }
 
 impl SimNode {
     /// Creates a node without a process.
-    #[must_use]
     pub fn new(
-        place: usize,
+        number: usize,
         address: &str,
         disk: Disk,
         clock: &'static NodeClock,
         environment: Environment,
         rng: Rng,
     ) -> Self {
-        environment.net.add_host(address, place as u64);
+        environment.net.add_host(address, number as u64);
         let (rng, state) = (Mutex::new(rng), Mutex::default());
-        Self(Arc::new(Inner { place, address: address.to_owned(), disk, clock, environment, rng, state }))
+        Self(Arc::new(Inner { number, address: address.to_owned(), disk, clock, environment, rng, state }))
     }
 
     /// Returns its number, from 0.
-    #[must_use]
-    pub fn place(&self) -> usize {
-        self.0.place
+    pub fn number(&self) -> usize {
+        self.0.number
     }
 
     /// Returns its peer address.
-    #[must_use]
     pub fn address(&self) -> &str {
         &self.0.address
     }
 
-    /// Returns its disk.
-    #[must_use]
     pub fn disk(&self) -> &Disk {
         &self.0.disk
     }
 
-    /// Returns its clock.
-    #[must_use]
     pub fn clock(&self) -> &'static NodeClock {
         self.0.clock
     }
 
     /// Returns the running node, once it has started.
-    #[must_use]
     pub fn running(&self) -> Option<RunningNode> {
         self.state().running.clone()
     }
 
     /// Returns what is known of its disk; `None` after it was wiped.
     fn disk_contents(&self) -> Option<DiskContents> {
-        let now = self.running().as_ref().map(DiskContents::of);
+        let now = self.running().as_ref().map(DiskContents::from_node);
         let state = self.state();
         now.or_else(|| state.disk_contents.clone()).filter(|contents| Some(contents.node) != state.reverted)
     }
 
     /// Returns whether it has a process, even if that has not started yet.
-    #[must_use]
     pub fn is_up(&self) -> bool {
         self.state().process.is_some()
     }
 
     /// Returns whether its process is stopped.
-    #[must_use]
     pub fn is_frozen(&self) -> bool {
         self.state().frozen
     }
 
     /// Returns how often a process was started.
-    #[must_use]
     pub fn starts(&self) -> u64 {
         self.state().starts
     }
 
     /// Returns why its process exited by itself, only once.
-    #[must_use]
     pub fn take_end(&self) -> Option<String> {
         self.state().ended.take()
     }
 
     /// Returns the applied index of the last process when it ended, only once.
-    #[must_use]
     pub fn take_applied(&self) -> Option<u64> {
         self.state().applied.take()
     }
@@ -175,19 +198,19 @@ impl SimNode {
             return;
         }
         let seed = self.rng().next_u64();
-        let process = SimProcess::seeded(seed).with_poll_slowdown(self.0.environment.settings.leisure);
+        let process = SimProcess::seeded(seed).with_poll_slowdown(self.0.environment.settings.poll_slowdown);
         state.starts += 1;
         state.process = Some(process.clone());
         drop(state);
         self.0
             .environment
             .trace
-            .note("start", &[self.0.place as u64], || format!("machine {}", self.0.place));
+            .note("start", &[self.0.number as u64], || format!("machine {}", self.0.number));
         let (sim_node, own) = (self.clone(), process.clone());
         process.spawn(async move { sim_node.run(own).await });
     }
 
-    /// Ends the process at once, as `SIGKILL` does.
+    /// Ends the process immediately, as `SIGKILL` does.
     pub fn kill(&self) {
         if let Some(process) = self.mark_dead("kill") {
             process.kill();
@@ -208,7 +231,10 @@ impl SimNode {
     pub async fn replace(&self) {
         self.kill();
         tokio::time::sleep(Duration::from_millis(1)).await;
-        self.0.environment.trace.note("wipe", &[self.0.place as u64], || format!("machine {}", self.0.place));
+        self.0
+            .environment
+            .trace
+            .note("wipe", &[self.0.number as u64], || format!("machine {}", self.0.number));
         self.state().disk_contents = None;
         self.0.disk.wipe().expect("the files of a simulated node can be removed");
     }
@@ -221,7 +247,7 @@ impl SimNode {
 
     /// Selects the release from the next start on: an earlier one by its newest format version, or the current one. An
     /// earlier release also lacks a time zone.
-    pub fn be_older(&self, older: Option<FormatVersion>) {
+    pub fn set_release(&self, older: Option<FormatVersion>) {
         self.state().older = older;
     }
 
@@ -244,7 +270,6 @@ impl SimNode {
     }
 
     /// Returns the panic message of a task of its process.
-    #[must_use]
     pub fn panicked(&self) -> Option<String> {
         self.state().process.as_ref().and_then(SimProcess::panicked)
     }
@@ -257,10 +282,11 @@ impl SimNode {
         let running = state.running.take();
         let applied = running.as_ref().map(|running| running.consensus.applied().0);
         state.applied = state.applied.max(applied);
-        state.disk_contents = running.as_ref().map(DiskContents::of).or_else(|| state.disk_contents.take());
+        state.disk_contents =
+            running.as_ref().map(DiskContents::from_node).or_else(|| state.disk_contents.take());
         drop(state);
-        self.0.environment.net.hang_up(&self.0.address);
-        self.0.environment.trace.note(how, &[self.0.place as u64], || format!("machine {}", self.0.place));
+        self.0.environment.net.close_port(&self.0.address);
+        self.0.environment.trace.note(how, &[self.0.number as u64], || format!("machine {}", self.0.number));
         if let Some(running) = running {
             running.consensus.clear_forward_handler();
         }
@@ -270,7 +296,7 @@ impl SimNode {
     /// Starts the node, serves, and exits if it must.
     async fn run(self, process: SimProcess) {
         let end = match self.begin(&process).await {
-            Ok(life) if self.is_foreign() => return self.stay_outside(life.consensus()).await,
+            Ok(life) if self.is_foreign() => return self.assert_never_joins(life.consensus()).await,
             Ok(life) => {
                 let mut fatal = life.consensus().fatal();
                 let running = RunningNode {
@@ -291,7 +317,7 @@ impl SimNode {
             if let Some(process) = sim_node.mark_dead("end") {
                 process.kill();
                 sim_node.0.disk.killed();
-                sim_node.0.environment.trace.note("ended", &[sim_node.0.place as u64], || end.clone());
+                sim_node.0.environment.trace.note("ended", &[sim_node.0.number as u64], || end.clone());
                 sim_node.state().ended = Some(end);
             }
         };
@@ -324,7 +350,7 @@ impl SimNode {
             timer_limits: campanile_core::timer::TimerLimits::default(),
             limits: DispatchLimits { in_flight: 256, per_host: 64 },
             egress: Arc::new(EgressPolicy::new(EgressRules::default(), Arc::new(Vec::new))),
-            sender: webhook::WebhookSender::with_transport(Arc::clone(&self.0.environment.exit)),
+            sender: webhook::WebhookSender::with_transport(Arc::clone(&self.0.environment.webhook_transport)),
             records: HistoryStore::new(consensus.ledger()),
             is_preferred_leader: None,
             authenticator: None,
@@ -350,7 +376,7 @@ impl SimNode {
             peers: environment.peers.to_vec(),
             timestamp_limit: services::stamp_bound(guard),
             tzdb_version: campanile_core::cron::tzdb_version(),
-            snapshot_every_entries: environment.settings.image_every,
+            snapshot_every_entries: environment.settings.snapshot_every,
             keep_entries: environment.settings.keep_entries,
             erase_every: environment.settings.erase_every,
             heartbeat: environment.settings.heartbeat,
@@ -373,4 +399,100 @@ impl SimNode {
     fn state(&self) -> MutexGuard<'_, NodeState> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// Returns the notifier and the cipher for a new process, which the product builds from its configuration file.
+    ///
+    /// If there are keys, the cluster is in the middle of their rotation: all nodes have both, and each start draws the
+    /// one that encrypts. So leaders encrypt the secrets again.
+    fn configured(&self) -> (Option<Arc<Notifier>>, SecretCipher) {
+        let (environment, mut config) = (&self.0.environment, CONFIG.clone());
+        if environment.settings.has_secret_keys {
+            let order = self.rng().pick(&[[1, 2], [2, 1]]);
+            config.secrets.keys = order.map(|byte| EncryptionKey::from([byte; 32])).to_vec();
+        }
+        let notifier = environment.messages.clone().map(|post_json| {
+            let notifier = Notifier::new(&config, &[], post_json).expect("the recipients are valid");
+            Arc::new(notifier.with_pace(environment.settings.pace))
+        });
+        (notifier, SecretCipher::new(&config.secrets.keys))
+    }
+
+    /// Returns nodes with the addresses of these, but with empty disks and a network of their own, and their folder.
+    pub(super) fn twins(originals: &[Self], mut rng: Rng) -> (Vec<Self>, TempDir) {
+        let (folder, environment) = (super::disk::folder(), &originals[0].0.environment);
+        let (net, trace) = (SimNetwork::new(rng.fork(), environment.trace.clone()), &environment.trace);
+        let environment = Environment { net, on_applied: Arc::default(), ..environment.clone() };
+        let twin = |original: &Self| {
+            let number = original.number();
+            let disk =
+                Disk::new(number as u64, &folder.path().join(number.to_string()), rng.fork(), trace.clone());
+            Self::new(number, original.address(), disk, original.clock(), environment.clone(), rng.fork())
+        };
+        (originals.iter().map(twin).collect(), folder)
+    }
+
+    /// Restarts the node with the disk of another cluster, or with its own.
+    pub(super) fn restart_with(&self, foreign_disk: Option<Disk>) {
+        self.kill();
+        self.state().foreign_disk = foreign_disk;
+        self.start();
+    }
+
+    /// Replaces the disk of the stopped node with this id by a copy.
+    pub(super) fn put_back(&self, copy: &DiskCopy, node: NodeId) {
+        self.state().reverted = Some(node);
+        self.0.disk.put_back(copy);
+    }
+
+    /// Returns whether it was ever started from an old copy.
+    pub(super) fn was_reverted(&self) -> bool {
+        self.state().reverted.is_some()
+    }
+
+    fn is_foreign(&self) -> bool {
+        self.state().foreign_disk.is_some()
+    }
+
+    /// Watches a node that runs with the disk of another cluster, and panics if it ever follows a leader. Never
+    /// returns.
+    async fn assert_never_joins(&self, consensus: &Consensus) {
+        loop {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            let status = consensus.status();
+            assert!(status.leader_age.is_none(), "a node with the disk of another cluster follows a leader");
+            let mut absences = status.members.iter().filter_map(|member| member.absence.as_ref());
+            if absences.any(|(why, _)| matches!(why, Absence::Foreign(_))) {
+                self.0.environment.trace.reach("foreign disk rejected");
+            }
+        }
+    }
+}
+
+impl DiskContents {
+    fn from_node(running: &RunningNode) -> Self {
+        Self { node: running.consensus.node(), voters: running.consensus.status().voters }
+    }
+}
+
+/// Returns whether a majority of the voters still has its disk if this one is wiped. A committed entry may be on a bare
+/// majority, so losing more could lose it.
+pub(super) fn can_lose_disk(sim_nodes: &[SimNode], sim_node: &SimNode) -> bool {
+    let others = sim_nodes.iter().filter(|other| other.number() != sim_node.number());
+    let kept: Vec<NodeId> =
+        others.filter_map(SimNode::disk_contents).map(|disk_contents| disk_contents.node).collect();
+    let leaders = sim_nodes.iter().filter_map(SimNode::running).filter_map(|running| {
+        let term = running.consensus.proposer().borrow().as_ref()?.term();
+        Some((term, running.consensus.status().voters))
+    });
+    let sets = match leaders.max_by_key(|(term, _)| *term) {
+        Some((_, voters)) => voters,
+        // If the voters are unknown, use all that any log contains.
+        None => sim_nodes
+            .iter()
+            .filter_map(SimNode::disk_contents)
+            .flat_map(|disk_contents| disk_contents.voters)
+            .collect(),
+    };
+    let keeps = |set: &Vec<NodeId>| 2 * set.iter().filter(|voter| kept.contains(voter)).count() > set.len();
+    sets.iter().all(keeps)
 }

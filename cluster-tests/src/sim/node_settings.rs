@@ -12,11 +12,10 @@ use crate::seed::Rng;
 /// A time zone of tz data 2025b, which earlier releases lack.
 pub const NEW_ZONE: &str = "America/Coyhaique";
 
-/// See the module documentation.
 #[derive(Debug, Clone, Copy)]
 pub struct NodeSettings {
     /// Entries between two snapshots.
-    pub image_every: u64,
+    pub snapshot_every: u64,
     /// Entries that stay in the log after a snapshot.
     pub keep_entries: u64,
     /// How often a node searches its disk for removed secrets.
@@ -29,15 +28,15 @@ pub struct NodeSettings {
     pub retention: Retention,
     /// Size of a ledger segment in bytes.
     pub segment_bytes: u32,
-    /// Factor for the intervals of periodic checks, compared to production.
-    pub leisure: u32,
+    /// How many times longer than in production the intervals of periodic checks are.
+    pub poll_slowdown: u32,
     /// Heartbeat interval of the leader.
     pub heartbeat: Duration,
     /// Minimum election timeout.
     pub election_min: Duration,
     /// Maximum election timeout.
     pub election_max: Duration,
-    /// How long notices are collected, and how often a recipient gets a message.
+    /// The timing of alerts: group wait, repeat interval and grace period.
     pub pace: Pace,
     /// The sizes of the tables.
     pub capacities: Capacities,
@@ -54,14 +53,14 @@ impl Default for NodeSettings {
             ..Retention::default()
         };
         Self {
-            image_every: 400,
+            snapshot_every: 400,
             keep_entries: 100,
             erase_every: Duration::from_secs(10),
             max_ahead: Span::from_secs(5),
             max_jump: Span::from_secs(7 * 24 * 3_600),
             retention,
             segment_bytes: 64 << 10,
-            leisure: 1,
+            poll_slowdown: 1,
             heartbeat: Duration::from_millis(50),
             election_min: Duration::from_millis(150),
             election_max: Duration::from_millis(300),
@@ -81,16 +80,17 @@ impl Default for NodeSettings {
 }
 
 impl NodeSettings {
-    /// Draws the settings of a run. Half of the runs have tables that are often full, and a third encrypt their secrets.
-    #[must_use]
+    /// Draws the settings of a run. Half of the runs have tables that are often full, and a third encrypt their
+    /// secrets.
     pub fn drawn(rng: &mut Rng) -> Self {
         let capacities = if rng.percent(50) { tiny_capacities(rng) } else { Capacities::default() };
         Self { capacities, has_secret_keys: rng.percent(33), ..Self::default() }
     }
 }
 
-/// Returns sizes that a run reaches. Only some tables are small, because a full one refuses what would fill others. The
-/// table of idempotency keys always is: a busy cluster has a full one.
+/// Returns sizes that a run reaches. Only some tables are small in each run, because a full table refuses the requests
+/// that would fill the others. The table of idempotency keys is always small, because a busy cluster has a full one
+/// too.
 fn tiny_capacities(rng: &mut Rng) -> Capacities {
     let mut capacities = Capacities { replies: 1 + rng.below(40) as usize, ..Capacities::default() };
     let Capacities {
@@ -164,7 +164,7 @@ fn tiny_capacities(rng: &mut Rng) -> Capacities {
     // Before format version 6, handlers count as selections, and an upgrade keeps all of them.
     *worker_selections = (*worker_selections).min(*handlers);
     if rng.percent(25) {
-        // A full one refuses leases and writes without a key. This size lets most of them pass.
+        // When this table is full, leases and writes without a key are refused. This size lets most of them pass.
         *short_replies = 60 + rng.below(120) as usize;
     }
     if rng.percent(50) {

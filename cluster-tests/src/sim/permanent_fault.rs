@@ -11,7 +11,6 @@ use super::nemesis::Nemesis;
 use super::node::SimNode;
 use crate::seed::Rng;
 
-/// A permanent fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PermanentFault {
     /// This node is dead.
@@ -27,7 +26,6 @@ impl PermanentFault {
     pub const BEGINS: &'static str = "for good,";
 
     /// Draws the permanent fault of a run. Two of five runs have one, if its kind is enabled.
-    #[must_use]
     pub fn drawn(rng: &mut Rng, founders: usize, kinds: &[FaultKind]) -> Option<Self> {
         let founders = founders as u64;
         let from = rng.below(founders);
@@ -43,7 +41,6 @@ impl PermanentFault {
     }
 
     /// Returns its name in tables.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Dead(_) => "permanent node failure",
@@ -53,7 +50,6 @@ impl PermanentFault {
     }
 
     /// Injects the fault, unless the current members would lose their quorum. Returns whether it was injected.
-    #[must_use]
     pub fn inject(self, nemesis: &Nemesis) -> bool {
         if !self.leaves_quorum(nemesis) {
             return false;
@@ -61,9 +57,9 @@ impl PermanentFault {
         nemesis.trace.note("for good", &[], || format!("{self:?}"));
         nemesis.trace.reach(self.name());
         let cut = super::network::LinkConditions { cut: true, ..super::network::LinkConditions::default() };
-        let address = |place: usize| nemesis.sim_nodes[place].address();
+        let address = |number: usize| nemesis.sim_nodes[number].address();
         match self {
-            Self::Dead(place) => nemesis.sim_nodes[place].give_up(),
+            Self::Dead(number) => nemesis.sim_nodes[number].give_up(),
             Self::OneWay(from, to) => nemesis.net.set(address(from), address(to), cut),
             Self::Link(from, to) => {
                 nemesis.net.set(address(from), address(to), cut);
@@ -81,7 +77,7 @@ impl PermanentFault {
             members.iter().filter(|member| member.voter).map(|member| member.node).collect();
         let (Self::Dead(lost) | Self::OneWay(lost, _) | Self::Link(lost, _)) = self;
         let serves = |sim_node: &&SimNode| {
-            let running = sim_node.running().filter(|_| !sim_node.is_frozen() && sim_node.place() != lost);
+            let running = sim_node.running().filter(|_| !sim_node.is_frozen() && sim_node.number() != lost);
             running.is_some_and(|running| voters.contains(&running.consensus.node()))
         };
         2 * nemesis.sim_nodes.iter().filter(serves).count() > voters.len()
@@ -93,7 +89,7 @@ impl fmt::Display for PermanentFault {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{} {}", Self::BEGINS, self.name())?;
         match self {
-            Self::Dead(place) => write!(out, ", {place}"),
+            Self::Dead(number) => write!(out, ", {number}"),
             Self::OneWay(from, to) | Self::Link(from, to) => write!(out, ", {from}, {to}"),
         }
     }
@@ -104,10 +100,11 @@ impl FromStr for PermanentFault {
 
     /// Parses the text after [`PermanentFault::BEGINS`].
     fn from_str(text: &str) -> Result<Self, String> {
-        let (name, places) = text.trim().split_once(',').unwrap_or((text, ""));
-        let places: Vec<usize> = places.split(',').filter_map(|place| place.trim().parse().ok()).collect();
-        let known = match places[..] {
-            [place] => vec![Self::Dead(place)],
+        let (name, numbers) = text.trim().split_once(',').unwrap_or((text, ""));
+        let numbers: Vec<usize> =
+            numbers.split(',').filter_map(|number| number.trim().parse().ok()).collect();
+        let known = match numbers[..] {
+            [number] => vec![Self::Dead(number)],
             [from, to] => vec![Self::OneWay(from, to), Self::Link(from, to)],
             _ => Vec::new(),
         };

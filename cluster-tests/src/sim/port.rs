@@ -25,17 +25,14 @@ pub struct Port(mpsc::Sender<DuplexStream>);
 /// A complete response.
 #[derive(Debug)]
 pub struct Response {
-    /// The status.
     pub status: u16,
     /// The entity tag.
     pub tag: Option<String>,
-    /// The body.
     pub body: Vec<u8>,
 }
 
 impl Port {
     /// Serves these routes until the process ends.
-    #[must_use]
     pub fn open(process: &SimProcess, router: Router) -> Self {
         let (port, connections) = mpsc::channel(BACKLOG);
         process.spawn(http::serve_on(Connections(connections), router, LIMIT, CancellationToken::new()));
@@ -43,7 +40,6 @@ impl Port {
     }
 
     /// Opens a connection without waiting. Returns `None` if the process has ended or its backlog is full.
-    #[must_use]
     pub fn connect(&self) -> Option<DuplexStream> {
         let (near, far) = duplex(BUFFER);
         self.0.try_send(far).ok().map(|()| near)

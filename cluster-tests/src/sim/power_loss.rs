@@ -12,13 +12,13 @@ use crate::seed::Rng;
 
 /// Size of the `synced` record: `magic 4, version u16, segment u64, offset u32, crc32c u32` (see
 /// `storage/src/ledger/synced.rs`).
-const NOTE: usize = 22;
+const SYNCED_RECORD_LEN: usize = 22;
 
 /// Loses unsynced data of the ledger in this data directory.
 pub(super) fn lose_unsynced(data: &Path, rng: &mut Rng) {
     let ledger = data.join("ledger");
-    let Ok(note) = fs::read(ledger.join("synced")) else { return };
-    let Some((segment, offset)) = promised(&note) else { return };
+    let Ok(record) = fs::read(ledger.join("synced")) else { return };
+    let Some((segment, offset)) = synced_position(&record) else { return };
     let Ok(names) = fs::read_dir(&ledger) else { return };
     let mut segments: Vec<(u64, std::path::PathBuf)> = names
         .filter_map(Result::ok)
@@ -49,10 +49,10 @@ fn tear(path: &Path, safe: u64, length: u64, rng: &mut Rng) {
     }
 }
 
-fn promised(note: &[u8]) -> Option<(u64, u32)> {
-    let note: &[u8; NOTE] = note.try_into().ok()?;
-    let segment = u64::from_le_bytes(note[6..14].try_into().ok()?);
-    let offset = u32::from_le_bytes(note[14..18].try_into().ok()?);
+fn synced_position(record: &[u8]) -> Option<(u64, u32)> {
+    let record: &[u8; SYNCED_RECORD_LEN] = record.try_into().ok()?;
+    let segment = u64::from_le_bytes(record[6..14].try_into().ok()?);
+    let offset = u32::from_le_bytes(record[14..18].try_into().ok()?);
     Some((segment, offset))
 }
 

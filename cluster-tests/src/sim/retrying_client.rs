@@ -13,7 +13,6 @@ use crate::seed::Rng;
 pub struct RetryingClient {
     /// Its number. Clients and workers are numbered together.
     pub number: usize,
-    /// Its random numbers.
     pub rng: Rng,
     api_network: ApiNetwork,
     node: usize,
@@ -23,13 +22,10 @@ pub struct RetryingClient {
 /// A request that can be sent to any node.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// `PUT`, `POST`, …
     pub method: &'static str,
     /// The path with its query.
     pub path: String,
-    /// The body.
     pub body: Option<Value>,
-    /// Its condition.
     pub condition: Option<Condition>,
 }
 
@@ -44,13 +40,11 @@ impl Request {
         Self { method, path, body: None, condition: None }
     }
 
-    /// Creates a request with a body.
     pub fn with(method: &'static str, path: String, body: Value) -> Self {
         Self { method, path, body: Some(body), condition: None }
     }
 
-    /// Adds a condition.
-    pub fn provided(mut self, condition: Option<Condition>) -> Self {
+    pub fn with_condition(mut self, condition: Option<Condition>) -> Self {
         self.condition = condition;
         self
     }
@@ -64,13 +58,12 @@ impl RetryingClient {
 
     /// Creates a second client with the same name, which sends requests in parallel. Its requests do not need separate
     /// keys.
-    pub fn beside(&mut self) -> Self {
-        let mut beside = Self::new(self.number, self.rng.fork(), self.api_network.clone());
-        beside.moves_on();
-        beside
+    pub fn sibling(&mut self) -> Self {
+        let mut sibling = Self::new(self.number, self.rng.fork(), self.api_network.clone());
+        sibling.switch_node();
+        sibling
     }
 
-    /// Returns the network.
     pub fn api_network(&self) -> &ApiNetwork {
         &self.api_network
     }
@@ -82,14 +75,14 @@ impl RetryingClient {
         format!("party-{}-{}-{}", self.number, self.keys, self.api_network.moment())
     }
 
-    /// Waits for a random time between `least` and `most` milliseconds.
-    pub async fn pause(&mut self, least: u64, most: u64) {
-        let rest = self.rng.between(Duration::from_millis(least), Duration::from_millis(most));
+    /// Waits for a random time between `min` and `max` milliseconds.
+    pub async fn pause(&mut self, min: u64, max: u64) {
+        let rest = self.rng.between(Duration::from_millis(min), Duration::from_millis(max));
         tokio::time::sleep(rest).await;
     }
 
     /// Returns a random timeout: mostly seconds, sometimes a few milliseconds.
-    pub fn patience(&mut self) -> Duration {
+    pub fn draw_timeout(&mut self) -> Duration {
         if self.rng.percent(5) {
             return self.rng.between(Duration::from_millis(2), Duration::from_millis(60));
         }
@@ -104,7 +97,7 @@ impl RetryingClient {
         within: Duration,
     ) -> (CallResult, Option<String>) {
         if self.rng.percent(10) {
-            self.moves_on();
+            self.switch_node();
         }
         let call = ApiCall {
             client: self.number,
@@ -117,7 +110,7 @@ impl RetryingClient {
         };
         let response = self.api_network.send_if(call, request.condition.clone()).await;
         if !is_final(&response.0) {
-            self.moves_on();
+            self.switch_node();
         }
         response
     }
@@ -130,7 +123,7 @@ impl RetryingClient {
     ) -> (CallResult, Option<String>) {
         let mut tries = 1;
         loop {
-            let within = self.patience();
+            let within = self.draw_timeout();
             let response = self.send(request, key.clone(), within).await;
             // Some clients give up early and never learn the result.
             if is_final(&response.0) || tries == TRIES || self.rng.percent(5) {
@@ -141,7 +134,7 @@ impl RetryingClient {
         }
     }
 
-    fn moves_on(&mut self) {
+    fn switch_node(&mut self) {
         let among = if self.rng.percent(10) { self.api_network.count() as u64 } else { FOUNDERS };
         self.node = self.rng.below(among.min(self.api_network.count() as u64)) as usize;
     }

@@ -6,28 +6,32 @@
 use super::fault_schedule::FaultSchedule;
 use super::run::{RunConfig, RunReport};
 
-/// A reduced failure.
+/// A failing run with as few faults as the search could find.
 #[derive(Debug)]
 pub struct Shrunk {
     /// The smallest configuration that still fails. It records events.
     pub config: RunConfig,
-    /// The report of that run.
     pub report: RunReport,
     /// The number of runs that were needed.
     pub runs: usize,
 }
 
-/// Reduces the faults of a run with a violation of this name, in at most `most` + 1 runs.
-pub fn shrink(config: &RunConfig, name: &str, most: usize, run: impl Fn(&RunConfig) -> RunReport) -> Shrunk {
-    let mut search = Search { config: config.clone(), name, left: most, run };
+/// Reduces the faults of a run with a violation of this name, in at most `max_runs` + 1 runs.
+pub fn shrink(
+    config: &RunConfig,
+    name: &str,
+    max_runs: usize,
+    run: impl Fn(&RunConfig) -> RunReport,
+) -> Shrunk {
+    let mut search = Search { config: config.clone(), name, left: max_runs, run };
     let whole = Some(config.faults());
-    search.config = RunConfig { plan: whole, loud: false, ..config.clone() };
+    search.config = RunConfig { plan: whole, verbose: false, ..config.clone() };
     search.shorten();
     search.leave_out();
     search.shorten();
-    let last = RunConfig { loud: true, ..search.config };
+    let last = RunConfig { verbose: true, ..search.config };
     let report = (search.run)(&last);
-    Shrunk { config: last, report, runs: most - search.left + 1 }
+    Shrunk { config: last, report, runs: max_runs - search.left + 1 }
 }
 
 struct Search<'a, F> {
@@ -117,7 +121,7 @@ mod tests {
         let orders = (1..).map(|seed| RunConfig {
             seed,
             minutes: 10,
-            loud: false,
+            verbose: false,
             kinds: FaultKind::ALL.to_vec(),
             plan: None,
             mutant: None,
@@ -137,7 +141,7 @@ mod tests {
         let config = RunConfig {
             seed: 3,
             minutes: 10,
-            loud: false,
+            verbose: false,
             kinds: FaultKind::ALL.to_vec(),
             plan: None,
             mutant: None,

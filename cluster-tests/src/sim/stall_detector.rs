@@ -15,17 +15,17 @@ pub(super) struct StallDetector(Arc<Running>);
 
 impl StallDetector {
     /// Creates a detector with this limit of real time for each run.
-    pub(super) fn patient_for(patience: Duration) -> Self {
+    pub(super) fn with_timeout(timeout: Duration) -> Self {
         let running = Arc::<Running>::default();
         let watched = Arc::downgrade(&running);
-        std::thread::spawn(move || watch(&watched, patience));
+        std::thread::spawn(move || watch(&watched, timeout));
         Self(running)
     }
 
     /// Registers the run of a seed until the returned value is dropped.
     pub(super) fn begin(&self, seed: u64) -> Begun<'_> {
         self.lock().insert(seed, Instant::now());
-        Begun { dog: self, seed }
+        Begun { detector: self, seed }
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Instant>> {
@@ -36,24 +36,24 @@ impl StallDetector {
 /// An active run.
 #[derive(Debug)]
 pub(super) struct Begun<'a> {
-    dog: &'a StallDetector,
+    detector: &'a StallDetector,
     seed: u64,
 }
 
 impl Drop for Begun<'_> {
     fn drop(&mut self) {
-        self.dog.lock().remove(&self.seed);
+        self.detector.lock().remove(&self.seed);
     }
 }
 
 #[allow(clippy::print_stderr, reason = "the process ends before any other code could print it")]
-fn watch(running: &Weak<Running>, patience: Duration) {
+fn watch(running: &Weak<Running>, timeout: Duration) {
     while let Some(running) = running.upgrade() {
-        let late = |(seed, since): (&u64, &Instant)| (since.elapsed() > patience).then_some(*seed);
+        let late = |(seed, since): (&u64, &Instant)| (since.elapsed() > timeout).then_some(*seed);
         let found = running.lock().unwrap_or_else(PoisonError::into_inner).iter().find_map(late);
         drop(running);
         if let Some(seed) = found {
-            eprintln!("seed {seed}: the world does not end within {patience:?} of real time: a task spins");
+            eprintln!("seed {seed}: the world does not end within {timeout:?} of real time: a task spins");
             std::process::abort();
         }
         std::thread::sleep(Duration::from_millis(500));

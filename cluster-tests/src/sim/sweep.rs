@@ -23,25 +23,22 @@ pub const PANIC: &str = "simulation panicked";
 /// Maximum length of a violation in the summary, in characters.
 const MAX_DETAIL_CHARS: usize = 400;
 
-/// Configuration of a sweep.
 #[derive(Debug, Clone)]
 pub struct Sweep {
     /// The first seed.
     pub seed: u64,
-    /// The number of seeds.
     pub seeds: u64,
     /// Duration of each run in virtual minutes.
     pub minutes: u64,
-    /// Number of threads.
     pub threads: usize,
     /// Whether events are recorded as text.
-    pub loud: bool,
+    pub verbose: bool,
     /// The enabled kinds of faults.
     pub kinds: Vec<FaultKind>,
     /// Faults to inject instead of those that each seed would draw.
     pub plan: Option<FaultSchedule>,
     /// Maximum real time of one run.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// A bug to enable. The sweep ends at the first run that violates the invariant which is expected of it.
     pub mutant: Option<Mutant>,
 }
@@ -51,7 +48,6 @@ pub struct Sweep {
 pub struct SeedResult {
     /// Its configuration.
     pub config: RunConfig,
-    /// Its report.
     pub report: RunReport,
     /// Its real time.
     pub took: Duration,
@@ -70,7 +66,7 @@ pub struct Summary {
     pub took: Duration,
     /// Enabled kinds of faults and required branches that never occurred. Empty for a small sweep.
     pub missing: Vec<&'static str>,
-    worlds: u64,
+    runs: u64,
     wall: Duration,
     minutes: u64,
 }
@@ -78,34 +74,34 @@ pub struct Summary {
 impl Sweep {
     /// Runs all seeds and calls `observe` after each.
     pub fn run(&self, mut observe: impl FnMut(&SeedResult)) -> Summary {
-        let (began, dog) = (Instant::now(), StallDetector::patient_for(self.patience));
+        let (began, detector) = (Instant::now(), StallDetector::with_timeout(self.timeout));
         let (next, is_caught) = (AtomicU64::new(self.seed), AtomicBool::new(false));
-        let (played, observed) = mpsc::sync_channel(self.threads.max(1));
+        let (sender, observed) = mpsc::sync_channel(self.threads.max(1));
         let mut summary = Summary { minutes: self.minutes, ..Summary::default() };
         std::thread::scope(|scope| {
             for _ in 0..self.threads.max(1) {
-                let (played, next, dog, is_caught) = (played.clone(), &next, &dog, &is_caught);
+                let (sender, next, detector, is_caught) = (sender.clone(), &next, &detector, &is_caught);
                 scope.spawn(move || {
                     let taken = || Some(next.fetch_add(1, Ordering::Relaxed));
                     let seeds = std::iter::from_fn(taken).take_while(|seed| *seed < self.seed + self.seeds);
                     for seed in seeds.take_while(|_| !is_caught.load(Ordering::Relaxed)) {
-                        let _begun = dog.begin(seed);
+                        let _begun = detector.begin(seed);
                         let result = timed(self.config(seed));
                         let is_last = self.mutant.is_some_and(|it| is_detected(it, &result.report.found));
                         is_caught.fetch_or(is_last, Ordering::Relaxed);
                         // The receiver exists as long as this scope, so this cannot fail.
-                        let _ = played.send(result);
+                        let _ = sender.send(result);
                     }
                 });
             }
-            drop(played);
-            for played in observed {
-                observe(&played);
-                summary.take(played);
+            drop(sender);
+            for finished in observed {
+                observe(&finished);
+                summary.take(finished);
             }
         });
         summary.wall = began.elapsed();
-        summary.found.sort_by_key(|played| played.config.seed);
+        summary.found.sort_by_key(|finished| finished.config.seed);
         if self.is_large() {
             summary.missing = coverage::missing(&summary.faults, &summary.reached, &self.kinds);
         }
@@ -113,12 +109,11 @@ impl Sweep {
     }
 
     /// Returns the configuration for one seed.
-    #[must_use]
     pub fn config(&self, seed: u64) -> RunConfig {
         RunConfig {
             seed,
             minutes: self.minutes,
-            loud: self.loud,
+            verbose: self.verbose,
             kinds: self.kinds.clone(),
             plan: self.plan.clone(),
             mutant: self.mutant,
@@ -137,13 +132,11 @@ impl Sweep {
 
 impl Summary {
     /// Returns whether there is no violation and nothing is missing.
-    #[must_use]
     pub fn is_good(&self) -> bool {
         self.found.is_empty() && self.missing.is_empty()
     }
 
     /// Formats the tables.
-    #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::from("faults\n");
         for (kind, count) in &self.faults {
@@ -156,40 +149,39 @@ impl Summary {
         for missing in &self.missing {
             text += &format!("never happened: {missing}\n");
         }
-        let virtually = (self.worlds * self.minutes * 60) as f64;
+        let virtually = (self.runs * self.minutes * 60) as f64;
         let (wall, took) = (self.wall.as_secs_f64(), self.took.as_secs_f64());
         text += &format!(
             "{} worlds of {} min in {wall:.1} s: {:.0} times real time, {:.0} times on each thread\n",
-            self.worlds,
+            self.runs,
             self.minutes,
             virtually / wall,
             virtually / took
         );
-        let seeds: Vec<u64> = self.found.iter().map(|played| played.config.seed).collect();
+        let seeds: Vec<u64> = self.found.iter().map(|finished| finished.config.seed).collect();
         match seeds.is_empty() {
             true => text + "nothing was found\n",
             false => text + &format!("found: seeds {seeds:?}\n"),
         }
     }
 
-    fn take(&mut self, played: SeedResult) {
-        self.worlds += 1;
-        self.took += played.took;
-        for (kind, count) in &played.report.faults {
+    fn take(&mut self, finished: SeedResult) {
+        self.runs += 1;
+        self.took += finished.took;
+        for (kind, count) in &finished.report.faults {
             *self.faults.entry(*kind).or_default() += count;
         }
-        for (branch, count) in &played.report.reached {
+        for (branch, count) in &finished.report.reached {
             *self.reached.entry(branch).or_default() += count;
         }
-        if !played.report.found.is_clean() {
-            self.found.push(played);
+        if !finished.report.found.is_clean() {
+            self.found.push(finished);
         }
     }
 }
 
 impl SeedResult {
     /// Formats a summary line, and a line for each violation.
-    #[must_use]
     pub fn text(&self) -> String {
         let Self { config, report, took } = self;
         let [steps, calls, sends] = report.counts;
@@ -214,10 +206,9 @@ impl SeedResult {
 }
 
 /// Runs one seed. A panic becomes a violation.
-#[must_use]
-pub fn tried(config: &RunConfig) -> RunReport {
-    let played = catch_unwind(AssertUnwindSafe(|| run(config)));
-    played.unwrap_or_else(|why| {
+pub fn run_catching_panics(config: &RunConfig) -> RunReport {
+    let finished = catch_unwind(AssertUnwindSafe(|| run(config)));
+    finished.unwrap_or_else(|why| {
         let text = why.downcast_ref::<&str>().map(|text| (*text).to_owned());
         let text = text.or_else(|| why.downcast_ref::<String>().cloned());
         let mut report = RunReport { plan: config.faults(), ..RunReport::default() };
@@ -228,6 +219,6 @@ pub fn tried(config: &RunConfig) -> RunReport {
 
 fn timed(config: RunConfig) -> SeedResult {
     let began = Instant::now();
-    let report = tried(&config);
+    let report = run_catching_panics(&config);
     SeedResult { config, report, took: began.elapsed() }
 }

@@ -22,25 +22,23 @@ struct Inner {
     began: Instant,
     hash: u64,
     events: u64,
-    loud: bool,
+    verbose: bool,
     lines: VecDeque<String>,
     reached: BTreeMap<&'static str, u64>,
     marked: Option<Vec<String>>,
 }
 
 impl Trace {
-    /// Starts a trace; `loud` records text.
-    #[must_use]
-    pub fn begin(loud: bool) -> Self {
+    /// Starts a trace; `verbose` records text.
+    pub fn begin(verbose: bool) -> Self {
         let began = Instant::now();
         let (lines, reached) = (VecDeque::new(), BTreeMap::new());
         let inner =
-            Inner { began, hash: 0xcbf2_9ce4_8422_2325, events: 0, loud, lines, reached, marked: None };
+            Inner { began, hash: 0xcbf2_9ce4_8422_2325, events: 0, verbose, lines, reached, marked: None };
         Self(Arc::new(Mutex::new(inner)))
     }
 
     /// Returns the virtual milliseconds since the start of the run.
-    #[must_use]
     pub fn moment(&self) -> u64 {
         self.lock().moment()
     }
@@ -55,7 +53,7 @@ impl Trace {
         for number in numbers {
             inner.mix(&number.to_le_bytes());
         }
-        if inner.loud {
+        if inner.verbose {
             let line = format!("{:>9.3} {what} {}", moment as f64 / 1_000.0, line());
             if inner.lines.len() == KEPT {
                 inner.lines.pop_front();
@@ -70,7 +68,6 @@ impl Trace {
     }
 
     /// Returns how often each branch was reached.
-    #[must_use]
     pub fn reached(&self) -> BTreeMap<&'static str, u64> {
         self.lock().reached.clone()
     }
@@ -85,20 +82,17 @@ impl Trace {
     }
 
     /// Returns the lines before the marked event.
-    #[must_use]
     pub fn marked(&self) -> Vec<String> {
         self.lock().marked.clone().unwrap_or_default()
     }
 
     /// Returns the hash and the number of events.
-    #[must_use]
     pub fn hash(&self) -> (u64, u64) {
         let inner = self.lock();
         (inner.hash, inner.events)
     }
 
     /// Returns the last lines, if text is recorded.
-    #[must_use]
     pub fn lines(&self) -> Vec<String> {
         self.lock().lines.iter().cloned().collect()
     }
@@ -122,7 +116,6 @@ impl Inner {
 }
 
 /// Returns the FNV-1a hash of some bytes.
-#[must_use]
 pub fn digest(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)

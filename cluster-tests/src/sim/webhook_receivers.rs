@@ -1,4 +1,4 @@
-//! Simulated receivers of webhooks and of messages to people. They answer with success, with errors, late or never.
+//! Simulated receivers of webhooks and of alerts. They answer with success, with errors, late or never.
 //!
 //! The URL decides the behavior: `http://receiver-3.example/flaky`. Every request that a node sends is recorded in the
 //! history, with its result.
@@ -45,19 +45,16 @@ enum Reaction {
 
 impl Receivers {
     /// Creates the receivers with their own random numbers.
-    #[must_use]
     pub fn new(rng: Rng, history: Arc<Mutex<History>>, trace: Trace) -> Self {
         Self { inner: Arc::new(Mutex::new(rng)), history, trace }
     }
 
     /// Returns the connection from a node to the receivers.
-    #[must_use]
-    pub fn exit(&self) -> Arc<dyn WebhookTransport> {
+    pub fn webhook_transport(&self) -> Arc<dyn WebhookTransport> {
         Arc::new(Way(self.clone()))
     }
 
-    /// Returns the connection from a node to the recipients of messages.
-    #[must_use]
+    /// Returns the connection from a node to the notification channels.
     pub fn messages(&self) -> PostJson {
         let receivers = self.clone();
         Arc::new(move |url, body| {
@@ -85,8 +82,8 @@ impl Receivers {
         }
     }
 
-    fn begin(&self, parcel: &OutgoingRequest) -> usize {
-        let text = |name: &str| parcel.headers.get(name).and_then(|value| value.to_str().ok());
+    fn begin(&self, request: &OutgoingRequest) -> usize {
+        let text = |name: &str| request.headers.get(name).and_then(|value| value.to_str().ok());
         let number = |name: &str| text(name).and_then(|text| text.parse().ok());
         let mut history = self.history();
         let firing = text("campanile-firing").and_then(|text| text.parse().ok());
@@ -95,31 +92,31 @@ impl Receivers {
             firing: firing.expect("every webhook names its firing"),
             attempt: number("campanile-attempt").unwrap_or_default() as u32,
             token: number("campanile-fencing-token").unwrap_or_default(),
-            url: parcel.url.to_string(),
+            url: request.url.to_string(),
             sent: self.trace.moment(),
             arrived: None,
             answered: None,
         });
-        let place = history.sends.len() - 1;
-        let send = &history.sends[place];
+        let position = history.sends.len() - 1;
+        let send = &history.sends[position];
         let numbers = [send.node, u64::from(send.attempt), send.token];
         self.trace.note("webhook", &numbers, || {
             format!("node {} {} attempt {} token {}", send.node, send.firing, send.attempt, send.token)
         });
-        place
+        position
     }
 
     fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn serve(self, parcel: OutgoingRequest) -> Result<WebhookResponse, TransportError> {
-        let place = self.begin(&parcel);
+    async fn serve(self, request: OutgoingRequest) -> Result<WebhookResponse, TransportError> {
+        let position = self.begin(&request);
         let record = |history: &mut History, arrived, answered| {
-            let send = &mut history.sends[place];
+            let send = &mut history.sends[position];
             (send.arrived, send.answered) = (Some(arrived), answered);
         };
-        let (status, retry_after) = self.react(parcel.url.path(), parcel.timeout, record).await?;
+        let (status, retry_after) = self.react(request.url.path(), request.timeout, record).await?;
         Ok(WebhookResponse::from_bytes(status, retry_after, Bytes::from_static(b"seen")))
     }
 
@@ -131,12 +128,12 @@ impl Receivers {
     ) -> Result<(u16, Option<String>, String), String> {
         self.trace.note("message", &[digest(body)], || format!("{url}: {}", String::from_utf8_lossy(body)));
         let body = serde_json::from_slice(body).expect("a message is JSON");
-        let place = self.history().messages.len();
+        let position = self.history().messages.len();
         let message =
             Message { url: url.to_owned(), body, sent: self.trace.moment(), arrived: None, answered: None };
         self.history().messages.push(message);
         let record = |history: &mut History, arrived, answered| {
-            let message = &mut history.messages[place];
+            let message = &mut history.messages[position];
             (message.arrived, message.answered) = (Some(arrived), answered);
         };
         let response = self.react(path, MESSAGE_TIMEOUT, record).await;
@@ -186,7 +183,7 @@ impl std::fmt::Debug for Way {
 }
 
 impl WebhookTransport for Way {
-    fn send(&self, parcel: OutgoingRequest) -> BoxFuture<'_, Result<WebhookResponse, TransportError>> {
-        self.0.clone().serve(parcel).boxed()
+    fn send(&self, request: OutgoingRequest) -> BoxFuture<'_, Result<WebhookResponse, TransportError>> {
+        self.0.clone().serve(request).boxed()
     }
 }

@@ -7,10 +7,8 @@
 //! follow the rules of a supervisor while they are killed, frozen or cut off. At the
 //! end of a run they behave well, so that the queues are drained.
 //!
-//! Every second worker is permanent, and has a label. A queue has one worker that takes all namespaces and handlers; its
-//! second one may take only some.
-
-mod lease;
+//! Every second worker is permanent, and has a label. A queue has one worker that takes all namespaces and handlers;
+//! its second one may take only some.
 
 use std::time::Duration;
 
@@ -18,11 +16,10 @@ use campanile_core::cron::parse_timestamp;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use super::history::{CallResult, LeaseHistory, SimMillis};
+use super::history::{CallResult, LeaseHistory, LeaseResult, SettleCall, SimMillis};
 use super::retrying_client::{Request, RetryingClient, is_final};
 use super::workload::{Phases, names};
-use lease::LeaseTask;
-pub use lease::WorkerBehavior;
+use crate::seed::Rng;
 
 /// A worker of one queue.
 pub struct Worker {
@@ -32,11 +29,9 @@ pub struct Worker {
 }
 
 /// Maximum number of attempts to lease with one key.
-const TRIES: u32 = 3;
+const LEASE_TRIES: u32 = 3;
 
 impl Worker {
-    /// Creates a worker of this queue.
-    #[must_use]
     pub fn new(client: RetryingClient, queue: &'static str, phases: Phases) -> Self {
         Self { client, queue, phases }
     }
@@ -101,23 +96,23 @@ impl Worker {
         let key = self.client.key();
         let ttl = Duration::from_secs(ttl);
         let mut jobs = Vec::new();
-        for _ in 0..TRIES {
-            let patience = self.client.patience().max(Duration::from_millis(100));
-            let within = Duration::from_secs(wait) + patience / 4;
+        for _ in 0..LEASE_TRIES {
+            let timeout = self.client.draw_timeout().max(Duration::from_millis(100));
+            let within = Duration::from_secs(wait) + timeout / 4;
             // Simulates two processes that were started with the same name.
-            let mut twin = self.client.rng.percent(4).then(|| self.client.beside());
-            let beside = async {
+            let mut twin = self.client.rng.percent(4).then(|| self.client.sibling());
+            let sibling = async {
                 match &mut twin {
                     Some(twin) => Some(twin.send(&request, Some(key.clone()), within).await.0),
                     None => None,
                 }
             };
-            let (response, beside) =
-                tokio::join!(biased; self.client.send(&request, Some(key.clone()), within), beside);
+            let (response, sibling) =
+                tokio::join!(biased; self.client.send(&request, Some(key.clone()), within), sibling);
             let response = response.0;
             jobs.extend(self.take(&response, ttl, asked_at));
-            if let Some(beside) = beside {
-                jobs.extend(self.take(&beside, ttl, asked_at));
+            if let Some(sibling) = sibling {
+                jobs.extend(self.take(&sibling, ttl, asked_at));
             }
             if is_final(&response) || self.phases.is_over() {
                 break;
@@ -136,10 +131,10 @@ impl Worker {
 
     fn hold(&mut self, lease: &Value, ttl: Duration, asked_at: SimMillis) -> Option<LeaseTask> {
         let behavior = match self.phases.is_quiet() {
-            true => WorkerBehavior::well(&mut self.client.rng),
+            true => WorkerBehavior::well_behaved(&mut self.client.rng),
             false => WorkerBehavior::any(&mut self.client.rng),
         };
-        let client = self.client.beside();
+        let client = self.client.sibling();
         let text = |name: &str| lease[name].as_str().unwrap_or_default().to_owned();
         let instant = |name: &str| parse_timestamp(&text(name));
         let api_network = self.client.api_network();
@@ -165,14 +160,14 @@ impl Worker {
         if known.into_iter().any(|known| known.worker == held.worker && known.lease == held.lease) {
             return None;
         }
-        let place = history.leases.len();
+        let position = history.leases.len();
         let may_outlive_lease = lease["may_outlive_lease"] == true;
         let lease = held.lease.clone();
         history.leases.push(held);
         drop(history);
         Some(LeaseTask {
             client,
-            place,
+            position,
             lease,
             behavior,
             ttl,
@@ -181,4 +176,279 @@ impl Worker {
             phases: self.phases.clone(),
         })
     }
+}
+
+/// How a worker treats a lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WorkerBehavior {
+    /// Reports the result before the lease ends.
+    Prompt,
+    /// Works longer than the lease and sends heartbeats.
+    Beating,
+    /// Reports the result after the lease has ended.
+    Late,
+    /// Reports the result twice.
+    Twice,
+    /// Two threads report different results at once.
+    Racing,
+    /// Reports nothing.
+    Silent,
+    /// Does nothing until the lease has ended, then sends heartbeats and a result.
+    Returning,
+    /// Follows the rules of a supervisor, until its machine is lost.
+    Killed,
+    /// Follows these rules, and its machine stands still for longer than the lease.
+    Frozen,
+    /// Follows these rules, and reaches no node for longer than the lease.
+    CutOff,
+}
+
+impl WorkerBehavior {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Prompt => "prompt",
+            Self::Beating => "beating",
+            Self::Late => "late",
+            Self::Twice => "twice",
+            Self::Racing => "racing",
+            Self::Silent => "silent",
+            Self::Returning => "returning",
+            Self::Killed => "killed",
+            Self::Frozen => "frozen",
+            Self::CutOff => "cut off",
+        }
+    }
+
+    fn any(rng: &mut Rng) -> Self {
+        match rng.below(100) {
+            0..8 => Self::Late,
+            8..16 => Self::Twice,
+            16..22 => Self::Racing,
+            22..28 => Self::Silent,
+            28..33 => Self::Returning,
+            33..36 => Self::Killed,
+            36..40 => Self::Frozen,
+            40..48 => Self::CutOff,
+            _ => Self::well_behaved(rng),
+        }
+    }
+
+    fn well_behaved(rng: &mut Rng) -> Self {
+        if rng.percent(20) { Self::Beating } else { Self::Prompt }
+    }
+}
+
+/// Processes one lease until the worker is finished with it.
+struct LeaseTask {
+    client: RetryingClient,
+    /// The position of its [`LeaseHistory`] in the history.
+    position: usize,
+    lease: String,
+    behavior: WorkerBehavior,
+    ttl: Duration,
+    /// When the lease was first requested.
+    asked_at: SimMillis,
+    may_outlive_lease: bool,
+    phases: Phases,
+}
+
+/// Maximum number of attempts to report a result.
+const SETTLE_TRIES: u32 = 6;
+
+impl LeaseTask {
+    async fn run(mut self) {
+        let ttl = self.ttl.as_millis() as u64;
+        match self.behavior {
+            WorkerBehavior::Prompt => self.client.pause(5, 800).await,
+            WorkerBehavior::Beating => {
+                for _ in 0..2 + self.client.rng.below(3) {
+                    self.client.pause(ttl / 3, ttl * 2 / 3).await;
+                    if self.phases.is_over() || !self.beats().await {
+                        break;
+                    }
+                }
+            }
+            WorkerBehavior::Late => self.client.pause(ttl + 100, ttl + 4_000).await,
+            WorkerBehavior::Returning => {
+                self.client.pause(ttl + 500, ttl + 6_000).await;
+                self.beats().await;
+            }
+            WorkerBehavior::Killed | WorkerBehavior::Frozen | WorkerBehavior::CutOff => {
+                let Some(outcome) = work_supervised(&mut self).await else {
+                    return self.end(LeaseResult::Silent);
+                };
+                return self.report(outcome, outcome).await;
+            }
+            WorkerBehavior::Silent => return self.end(LeaseResult::Silent),
+            WorkerBehavior::Twice | WorkerBehavior::Racing => self.client.pause(5, 600).await,
+        }
+        let (first, second) = (self.outcome(), self.outcome());
+        self.report(first, second).await;
+    }
+
+    /// Reports the result once, twice or in parallel, depending on the behavior.
+    async fn report(mut self, first: &'static str, second: &'static str) {
+        let lease = self.lease.clone();
+        let reported = match self.behavior {
+            WorkerBehavior::Racing => {
+                let mut sibling = self.client.sibling();
+                let (reported, other) = tokio::join!(biased; settle(&mut self.client, &lease, first), settle(&mut sibling, &lease, second));
+                self.note(other.clone());
+                self.note(reported.clone());
+                if matches!(other.response, CallResult::Ok(..)) { other } else { reported }
+            }
+            _ => {
+                let reported = settle(&mut self.client, &lease, first).await;
+                self.note(reported.clone());
+                reported
+            }
+        };
+        if self.behavior == WorkerBehavior::Twice {
+            self.client.pause(1, 1_500).await;
+            let again = if self.client.rng.percent(50) { first } else { second };
+            let again = settle(&mut self.client, &lease, again).await;
+            self.note(again);
+        }
+        self.end(match reported.response {
+            CallResult::Ok(..) => LeaseResult::Settled,
+            CallResult::Fail(_, code) if code == "lease_lost" => LeaseResult::Lost,
+            _ => LeaseResult::Unknown,
+        });
+    }
+
+    /// Sends one heartbeat. Returns false if the lease is lost or the job must stop.
+    async fn beats(&mut self) -> bool {
+        let body = match self.client.rng.below(2) {
+            0 => json!({}),
+            _ => json!({ "ttl": format!("{}s", self.ttl.as_secs()) }),
+        };
+        let request = Request::with("POST", format!("/v1/leases/{}/heartbeat", self.lease), body);
+        let within = self.client.draw_timeout().min(self.ttl);
+        match self.client.send(&request, None, within).await.0 {
+            CallResult::Ok(_, response) => {
+                let moment = self.client.api_network().moment();
+                let until = response["until"].as_str().and_then(parse_timestamp);
+                self.held(|held| held.beats.extend(until.map(|until| (moment, until))));
+                response["stop"] != json!(true)
+            }
+            CallResult::Fail(_, code) => code != "lease_lost",
+            CallResult::Unknown => true,
+        }
+    }
+
+    fn outcome(&mut self) -> &'static str {
+        match self.client.rng.below(100) {
+            0..12 => "retry",
+            12..22 => "failed",
+            22..25 => "cancelled",
+            _ => "succeeded",
+        }
+    }
+
+    fn note(&self, settle: SettleCall) {
+        self.held(|held| held.settles.push(settle));
+    }
+
+    fn end(&self, ended: LeaseResult) {
+        let moment = self.client.api_network().moment();
+        self.held(|held| held.ended = Some((moment, ended)));
+    }
+
+    fn held(&self, change: impl FnOnce(&mut LeaseHistory)) {
+        change(&mut self.client.api_network().history().leases[self.position]);
+    }
+}
+
+/// Reports a result until the response is final.
+async fn settle(client: &mut RetryingClient, lease: &str, outcome: &'static str) -> SettleCall {
+    let sent_at = client.api_network().moment();
+    let request =
+        Request::with("POST", format!("/v1/leases/{lease}/settle"), body_of(outcome, &mut client.rng));
+    let mut tries = 1;
+    loop {
+        let within = client.draw_timeout();
+        let response = client.send(&request, None, within).await.0;
+        if is_final(&response) || tries == SETTLE_TRIES {
+            return SettleCall { outcome, sent_at, ended_at: client.api_network().moment(), response };
+        }
+        tries += 1;
+        client.pause(50, 200 << tries).await;
+    }
+}
+
+fn body_of(outcome: &str, rng: &mut Rng) -> Value {
+    let mut body = json!({ "outcome": outcome, "output": format!("worked {}", rng.below(1_000)) });
+    if outcome == "retry" && rng.percent(60) {
+        body["retry_after"] = rng.pick(&["200ms", "1s", "3s"]).into();
+    }
+    if outcome == "failed" {
+        body["error"] = "it would not".into();
+    }
+    body
+}
+
+/// A job whose worker follows the rules of a supervisor, while its machine is killed, frozen or cut off.
+///
+/// The worker measures its lease from before each request. Unless the lease says otherwise, the work ends before that.
+///
+/// Works on a lease, and returns the outcome to report once a node can be reached. `None` if the machine is lost.
+async fn work_supervised(task: &mut LeaseTask) -> Option<&'static str> {
+    let (ttl, started) = (task.ttl.as_millis() as u64, now(task));
+    let rng = &mut task.client.rng;
+    let outage_from = started + rng.below(ttl);
+    let outage = outage_from..outage_from + ttl + rng.below(3_000);
+    let mut done_at = started + rng.below(2 * ttl + 5_000);
+    let (mut lease_end, mut worked_until) = (task.asked_at + ttl, started);
+    let outcome = loop {
+        let stops_at = if task.may_outlive_lease { done_at } else { done_at.min(lease_end) };
+        let is_unreachable = outage.contains(&now(task));
+        if now(task) >= stops_at || task.phases.is_over() {
+            break Some(if worked_until >= done_at { "succeeded" } else { "timed_out" });
+        }
+        match task.behavior {
+            WorkerBehavior::Killed if is_unreachable => break None,
+            WorkerBehavior::Frozen if is_unreachable => {
+                done_at += outage.end - now(task);
+                sleep_until(task, outage.end).await;
+                continue;
+            }
+            _ => {}
+        }
+        let (sent, next) = (now(task), stops_at.min(now(task) + ttl / 3));
+        let response = if is_unreachable { CallResult::Unknown } else { heartbeat(task, next - sent).await };
+        let must_stop = match response {
+            CallResult::Ok(_, body) => {
+                lease_end = sent + ttl;
+                body["stop"] == true
+            }
+            CallResult::Fail(_, code) => code == "lease_lost",
+            CallResult::Unknown => false,
+        };
+        if !must_stop {
+            sleep_until(task, next).await;
+        }
+        worked_until = now(task).min(next);
+        if must_stop {
+            break Some("cancelled");
+        }
+    };
+    task.held(|held| held.worked_until = Some(worked_until).filter(|until| *until > started));
+    if outcome.is_some() && outage.contains(&now(task)) {
+        sleep_until(task, outage.end).await;
+    }
+    outcome
+}
+
+async fn heartbeat(task: &mut LeaseTask, within: u64) -> CallResult {
+    let body = json!({ "ttl": format!("{}s", task.ttl.as_secs()) });
+    let request = Request::with("POST", format!("/v1/leases/{}/heartbeat", task.lease), body);
+    task.client.send(&request, None, Duration::from_millis(within)).await.0
+}
+
+fn now(task: &LeaseTask) -> SimMillis {
+    task.client.api_network().moment()
+}
+
+async fn sleep_until(task: &mut LeaseTask, moment: SimMillis) {
+    tokio::time::sleep(Duration::from_millis(moment.saturating_sub(now(task)))).await;
 }

@@ -60,8 +60,8 @@ fn schedules(slow: &str, others: &[String; 3]) -> Vec<Schedule> {
     (0..SCHEDULES).map(schedule).collect()
 }
 
-/// Kills a random node, starts it again at once and waits for it, so that a majority always runs. Returns whether it
-/// was the leader.
+/// Kills a random node, starts it again immediately and waits for it, so that a majority always runs. Returns whether
+/// it was the leader.
 async fn kill_one(cluster: &mut Cluster, rng: &mut Rng, kill: u64) -> bool {
     let leader = cluster.leader().await;
     let node = 1 + rng.below(3) as usize;

@@ -71,11 +71,11 @@ async fn backfill_survives_a_failover() {
         assert_eq!(firings.len(), 1, "{}: {firings:?}", timestamp_text(*scheduled_at));
     }
 
-    cancelled_in_its_midst(&cluster, &receiver, &body).await;
+    cancel_midway(&cluster, &receiver, &body).await;
 }
 
 /// Starts a second backfill of the same range and cancels it after a few firings.
-async fn cancelled_in_its_midst(cluster: &Cluster, receiver: &Receiver, body: &Value) {
+async fn cancel_midway(cluster: &Cluster, receiver: &Receiver, body: &Value) {
     let mut body = body.clone();
     body["refire"] = true.into();
     let before = receiver.count();
@@ -125,7 +125,7 @@ async fn fired(cluster: &Cluster, node: usize) -> BTreeMap<Timestamp, u64> {
     ledger.read_on(&cluster.api(node)).await.unwrap();
     let mut fired = BTreeMap::new();
     for row in &ledger.rows {
-        if let LedgerEvent::Fired { firing, kind } = &row.fact
+        if let LedgerEvent::Fired { firing, kind } = &row.event
             && kind == "backfill"
         {
             *fired.entry(firing.scheduled_at).or_default() += 1;

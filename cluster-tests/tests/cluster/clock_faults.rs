@@ -138,7 +138,7 @@ async fn a_single_node_whose_clock_is_a_year_ahead_for_three_seconds_fires_on_ti
     let history = collect_history(&cluster, &receiver, now()).await.unwrap();
     assert_never_ahead(&history, 0);
     let rows = &history.ledgers[0].1.rows;
-    let late = rows.iter().filter_map(|row| match &row.fact {
+    let late = rows.iter().filter_map(|row| match &row.event {
         LedgerEvent::Fired { firing, .. } => Some(row.at.since(firing.scheduled_at)),
         _ => None,
     });
@@ -215,7 +215,7 @@ async fn a_single_node_with_a_clock_set_back_waits() {
     let stepped = now() + Span::from_millis(200);
     passes(stepped + Span::from_secs(3)).await;
     let waiting = ledger(&cluster, leader).await;
-    let scheduled_times = waiting.rows.iter().filter_map(|row| match &row.fact {
+    let scheduled_times = waiting.rows.iter().filter_map(|row| match &row.event {
         LedgerEvent::Fired { firing, .. } => Some(firing.scheduled_at),
         _ => None,
     });
@@ -262,7 +262,7 @@ async fn cluster_suspended_for_3h_accounts_for_missed_times() {
         .1
         .rows
         .iter()
-        .filter(|row| matches!(row.fact, LedgerEvent::Skipped { .. }))
+        .filter(|row| matches!(row.event, LedgerEvent::Skipped { .. }))
         .count();
     assert!(skips <= 3 * SCHEDULES, "{skips} rows");
 }

@@ -17,7 +17,7 @@ async fn fires(receiver: &Receiver) {
 }
 
 /// Checks that a removed node exits with code 2 and a reason, also when it is started again.
-async fn ends_for_good(cluster: &mut Cluster, node: usize) {
+async fn assert_exits_permanently(cluster: &mut Cluster, node: usize) {
     for times in 1..=2 {
         assert_eq!(cluster.exit_code(node).await, Some(2), "{}", cluster.output(node));
         let message = format!("error: {REMOVED}");
@@ -49,7 +49,7 @@ async fn removed_nodes_exit_permanently_and_the_last_node_keeps_running() {
             cluster.spawn(removed);
         }
         fires(&receiver).await;
-        ends_for_good(&mut cluster, removed).await;
+        assert_exits_permanently(&mut cluster, removed).await;
     }
     fires(&receiver).await;
 

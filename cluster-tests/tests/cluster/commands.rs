@@ -3,6 +3,5 @@
 mod control;
 mod node_faults;
 mod partition;
-mod proxy;
 mod site;
 mod worker_faults;

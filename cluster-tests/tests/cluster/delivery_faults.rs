@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::collect_history::check_after_settling;
-use campanile_cluster_tests::nemesis::process_faults::{plan_process_faults, run_process_faults};
+use campanile_cluster_tests::nemesis::{plan_process_faults, run_process_faults};
 use campanile_cluster_tests::receiver::{Behavior, Call, ConnectionFault, Receiver, now};
 use campanile_cluster_tests::schedule_fixtures::{self, Schedule};
 use campanile_cluster_tests::seed::{Rng, Seed};
@@ -23,7 +23,7 @@ const QUEUED: usize = 6;
 const QUEUE: &str = "batch";
 /// The target of the redirect. No call may arrive there.
 const ELSEWHERE: &str = "/elsewhere";
-/// The shortest lease with room for heartbeats.
+/// The shortest lease that leaves time for heartbeats.
 const TTL: Duration = Duration::from_secs(2);
 const PAST_A_WORKERS_LEASE: Duration = Duration::from_millis(3_000);
 /// How long the cluster may take to recover.
@@ -70,7 +70,7 @@ fn plan() -> WorkerOptions {
 
 /// Returns a URL for each kind of response.
 async fn urls(receiver: &mut Receiver) -> Vec<String> {
-    let manners = [
+    let behaviors = [
         ("/fine", Behavior::Status(204)),
         ("/slow", Behavior::After(Duration::from_millis(300), 200)),
         ("/fails", Behavior::Status(500)),
@@ -82,16 +82,16 @@ async fn urls(receiver: &mut Receiver) -> Vec<String> {
         ("/fenced", Behavior::Fenced(Duration::from_millis(50))),
     ];
     let mut urls = Vec::new();
-    for (path, behavior) in manners {
+    for (path, behavior) in behaviors {
         receiver.set_behavior(path, behavior);
         urls.push(receiver.url(path));
     }
-    for (rough, path) in [
+    for (fault, path) in [
         (ConnectionFault::Resets, "/resets"),
         (ConnectionFault::Hangs, "/hangs"),
         (ConnectionFault::Trickles, "/trickles"),
     ] {
-        urls.push(format!("{}{path}", receiver.open(rough).await));
+        urls.push(format!("{}{path}", receiver.open(fault).await));
     }
     urls
 }

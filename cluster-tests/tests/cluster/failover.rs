@@ -66,8 +66,8 @@ async fn failover(plan: &Plan) -> CheckResult {
     check_after_delivery(&cluster, &receiver, now()).await.unwrap()
 }
 
-/// Imported lines give up at their next time. For those with seconds, that is before the lease of a killed node ends. Here
-/// every firing must arrive, so they keep trying.
+/// Imported lines give up at their next time. For those with seconds, that is before the lease of a killed node ends.
+/// Here every firing must arrive, so they keep trying.
 fn import(cluster: &Cluster, url: &str) {
     let run = |arguments: &[&str], file: &Path| {
         let output = run_to_end(cluster.command(&[arguments, &[file.to_str().unwrap()]].concat()));
@@ -80,8 +80,8 @@ fn import(cluster: &Cluster, url: &str) {
     run(&["schedule", "apply", "-f"], &file);
 }
 
-/// Most receivers answer at once. Some need a second attempt or are slow, so that attempts are in progress when the
-/// leader is killed.
+/// Most receivers respond immediately. Some need a second attempt or are slow, so that attempts are in progress when
+/// the leader is killed.
 fn fine_schedules(receiver: &Receiver) -> Vec<Schedule> {
     let url = |n: usize| {
         receiver.url(match n {

@@ -1,5 +1,5 @@
-//! A node without its data, with a wrong clock or without the key is not ready, does not lead and makes no attempts. The
-//! other nodes stay ready, and every node names it. `clock_faults` has more about clocks.
+//! A node without its data, with a wrong clock or without the key is not ready, does not lead and makes no attempts.
+//! The other nodes stay ready, and every node names it. `clock_faults` has more about clocks.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -85,7 +85,8 @@ impl Site {
             self.cluster.wait_ready_of(node).await;
         }
         assert!(!self.senders(fit).await.contains(&id.to_string()), "node {id} has made an attempt");
-        // The last transfer can arrive after the node has stepped down by itself. It then leads once more, until its pause ends.
+        // The last transfer can arrive after the node has stepped down by itself. It then leads once more, until its
+        // pause ends.
         let status = wait_for("a status with a fit leader", WITHIN, async || {
             Some(run_to_end(self.cluster.command(&["cluster", "status"]))).filter(|it| it.code == Some(0))
         })
@@ -136,7 +137,8 @@ async fn a_wiped_node_is_not_ready_until_it_has_the_data() {
     let mut cluster = Cluster::start(Options { extra, ..Options::new(Seed::from_environment()) }).await;
     let leader = cluster.leader().await;
     let (api, wiped) = (cluster.api(leader), leader % 3 + 1);
-    // The log keeps 5,000 entries before a snapshot. So the node needs one, but lacks too few entries to be noticed by that.
+    // The log keeps 5,000 entries before a snapshot. After these writes the wiped node needs a snapshot, but does not
+    // lag by enough entries to be unfit for that reason alone.
     let write = |api: Api| async move {
         for limit in 1..=110 {
             put(&api, "/v1/queues/q", &json!({"max_in_flight": limit})).await;
@@ -146,7 +148,7 @@ async fn a_wiped_node_is_not_ready_until_it_has_the_data() {
     put(&api, "/v1/schedules/a/last", &json!({"specs": [], "target": {"queue": {"name": "q"}}})).await;
 
     cluster.wipe(wiped);
-    // A file takes the place of the directory in which the node stores the ledger of a snapshot.
+    // A file blocks the path of the directory in which the node stores the ledger of a snapshot.
     let obstacle = cluster.data(wiped).join("ledger.ready");
     fs::create_dir(cluster.data(wiped)).unwrap();
     fs::write(&obstacle, "").unwrap();

@@ -20,7 +20,7 @@ const SCHEDULES: u64 = 15;
 /// How long a leader runs before it is killed.
 const BETWEEN: Duration = Duration::from_millis(600);
 /// How long a reader may take to receive all rows of its node.
-const LEVEL_WITHIN: Duration = Duration::from_secs(60);
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stream_readers_see_every_row_once_through_failovers() {
@@ -46,7 +46,7 @@ async fn stream_readers_see_every_row_once_through_failovers() {
     }
     slow.hurry();
 
-    let ledgers = level_ledgers(&mut cluster).await;
+    let ledgers = ledgers_to_same_end(&mut cluster).await;
     let target = ledgers.iter().filter_map(Ledger::last).min().unwrap();
     let wanted: Vec<&Value> = ledgers[0].up_to(target).iter().map(|row| &row.json).collect();
     eprintln!("{} rows up to {}.{} after {kills} kills", wanted.len(), target.index, target.n);
@@ -58,7 +58,8 @@ async fn stream_readers_see_every_row_once_through_failovers() {
     let names = ["node 1", "node 2", "node 3", "node 2, slowly"];
     for (reader, name) in quick.iter().chain([&slow]).zip(names) {
         let what = format!("the reader of {name} to have {}.{}", target.index, target.n);
-        wait_for(&what, LEVEL_WITHIN, async || (reached(&reader.rows()) >= Some(target)).then_some(())).await;
+        wait_for(&what, CAUGHT_UP_WITHIN, async || (reached(&reader.rows()) >= Some(target)).then_some(()))
+            .await;
         let rows = reader.rows();
         eprintln!("{name}: {} rows over {} connections", rows.len(), reader.connections());
         assert_eq!(reader.refusals(), Vec::<String>::new(), "{name}");
@@ -74,7 +75,7 @@ async fn stream_readers_see_every_row_once_through_failovers() {
         whole.lines().filter_map(|line| serde_json::from_str(line).ok()).filter(Value::is_object).collect()
     };
     let what = "the command line to have printed every row";
-    wait_for(what, LEVEL_WITHIN, async || (reached(&rows()) >= Some(target)).then_some(())).await;
+    wait_for(what, CAUGHT_UP_WITHIN, async || (reached(&rows()) >= Some(target)).then_some(())).await;
     assert_rows(&rows(), &wanted, "the command line");
     assert!(tail.is_running(), "it follows until it is stopped");
 }
@@ -89,7 +90,7 @@ async fn kill_the_leader(cluster: &mut Cluster, rng: &mut Rng) {
 }
 
 /// Returns the ledger of each node, up to the current end of the leader's.
-async fn level_ledgers(cluster: &mut Cluster) -> Vec<Ledger> {
+async fn ledgers_to_same_end(cluster: &mut Cluster) -> Vec<Ledger> {
     let leader = cluster.leader().await;
     let mut first = Ledger::default();
     first.read_on(&cluster.api(leader)).await.unwrap();
@@ -97,7 +98,7 @@ async fn level_ledgers(cluster: &mut Cluster) -> Vec<Ledger> {
     let mut ledgers = Vec::new();
     for node in cluster.node_numbers() {
         let (mut ledger, api) = (Ledger::default(), cluster.api(node));
-        wait_for("a node to have all ledger rows", LEVEL_WITHIN, async || {
+        wait_for("a node to have all ledger rows", CAUGHT_UP_WITHIN, async || {
             ledger.read_on(&api).await.unwrap();
             (ledger.last() >= target).then_some(())
         })
@@ -108,7 +109,7 @@ async fn level_ledgers(cluster: &mut Cluster) -> Vec<Ledger> {
 }
 
 fn reached(rows: &[Value]) -> Option<Position> {
-    rows.last().map(|row| Row::of(row).unwrap().position)
+    rows.last().map(|row| Row::parse(row).unwrap().position)
 }
 
 /// Asserts that the received rows begin with the expected ones, in order and without duplicates.
@@ -124,6 +125,6 @@ fn assert_rows(rows: &[Value], wanted: &[&Value], name: &str) {
 fn first_difference(rows: &[&Value], wanted: &[&Value]) -> Option<(Value, Value)> {
     let null = Value::Null;
     let longest = rows.len().max(wanted.len());
-    let at = |rows: &[&Value], place: usize| (*rows.get(place).unwrap_or(&&null)).clone();
-    (0..longest).map(|place| (at(rows, place), at(wanted, place))).find(|(row, wanted)| row != wanted)
+    let at = |rows: &[&Value], index: usize| (*rows.get(index).unwrap_or(&&null)).clone();
+    (0..longest).map(|index| (at(rows, index), at(wanted, index))).find(|(row, wanted)| row != wanted)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use campanile_cluster_tests::cluster::members::FIRST_GIVEN;
+use campanile_cluster_tests::cluster::FIRST_ASSIGNED_ID;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::collect_history::check_after_delivery;
 use campanile_cluster_tests::receiver::{Receiver, now};
@@ -43,7 +43,7 @@ async fn wiped_node_rejoins_with_a_new_id() {
             cluster.replaced(wiped, old).await
         })
         .await;
-        assert!(new >= FIRST_GIVEN, "node {wiped} was {old} and came back as {new}");
+        assert!(new >= FIRST_ASSIGNED_ID, "node {wiped} was {old} and came back as {new}");
         eprintln!("node {wiped} was {old} and came back as {new}");
     }
 

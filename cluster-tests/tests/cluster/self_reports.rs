@@ -29,10 +29,10 @@ async fn a_lost_leader_is_reported_and_a_job_that_works_is_not() {
     let leader = site.cluster.leader().await;
     let lost = format!("({}) is not up", site.cluster.peer_address(leader));
     site.cluster.kill(leader);
-    site.told("cluster_problem", &lost).await;
+    site.wait_for_event("cluster_problem", &lost).await;
     site.status(9, &lost).await;
     site.cluster.spawn(leader);
-    site.told("cluster_recovered", &lost).await;
+    site.wait_for_event("cluster_recovered", &lost).await;
     site.status(0, "Nothing needs attention").await;
     let events = site.events.lock().unwrap().clone();
     assert!(events.iter().all(|event| event.starts_with("campanile/cluster")), "{events:#?}");
@@ -49,15 +49,15 @@ async fn a_lost_leader_is_reported_and_a_job_that_works_is_not() {
 async fn low_disks_are_reported_while_they_stop_all_jobs_and_are_an_outage_afterwards() {
     let mut site = Site::start(1).await;
     site.restart_with_limit("1048576GiB");
-    site.told("cluster_problem", "no jobs run").await;
-    site.told("cluster_problem", "the disk of node 1").await;
-    site.told("t/often missing", "the cluster has not started it").await;
+    site.wait_for_event("cluster_problem", "no jobs run").await;
+    site.wait_for_event("cluster_problem", "the disk of node 1").await;
+    site.wait_for_event("t/often missing", "the cluster has not started it").await;
     site.status(6, "the disk of node 1").await;
     let during = site.cluster.status(1).await.unwrap()["clock"].as_str().unwrap().to_owned();
 
     site.restart_with_limit("1MiB");
-    site.told("cluster_recovered", "no jobs run").await;
-    site.told("t/often recovered", "").await;
+    site.wait_for_event("cluster_recovered", "no jobs run").await;
+    site.wait_for_event("t/often recovered", "").await;
     site.status(0, "1 healthy, 0 unhealthy").await;
     let outages = site.cluster.api(1).get("/v1/outages").await.unwrap().body;
     let stop = &outages["items"][0];
@@ -70,7 +70,7 @@ async fn a_backup_that_fails_is_reported_and_is_not_in_the_status_of_a_team() {
     let below_a_file = site.cluster.token_file().join("backups");
     let backup = json!({ "specs": [{ "every": "2s" }], "target": { "backup": { "to": below_a_file } }, "retry": { "max_attempts": 1 } });
     assert!(site.cluster.api(1).put("/v1/schedules/ops/backup", &backup).await.unwrap().is_success());
-    site.told("ops/backup failed", "").await;
+    site.wait_for_event("ops/backup failed", "").await;
     site.status(9, "ops/backup").await;
 
     let token =
@@ -92,8 +92,8 @@ async fn a_clock_that_stops_all_jobs_is_one_problem_of_the_cluster() {
     for days in [365, -1] {
         let site = Site::start(1).await;
         site.cluster.set_both_clocks(1, days * 86_400_000);
-        site.told("cluster_problem", "no jobs run").await;
-        site.told("cluster_problem", "node 1 is not fit").await;
+        site.wait_for_event("cluster_problem", "no jobs run").await;
+        site.wait_for_event("cluster_problem", "node 1 is not fit").await;
         let events = site.events.lock().unwrap().clone();
         assert!(events.iter().all(|event| event.starts_with("campanile/cluster")), "{events:#?}");
     }
@@ -132,7 +132,7 @@ impl Site {
         self.cluster.spawn(1);
     }
 
-    async fn told(&self, kind: &str, text: &str) {
+    async fn wait_for_event(&self, kind: &str, text: &str) {
         let has =
             || self.events.lock().unwrap().iter().any(|event| event.contains(kind) && event.contains(text));
         assert!(

@@ -27,7 +27,7 @@ async fn worker_resumed_after_its_lease_changes_nothing() {
     let firing = triggered.body["id"].as_str().unwrap().to_owned();
 
     let first = began(&workers, &firing, 1).await;
-    let stalled = (0..workers.count()).find(|place| workers.name(*place) == first.call.node).unwrap();
+    let stalled = (0..workers.count()).find(|number| workers.name(*number) == first.call.node).unwrap();
     workers.pause(stalled);
     let second = began(&workers, &firing, 2).await;
     assert_ne!(second.call.node, first.call.node, "the other worker has it");

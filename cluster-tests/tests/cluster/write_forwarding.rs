@@ -104,7 +104,7 @@ impl User {
             if reply.is_success() {
                 return reply;
             }
-            assert_says_what_it_is(&reply);
+            assert_documented_error(&reply);
         }
         panic!("{key}: no success in {TRIES} tries");
     }
@@ -112,7 +112,7 @@ impl User {
 
 /// Asserts that an error during a failover has a documented code.
 #[track_caller]
-fn assert_says_what_it_is(reply: &ApiResponse) {
+fn assert_documented_error(reply: &ApiResponse) {
     let expected = match reply.code() {
         "no_quorum" | "not_ready" => 503,
         "unknown_outcome" => 504,
@@ -129,7 +129,7 @@ async fn written(cluster: &Cluster) -> (Vec<String>, Vec<String>) {
     ledger.read_on(&cluster.api(1)).await.unwrap();
     let (mut firings, mut names) = (Vec::new(), Vec::new());
     for row in ledger.rows {
-        match row.fact {
+        match row.event {
             LedgerEvent::Fired { firing, kind } if kind == "manual" => firings.push(firing.firing),
             LedgerEvent::Defined { schedule, .. } if schedule.starts_with("put/") => names.push(schedule),
             _ => {}

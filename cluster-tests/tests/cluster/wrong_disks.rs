@@ -1,4 +1,5 @@
-//! Nodes start with disks that are not theirs, or not current: of an earlier cluster, old copies, clones, and empty ones.
+//! Nodes start with disks that are not theirs, or not current: of an earlier cluster, old copies, clones, and empty
+//! ones.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Counts the commands, replies and events in the frozen data directories, so that a gap is known.
+//! Checks that the frozen data directories contain every command, reply and event that their release can write.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -61,7 +61,8 @@ fn knows_one_version(release: Release) -> bool {
     release.version == FormatVersion::OLDEST.0
 }
 
-/// Returns the replies that are stored only for an idempotency key, if the release has answered such a repeated request.
+/// Returns the replies that are stored only for an idempotency key, if the release has answered such a repeated
+/// request.
 fn cached_replies(release: Release) -> BTreeSet<String> {
     let recorded = release.json("snapshot-and-log.json.xz");
     let repeated = recorded["exchanges"].as_array().unwrap().iter().filter(|one| one["key"].is_string());

@@ -1,4 +1,4 @@
-//! Reads the frozen files, checks that they are unchanged, and compares them with what the current program offers.
+//! Reads the frozen files, checks that they are unchanged, and compares them with what the current binary offers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -97,24 +97,24 @@ pub(crate) fn removed(released: &List, current: &List) -> Vec<String> {
 }
 
 /// Returns the values of `released` that `current` lacks or has changed. Objects may have more fields.
-pub(crate) fn changed(place: &str, released: &Value, current: &Value) -> Vec<String> {
+pub(crate) fn changed(location: &str, released: &Value, current: &Value) -> Vec<String> {
     match (released, current) {
         (Value::Object(fields), Value::Object(kept)) => {
             let field = |(name, value): (&String, &Value)| match kept.get(name) {
-                Some(current) => changed(&format!("{place} /{name}"), value, current),
-                None => vec![format!("{place} /{name} was removed")],
+                Some(current) => changed(&format!("{location} /{name}"), value, current),
+                None => vec![format!("{location} /{name} was removed")],
             };
             fields.iter().flat_map(field).collect()
         }
         (Value::Array(items), Value::Array(kept)) if items.len() == kept.len() => {
-            let item = |(n, (item, current))| changed(&format!("{place} /{n}"), item, current);
+            let item = |(n, (item, current))| changed(&format!("{location} /{n}"), item, current);
             items.iter().zip(kept).enumerate().flat_map(item).collect()
         }
         (Value::Array(items), Value::Array(kept)) => {
-            vec![format!("{place} had {} items, and now has {}", items.len(), kept.len())]
+            vec![format!("{location} had {} items, and now has {}", items.len(), kept.len())]
         }
         _ if released == current => Vec::new(),
-        _ => vec![format!("{place} was {released}, and now is {current}")],
+        _ => vec![format!("{location} was {released}, and now is {current}")],
     }
 }
 

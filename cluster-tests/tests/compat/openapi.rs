@@ -15,8 +15,8 @@ const LOWER_LIMITS: [&str; 4] = ["minimum", "minLength", "minItems", "minPropert
 /// Keywords whose value must stay.
 const FIXED: [&str; 3] = ["operationId", "x-scope", "default"];
 
-/// The place of an element, such as `GET /v1/schedules`, `response 200`, `application/json`, `.items`, `[]`, `.name`.
-type Place = Vec<String>;
+/// The path to an element, such as `GET /v1/schedules`, `response 200`, `application/json`, `.items`, `[]`, `.name`.
+type ElementPath = Vec<String>;
 
 #[derive(Debug, Default)]
 struct Element {
@@ -38,30 +38,30 @@ async fn no_route_or_field_was_removed_and_no_input_became_required() {
 }
 
 fn breaks(released: &Value, current: &Value) -> Vec<String> {
-    let (released, current) = (Elements::of(released), Elements::of(current));
+    let (released, current) = (Elements::collect(released), Elements::collect(current));
     let mut breaks = Vec::new();
-    for (place, old) in &released {
-        let found = match current.get(place) {
-            Some(new) => differences(old, new, is_input(place)),
-            None if has_parent(&current, place) => vec!["was removed".to_owned()],
+    for (path, old) in &released {
+        let found = match current.get(path) {
+            Some(new) => differences(old, new, is_input(path)),
+            None if has_parent(&current, path) => vec!["was removed".to_owned()],
             None => Vec::new(),
         };
-        breaks.extend(found.iter().map(|what| format!("`{}` {what}", place.join(" "))));
+        breaks.extend(found.iter().map(|what| format!("`{}` {what}", path.join(" "))));
     }
-    for (place, new) in current.iter().filter(|(place, _)| !released.contains_key(*place)) {
-        if new.is_required && is_input(place) && has_parent(&released, place) {
-            breaks.push(format!("`{}` is new and required", place.join(" ")));
+    for (path, new) in current.iter().filter(|(path, _)| !released.contains_key(*path)) {
+        if new.is_required && is_input(path) && has_parent(&released, path) {
+            breaks.push(format!("`{}` is new and required", path.join(" ")));
         }
     }
     breaks
 }
 
-fn is_input(place: &Place) -> bool {
-    place.get(1).is_some_and(|part| !part.starts_with("response"))
+fn is_input(path: &ElementPath) -> bool {
+    path.get(1).is_some_and(|part| !part.starts_with("response"))
 }
 
-fn has_parent(elements: &BTreeMap<Place, Element>, place: &Place) -> bool {
-    place.len() == 1 || elements.contains_key(&place[..place.len() - 1])
+fn has_parent(elements: &BTreeMap<ElementPath, Element>, path: &ElementPath) -> bool {
+    path.len() == 1 || elements.contains_key(&path[..path.len() - 1])
 }
 
 /// An input may allow more than before. A response may have more values of an enum, but no other types.
@@ -102,11 +102,11 @@ fn differences(old: &Element, new: &Element, is_input: bool) -> Vec<String> {
 /// Collects the elements of a document.
 struct Elements<'a> {
     document: &'a Value,
-    found: BTreeMap<Place, Element>,
+    found: BTreeMap<ElementPath, Element>,
 }
 
 impl<'a> Elements<'a> {
-    fn of(document: &'a Value) -> BTreeMap<Place, Element> {
+    fn collect(document: &'a Value) -> BTreeMap<ElementPath, Element> {
         let mut elements = Self { document, found: BTreeMap::new() };
         for (path, methods) in fields(&document["paths"]) {
             for (method, operation) in fields(methods) {
@@ -116,38 +116,38 @@ impl<'a> Elements<'a> {
         elements.found
     }
 
-    fn operation(&mut self, route: &Place, operation: &'a Value) {
+    fn operation(&mut self, route: &ElementPath, operation: &'a Value) {
         self.schema(route, operation);
         for parameter in items(&operation["parameters"]) {
             let [kind, name] = ["in", "name"].map(|field| parameter[field].as_str().unwrap());
-            let place = self.add(route, format!("{kind} {name}"), parameter["required"] == true);
-            self.schema(&place, &parameter["schema"]);
+            let path = self.add(route, format!("{kind} {name}"), parameter["required"] == true);
+            self.schema(&path, &parameter["schema"]);
         }
         let request = operation.get("requestBody").map(|body| ("request".to_owned(), body));
         let responses =
             fields(&operation["responses"]).map(|(status, body)| (format!("response {status}"), body));
         for (name, message) in responses.chain(request) {
-            let place = self.add(route, name, message["required"] == true);
+            let path = self.add(route, name, message["required"] == true);
             for (name, part) in fields(&message["content"]).chain(fields(&message["headers"])) {
-                let place = self.add(&place, name.clone(), false);
-                self.schema(&place, &part["schema"]);
+                let path = self.add(&path, name.clone(), false);
+                self.schema(&path, &part["schema"]);
             }
         }
     }
 
-    fn add(&mut self, parent: &Place, name: String, is_required: bool) -> Place {
-        let place = [&parent[..], &[name]].concat();
-        self.found.entry(place.clone()).or_default().is_required |= is_required;
-        place
+    fn add(&mut self, parent: &ElementPath, name: String, is_required: bool) -> ElementPath {
+        let path = [&parent[..], &[name]].concat();
+        self.found.entry(path.clone()).or_default().is_required |= is_required;
+        path
     }
 
-    fn schema(&mut self, place: &Place, schema: &'a Value) {
+    fn schema(&mut self, path: &ElementPath, schema: &'a Value) {
         // Ends the descent into a schema that contains itself.
         const DEEPEST: usize = 24;
-        if place.len() > DEEPEST {
+        if path.len() > DEEPEST {
             return;
         }
-        let element = self.found.entry(place.clone()).or_default();
+        let element = self.found.entry(path.clone()).or_default();
         let types = items(&schema["type"]).chain([&schema["type"]]).filter_map(Value::as_str);
         element.types.extend(types.map(str::to_owned));
         element.values.extend(items(&schema["enum"]).map(Value::to_string));
@@ -155,28 +155,27 @@ impl<'a> Elements<'a> {
             element.keywords.extend(schema.get(keyword).map(|value| (keyword, value.clone())));
         }
         for (name, field) in fields(&schema["properties"]) {
-            let place =
-                self.add(place, format!(".{name}"), items(&schema["required"]).any(|one| one == name));
-            self.schema(&place, field);
+            let path = self.add(path, format!(".{name}"), items(&schema["required"]).any(|one| one == name));
+            self.schema(&path, field);
         }
         for (keyword, name) in [("items", "[]"), ("additionalProperties", ".*")] {
             if schema[keyword].is_object() {
-                let place = self.add(place, name.to_owned(), false);
-                self.schema(&place, &schema[keyword]);
+                let path = self.add(path, name.to_owned(), false);
+                self.schema(&path, &schema[keyword]);
             }
         }
         for part in items(&schema["allOf"]).chain(self.target(schema)) {
-            self.schema(place, part);
+            self.schema(path, part);
         }
         let variants: Vec<&Value> = items(&schema["oneOf"]).chain(items(&schema["anyOf"])).collect();
         let has_choice = variants.iter().filter(|variant| variant["type"] != "null").count() > 1;
         for variant in variants {
             match self.variant_name(variant).filter(|_| has_choice) {
                 Some(name) => {
-                    let place = self.add(place, format!("({name})"), false);
-                    self.schema(&place, variant);
+                    let path = self.add(path, format!("({name})"), false);
+                    self.schema(&path, variant);
                 }
-                None => self.schema(place, variant),
+                None => self.schema(path, variant),
             }
         }
     }

@@ -99,7 +99,8 @@ fn is_later_lease_end(difference: &str) -> bool {
     times.is_some_and(|(before, now)| time(before).is_some() && time(before) < time(now))
 }
 
-/// Returns true if a difference is only that a generated trace context does not claim to be sampled, which was wrong.
+/// Returns true if the only difference is the `sampled` flag of a generated trace context, which the release set by
+/// mistake.
 fn is_unforced_sampling(difference: &str) -> bool {
     let contexts =
         difference.split_once("/traceparent was ").and_then(|(_, both)| both.split_once(", and now is "));
@@ -265,8 +266,8 @@ impl Node {
     }
 }
 
-/// Releases up to format 6 gave `failed` as the reason also if the next run hung or never started, which hid that stop. Only the
-/// reason of such a schedule may differ, with its time and its firing.
+/// Releases up to format 6 gave `failed` as the reason also if the next run hung or never started, which hid that stop.
+/// Only the reason of such a schedule may differ, with its time and its firing.
 fn allow_stops_after_failures(breaks: &mut Vec<String>) {
     let corrected = |text: &String| {
         let (health, now) = text.split_once(" /health /reason was \"failed\", and now is ")?;

@@ -54,10 +54,10 @@ fn python() -> Option<Language> {
         tests: &["python3", "-W", "error", "-m", "unittest"],
     };
     let is_new_enough = "import sys; sys.exit(sys.version_info < (3, 11))";
-    if agrees(language.command(&["python3", "-c", is_new_enough])) {
+    if succeeds(language.command(&["python3", "-c", is_new_enough])) {
         Some(language)
     } else {
-        not_tried("Python", "no python3 of 3.11 or later")
+        skip_language("Python", "no python3 of 3.11 or later")
     }
 }
 
@@ -71,12 +71,12 @@ fn typescript() -> Option<Language> {
         tests: &["npm", "test", "--ignore-scripts"],
     };
     let is_new_enough = "process.exit(process.versions.node.split('.')[0] < 20 ? 1 : 0)";
-    let node = agrees(language.command(&["node", "-e", is_new_enough]));
-    if !node || !agrees(language.command(&["npm", "--version"])) {
-        return not_tried("TypeScript", "no npm, or no node of 20 or later");
+    let node = succeeds(language.command(&["node", "-e", is_new_enough]));
+    if !node || !succeeds(language.command(&["npm", "--version"])) {
+        return skip_language("TypeScript", "no npm, or no node of 20 or later");
     }
     if !has_compiler(&language) && !fetch_compiler(&language) {
-        return not_tried("TypeScript", "its compiler could not be fetched");
+        return skip_language("TypeScript", "its compiler could not be fetched");
     }
     let built = run_to_end(language.command(&["npm", "run", "build"]));
     assert_eq!(built.code, Some(0), "the TypeScript examples do not build: {built}");
@@ -106,14 +106,14 @@ fn fetch_compiler(typescript: &Language) -> bool {
 }
 
 /// In CI every language must be tested. Elsewhere a missing language or network is accepted.
-fn not_tried(language: &str, why: &str) -> Option<Language> {
+fn skip_language(language: &str, why: &str) -> Option<Language> {
     assert!(std::env::var_os("CI").is_none(), "{why}: CI must try the examples in {language}");
     eprintln!("NOT TESTED: the examples in {language}: {why}");
     None
 }
 
 /// Returns whether the program exists and succeeds.
-fn agrees(mut command: Command) -> bool {
+fn succeeds(mut command: Command) -> bool {
     let status = command.stdout(Stdio::null()).stderr(Stdio::null()).status();
     status.is_ok_and(|status| status.success())
 }

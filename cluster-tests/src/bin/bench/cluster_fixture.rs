@@ -10,7 +10,6 @@ use crate::Plan;
 use crate::metrics::Scrape;
 use crate::report::Report;
 
-/// A cluster to measure.
 pub(crate) struct ClusterFixture {
     pub(crate) cluster: Cluster,
     changes_before: f64,
@@ -46,13 +45,14 @@ impl ClusterFixture {
     /// Waits for `span` and returns the leader's metrics before and after it.
     pub(crate) async fn window(&mut self, span: Duration) -> Result<Window> {
         let api = self.leader_api().await;
-        let (started, before) = (std::time::Instant::now(), Scrape::of(&api).await?);
+        let (started, before) = (std::time::Instant::now(), Scrape::fetch(&api).await?);
         tokio::time::sleep(span).await;
-        let (after, took) = (Scrape::of(&api).await?, started.elapsed());
+        let (after, took) = (Scrape::fetch(&api).await?, started.elapsed());
         Ok(Window { before, after, took })
     }
 
-    /// Ends a phase without faults. Shuts the nodes down, because an instrumented build writes its profile when it exits.
+    /// Ends a phase without faults. Shuts the nodes down, because an instrumented build writes its profile when it
+    /// exits.
     pub(crate) async fn end_undisturbed(mut self, report: &mut Report) -> Result<()> {
         self.report_leader_changes(report).await?;
         self.cluster.shut_down().await;
@@ -72,7 +72,7 @@ impl ClusterFixture {
     async fn leader_changes(&self) -> Result<f64> {
         let mut changes = 0.0;
         for node in self.cluster.node_numbers() {
-            changes += Scrape::of(&self.cluster.api(node)).await?.sum("campanile_leader_changes_total");
+            changes += Scrape::fetch(&self.cluster.api(node)).await?.sum("campanile_leader_changes_total");
         }
         Ok(changes)
     }

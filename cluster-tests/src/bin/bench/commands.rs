@@ -2,7 +2,7 @@
 //! each lease to the start of its command.
 //!
 //! `CAMPANILE_BASELINE` names the binary of another worker, such as that of commit ac38a428, which has no supervisors.
-//! The two workers then take turns.
+//! The two workers then alternate.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use crate::cluster_fixture::ClusterFixture;
 use crate::report::{Report, median};
 
 const COMMANDS: usize = 200;
-/// Names the variable for the binary to compare with.
+/// The environment variable that names the binary to compare with.
 const BASELINE: &str = "CAMPANILE_BASELINE";
 /// How long a worker is idle before the commands come, and how long they run before the memory is read.
 const SETTLE: Duration = Duration::from_secs(5);
@@ -100,7 +100,7 @@ async fn round(fixture: &mut ClusterFixture, binary: &Path, queue: &str, count: 
     }
     tokio::time::sleep(SETTLE).await;
     expect(api.post(&format!("/v1/queues/{queue}/resume"), &json!({})).await?)?;
-    // Reading the file often would take processor time from the commands.
+    // Polling the file would take CPU time from the commands.
     tokio::time::sleep(SETTLE).await;
     let read = async || fs::read_to_string(&starts).ok().filter(|text| text.matches('\n').count() >= count);
     let (mut times, mut private_kb) = (Vec::new(), 0.0_f64);

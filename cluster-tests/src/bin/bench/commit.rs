@@ -46,7 +46,7 @@ pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
 
     let within = Duration::from_millis(start.since(now()).as_millis() + 30_000);
     wait_for("the first firings", within, async || {
-        Scrape::of(&api).await.is_ok_and(|scrape| scrape.sum(FIRED) > 0.0).then_some(())
+        Scrape::fetch(&api).await.is_ok_and(|scrape| scrape.sum(FIRED) > 0.0).then_some(())
     })
     .await;
     let mut runs = Vec::new();

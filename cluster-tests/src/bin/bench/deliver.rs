@@ -29,8 +29,8 @@ pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     let mut count = plan.share(SCHEDULES);
     create(&mut fixture, &receiver, 0..count).await?;
     wait_for("calls", Duration::from_secs(30), async || (receiver.count() > count).then_some(())).await;
-    // The result must be the limit of the nodes, so the load grows until they fall behind. With a much larger load, they
-    // would spend their time on deciding firings that they never deliver.
+    // The result must be the limit of the nodes, so the load grows until they fall behind. With a much larger load,
+    // they would spend their time on deciding firings that they never deliver.
     while !plan.quick && rate(&mut fixture, &receiver).await? >= KEPT_UP * count as f64 {
         let more = count..count + count / 4;
         count = more.end;

@@ -91,7 +91,7 @@ fn first_decision(ledger: &Ledger, killed_at: Timestamp) -> Option<f64> {
     let after = ledger
         .rows
         .iter()
-        .skip_while(|row| !(matches!(row.fact, LedgerEvent::LeaderEpoch { .. }) && row.at >= killed_at));
-    let first = after.into_iter().find(|row| matches!(row.fact, LedgerEvent::Fired { .. }))?;
+        .skip_while(|row| !(matches!(row.event, LedgerEvent::LeaderEpoch { .. }) && row.at >= killed_at));
+    let first = after.into_iter().find(|row| matches!(row.event, LedgerEvent::Fired { .. }))?;
     Some(first.at.since(killed_at).as_millis() as f64)
 }

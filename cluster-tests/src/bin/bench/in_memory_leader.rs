@@ -14,10 +14,9 @@ use campanile_core::reply::Reply;
 use campanile_core::spec::{CronSpec, Spec};
 use campanile_core::time::Timestamp;
 
-/// Half of the ticker's own limit, because an entry has room for only this many decisions about missed times.
+/// Half of the ticker's own limit, because a log entry holds only this many decisions about missed times.
 const INSTANTS_PER_TICK: usize = 1_500;
 
-/// A leader in memory.
 pub(crate) struct InMemoryLeader {
     pub(crate) machine: Machine,
     pub(crate) planner: Planner,
@@ -52,7 +51,6 @@ impl InMemoryLeader {
         taken
     }
 
-    /// Returns the current term.
     pub(crate) fn term(&self) -> Term {
         Term(self.term)
     }
@@ -85,7 +83,7 @@ pub(crate) fn wanted(name: &str) -> Result<WriteTarget> {
     Ok(WriteTarget { name, condition: Precondition::None, request })
 }
 
-/// Returns a cron pattern with default options.
+/// Returns a cron expression with default options.
 pub(crate) fn pattern(text: &str, time_zone: &str) -> CronSpec {
     CronSpec {
         text: text.into(),
@@ -96,7 +94,7 @@ pub(crate) fn pattern(text: &str, time_zone: &str) -> CronSpec {
     }
 }
 
-/// Returns a schedule spec with a cron pattern and default options.
+/// Returns a schedule spec with a cron expression and default options.
 pub(crate) fn cron(text: &str, time_zone: &str) -> Spec {
     Spec::Cron(Box::new(pattern(text, time_zone)))
 }

@@ -20,7 +20,7 @@ use crate::report::Report;
 
 const SCHEDULES: usize = 1_000;
 const WINDOW: Duration = Duration::from_secs(15);
-/// A file system in memory, on which a sync returns at once.
+/// A file system in memory, on which a sync returns immediately.
 const MEMORY_DIR: &str = "/dev/shm";
 /// Covers the data and the free space that a node requires.
 const MEMORY_NEEDED: u64 = 4 << 30;
@@ -55,19 +55,20 @@ const BURST: Names = [
 pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     let on_disk = Options::as_shipped(plan.seed);
     let in_memory = Options { parent_dir: MEMORY_DIR.into(), ..on_disk.clone() };
-    under(plan, on_disk.clone(), report, SPREAD, |n| n, "spread over the second").await?;
+    measure_case(plan, on_disk.clone(), report, SPREAD, |n| n, "spread over the second").await?;
     if rustix::fs::statvfs(MEMORY_DIR).is_ok_and(|space| space.f_bavail * space.f_frsize >= MEMORY_NEEDED) {
-        under(plan, in_memory, report, IN_MEMORY, |n| n, "spread over the second, data in memory").await?;
+        measure_case(plan, in_memory, report, IN_MEMORY, |n| n, "spread over the second, data in memory")
+            .await?;
     } else {
         println!(
             "   not measured with the data in memory: {MEMORY_DIR} needs {} GiB free",
             MEMORY_NEEDED >> 30
         );
     }
-    under(plan, on_disk, report, BURST, |_| 0, "all on the whole second").await
+    measure_case(plan, on_disk, report, BURST, |_| 0, "all on the whole second").await
 }
 
-async fn under(
+async fn measure_case(
     plan: &Plan,
     options: Options,
     report: &mut Report,
@@ -93,9 +94,9 @@ async fn under(
     for _ in 0..plan.runs() {
         receiver.forget();
         let window = fixture.window(WINDOW).await?;
-        let of = |name| window.after.histogram(name).since(&window.before.histogram(name));
-        let committed = of("campanile_lateness_commit_seconds");
-        let sent = of("campanile_lateness_send_seconds");
+        let observed = |name| window.after.histogram(name).since(&window.before.histogram(name));
+        let committed = observed("campanile_lateness_commit_seconds");
+        let sent = observed("campanile_lateness_send_seconds");
         let found = quantiles(&committed).into_iter().chain(quantiles(&sent));
         runs.iter_mut().zip(found).for_each(|(runs, value)| runs.push(value));
     }

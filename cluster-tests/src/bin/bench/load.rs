@@ -1,7 +1,7 @@
 //! Creates many schedules through the HTTP API over parallel connections.
 //!
-//! The benchmark shares the processors with the nodes. So it prepares all requests before it starts the clock, and does not
-//! parse the responses.
+//! The benchmark shares the processors with the nodes. So it prepares all requests before it starts the clock, and does
+//! not parse the responses.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

@@ -3,7 +3,6 @@
 use anyhow::{Result, ensure};
 use campanile_cluster_tests::api::Api;
 
-/// A scrape.
 #[derive(Debug, Clone)]
 pub(crate) struct Scrape(String);
 
@@ -12,7 +11,7 @@ pub(crate) struct Scrape(String);
 pub(crate) struct Histogram(Vec<(f64, f64)>);
 
 impl Scrape {
-    pub(crate) async fn of(api: &Api) -> Result<Self> {
+    pub(crate) async fn fetch(api: &Api) -> Result<Self> {
         let reply = api.get("/metrics").await?;
         ensure!(reply.status == 200, "/metrics of {}: {}", api.base(), reply.status);
         Ok(Self(reply.body.as_str().unwrap_or_default().to_owned()))

@@ -4,7 +4,6 @@ use std::fmt;
 
 use serde_json::{Map, Value, json};
 
-/// A result.
 #[derive(Debug, Clone)]
 struct Figure {
     name: &'static str,
@@ -14,7 +13,6 @@ struct Figure {
     how: String,
 }
 
-/// All results.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
     figures: Vec<Figure>,

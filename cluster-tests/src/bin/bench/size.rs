@@ -25,22 +25,22 @@ pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     let mut fixture = ClusterFixture::set(plan, toml::Table::new()).await?;
     let count = plan.share(SCHEDULES);
     let api = fixture.leader_api().await;
-    let before = weigh(&fixture)?;
+    let before = measure_footprint(&fixture)?;
     let took = load::create(&api, (0..count).map(schedule)).await?;
-    everywhere(&fixture, count).await;
-    let after = weigh(&fixture)?;
+    wait_until_replicated(&fixture, count).await;
+    let after = measure_footprint(&fixture)?;
 
     let how = format!("{count} daily cron schedules created over HTTP; growth of each node");
     report.add(
         "rss_bytes_per_schedule",
         "bytes",
-        grown_per(count, &before, &after, |weight| weight.resident),
+        grown_per(count, &before, &after, |footprint| footprint.resident),
         how.clone(),
     );
     report.add(
         "disk_bytes_per_schedule",
         "bytes",
-        grown_per(count, &before, &after, |weight| weight.disk),
+        grown_per(count, &before, &after, |footprint| footprint.disk),
         format!("{how}: log, ledger, images, index"),
     );
     let rate = count as f64 / took.as_secs_f64();
@@ -57,16 +57,21 @@ pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
         fixture.cluster.spawn(node);
         fixture.cluster.wait_ready_of(node).await;
     }
-    everywhere(&fixture, count).await;
-    let restarted = weigh(&fixture)?;
-    let grown = grown_per(count, &before, &restarted, |weight| weight.resident);
+    wait_until_replicated(&fixture, count).await;
+    let restarted = measure_footprint(&fixture)?;
+    let grown = grown_per(count, &before, &restarted, |footprint| footprint.resident);
     let how = "the same after a pause of 40 s and a restart of each node, without the memory that their creation needed";
     report.add("rss_restarted_bytes_per_schedule", "bytes", grown, how);
     Ok(())
 }
 
 /// Returns how much each node grew per schedule.
-fn grown_per(count: usize, before: &[Weight], after: &[Weight], part: fn(&Weight) -> u64) -> Vec<f64> {
+fn grown_per(
+    count: usize,
+    before: &[Footprint],
+    after: &[Footprint],
+    part: fn(&Footprint) -> u64,
+) -> Vec<f64> {
     let pairs = before.iter().zip(after);
     pairs.map(|(before, after)| part(after).saturating_sub(part(before)) as f64 / count as f64).collect()
 }
@@ -80,17 +85,17 @@ fn schedule(n: usize) -> Schedule {
     schedule
 }
 
-struct Weight {
+struct Footprint {
     resident: u64,
     disk: u64,
 }
 
-fn weigh(fixture: &ClusterFixture) -> Result<Vec<Weight>> {
-    let weigh = |node| {
+fn measure_footprint(fixture: &ClusterFixture) -> Result<Vec<Footprint>> {
+    let measure_footprint = |node| {
         let pid = fixture.cluster.pid(node).context("the node runs")?;
-        Ok(Weight { resident: resident(pid)?, disk: disk(fixture.cluster.data(node)) })
+        Ok(Footprint { resident: resident(pid)?, disk: disk(fixture.cluster.data(node)) })
     };
-    fixture.cluster.node_numbers().map(weigh).collect()
+    fixture.cluster.node_numbers().map(measure_footprint).collect()
 }
 
 /// Returns the `VmRSS` of a process in bytes.
@@ -114,7 +119,7 @@ pub(crate) fn disk(folder: &Path) -> u64 {
 }
 
 /// Waits until every node has all schedules.
-async fn everywhere(fixture: &ClusterFixture, count: usize) {
+async fn wait_until_replicated(fixture: &ClusterFixture, count: usize) {
     for node in fixture.cluster.node_numbers() {
         wait_for("every schedule on every node", Duration::from_secs(60), async || {
             let view = fixture.cluster.status(node).await?;

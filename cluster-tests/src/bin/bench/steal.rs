@@ -1,4 +1,4 @@
-//! Measures how much processor time the host of a virtual machine gives to others. Linux calls this steal time.
+//! Measures how much CPU time the host of a virtual machine gives to others. Linux calls this steal time.
 
 /// The times of all processors since the boot, in clock ticks.
 #[derive(Debug, Clone, Copy)]

@@ -27,7 +27,7 @@ use campanile_storage::ledger::{Head, Position, Row as Stored, chain_hash};
 
 use crate::Plan;
 use crate::report::Report;
-use explain_queries::Questions;
+use explain_queries::Queries;
 use generator::WeekGenerator;
 
 /// The week in which daylight saving time ends in Europe.
@@ -36,14 +36,13 @@ const WEEK: Span = Span::from_secs(7 * 86_400);
 /// `WEEK_SCHEDULES` selects a smaller number.
 const SCHEDULES: usize = 10_000;
 
-/// The generated week.
 struct Week {
     fired: u64,
     rows: u64,
     head: Head,
     /// The state and the term after the last entry.
     end: (Machine, Term),
-    questions: Questions,
+    queries: Queries,
 }
 
 pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
@@ -71,14 +70,14 @@ pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     served_node::back_up(&file, &week.end, week.head, &backup)?;
     std::fs::remove_file(&file)?;
     let start = parse_timestamp(START).context("a valid time")?;
-    let questions = week.questions.all(schedules, start, WEEK);
+    let queries = week.queries.all(schedules, start, WEEK);
     served_node::measure(
         plan,
         report,
         &backup,
         &format!("{schedules} schedules, {rows} rows"),
         fired,
-        &questions,
+        &queries,
     )
     .await
 }
@@ -89,12 +88,12 @@ fn write(plan: &Plan, schedules: usize, span: Span, file: &Path) -> Result<Week>
     let mut archive = ArchiveWriter::begin(BufWriter::new(File::create(file)?), b"{}")?;
     archive.base(Head::default())?;
     let mut hash = Head::default().hash;
-    let mut questions = Questions::new(plan.seed.rng("questions"));
+    let mut queries = Queries::new(plan.seed.rng("questions"));
     let (fired, rows, end) = {
         let sink = |index: LogIndex, rows: &[EventRow]| {
             let mut stored = Vec::with_capacity(rows.len());
             for (n, row) in (0..).zip(rows) {
-                questions.see(row);
+                queries.see(row);
                 let body = versioned::encode_row(FormatVersion::OLDEST, row)?;
                 let position = Position::new(index.0, n);
                 hash = chain_hash(&hash, position, &body);
@@ -110,7 +109,7 @@ fn write(plan: &Plan, schedules: usize, span: Span, file: &Path) -> Result<Week>
     };
     let head = archive.head();
     archive.end()?.into_inner()?.sync_all()?;
-    Ok(Week { fired, rows, head, end, questions })
+    Ok(Week { fired, rows, head, end, queries })
 }
 
 /// Runs the command, and returns its seconds and its maximum memory in megabytes.
@@ -123,7 +122,7 @@ fn verify(file: &Path) -> Result<(f64, f64)> {
         .context("starting campanile verify")?;
     let mut peak = 0.0_f64;
     let status = loop {
-        peak = peak.max(most_memory(child.id()).unwrap_or(0.0));
+        peak = peak.max(peak_memory(child.id()).unwrap_or(0.0));
         if let Some(status) = child.try_wait()? {
             break status;
         }
@@ -134,7 +133,7 @@ fn verify(file: &Path) -> Result<(f64, f64)> {
 }
 
 /// Returns the maximum memory of a process in megabytes; `None` if it has exited.
-fn most_memory(pid: u32) -> Option<f64> {
+fn peak_memory(pid: u32) -> Option<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     line.trim().trim_end_matches(" kB").trim().parse::<f64>().ok().map(|kilobytes| kilobytes / 1_024.0)

@@ -21,9 +21,9 @@ use crate::sim::history::{CommittedEntry, FinalState};
 pub(super) struct AfterStartsOnce {
     /// By schedule and start.
     periods: BTreeMap<(ScheduleUid, Timestamp), Progress>,
-    /// The firings that are messages.
+    /// The firings that are notifications, and so never count as upstream work.
     notifications: BTreeSet<FiringId>,
-    /// The time that each firing runs for, if it is not its own.
+    /// The time that decides the period of a firing, where that differs from its scheduled time.
     times: BTreeMap<FiringId, Timestamp>,
     /// The firings that run on one of several workers.
     assigned: BTreeSet<FiringId>,
@@ -33,7 +33,7 @@ pub(super) struct AfterStartsOnce {
 struct Progress {
     successes: BTreeMap<FiringId, ScheduleName>,
     has_started: bool,
-    /// Whether its successes may not be enough.
+    /// Whether the schedule may still wait although every upstream schedule has succeeded.
     may_wait: bool,
 }
 
@@ -44,6 +44,7 @@ impl Progress {
 }
 
 impl AfterStartsOnce {
+    /// Records the result of a firing in the periods of the schedules that run after it.
     fn ended(&mut self, step: &CommittedEntry<'_>, id: FiringId, result: FiringResult) {
         let is_job = !self.notifications.contains(&id);
         let Some(upstream) = step.before.schedule(id.uid).filter(|_| is_job) else { return };
@@ -120,7 +121,7 @@ impl Invariant for AfterStartsOnce {
         for firing in fired {
             found.add(self.name(), || format!("entry {}: {firing:?} belongs to no period", step.index));
         }
-        // A success that was dropped with a reason does not count.
+        // If the follow-up of a success was dropped with a reason, that success does not complete its period.
         for (uid, cause) in refused {
             self.periods
                 .iter_mut()

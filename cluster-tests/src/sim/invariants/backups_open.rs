@@ -1,5 +1,5 @@
-//! Every backup opens and passes `verify`. It has the state after its last entry, and the rows of the committed log up to
-//! there.
+//! Every backup opens and passes `verify`. It has the state after its last entry, and the rows of the committed log up
+//! to there.
 
 use campanile_core::command::Command;
 use campanile_core::id::LogIndex;
@@ -8,7 +8,6 @@ use campanile_core::machine::Machine;
 use super::{Findings, Invariant, difference, ledgers_match};
 use crate::sim::history::{Backup, CommittedEntry, FinalState};
 
-/// The name of this invariant.
 pub const BACKUPS_OPEN: &str = "every backup opens";
 
 /// The committed commands, which are applied again up to each backup.
@@ -27,8 +26,8 @@ impl Invariant for BackupsOpen {
     }
 
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
-        let mut add = |Backup { node, taken_at, .. }: &Backup, wrong: &str| {
-            found.add(BACKUPS_OPEN, || format!("the backup of machine {node} at {taken_at} {wrong}"));
+        let mut add = |Backup { node, taken_at, .. }: &Backup, violation: &str| {
+            found.add(BACKUPS_OPEN, || format!("the backup of machine {node} at {taken_at} {violation}"));
         };
         let mut backups = Vec::new();
         for backup in &end.history.backups {
@@ -60,10 +59,10 @@ impl Invariant for BackupsOpen {
                 );
             }
             let log = &end.rows[..end.rows.partition_point(|(index, _)| *index <= last)];
-            if let Some(wrong) =
-                ledgers_match::wrong_up_to_end(&opened.rows, log, ledgers_match::kept_from(end.rows))
+            if let Some(violation) =
+                ledgers_match::compare_up_to_end(&opened.rows, log, ledgers_match::kept_from(end.rows))
             {
-                add(backup, &wrong);
+                add(backup, &violation);
             }
         }
     }

@@ -33,7 +33,7 @@ impl BeginBeforeSend {
         Self { bounds, given: BTreeMap::new() }
     }
 
-    fn wrong(&self, send: &WebhookRequest, stalls: &[(u64, SimMillis, SimMillis)]) -> Option<String> {
+    fn violation(&self, send: &WebhookRequest, stalls: &[(u64, SimMillis, SimMillis)]) -> Option<String> {
         let Some(given) = self.given.get(&(send.firing, send.attempt)) else {
             return Some("has no lease".into());
         };
@@ -45,10 +45,10 @@ impl BeginBeforeSend {
             return Some(format!("was begun at {}", given.seen));
         }
         let over = given.seen + given.lasts;
-        let stood_still = |(node, from, to): &(u64, SimMillis, SimMillis)| {
+        let was_stalled = |(node, from, to): &(u64, SimMillis, SimMillis)| {
             *node == send.node && *from <= send.sent && *to >= given.seen
         };
-        (send.sent > over + watch && !stalls.iter().any(stood_still))
+        (send.sent > over + watch && !stalls.iter().any(was_stalled))
             .then(|| format!("had a lease from {} to {over}", given.seen))
     }
 }
@@ -71,10 +71,10 @@ impl Invariant for BeginBeforeSend {
 
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
         for send in &end.history.sends {
-            if let Some(wrong) = self.wrong(send, &end.history.stalls) {
+            if let Some(violation) = self.violation(send, &end.history.stalls) {
                 found.add(self.name(), || {
                     let WebhookRequest { firing, attempt, node, token, sent, .. } = send;
-                    format!("{firing:?} attempt {attempt} left node {node} at {sent} with token {token}, and {wrong}")
+                    format!("{firing:?} attempt {attempt} left node {node} at {sent} with token {token}, and {violation}")
                 });
             }
         }

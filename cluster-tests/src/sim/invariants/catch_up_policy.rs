@@ -1,6 +1,6 @@
-//! Missed times follow the catch-up policy of their schedule: later ones than the failover grace always fire, earlier
-//! ones than the catch-up window never do unless a freeze lets them run once, `latest` fires one, `none` fires none, and one decision fires a limited
-//! number.
+//! Missed times follow the catch-up policy of their schedule: times within the failover grace period always fire, and
+//! times before the catch-up window never do, unless a freeze has `run_once`. `latest` fires one time, `none` fires
+//! none, and `all` fires at most `max_catch_up` in one decision.
 //!
 //! A plan may be older than its log entry, but never newer. Minimum ages are therefore exact, and maximum ages have a
 //! tolerance for a stopped process.
@@ -13,14 +13,13 @@ use campanile_core::firing::FiringKind;
 use campanile_core::id::ScheduleUid;
 use campanile_core::time::{Span, Timestamp};
 
-use super::{Bounds, Findings, Invariant, by_plan};
+use super::{Bounds, Findings, Invariant, scheduled_firing};
 use crate::sim::history::CommittedEntry;
 
-/// The settings of the cluster.
 #[derive(Debug)]
 pub(super) struct CatchUpPolicy {
     bounds: Bounds,
-    /// When freezes have begun after which each schedule runs once, whatever its window, and their planned ends.
+    /// The start and the planned end of each freeze with `run_once`, which overrides the catch-up window.
     run_once: Vec<(Timestamp, Timestamp)>,
 }
 
@@ -41,7 +40,7 @@ impl Invariant for CatchUpPolicy {
             if let Event::MaintenancePut { window, .. } = &row.event {
                 self.run_once.extend(window.run_once.0.then_some((window.from, window.until)));
             }
-            if let Some((firing, _, FiringKind::CatchUp)) = by_plan(row) {
+            if let Some((firing, _, FiringKind::CatchUp)) = scheduled_firing(row) {
                 *fired.entry(firing.uid).or_default() += 1;
                 self.check_age(step, firing.uid, firing.scheduled_at, row.at, found);
             }
@@ -96,12 +95,12 @@ impl CatchUpPolicy {
     fn check_count(&self, step: &CommittedEntry<'_>, uid: ScheduleUid, count: usize, found: &mut Findings) {
         let Some(schedule) = step.before.schedule(uid) else { return };
         let mode = schedule.definition.policy.catch_up.mode;
-        let most = match mode {
+        let max = match mode {
             CatchUpMode::All => self.bounds.max_catch_up,
             CatchUpMode::Latest => 1,
             CatchUpMode::None => 0,
         };
-        if count > most {
+        if count > max {
             found.add(self.name(), || {
                 format!("entry {} caught up on {count} of {} ({mode:?})", step.index, schedule.name)
             });

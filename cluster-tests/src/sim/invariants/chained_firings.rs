@@ -1,5 +1,5 @@
-//! Each follow-up of a firing (`on_failure`, `on_success`) is decided once: it fires, is dropped with a reason, or still
-//! waits. No other follow-up occurs, except `on_success` after a late report has corrected a failure.
+//! Each follow-up of a firing (`on_failure`, `on_success`) is decided once: it fires, is dropped with a reason, or
+//! still waits. No other follow-up occurs, except `on_success` after a late report has corrected a failure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ type Chain = (FiringId, Option<ScheduleName>);
 /// Follow-ups that are not decided yet.
 #[derive(Debug, Default)]
 pub(super) struct ChainedFirings {
-    /// A list can have the same one twice.
+    /// Not a set, because a definition can list the same follow-up twice.
     open: Vec<Chain>,
     /// Notifications, which have no follow-ups.
     notifications: BTreeSet<FiringId>,
@@ -47,11 +47,16 @@ impl ChainedFirings {
 
     /// Removes a follow-up. Returns whether it was open.
     fn close(&mut self, chain: &Chain) -> bool {
-        self.open.iter().position(|open| open == chain).map(|place| self.open.swap_remove(place)).is_some()
+        self.open
+            .iter()
+            .position(|open| open == chain)
+            .map(|position| self.open.swap_remove(position))
+            .is_some()
     }
 }
 
-/// Returns a test for the firings and refusals that `after` causes in this entry. They have their own invariant.
+/// Returns a predicate for the firings and dropped follow-ups that `after` causes in this entry, which
+/// `after_starts_once` checks instead.
 fn decided_by_joins<'a>(step: &'a CommittedEntry<'_>) -> impl FnMut(&Event) -> bool + 'a {
     let is_orphan = |it: &&Arc<FollowUp>| {
         matches!(it.next, FollowUpAction::Join { uid, .. } if step.after.schedule(uid).is_none())
@@ -64,7 +69,7 @@ fn decided_by_joins<'a>(step: &'a CommittedEntry<'_>) -> impl FnMut(&Event) -> b
         Event::Fired { firing, .. } => step.before.schedule(firing.uid).is_some_and(has_after),
         Event::FollowUpDropped { to: Some(to), .. } => step.before.named(to).is_some_and(has_after),
         Event::FollowUpDropped { cause, .. } => {
-            orphans.iter().position(|own| own == cause).map(|place| orphans.remove(place)).is_some()
+            orphans.iter().position(|own| own == cause).map(|position| orphans.remove(position)).is_some()
         }
         _ => false,
     }
@@ -76,9 +81,9 @@ impl Invariant for ChainedFirings {
     }
 
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
-        let mut of_joins = decided_by_joins(step);
+        let mut is_from_join = decided_by_joins(step);
         for row in step.rows {
-            if of_joins(&row.event) {
+            if is_from_join(&row.event) {
                 continue;
             }
             let chain = match &row.event {

@@ -3,30 +3,17 @@
 
 #![allow(clippy::unwrap_used)]
 
-mod no_false_alarms;
-
-mod schedule_times;
-
-mod log;
-
-mod delivery;
-
-mod client_calls;
-
-mod workers;
-
-mod timers;
-
 mod after;
-
-mod requests;
-
 mod backups;
-
-mod holds;
-
-mod pings;
-
-mod selection;
-
+mod client_calls;
+mod delivery;
 mod health;
+mod holds;
+mod log;
+mod no_false_alarms;
+mod pings;
+mod requests;
+mod schedule_times;
+mod selection;
+mod timers;
+mod workers;

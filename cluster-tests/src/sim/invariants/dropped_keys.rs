@@ -16,9 +16,10 @@ use crate::sim::history::CommittedEntry;
 /// How the keys of clients begin in the log, so that they never match keys that nodes generate.
 pub(super) const CLIENT_PREFIX: &str = "c:";
 /// The first format version that never drops a key of a node or a lease.
-const OWN_ROOM_SINCE: FormatVersion = FormatVersion(6);
+const SEPARATE_TABLE_SINCE: FormatVersion = FormatVersion(6);
 
-/// How long a node may still believe in the earlier format version, and give the key of a lease the time of a client's.
+/// For this long after an upgrade, a node may still assume the earlier format version, and keep the key of a lease as
+/// long as that of a client.
 const UPGRADE_KNOWN_WITHIN: Span = Span::from_secs(30);
 /// How long the key of a client is remembered.
 const CLIENT_KEY_KEPT: Span = Span::from_secs(86_400);
@@ -27,7 +28,8 @@ const CLIENT_KEY_KEPT: Span = Span::from_secs(86_400);
 pub(super) struct KeyedReply<'a> {
     pub(super) key: &'a IdempotencyKey,
     pub(super) reply: Reply,
-    /// Whether the entry created rows. Always false for leases and timers, whose rows cannot be assigned to one request.
+    /// Whether the entry created rows. Always false for leases and timers, whose rows cannot be assigned to one
+    /// request.
     pub(super) has_rows: bool,
     is_lease: bool,
 }
@@ -65,11 +67,11 @@ pub(super) fn keyed_replies<'a>(step: &CommittedEntry<'a>) -> Vec<KeyedReply<'a>
 /// A model of the table, built from the commands and their replies.
 #[derive(Debug, Default)]
 pub(super) struct DroppedKeys {
-    /// The keys in the table, by their end.
+    /// The keys in the table, ordered by expiry.
     held: BTreeSet<(Timestamp, Box<str>)>,
     ends: BTreeMap<Box<str>, Timestamp>,
     dropped: BTreeSet<Box<str>>,
-    /// When the cluster reached [`OWN_ROOM_SINCE`].
+    /// When the cluster reached [`SEPARATE_TABLE_SINCE`].
     upgraded_at: Option<Timestamp>,
 }
 
@@ -86,20 +88,20 @@ impl DroppedKeys {
             let is_own = is_lease || !key.text.starts_with(CLIENT_PREFIX);
             let is_held =
                 self.ends.get(&key.text).is_some_and(|end| *end > now) && !self.may_have_dropped(&key.text);
-            let has_own_room = |since| key.keep < CLIENT_KEY_KEPT || since + UPGRADE_KNOWN_WITHIN < now;
-            if is_held || (is_own && self.upgraded_at.is_some_and(has_own_room)) {
+            let has_separate_table = |since| key.keep < CLIENT_KEY_KEPT || since + UPGRADE_KNOWN_WITHIN < now;
+            if is_held || (is_own && self.upgraded_at.is_some_and(has_separate_table)) {
                 continue;
             }
             self.ends.insert(key.text.clone(), now + key.keep);
             self.held.insert((now + key.keep, key.text.clone()));
         }
-        if step.after.format_level() >= OWN_ROOM_SINCE {
+        if step.after.format_level() >= SEPARATE_TABLE_SINCE {
             self.upgraded_at.get_or_insert(now);
         }
         while self.held.len() > step.before.capacities().replies
             && let Some((end, text)) = self.held.pop_first()
         {
-            // An expired key makes room without an excuse. Of keys with the same end, any may go.
+            // Removing an expired key is not an eviction. Among keys that expire together, any may have been evicted.
             if end > now {
                 let equal = self.held.iter().take_while(|(other, _)| *other == end);
                 self.dropped.extend(equal.map(|(_, text)| text.clone()).chain([text]));

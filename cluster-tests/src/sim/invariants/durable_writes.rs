@@ -1,7 +1,8 @@
 //! An acknowledged write is in the committed log with that effect, not later than its response. A rejected write has no
 //! effect.
 //!
-//! This covers leases, and writes with an idempotency key to schedules, windows, limits and recipients, because the log identifies them.
+//! This covers leases, and writes with an idempotency key to schedules, windows, limits and recipients, because the log
+//! identifies them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,6 @@ use super::replies_by_key::{LoggedReplies, LoggedReply};
 use super::{Bounds, Findings, Invariant};
 use crate::sim::history::{Call, CallResult, CommittedEntry, FinalState, SimMillis};
 
-/// The replies in the log.
 #[derive(Debug)]
 pub(super) struct DurableWrites {
     bounds: Bounds,
@@ -42,15 +42,15 @@ impl Invariant for DurableWrites {
             of_key.entry(key).or_default().push(call);
             if let Some((ended, CallResult::Ok(_, body))) = &call.ended
                 && requires_entry(call, body)
-                && let Some(wrong) = self.wrong(key, call, body, *ended)
+                && let Some(violation) = self.violation(key, call, body, *ended)
             {
-                found.add(self.name(), || describe(call, &wrong));
+                found.add(self.name(), || describe(call, &violation));
             }
         }
         for (key, calls) in
             of_key.into_iter().filter(|(_, calls)| calls.iter().all(|call| was_not_applied(call)))
         {
-            if let Some(logged) = self.replies.of(key).find(|logged| logged.has_rows) {
+            if let Some(logged) = self.replies.for_key(key).find(|logged| logged.has_rows) {
                 found.add(self.name(), || {
                     describe(calls[0], &format!("entry {} did it: {:?}", logged.index, logged.reply))
                 });
@@ -60,8 +60,8 @@ impl Invariant for DurableWrites {
 }
 
 impl DurableWrites {
-    fn wrong(&self, key: &str, call: &Call, body: &Value, ended: SimMillis) -> Option<String> {
-        let first = self.replies.of(key).min_by_key(|logged| logged.index);
+    fn violation(&self, key: &str, call: &Call, body: &Value, ended: SimMillis) -> Option<String> {
+        let first = self.replies.for_key(key).min_by_key(|logged| logged.index);
         let Some(first) = first else { return Some("is not in the log".into()) };
         let by = ended + self.bounds.watch.as_millis();
         if first.seen > by {
@@ -72,7 +72,7 @@ impl DurableWrites {
         }
         // If the key was dropped or has expired, the request has another reply.
         let is_new = |logged: &LoggedReply| logged.may_be_new || logged.at >= first.at + first.keep;
-        let later = self.replies.of(key).filter(|logged| is_new(logged) && logged.seen <= by);
+        let later = self.replies.for_key(key).filter(|logged| is_new(logged) && logged.seen <= by);
         let is_logged = later.chain([first]).any(|logged| matches_reply(call, body, logged));
         (!is_logged).then(|| format!("is {:?} in entry {}", first.reply, first.index))
     }
@@ -117,7 +117,7 @@ fn matches_reply(call: &Call, body: &Value, logged: &LoggedReply) -> bool {
         Reply::Timers(changed) => match call.method {
             "POST" => {
                 body["existed"].as_array().map(Vec::len)
-                    == Some((0..8).filter(|place| changed.existed(*place)).count())
+                    == Some((0..8).filter(|position| changed.existed(*position)).count())
             }
             "PUT" => {
                 matches!(&call.ended, Some((_, CallResult::Ok(status, _))) if (*status == 200) == changed.existed(0))

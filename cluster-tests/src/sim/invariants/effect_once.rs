@@ -1,8 +1,9 @@
-//! A request that was accepted has its effect once, with or without an idempotency key of its client. A request that was
-//! refused has none, and no request has two, however often nodes repeat it.
+//! A request that was accepted has its effect once, with or without an idempotency key of its client. A request that
+//! was refused has none, and no request has two, however often nodes repeat it.
 //!
-//! The check compares calls and ledger rows by the mark of a request: the payload of a trigger, the key of a timer, or the
-//! output of a ping. So it does not depend on the keys, except for those that [`super::dropped_keys`] excuses.
+//! The check compares calls and ledger rows by the mark of a request, a text that no other request has: the payload of
+//! a trigger, the key of a timer, or the output of a ping. So it does not depend on the keys, except that a request may
+//! act again if a full table has dropped its key (see [`super::dropped_keys`]).
 
 use std::collections::BTreeMap;
 
@@ -62,7 +63,7 @@ impl Invariant for EffectOnce {
             let results = || calls.iter().map(|call| call.ended.as_ref().map(|(_, result)| result));
             // A pause or a freeze ignores a ping.
             let is_ping = calls[0].body.as_ref().is_some_and(serde_json::Value::is_string);
-            let wrong = match self.effects.get(mark) {
+            let violation = match self.effects.get(mark) {
                 None if !is_ping && results().any(|result| matches!(result, Some(CallResult::Ok(..)))) => {
                     "was accepted, and has no effect".to_owned()
                 }
@@ -73,7 +74,7 @@ impl Invariant for EffectOnce {
                 }
                 _ => continue,
             };
-            found.add(self.name(), || format!("the request {mark} {wrong}: {calls:?}"));
+            found.add(self.name(), || format!("the request {mark} {violation}: {calls:?}"));
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Where firings must not overlap, a worker that has lost its lease has stopped before the next attempt of the schedule
-//! starts. Only a log time that runs ahead of the true time excuses an overlap, by that much.
+//! starts. If the log's time gains on the true time, leases expire early, so an overlap of that length is tolerated.
 //!
 //! It checks the workers that follow the rules of a supervisor. A cancelled firing, and one at its deadline, end before
 //! their worker knows it.
@@ -41,7 +41,7 @@ impl ExclusiveAttempts {
     }
 }
 
-/// Restates the rule, because a mutant can change [`Firing::may_outlive_lease`].
+/// Restates the rule instead of calling [`Firing::may_outlive_lease`], because a mutant can change that function.
 fn is_exclusive(firing: &Firing) -> bool {
     let policy = &firing.definition.policy;
     policy.delivery == Delivery::AtLeastOnce

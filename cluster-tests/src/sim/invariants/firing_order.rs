@@ -8,7 +8,7 @@ use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
 
-use super::{Findings, Invariant, by_plan};
+use super::{Findings, Invariant, scheduled_firing};
 use crate::sim::history::CommittedEntry;
 
 /// The last scheduled time of each schedule that fired.
@@ -24,7 +24,7 @@ impl Invariant for FiringOrder {
 
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
         for row in step.rows {
-            if let Some((firing, ..)) = by_plan(row)
+            if let Some((firing, ..)) = scheduled_firing(row)
                 && let Some(last) = self.last.insert(firing.uid, firing.scheduled_at)
                 && last >= firing.scheduled_at
             {

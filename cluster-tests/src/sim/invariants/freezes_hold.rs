@@ -1,9 +1,9 @@
-//! In a freeze, scheduled times are skipped as `frozen` and no attempt starts. No other time is skipped for that reason.
+//! In a freeze, scheduled times are skipped as `frozen` and no attempt starts. No other time is skipped for that
+//! reason.
 //!
-//! A freeze with catch-up skips nothing, and no tick decides a time in it. In any other, a schedule with an unlimited
-//! catch-up fires and waits.
-//! Notifications are sent, and a job that runs elsewhere cannot be
-//! held.
+//! There are exceptions. A freeze with catch-up skips nothing, because no tick decides a time during it. In any other
+//! freeze, a schedule with unlimited catch-up still fires, and its firings wait. Notifications are sent, and a job that
+//! runs elsewhere and only sends pings cannot be held.
 
 use std::sync::Arc;
 
@@ -16,10 +16,11 @@ use campanile_core::maintenance::{Maintenance, MaintenanceKind};
 use campanile_core::schedule::Schedule;
 use campanile_core::time::Timestamp;
 
-use super::{Findings, Invariant, by_plan, expects_ping, resumes};
+use super::{Findings, Invariant, expects_ping, resumes, scheduled_firing};
 use crate::sim::history::CommittedEntry;
 
-/// An entry that changes a freeze decides and starts nothing, so the state before an entry has the freezes for it.
+/// Reads the freezes from the state before each entry. That is enough, because an entry that changes a freeze decides
+/// and starts nothing.
 #[derive(Debug, Default)]
 pub(super) struct FreezesHold {
     /// The elapsed parts of the freezes that were removed or replaced. From format version 7 on, they still skip times.
@@ -41,7 +42,7 @@ impl Invariant for FreezesHold {
 
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
         for row in step.rows {
-            let wrong = match (by_plan(row), &row.event) {
+            let violation = match (scheduled_firing(row), &row.event) {
                 (Some((firing, ..)), _)
                     if skips(step, firing.uid, firing.scheduled_at) && !waits(step, firing.uid) =>
                 {
@@ -78,12 +79,12 @@ impl Invariant for FreezesHold {
                 }
                 _ => continue,
             };
-            found.add(self.name(), || format!("entry {} {wrong}", step.index));
+            found.add(self.name(), || format!("entry {} {violation}", step.index));
         }
     }
 }
 
-/// Restates which freezes select a schedule.
+/// Returns the freezes that select a schedule, without using the product's own matching.
 pub(super) fn freezes_of<'a>(
     machine: &'a Machine,
     schedule: &'a Schedule,

@@ -46,7 +46,6 @@ pub(super) struct BuiltEntry {
     pub(super) rows: Vec<EventRow>,
 }
 
-/// Builds a history.
 pub(super) struct HistoryBuilder {
     pub(super) machine: Machine,
     pub(super) planner: Planner,
@@ -348,8 +347,8 @@ impl HistoryBuilder {
     pub(super) fn find(&mut self, is_it: impl Fn(&Event) -> bool) -> (&mut BuiltEntry, usize) {
         let position = |entry: &BuiltEntry| entry.rows.iter().position(|row| is_it(&row.event));
         let entry = self.entries.iter_mut().find(|entry| position(entry).is_some()).unwrap();
-        let place = position(entry).unwrap();
-        (entry, place)
+        let row = position(entry).unwrap();
+        (entry, row)
     }
 
     /// Passes the history to an invariant.

@@ -1,12 +1,11 @@
 //! A request is applied once, however often it is sent with the same key. Each attempt gets the first response, even
-//! after a failover. That holds for the keys of clients, of workers and of nodes, unless [`super::dropped_keys`] excuses
-//! one.
+//! after a failover. That holds for the keys of clients, of workers and of nodes, unless a full table has dropped the
+//! key (see [`super::dropped_keys`]).
 
 use super::replies_by_key::{LoggedReplies, LoggedReply};
 use super::{Findings, Invariant};
 use crate::sim::history::{CommittedEntry, FinalState};
 
-/// The replies in the log.
 #[derive(Debug, Default)]
 pub(super) struct IdempotencyKeys {
     replies: LoggedReplies,

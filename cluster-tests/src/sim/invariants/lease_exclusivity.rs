@@ -31,8 +31,8 @@ impl Invariant for LeaseExclusivity {
 
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
         for row in step.rows {
-            if let Some(wrong) = self.observe(step.index, row) {
-                found.add(self.name(), || format!("entry {}: {wrong}", step.index));
+            if let Some(violation) = self.observe(step.index, row) {
+                found.add(self.name(), || format!("entry {}: {violation}", step.index));
             }
         }
     }

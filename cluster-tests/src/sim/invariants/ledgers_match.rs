@@ -8,7 +8,6 @@ use campanile_core::event::{Event, EventRow};
 use super::{Findings, Invariant};
 use crate::sim::history::FinalState;
 
-/// Has no state.
 #[derive(Debug)]
 pub(super) struct LedgersMatch;
 
@@ -20,8 +19,8 @@ impl Invariant for LedgersMatch {
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
         let kept_from = kept_from(end.rows);
         for (node, rows) in end.ledgers {
-            if let Some(wrong) = wrong(rows, end.rows, kept_from) {
-                found.add(self.name(), || format!("node {node} {wrong}"));
+            if let Some(violation) = violation(rows, end.rows, kept_from) {
+                found.add(self.name(), || format!("node {node} {violation}"));
             }
         }
     }
@@ -36,20 +35,20 @@ pub(super) fn kept_from(rows: &[(u64, EventRow)]) -> u64 {
     truncated.max().unwrap_or(0)
 }
 
-/// Like [`wrong`], for rows that must also have the end of the log.
-pub(super) fn wrong_up_to_end(
+/// Like [`violation`], for rows that must also have the end of the log.
+pub(super) fn compare_up_to_end(
     rows: &[(u64, EventRow)],
     log: &[(u64, EventRow)],
     kept_from: u64,
 ) -> Option<String> {
     let [last, wanted] =
         [rows, log].map(|rows| rows.last().map(|(index, _)| *index).filter(|index| *index >= kept_from));
-    wrong(rows, log, kept_from)
+    violation(rows, log, kept_from)
         .or_else(|| (last != wanted).then(|| format!("ends at entry {last:?}, and the log at {wanted:?}")))
 }
 
 /// Returns the first difference between the rows of a node and the log.
-fn wrong(rows: &[(u64, EventRow)], log: &[(u64, EventRow)], kept_from: u64) -> Option<String> {
+fn violation(rows: &[(u64, EventRow)], log: &[(u64, EventRow)], kept_from: u64) -> Option<String> {
     let (first, last) = (rows.first()?.0, rows.last()?.0);
     let from = log.partition_point(|(index, _)| *index < first);
     if let Some((index, _)) = log[..from].iter().find(|(index, _)| *index >= kept_from) {

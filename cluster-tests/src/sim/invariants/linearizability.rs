@@ -45,7 +45,7 @@ impl Linearizability {
     }
 
     fn note(&mut self, step: &CommittedEntry<'_>, name: &ScheduleName) {
-        let shown = step.after.named(name).map(|schedule| Shown::of(schedule));
+        let shown = step.after.named(name).map(|schedule| Shown::from_schedule(schedule));
         let versions = self.versions.entry(name.clone()).or_default();
         if versions.last().and_then(|version| version.shown.as_ref()) != shown.as_ref() {
             versions.push(Version { index: step.index, seen: step.seen, shown });
@@ -60,10 +60,10 @@ impl Linearizability {
         let stood_first = shown.is_none() && !is_over_by(versions.first());
         let mut each = versions.iter().enumerate();
         stood_first
-            || each.any(|(place, version)| {
+            || each.any(|(position, version)| {
                 version.shown.as_ref() == shown
                     && version.seen <= to + watch
-                    && !is_over_by(versions.get(place + 1))
+                    && !is_over_by(versions.get(position + 1))
             })
     }
 
@@ -118,7 +118,7 @@ impl Invariant for Linearizability {
 }
 
 impl Shown {
-    fn of(schedule: &Schedule) -> Self {
+    fn from_schedule(schedule: &Schedule) -> Self {
         let (state, note) = match &schedule.state {
             ScheduleState::Active => ("active", None),
             ScheduleState::Paused { note, .. } => ("paused", Some(&**note)),

@@ -1,8 +1,9 @@
 //! A namespace gets no schedule, timer or firing beyond its limits, and nothing is skipped for a limit that it has not
 //! reached.
 //!
-//! Limits and usage are counted from the rows. Backfills, timers that are set, notifications and reports of a missing
-//! upstream fire in any case, and one time fires for all its workers.
+//! Limits and usage are counted from the rows. The limit on firings does not apply to backfills, timers that are
+//! already set, notifications and reports of a missing upstream. A scheduled time that is admitted fires for all its
+//! workers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ use super::settle_fencing::reports_missing_upstream;
 use super::{Findings, Invariant, is_for_further_worker};
 use crate::sim::history::CommittedEntry;
 
-/// The namespaces, and that of each schedule that exists.
+/// The usage of each namespace, and the namespace of each existing schedule.
 #[derive(Debug, Default)]
 pub(super) struct NamespaceLimits {
     namespaces: BTreeMap<String, Namespace>,
@@ -32,7 +33,7 @@ struct Namespace {
 
 impl Namespace {
     fn has_all_firings(&self) -> bool {
-        self.limits.firings.is_some_and(|most| self.firings.len() as u64 >= most)
+        self.limits.firings.is_some_and(|max| self.firings.len() as u64 >= max)
     }
 }
 
@@ -43,21 +44,21 @@ impl Invariant for NamespaceLimits {
 
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
         for row in step.rows {
-            if let Some(wrong) = self.observe(step, &row.event) {
-                found.add(self.name(), || format!("entry {}: {:?} {wrong}", step.index, row.event));
+            if let Some(violation) = self.observe(step, &row.event) {
+                found.add(self.name(), || format!("entry {}: {:?} {violation}", step.index, row.event));
             }
         }
     }
 }
 
 impl NamespaceLimits {
-    fn of(&mut self, uid: ScheduleUid) -> Option<&mut Namespace> {
+    fn namespace_mut(&mut self, uid: ScheduleUid) -> Option<&mut Namespace> {
         self.namespaces.get_mut(self.names.get(&uid)?)
     }
 
     /// Counts an event, and returns what is wrong with it.
     fn observe(&mut self, step: &CommittedEntry<'_>, event: &Event) -> Option<&'static str> {
-        let exceeds = |count: usize, most: Option<u64>| most.is_some_and(|most| count as u64 > most);
+        let exceeds = |count: usize, max: Option<u64>| max.is_some_and(|max| count as u64 > max);
         match event {
             Event::LimitsSet { namespace, limits, .. } => {
                 self.namespaces.entry(namespace.to_string()).or_default().limits = *limits;
@@ -78,7 +79,7 @@ impl NamespaceLimits {
                 None
             }
             Event::TimersChanged { uid, set, cancelled, .. } => {
-                let Namespace { limits, timers, .. } = self.of(*uid)?;
+                let Namespace { limits, timers, .. } = self.namespace_mut(*uid)?;
                 let before = timers.len();
                 cancelled.iter().for_each(|key| _ = timers.remove(&(*uid, key.clone())));
                 timers.extend(set.iter().map(|(key, _)| (*uid, key.clone())));
@@ -86,7 +87,7 @@ impl NamespaceLimits {
                     .then_some("exceeds the timers")
             }
             Event::Fired { firing, kind, timer, .. } => {
-                let namespace = self.of(firing.uid)?;
+                let namespace = self.namespace_mut(firing.uid)?;
                 let was_full = namespace.has_all_firings();
                 namespace.firings.insert(*firing);
                 if let (FiringKind::Timer(_), Some(key)) = (kind, &timer.0) {
@@ -103,11 +104,11 @@ impl NamespaceLimits {
                 .then_some("exceeds the firings")
             }
             Event::AttemptEnded { firing, outcome: AfterAttempt::End { .. }, .. } => {
-                self.of(firing.uid)?.firings.remove(firing);
+                self.namespace_mut(firing.uid)?.firings.remove(firing);
                 None
             }
             Event::Skipped { uid, reason: SkipReason::NamespaceLimit(_), .. } => {
-                (!self.of(*uid)?.has_all_firings()).then_some("is below the limit")
+                (!self.namespace_mut(*uid)?.has_all_firings()).then_some("is below the limit")
             }
             Event::FollowUpDropped { to: Some(to), reason: DropReason::NamespaceLimit(_), .. } => {
                 (!self.namespaces.get(to.namespace())?.has_all_firings()).then_some("is below the limit")

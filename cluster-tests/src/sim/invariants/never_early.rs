@@ -8,7 +8,6 @@ use campanile_core::time::Timestamp;
 use super::{Bounds, Findings, Invariant, is_admitted, moment_of};
 use crate::sim::history::{CommittedEntry, FinalState};
 
-/// The allowed clock offset.
 #[derive(Debug)]
 pub(super) struct NeverEarly {
     bounds: Bounds,
@@ -21,7 +20,7 @@ impl NeverEarly {
 }
 
 /// Returns the time that must have passed before this row. A user may skip future times.
-fn had_to_come(row: &EventRow) -> Option<Timestamp> {
+fn earliest_time(row: &EventRow) -> Option<Timestamp> {
     match &row.event {
         Event::Fired { firing, .. } | Event::AttemptStarted { firing, .. } => Some(firing.scheduled_at),
         Event::Skipped { to, reason, .. } if *reason != SkipReason::Superseded => Some(*to),
@@ -42,7 +41,7 @@ impl Invariant for NeverEarly {
             });
         }
         for row in step.rows {
-            let Some(scheduled_at) = had_to_come(row) else { continue };
+            let Some(scheduled_at) = earliest_time(row) else { continue };
             if scheduled_at > row.at || scheduled_at > ahead {
                 found.add(self.name(), || {
                     let (at, now) = (row.at, step.now);

@@ -1,7 +1,7 @@
-//! A schedule whose work succeeds gets no message, through any failover.
+//! A schedule whose work succeeds causes no alert, even across failovers.
 //!
-//! The steady sentinel can be reported only if one leader had the whole patience to get its work done. No schedule is
-//! reported as failed unless the ledger has a failure.
+//! The steady sentinel, a schedule that always works, may be reported only if one leader has had the whole grace period
+//! to get its work done. No schedule is reported as failed unless the ledger has a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,7 +53,7 @@ impl Invariant for NoFalseAlarm {
                 "failed" => first_failures.get(event.schedule.as_str()).is_some_and(|first| *first <= at),
                 _ => {
                     event.schedule != STEADY
-                        || fresh_starts.range(..at).all(|start| at.since(*start) >= self.0.patience)
+                        || fresh_starts.range(..at).all(|start| at.since(*start) >= self.0.grace_period)
                 }
             };
             if !is_true {

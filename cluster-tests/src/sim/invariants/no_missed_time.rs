@@ -2,8 +2,8 @@
 //! The time without a working majority and the time for failovers are added to the bound.
 //!
 //! The check uses the due index of the state machine. A time is due when it has come, or when its schedule was last
-//! changed, because a resume, a new schedule with a past start or a calendar can add past times. In a freeze with catch-up, it is
-//! due at the end.
+//! changed, because a resume, a new schedule with a past start or a calendar can add past times. In a freeze with
+//! catch-up, it is due at the end.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
 
 use super::freezes_hold::freezes_of;
-use super::{Bounds, Findings, Invariant, by_plan, is_admitted, moment_of, resumes};
+use super::{Bounds, Findings, Invariant, is_admitted, moment_of, resumes, scheduled_firing};
 use crate::sim::history::{CommittedEntry, FinalState, SimMillis};
 
 /// Maximum number of late decisions that are kept until the end of the run, when the outages are known.
@@ -26,7 +26,7 @@ pub(super) struct NoMissedTime {
     late: Vec<Late>,
     leaderless: Vec<(SimMillis, SimMillis)>,
     observed: SimMillis,
-    /// The last entry that a freeze with catch-up has covered, for each schedule that has waited in one.
+    /// For each schedule that a freeze with catch-up has held, the last log time at which it was still held.
     frozen: BTreeMap<ScheduleUid, Timestamp>,
 }
 
@@ -44,7 +44,7 @@ impl NoMissedTime {
         Self { bounds, late: Vec::new(), leaderless: Vec::new(), observed: 0, frozen: BTreeMap::new() }
     }
 
-    /// The clock of the leader may be behind.
+    /// Includes the allowed clock offset, because the clock of the leader may be behind.
     fn bound(&self) -> SimMillis {
         self.bounds.lateness.as_millis() + self.bounds.clocks.as_millis()
     }
@@ -52,7 +52,7 @@ impl NoMissedTime {
 
 /// Returns the first time that a row decides, if it had to be decided in time.
 fn decided(step: &CommittedEntry<'_>, row: &EventRow) -> Option<(ScheduleUid, Timestamp)> {
-    let (uid, first) = match (by_plan(row), &row.event) {
+    let (uid, first) = match (scheduled_firing(row), &row.event) {
         (Some((firing, ..)), _) => (firing.uid, firing.scheduled_at),
         (_, Event::Skipped { reason: SkipReason::PausedGap | SkipReason::Superseded, .. }) => return None,
         (_, Event::Skipped { uid, from, .. }) => (*uid, *from),
@@ -106,34 +106,34 @@ impl Invariant for NoMissedTime {
         let open: Vec<Late> = open.collect();
         let failover = self.bounds.failover.as_millis();
         let outages = end.history.outages.iter().map(|(from, to)| (*from, to + failover));
-        let excuses = merged(outages.chain(self.leaderless.iter().copied()).collect());
+        let downtime = merged(outages.chain(self.leaderless.iter().copied()).collect());
         for late in self.late.iter().chain(&open) {
             let until = late.decided.unwrap_or(end.moment);
-            let excused = covered(&excuses, late.due, until);
-            if until.saturating_sub(late.due) > self.bound() + excused {
-                found.add(self.name(), || late.describe(end.machine, until, excused));
+            let tolerated = covered(&downtime, late.due, until);
+            if until.saturating_sub(late.due) > self.bound() + tolerated {
+                found.add(self.name(), || late.describe(end.machine, until, tolerated));
             }
         }
     }
 }
 
 impl Late {
-    fn describe(&self, machine: &Machine, until: SimMillis, excused: SimMillis) -> String {
+    fn describe(&self, machine: &Machine, until: SimMillis, tolerated: SimMillis) -> String {
         let name = machine.schedule(self.uid).map_or_else(|| self.uid.to_string(), |it| it.name.to_string());
         let what = if self.decided.is_some() { "was decided" } else { "was not decided" };
         let due = self.due;
         format!(
-            "{:?} of {name}, due at {due}, {what} at {until}, and {excused} ms of that are excused",
+            "{:?} of {name}, due at {due}, {what} at {until}, and {tolerated} ms of that are excused",
             self.scheduled_at
         )
     }
 }
 
 /// Sorts periods and merges those that touch.
-fn merged(mut stretches: Vec<(SimMillis, SimMillis)>) -> Vec<(SimMillis, SimMillis)> {
-    stretches.sort_unstable();
+fn merged(mut periods: Vec<(SimMillis, SimMillis)>) -> Vec<(SimMillis, SimMillis)> {
+    periods.sort_unstable();
     let mut merged: Vec<(SimMillis, SimMillis)> = Vec::new();
-    for (from, to) in stretches {
+    for (from, to) in periods {
         match merged.last_mut() {
             Some(last) if from <= last.1 => last.1 = last.1.max(to),
             _ => merged.push((from, to)),
@@ -143,6 +143,6 @@ fn merged(mut stretches: Vec<(SimMillis, SimMillis)>) -> Vec<(SimMillis, SimMill
 }
 
 /// Returns how much of a period is covered by others.
-fn covered(stretches: &[(SimMillis, SimMillis)], from: SimMillis, to: SimMillis) -> SimMillis {
-    stretches.iter().map(|(begin, end)| to.min(*end).saturating_sub(from.max(*begin))).sum()
+fn covered(periods: &[(SimMillis, SimMillis)], from: SimMillis, to: SimMillis) -> SimMillis {
+    periods.iter().map(|(begin, end)| to.min(*end).saturating_sub(from.max(*begin))).sum()
 }

@@ -10,7 +10,7 @@ use campanile_core::id::{LogIndex, Revision, ScheduleUid};
 use campanile_core::occurrences::{Occurrences, ParseCache};
 use campanile_core::time::Timestamp;
 
-use super::{Findings, Invariant, by_plan};
+use super::{Findings, Invariant, scheduled_firing};
 use crate::sim::history::CommittedEntry;
 
 /// The times of the schedules that have decided something.
@@ -22,7 +22,7 @@ pub(super) struct NoUnscheduledFiring {
 
 /// Returns the schedule, the revision, and the first and last time that a row decides.
 fn decided(row: &EventRow) -> Option<(ScheduleUid, Revision, Timestamp, Timestamp)> {
-    if let Some((firing, revision, _)) = by_plan(row) {
+    if let Some((firing, revision, _)) = scheduled_firing(row) {
         return Some((firing.uid, revision, firing.scheduled_at, firing.scheduled_at));
     }
     match row.event {
@@ -39,9 +39,9 @@ impl Invariant for NoUnscheduledFiring {
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
         for row in step.rows {
             if let Some((uid, revision, from, to)) = decided(row)
-                && let Some(wrong) = self.wrong(step, uid, revision, [from, to])
+                && let Some(violation) = self.violation(step, uid, revision, [from, to])
             {
-                found.add(self.name(), || format!("entry {}: {wrong}", step.index));
+                found.add(self.name(), || format!("entry {}: {violation}", step.index));
             }
             if let Event::Deleted { uid, .. } = row.event {
                 self.known.remove(&uid);
@@ -51,7 +51,7 @@ impl Invariant for NoUnscheduledFiring {
 }
 
 impl NoUnscheduledFiring {
-    fn wrong(
+    fn violation(
         &mut self,
         step: &CommittedEntry<'_>,
         uid: ScheduleUid,

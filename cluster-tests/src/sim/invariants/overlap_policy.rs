@@ -12,10 +12,9 @@ use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::schedule::Schedule;
 
-use super::{Findings, Invariant, by_plan};
+use super::{Findings, Invariant, scheduled_firing};
 use crate::sim::history::CommittedEntry;
 
-/// Has no state.
 #[derive(Debug)]
 pub(super) struct OverlapPolicy;
 
@@ -29,23 +28,23 @@ impl Invariant for OverlapPolicy {
             return;
         }
         for row in step.rows {
-            let wrong = match row.event {
+            let violation = match row.event {
                 Event::Fired { firing, kind: FiringKind::Scheduled | FiringKind::CatchUp, .. } => {
-                    wrong_firing(step, firing)
+                    firing_violation(step, firing)
                 }
-                Event::Skipped { uid, reason: SkipReason::Overlap, .. } => wrong_skip(step, uid),
-                Event::Skipped { uid, reason: SkipReason::Backlog, .. } => wrong_backlog(step, uid),
+                Event::Skipped { uid, reason: SkipReason::Overlap, .. } => skip_violation(step, uid),
+                Event::Skipped { uid, reason: SkipReason::Backlog, .. } => backlog_violation(step, uid),
                 _ => None,
             };
-            if let Some(wrong) = wrong {
-                found.add(self.name(), || format!("entry {}: {wrong}", step.index));
+            if let Some(violation) = violation {
+                found.add(self.name(), || format!("entry {}: {violation}", step.index));
             }
         }
     }
 }
 
 /// Returns what is wrong with a firing after its entry. A firing that ended in the same entry is ignored.
-fn wrong_firing(step: &CommittedEntry<'_>, id: FiringId) -> Option<String> {
+fn firing_violation(step: &CommittedEntry<'_>, id: FiringId) -> Option<String> {
     let firing = step.after.firing(id)?;
     let mode = firing.definition.policy.overlap;
     if mode == Overlap::Allow {
@@ -64,14 +63,14 @@ fn wrong_firing(step: &CommittedEntry<'_>, id: FiringId) -> Option<String> {
     Some(format!("{id:?} ({mode:?}) runs beside {:?}", other.id))
 }
 
-/// A firing counts from when it fires until it is settled. Notices do not count.
+/// A firing counts from when it fires until it is settled. Notifications do not count.
 fn runs(firing: &Firing) -> bool {
     firing.phase != Phase::Blocked && !firing.is_notification()
 }
 
 fn too_many_wait(step: &CommittedEntry<'_>, firing: &Firing) -> Option<String> {
     let policy = &firing.definition.policy;
-    let most = match policy.overlap {
+    let max = match policy.overlap {
         Overlap::QueueOne => 1,
         Overlap::QueueAll => policy.max_blocked() as usize,
         Overlap::Allow | Overlap::Skip | Overlap::Replace | Overlap::Terminate => return None,
@@ -79,14 +78,14 @@ fn too_many_wait(step: &CommittedEntry<'_>, firing: &Firing) -> Option<String> {
     let uid = firing.id.uid;
     let lane = firing.concurrency_group();
     let may_be_too_many = lane == ConcurrencyGroup::Own(uid)
-        && step.after.schedule(uid).is_some_and(|schedule| schedule.held as usize > most);
+        && step.after.schedule(uid).is_some_and(|schedule| schedule.held as usize > max);
     // A timer is never skipped, so any number of them can wait.
     let of_times = || step.after.due().blocked_in(&lane).filter(|id| !id.run.has_place()).count();
     let waiting = if may_be_too_many { of_times() } else { 0 };
-    (waiting > most).then(|| format!("{waiting} firings of {uid} wait, at most {most} may"))
+    (waiting > max).then(|| format!("{waiting} firings of {uid} wait, at most {max} may"))
 }
 
-fn wrong_skip(step: &CommittedEntry<'_>, uid: ScheduleUid) -> Option<String> {
+fn skip_violation(step: &CommittedEntry<'_>, uid: ScheduleUid) -> Option<String> {
     let schedule = step.before.schedule(uid)?;
     let Definition { policy, concurrency_key, .. } = &*schedule.definition;
     if policy.overlap == Overlap::Allow {
@@ -109,26 +108,25 @@ fn unsent(machine: &Machine, schedule: &Schedule) -> Option<(u32, u32)> {
 /// The times of one decision are not counted: after a failover there can be more of them than may wait.
 fn too_many_unsent(step: &CommittedEntry<'_>, firing: &Firing) -> Option<String> {
     let uid = firing.id.uid;
-    let (waiting, most) = unsent(step.after, step.after.schedule(uid)?)?;
-    if waiting <= most {
+    let (waiting, max) = unsent(step.after, step.after.schedule(uid)?)?;
+    if waiting <= max {
         return None;
     }
-    let of_this_entry = step
-        .rows
-        .iter()
-        .filter(|row| matches!(by_plan(row), Some((fired, _, FiringKind::Scheduled)) if fired.uid == uid));
+    let of_this_entry = step.rows.iter().filter(
+        |row| matches!(scheduled_firing(row), Some((fired, _, FiringKind::Scheduled)) if fired.uid == uid),
+    );
     let before = waiting - of_this_entry.count() as u32;
-    (before >= most).then(|| format!("{uid} fired, and {before} of it waited to be sent, at most {most} may"))
+    (before >= max).then(|| format!("{uid} fired, and {before} of it waited to be sent, at most {max} may"))
 }
 
 /// No firing of the schedule begins or ends between the decision and the end of its entry, unless another schedule
 /// shares the concurrency key.
-fn wrong_backlog(step: &CommittedEntry<'_>, uid: ScheduleUid) -> Option<String> {
+fn backlog_violation(step: &CommittedEntry<'_>, uid: ScheduleUid) -> Option<String> {
     let schedule = step.after.schedule(uid)?;
     let name = &schedule.name;
-    let Some((waiting, most)) = unsent(step.after, schedule) else {
+    let Some((waiting, max)) = unsent(step.after, schedule) else {
         return Some(format!("{name} was skipped for its backlog, and no node sends it"));
     };
-    let is_short = waiting < most && schedule.definition.concurrency_key.is_none();
-    is_short.then(|| format!("{name} was skipped, and {waiting} of it waited to be sent, {most} may"))
+    let is_short = waiting < max && schedule.definition.concurrency_key.is_none();
+    is_short.then(|| format!("{name} was skipped, and {waiting} of it waited to be sent, {max} may"))
 }

@@ -9,7 +9,7 @@ use campanile_core::id::ScheduleUid;
 use campanile_core::schedule::ScheduleState;
 use campanile_core::time::Timestamp;
 
-use super::{Findings, Invariant, by_plan};
+use super::{Findings, Invariant, scheduled_firing};
 use crate::sim::history::CommittedEntry;
 
 /// Has no state: the state machine has the pauses, and the rows of an entry have their changes.
@@ -22,10 +22,10 @@ impl Invariant for PausedSchedules {
     }
 
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
-        for (place, row) in step.rows.iter().enumerate() {
-            let Some((firing, ..)) = by_plan(row) else { continue };
+        for (position, row) in step.rows.iter().enumerate() {
+            let Some((firing, ..)) = scheduled_firing(row) else { continue };
             let uid = firing.uid;
-            if !is_active(step, uid, place) {
+            if !is_active(step, uid, position) {
                 found.add(self.name(), || {
                     format!("entry {} fired {firing:?}, which is not active", step.index)
                 });
@@ -41,9 +41,9 @@ impl Invariant for PausedSchedules {
 }
 
 /// Returns whether the schedule was active at this row.
-fn is_active(step: &CommittedEntry<'_>, uid: ScheduleUid, place: usize) -> bool {
+fn is_active(step: &CommittedEntry<'_>, uid: ScheduleUid, position: usize) -> bool {
     let mut active = step.before.schedule(uid).is_some_and(|schedule| schedule.is_active());
-    for row in &step.rows[..place] {
+    for row in &step.rows[..position] {
         match row.event {
             Event::Resumed { uid: of, .. } if of == uid => active = true,
             Event::Paused { uid: of, .. } | Event::Errored { uid: of, .. } | Event::Finished { uid: of }

@@ -11,7 +11,6 @@ use campanile_core::firing::{Firing, FiringId};
 use super::{Findings, Invariant};
 use crate::sim::history::CommittedEntry;
 
-/// Has no state.
 #[derive(Debug)]
 pub(super) struct QueueLimits;
 
@@ -23,9 +22,9 @@ impl Invariant for QueueLimits {
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
         for row in step.rows {
             if let Event::AttemptStarted { firing, lease } = &row.event
-                && let Some(wrong) = wrong(step, *firing, &lease.holder)
+                && let Some(violation) = violation(step, *firing, &lease.holder)
             {
-                found.add(self.name(), || format!("entry {}: {firing:?} {wrong}", step.index));
+                found.add(self.name(), || format!("entry {}: {firing:?} {violation}", step.index));
             }
         }
     }
@@ -33,7 +32,7 @@ impl Invariant for QueueLimits {
 
 /// Returns what is wrong with a lease. An entry settles before it leases, so the number of leases is highest at its
 /// end.
-fn wrong(step: &CommittedEntry<'_>, id: FiringId, holder: &Holder) -> Option<String> {
+fn violation(step: &CommittedEntry<'_>, id: FiringId, holder: &Holder) -> Option<String> {
     let firing = step.after.firing(id)?;
     let target = &firing.definition.target;
     if let (Some(only), Holder::Worker(worker)) = (&firing.worker, holder)
@@ -42,26 +41,26 @@ fn wrong(step: &CommittedEntry<'_>, id: FiringId, holder: &Holder) -> Option<Str
         return Some(format!("was leased by {worker}, and is only for {only}"));
     }
     match (target.queue(), holder) {
-        (Some(queue), Holder::Worker(_)) => wrong_in_queue(step, firing, queue),
+        (Some(queue), Holder::Worker(_)) => queue_violation(step, firing, queue),
         (None, Holder::Node(_)) => None,
         _ => Some(format!("was started by {holder:?}, but its target is {target:?}")),
     }
 }
 
-fn wrong_in_queue(step: &CommittedEntry<'_>, firing: &Firing, name: &Arc<str>) -> Option<String> {
+fn queue_violation(step: &CommittedEntry<'_>, firing: &Firing, name: &Arc<str>) -> Option<String> {
     if step.before.queue(name).is_some_and(|queue| queue.paused.is_some()) {
         return Some(format!("was leased of {name}, which is paused"));
     }
     let settings = step.after.queue_settings(name);
     let leased = step.after.due().queued().counts(name).leased;
-    if settings.max_in_flight.is_some_and(|most| leased > most) {
+    if settings.max_in_flight.is_some_and(|max| leased > max) {
         return Some(format!("is one of {leased} leased of {name}, with {:?}", settings.max_in_flight));
     }
     let key = firing.definition.concurrency_key.as_ref()?;
     let of_key = step.after.due().keyed(key).filter_map(|id| step.after.firing(id));
     let leased =
         of_key.filter(|it| it.lease().is_some() && it.definition.target.queue() == Some(name)).count();
-    let most = settings.max_in_flight_per_key as usize;
-    (leased > most)
-        .then(|| format!("is one of {leased} leased of {name} with the key {key}, at most {most} may be"))
+    let max = settings.max_in_flight_per_key as usize;
+    (leased > max)
+        .then(|| format!("is one of {leased} leased of {name} with the key {key}, at most {max} may be"))
 }

@@ -8,7 +8,6 @@ use campanile_core::reply::Reply;
 use super::{Findings, Invariant, is_admitted};
 use crate::sim::history::CommittedEntry;
 
-/// Has no state.
 #[derive(Debug)]
 pub(super) struct RejectionsChangeNothing;
 

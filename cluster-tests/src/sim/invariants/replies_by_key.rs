@@ -20,10 +20,9 @@ pub(super) struct LoggedReply {
     pub(super) at: Timestamp,
     /// How long the key is remembered.
     pub(super) keep: Span,
-    /// The reply.
     pub(super) reply: Reply,
-    /// Whether the entry created rows. Always false for leases, results and timers, whose rows cannot be assigned to one
-    /// request.
+    /// Whether the entry created rows. Always false for leases, results and timers, whose rows cannot be assigned to
+    /// one request.
     pub(super) has_rows: bool,
     /// Whether a full table may have dropped the key by this entry.
     pub(super) may_be_new: bool,
@@ -57,7 +56,7 @@ impl LoggedReplies {
     }
 
     /// Returns the replies for the key of a client, and for its parts.
-    pub(super) fn of<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a LoggedReply> + use<'a> {
+    pub(super) fn for_key<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a LoggedReply> + use<'a> {
         let parts = self.by_key.get(format!("{CLIENT_PREFIX}{key}").as_str());
         parts.into_iter().flat_map(|parts| parts.values().flatten())
     }

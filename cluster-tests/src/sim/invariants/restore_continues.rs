@@ -1,5 +1,5 @@
-//! A cluster that is restored from a backup continues: it keeps the rows of the backup, accounts for its firings, decides
-//! its schedules in time and passes `verify`. Its fencing tokens are above all those of the earlier cluster.
+//! A cluster that is restored from a backup continues: it keeps the rows of the backup, accounts for its firings,
+//! decides its schedules in time and passes `verify`. Its fencing tokens are above all those of the earlier cluster.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,6 @@ use campanile_core::time::Timestamp;
 use super::{Bounds, Findings, ledgers_match};
 use crate::sim::backup::OpenedBackup;
 
-/// The name of this invariant.
 pub const RESTORE_CONTINUES: &str = "a restored cluster continues";
 
 /// A restore and its result.
@@ -31,14 +30,15 @@ pub struct Restore {
 pub fn check_restore(restore: &Restore, bounds: Bounds, found: &mut Findings) {
     let Restore { backup, highest_token, later, now } = restore;
     let last = backup.index();
-    let mut add =
-        |wrong: String| found.add(RESTORE_CONTINUES, || format!("restored from entry {last}, it {wrong}"));
+    let mut add = |violation: String| {
+        found.add(RESTORE_CONTINUES, || format!("restored from entry {last}, it {violation}"))
+    };
     let later = match later {
         Ok(later) => later,
         Err(why) => return add(format!("has no backup that opens: {why}")),
     };
     let (old, new) = later.rows.split_at(later.rows.partition_point(|(index, _)| *index <= last));
-    ledgers_match::wrong_up_to_end(old, &backup.rows, ledgers_match::kept_from(new))
+    ledgers_match::compare_up_to_end(old, &backup.rows, ledgers_match::kept_from(new))
         .into_iter()
         .for_each(&mut add);
 

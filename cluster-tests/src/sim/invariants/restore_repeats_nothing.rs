@@ -1,5 +1,5 @@
-//! Across the ledgers of a lost cluster and of the one that is restored from its backup, no `at_most_once` work starts twice.
-//! While the restored cluster is held, no work starts at all.
+//! Across the ledgers of a lost cluster and of the one that is restored from its backup, no `at_most_once` work starts
+//! twice. While the restored cluster is held, no work starts at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,14 +11,13 @@ use campanile_core::id::{BackfillId, Revision, ScheduleUid};
 
 use super::Findings;
 
-/// The name of this invariant.
 pub const RESTORE_REPEATS_NOTHING: &str = "a restore repeats nothing";
 
 /// The work of one ledger.
 #[derive(Default, Clone)]
 struct Work {
     revisions: BTreeMap<(ScheduleUid, Revision), Promise>,
-    /// A text that is the same for the same work in both clusters, and only for that.
+    /// For each firing, a text that identifies its work across both clusters, and what its definition promises.
     firings: BTreeMap<FiringId, (String, Promise)>,
     /// The part of the history in which each backfill was created.
     backfills: BTreeMap<BackfillId, &'static str>,
@@ -76,7 +75,8 @@ impl Work {
                     self.firings.insert(*firing, (format!("{} {origin}", firing.uid), promise));
                 }
                 Event::AttemptStarted { firing, lease } => {
-                    // The worker of an attempt that the lost cluster has started only tells of it.
+                    // An orphaned attempt was started by the lost cluster. Its worker only reports it, and starts
+                    // nothing.
                     let has_survived =
                         matches!(&lease.holder, Holder::Worker(name) if name.contains("restore"));
                     let is_work =
@@ -100,7 +100,8 @@ impl Work {
     }
 }
 
-/// Adds the violations of a restore. `lost` is the whole ledger of the lost cluster, whose backup ends at the entry `backup`.
+/// Adds the violations of a restore. `lost` is the whole ledger of the lost cluster, whose backup ends at the entry
+/// `backup`.
 pub fn check_repeats(
     lost: &[(u64, EventRow)],
     backup: u64,

@@ -30,8 +30,8 @@ impl Invariant for SettleFencing {
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
         self.check_replies(step, found);
         for row in step.rows {
-            if let Some(wrong) = self.observe(step, row) {
-                found.add(self.name(), || format!("entry {}: {wrong}", step.index));
+            if let Some(violation) = self.observe(step, row) {
+                found.add(self.name(), || format!("entry {}: {violation}", step.index));
             }
         }
     }
@@ -48,7 +48,7 @@ impl SettleFencing {
                 })
             }
             Event::AttemptEnded { firing, attempt, report, outcome } => {
-                let wrong = match (report, outcome) {
+                let violation = match (report, outcome) {
                     (Some(_), AfterAttempt::End { state: FiringResult::Failed, .. })
                         if reports_missing_upstream(step, *firing) =>
                     {
@@ -68,7 +68,7 @@ impl SettleFencing {
                     AfterAttempt::Retry { at } => drop(self.waits.insert(*firing, (*attempt, *at))),
                     AfterAttempt::End { .. } => drop(self.waits.remove(firing)),
                 }
-                wrong
+                violation
             }
             _ => None,
         }

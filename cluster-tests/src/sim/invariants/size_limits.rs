@@ -15,7 +15,6 @@ use campanile_core::schedule::KEPT_OUTCOMES;
 use super::{Bounds, Findings, Invariant, SAMPLE};
 use crate::sim::history::{CommittedEntry, FinalState};
 
-/// The settings of the cluster.
 #[derive(Debug)]
 pub(super) struct SizeLimits {
     bounds: Bounds,
@@ -26,9 +25,9 @@ impl SizeLimits {
         Self { bounds }
     }
 
-    /// Returns the maximum size of a tick. The plan of a schedule is added completely if there is room for its
-    /// beginning, and it can contain both missed and current times.
-    fn of_tick(&self) -> usize {
+    /// Returns the maximum size of a tick. The plan of a schedule is added completely if its first time still fits, and
+    /// it can contain both missed and current times.
+    fn max_tick_size(&self) -> usize {
         let Bounds { max_catch_up, instants_per_tick, .. } = self.bounds;
         instants_per_tick + max_catch_up + max_catch_up.max(instants_per_tick) + 16
     }
@@ -63,11 +62,11 @@ impl Invariant for SizeLimits {
         let index = step.index;
         match &step.command.body {
             Operation::Tick(tick) => {
-                self.check("scheduled times in a tick", instants(tick), self.of_tick(), index, found)
+                self.check("scheduled times in a tick", instants(tick), self.max_tick_size(), index, found)
             }
             Operation::LeaseOps(work) => {
                 self.check("begins", begins(work), MAX_LEASES_PER_ENTRY, index, found);
-                self.check("leases of one take", most_taken(step.reply), MAX_LEASES as usize, index, found);
+                self.check("leases of one take", max_taken(step.reply), MAX_LEASES as usize, index, found);
             }
             _ => {}
         }
@@ -109,7 +108,7 @@ fn begins(work: &LeaseOps) -> usize {
     work.begins.iter().map(|begin| begin.items.len()).sum()
 }
 
-fn most_taken(reply: &Reply) -> usize {
+fn max_taken(reply: &Reply) -> usize {
     let Reply::LeaseOpsResult(worked) = reply else { return 0 };
     worked.taken.iter().flatten().map(Vec::len).max().unwrap_or(0)
 }

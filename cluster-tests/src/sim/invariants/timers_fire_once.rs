@@ -1,7 +1,7 @@
-//! Each timer fires once, with its last time and payload, or is cancelled. A request that gets the answer of an earlier
-//! one sets nothing.
+//! Each timer fires once, with its last time and payload, or is cancelled. A repeated request, which gets the reply of
+//! the first one, sets nothing.
 //!
-//! The timers that must wait follow from the accepted commands, not from the rows or the state.
+//! The expected timers are derived from the accepted commands, not from the rows or the state.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub(super) struct TimersFireOnce {
     /// The time and the payload of each.
     waiting: BTreeMap<TimerId, (Timestamp, Box<str>)>,
     staged: BTreeMap<LogIndex, Vec<TimerChange>>,
-    /// The time in the last answer to each key.
+    /// The time in the last reply for each idempotency key. The same time again means that the reply was repeated.
     answered: BTreeMap<Box<str>, Timestamp>,
 }
 
@@ -102,12 +102,12 @@ impl Invariant for TimersFireOnce {
                 continue;
             };
             let can_fire_from = (*at).max(schedule.updated_at).max(machine.current_leader().since);
-            let has_room = schedule.unfinished < machine.capacities().unfinished;
+            let has_capacity = schedule.unfinished < machine.capacities().unfinished;
             let queue = schedule.definition.target.queue().and_then(|name| machine.queue(name));
             let is_held = schedule.is_paused()
                 || queue.is_some_and(|queue| queue.paused.is_some())
                 || freezes_of(machine, schedule).any(|it| it.until + self.bounds.lateness >= machine.clock());
-            if !is_held && has_room && can_fire_from + self.bounds.lateness < machine.clock() {
+            if !is_held && has_capacity && can_fire_from + self.bounds.lateness < machine.clock() {
                 found.add(self.name(), || format!("the timer {key} of {uid} has not fired at {at:?}"));
             }
         }

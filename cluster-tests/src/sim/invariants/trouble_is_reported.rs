@@ -1,7 +1,7 @@
-//! A schedule whose due work does not succeed is not healthy. Its recipient learns that, unless it is silenced.
+//! A schedule whose due work does not succeed becomes unhealthy, and an alert is sent unless it is silenced.
 //!
-//! [`UndoneWork`] says what to expect. Health is checked for all schedules. Messages are checked for the sentinels, because
-//! the ledger does not have the recipients of the others.
+//! [`UndoneWork`] says what to expect. Health is checked for all schedules. Alerts are checked only for the sentinels,
+//! schedules that no client changes, because the ledger does not have the recipients of the others.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,8 @@ use crate::sim::workload::names::{SENTINEL_RECIPIENT, SENTINELS};
 
 /// The number of checks, a second or more apart, within which one leader must have committed a problem.
 const COMMITTED_WITHIN: u64 = 22;
-/// Time for a message in a cluster without faults: a silence, the gap to the last message, and slow other recipients.
+/// How long an alert may take in a cluster without faults. It allows for a silence, the repeat interval, and other
+/// recipients that are slow.
 const SENT_WITHIN: SimMillis = 70_000;
 
 #[derive(Debug, Default)]
@@ -28,7 +29,8 @@ pub(super) struct TroubleIsReported {
     bounds: Bounds,
     work: UndoneWork,
     checked_at: (SimMillis, Option<Timestamp>),
-    /// For each sentinel, the checks in a row that found it in trouble, under one leader and outside of windows.
+    /// For each sentinel, the checks in a row that found it unhealthy, under one leader and outside of freezes and
+    /// silences.
     streaks: BTreeMap<ScheduleUid, u64>,
     /// The sentinels whose problem must have been open at a time.
     owed: Vec<(String, Timestamp, SimMillis)>,
@@ -50,7 +52,7 @@ impl Invariant for TroubleIsReported {
         if step.rows.iter().any(|row| matches!(row.event, Event::LeaderEpoch { .. })) {
             self.streaks.clear();
         }
-        let (now, patience) = (step.after.clock(), self.bounds.patience);
+        let (now, grace_period) = (step.after.clock(), self.bounds.grace_period);
         let (moment, time) = self.checked_at;
         let is_soon =
             step.seen < moment + 1_000 || time.is_some_and(|time| now.since(time).as_millis() < 1_000);
@@ -60,9 +62,10 @@ impl Invariant for TroubleIsReported {
         self.checked_at = (step.seen, Some(now));
         let earlier = std::mem::take(&mut self.streaks);
         for (uid, job) in &self.work.jobs {
-            let Some(why) = self.work.trouble(job, now, patience) else { continue };
-            let judge = HealthContext { state: step.after, now, grace_period: patience };
-            if step.after.schedule(*uid).is_some_and(|schedule| health::evaluate(judge, schedule).is_none()) {
+            let Some(why) = self.work.unhealthy_reason(job, now, grace_period) else { continue };
+            let context = HealthContext { state: step.after, now, grace_period };
+            if step.after.schedule(*uid).is_some_and(|schedule| health::evaluate(context, schedule).is_none())
+            {
                 found.add(self.name(), || {
                     format!("{} {why}, and is healthy at entry {}", job.name, step.index)
                 });
@@ -80,7 +83,7 @@ impl Invariant for TroubleIsReported {
     }
 
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
-        // A problem that finds no room is reported later.
+        // A full table of notices delays alerts, so their timing is not checked in a run with a small one.
         if end.machine.capacities().notices < MAX_NOTICES {
             return;
         }
@@ -111,7 +114,7 @@ pub(super) fn events_for(history: &History, is_recipient: impl Fn(&str) -> bool)
         .collect()
 }
 
-/// Returns whether an event is good news.
+/// Returns whether an event resolves an alert.
 pub(super) fn is_end(event: &NotifyEvent) -> bool {
     matches!(event.kind.as_str(), "recovered" | "served")
 }

@@ -1,6 +1,7 @@
 //! Works out from the ledger alone which schedules must be unhealthy, by the rules in `docs/guides/health.md`.
 //!
-//! Where the ledger leaves a doubt, it demands nothing: an edit, a pause or a freeze gives a schedule a new start.
+//! The model is conservative, and expects nothing where the ledger is ambiguous: an edit, a pause or a freeze resets
+//! what it knows about a schedule.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use campanile_core::id::ScheduleUid;
 use campanile_core::maintenance::{Maintenance, MaintenanceKind};
 use campanile_core::time::{Span, Timestamp};
 
-/// What the rows so far say.
+/// The model, as far as the rows have been read.
 #[derive(Debug, Default)]
 pub(super) struct UndoneWork {
     pub(super) jobs: BTreeMap<ScheduleUid, Job>,
@@ -29,7 +30,7 @@ pub(super) struct Job {
     pub(super) name: ScheduleName,
     definition: Arc<Definition>,
     has_failed: bool,
-    /// When times were lost since the last success.
+    /// When runs were missed since the last success.
     lost: Vec<Timestamp>,
     /// The longest successful attempt.
     longest: Span,
@@ -75,7 +76,8 @@ impl UndoneWork {
         }
     }
 
-    /// Returns the end of the last window of a kind that has begun for a job, whatever its labels were.
+    /// Returns the latest end of the freezes or silences that have begun in the namespace of a job. Their label
+    /// selectors are ignored.
     pub(super) fn window_end(&self, kind: MaintenanceKind, job: &Job, now: Timestamp) -> Timestamp {
         let begun = self.windows.iter().filter(|window| window.kind == kind && window.from <= now);
         let own =
@@ -84,18 +86,24 @@ impl UndoneWork {
     }
 
     /// Returns why a job cannot be healthy now.
-    pub(super) fn trouble(&self, job: &Job, now: Timestamp, patience: Span) -> Option<&'static str> {
+    pub(super) fn unhealthy_reason(
+        &self,
+        job: &Job,
+        now: Timestamp,
+        grace_period: Span,
+    ) -> Option<&'static str> {
         let thawed = self.window_end(MaintenanceKind::Freeze, job, now);
         let is_managed = job.definition.target.queue().is_some_and(|queue| self.managed.contains(queue));
         let is_older = |since: &Timestamp, age: Span| !is_managed && now.since(thawed.max(*since)) > age;
         let expected = job.definition.policy.expect_duration.0.unwrap_or_default();
-        let for_setbacks = patience.max(expected).max(Span::from_millis(2 * job.longest.as_millis()));
+        let missed_runs_grace =
+            grace_period.max(expected).max(Span::from_millis(2 * job.longest.as_millis()));
         if job.has_failed {
             Some("has failed")
-        } else if job.lost.len() >= 3 && is_older(&job.lost[0], for_setbacks) {
+        } else if job.lost.len() >= 3 && is_older(&job.lost[0], missed_runs_grace) {
             Some("has lost three times")
         } else {
-            job.free.values().any(|since| is_older(since, patience)).then_some("does not start")
+            job.free.values().any(|since| is_older(since, grace_period)).then_some("does not start")
         }
     }
 }
@@ -125,7 +133,7 @@ impl Job {
                 self.end(*firing, *state, *at)
             }
             Event::Cancelled { firing, .. } => {
-                // In format version 5, it forgets the failures of machines that have left.
+                // In format version 5, a cancellation clears the failures of machines that have left.
                 self.has_failed &= has_health;
                 self.end(*firing, FiringResult::Cancelled, *at);
             }

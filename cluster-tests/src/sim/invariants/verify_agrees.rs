@@ -4,7 +4,7 @@
 use campanile_core::id::LogIndex;
 use campanile_core::verify::{Report, RowPosition, Scope, Verifier};
 
-use super::{Findings, Invariant, by_plan};
+use super::{Findings, Invariant, scheduled_firing};
 use crate::sim::history::FinalState;
 
 /// Has no state: it reads all rows at the end.
@@ -21,7 +21,7 @@ impl Invariant for VerifyAgrees {
         for offender in &report.violations {
             found.add(self.name(), || format!("{offender:?}"));
         }
-        let fired = end.rows.iter().filter(|(_, row)| by_plan(row).is_some()).count() as u64;
+        let fired = end.rows.iter().filter(|(_, row)| scheduled_firing(row).is_some()).count() as u64;
         let Report { counts, .. } = &report;
         if counts.fired != fired || counts.unverified > 0 {
             found.add(self.name(), || {
@@ -36,11 +36,11 @@ impl Invariant for VerifyAgrees {
 
 fn verify(end: &FinalState<'_>) -> Report {
     let mut verifier = Verifier::new(Scope::default());
-    let mut place = RowPosition::default();
+    let mut position = RowPosition::default();
     for (index, row) in end.rows {
-        let n = if place.index == LogIndex(*index) { place.n + 1 } else { 0 };
-        place = RowPosition { index: LogIndex(*index), n };
-        verifier.push(place, row);
+        let n = if position.index == LogIndex(*index) { position.n + 1 } else { 0 };
+        position = RowPosition { index: LogIndex(*index), n };
+        verifier.push(position, row);
     }
     verifier.finish()
 }

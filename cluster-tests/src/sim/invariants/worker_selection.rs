@@ -1,5 +1,5 @@
-//! A worker gets only firings whose labels, handler and namespace it has asked for. With `deliver: every_worker`, a time
-//! has one firing for each worker, and with `overlap: allow` no live worker is left out.
+//! A worker gets only firings whose labels, handler and namespace it has asked for. With `deliver: every_worker`, a
+//! time has one firing for each worker, and with `overlap: allow` no live worker is left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +11,9 @@ use campanile_core::id::ScheduleUid;
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 
-use super::{Findings, Invariant, by_plan};
+use super::{Findings, Invariant, scheduled_firing};
 use crate::sim::history::CommittedEntry;
 
-/// Has no state.
 #[derive(Debug)]
 pub(super) struct WorkerSelection;
 
@@ -24,7 +23,8 @@ impl Invariant for WorkerSelection {
     }
 
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
-        let mut add = |wrong: String| found.add(self.name(), || format!("entry {}: {wrong}", step.index));
+        let mut add =
+            |violation: String| found.add(self.name(), || format!("entry {}: {violation}", step.index));
         if let (Operation::LeaseOps(work), Reply::LeaseOpsResult(worked)) = (&step.command.body, step.reply) {
             for (take, taken) in work.takes.iter().zip(&worked.taken) {
                 // A repeated request gets the leases of an earlier entry.
@@ -44,7 +44,7 @@ impl Invariant for WorkerSelection {
                 add(format!("{firing:?} is the second firing of its time for {worker}"));
             }
         }
-        for (firing, ..) in step.rows.iter().filter_map(by_plan) {
+        for (firing, ..) in step.rows.iter().filter_map(scheduled_firing) {
             let workers = assigned.remove(&(firing.uid, firing.scheduled_at)).unwrap_or_default();
             if let Some(worker) = left_out(step, firing.uid, &workers) {
                 add(format!("{firing:?} leaves out {worker}"));

@@ -9,7 +9,7 @@ use campanile_storage::ledger::LedgerReader;
 use crate::sim::invariants::Findings;
 use crate::sim::node_settings::NodeSettings;
 
-/// Name of the violations that this file finds.
+// The names under which violations are reported.
 pub(super) const PURGED: &str = "the log is purged";
 pub(super) const DROPPED: &str = "old rows are dropped";
 pub(super) const FILES: &str = "the ledger's files are bounded";
@@ -22,7 +22,7 @@ pub struct CompactionStats {
     /// The index up to which the log is purged.
     pub purged: u64,
     /// The number of different snapshots that were seen.
-    pub images: u64,
+    pub snapshots: u64,
     /// The number of all rows that were written.
     pub rows: u64,
     /// The number of deleted rows.
@@ -39,20 +39,19 @@ pub struct CompactionStats {
 #[derive(Debug, Default)]
 pub(super) struct CompactionChecker {
     kept: CompactionStats,
-    images: BTreeSet<LogIndex>,
+    snapshots: BTreeSet<LogIndex>,
 }
 
 impl CompactionChecker {
-    /// Updates the figures.
     pub(super) fn update(&mut self, status: &ClusterStatus, ledger: &LedgerReader) {
-        let LogStatus { snapshot: image, purged, .. } = status.log;
-        self.images.extend(image);
+        let LogStatus { snapshot, purged, .. } = status.log;
+        self.snapshots.extend(snapshot);
         let head = ledger.head();
         let files = ledger.segments().len() as u64;
         self.kept = CompactionStats {
             last: status.last_log.0,
             purged: purged.map_or(0, |index| index.0).max(self.kept.purged),
-            images: self.images.len() as u64,
+            snapshots: self.snapshots.len() as u64,
             rows: head.rows,
             dropped: ledger.base().rows,
             bytes: head.bytes,
@@ -61,40 +60,39 @@ impl CompactionChecker {
         };
     }
 
-    /// Returns the figures.
     pub(super) const fn kept(&self) -> CompactionStats {
         self.kept
     }
 
     /// Checks the figures after this number of days.
     pub(super) fn check(&self, node: usize, days: u64, settings: &NodeSettings, found: &mut Findings) {
-        let CompactionStats { last, purged, images, dropped, bytes, files, .. } = self.kept;
+        let CompactionStats { last, purged, snapshots, dropped, bytes, files, .. } = self.kept;
         // A snapshot may be due since the last check, and a purge has several steps.
-        let most = 2 * settings.image_every + 2 * settings.keep_entries;
-        if purged + most < last {
-            found.add(PURGED, || format!("node {node}: up to {purged} of {last}, after {images} images"));
+        let max = 2 * settings.snapshot_every + 2 * settings.keep_entries;
+        if purged + max < last {
+            found.add(PURGED, || format!("node {node}: up to {purged} of {last}, after {snapshots} images"));
         }
         let age_days = settings.retention.age.as_millis() / 86_400_000;
         if days > 2 * age_days && dropped == 0 {
             found.add(DROPPED, || format!("node {node}: none of {} rows in {days} days", self.kept.rows));
         }
-        let most = most_files(bytes, days, age_days, settings);
-        if files > most {
-            found.add(FILES, || format!("node {node}: {files}, and {most} would hold what is kept"));
+        let max = max_files(bytes, days, age_days, settings);
+        if files > max {
+            found.add(FILES, || format!("node {node}: {files}, and {max} would hold what is kept"));
         }
     }
 }
 
 /// Rows are kept up to an eighth longer than configured, and a file stays as long as its newest row. Add one file that
 /// is being written and one that is preallocated.
-fn most_files(bytes: u64, days: u64, age_days: u64, settings: &NodeSettings) -> u64 {
+fn max_files(bytes: u64, days: u64, age_days: u64, settings: &NodeSettings) -> u64 {
     let kept_days = (age_days + age_days.div_ceil(8) + 1).min(days.max(1));
     (bytes / days.max(1) * kept_days).div_ceil(u64::from(settings.segment_bytes)) + 3
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::settings::{HEARTBEAT, settings};
+    use super::super::{HEARTBEAT, node_settings};
     use super::*;
 
     /// Sixty days with one megabyte each.
@@ -102,7 +100,7 @@ mod tests {
         CompactionStats {
             last: 900_000,
             purged: 894_000,
-            images: 44,
+            snapshots: 44,
             rows: 900_000,
             dropped: 800_000,
             bytes: 60 << 20,
@@ -113,8 +111,8 @@ mod tests {
 
     fn found(kept: CompactionStats) -> Vec<&'static str> {
         let (compaction, mut found) =
-            (CompactionChecker { kept, images: BTreeSet::new() }, Findings::default());
-        compaction.check(0, 60, &settings(HEARTBEAT), &mut found);
+            (CompactionChecker { kept, snapshots: BTreeSet::new() }, Findings::default());
+        compaction.check(0, 60, &node_settings(HEARTBEAT), &mut found);
         found.details.iter().map(|(name, _)| *name).collect()
     }
 

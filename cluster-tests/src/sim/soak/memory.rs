@@ -2,15 +2,14 @@
 
 use crate::sim::invariants::Findings;
 
-/// Name of the violations that this file finds.
+/// The name under which a violation is reported.
 pub(super) const FLAT: &str = "memory is flat";
 
 /// The first day that counts. Snapshots, caches and retention have reached their final sizes by then.
-pub(super) const SETTLES: u64 = 10;
+pub(super) const WARM_UP_DAYS: u64 = 10;
 /// Allowed growth since that day in bytes, for allocator overhead and snapshots in progress.
-pub(super) const ROOM: u64 = 12 << 20;
+pub(super) const MAX_GROWTH: u64 = 12 << 20;
 
-/// Memory samples.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Memory {
     /// The day and the size; 0 if it could not be read.
@@ -25,22 +24,23 @@ impl Memory {
 
     /// Returns the first, the largest and the last sample that count.
     pub(super) fn counted(&self) -> Option<[u64; 3]> {
-        let mut counted = self.samples.iter().filter(|(day, _)| *day >= SETTLES).map(|(_, bytes)| *bytes);
+        let mut counted =
+            self.samples.iter().filter(|(day, _)| *day >= WARM_UP_DAYS).map(|(_, bytes)| *bytes);
         let first = counted.next()?;
-        Some(counted.fold([first; 3], |[_, most, _], bytes| [first, most.max(bytes), bytes]))
+        Some(counted.fold([first; 3], |[_, peak, _], bytes| [first, peak.max(bytes), bytes]))
     }
 
     /// Checks that the memory has not grown.
     pub(super) fn check(&self, found: &mut Findings) {
-        let Some([first, most, _]) = self.counted() else { return };
-        if first == 0 || most > first + ROOM {
+        let Some([first, peak, _]) = self.counted() else { return };
+        if first == 0 || peak > first + MAX_GROWTH {
             found.add(FLAT, || {
                 let mib = |bytes: u64| bytes >> 20;
                 format!(
-                    "{} MiB after {SETTLES} days, {} MiB later; {} more are allowed",
+                    "{} MiB after {WARM_UP_DAYS} days, {} MiB later; {} more are allowed",
                     mib(first),
-                    mib(most),
-                    mib(ROOM)
+                    mib(peak),
+                    mib(MAX_GROWTH)
                 )
             });
         }

@@ -1,4 +1,4 @@
-//! Receivers that answer at once and compare each request with the true time.
+//! Receivers that respond immediately and compare each request with the true time.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -24,7 +24,6 @@ pub(super) struct Receiver {
 /// Figures of the receivers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Seen {
-    /// Number of requests.
     pub(super) requests: u64,
     /// Number of requests before their scheduled time, or without a valid header.
     pub(super) early: u64,
@@ -38,13 +37,12 @@ impl Receiver {
         Self { time, seen: Arc::default() }
     }
 
-    /// Returns the figures.
     pub(super) fn seen(&self) -> Seen {
         *self.lock()
     }
 
-    fn take(&self, parcel: &OutgoingRequest) {
-        let text = parcel.headers.get("campanile-firing").and_then(|value| value.to_str().ok());
+    fn take(&self, request: &OutgoingRequest) {
+        let text = request.headers.get("campanile-firing").and_then(|value| value.to_str().ok());
         let firing: Option<FiringId> = text.and_then(|text| text.parse().ok());
         let (now, mut seen) = (self.time.now(), self.lock());
         seen.requests += 1;
@@ -62,9 +60,9 @@ impl Receiver {
 }
 
 impl WebhookTransport for Receiver {
-    fn send(&self, parcel: OutgoingRequest) -> BoxFuture<'_, Result<WebhookResponse, TransportError>> {
+    fn send(&self, request: OutgoingRequest) -> BoxFuture<'_, Result<WebhookResponse, TransportError>> {
         async move {
-            self.take(&parcel);
+            self.take(&request);
             tokio::time::sleep(Duration::from_millis(5)).await;
             Ok(WebhookResponse::from_bytes(200, None, Bytes::from_static(b"seen")))
         }

@@ -79,9 +79,9 @@ fn window(kind: &str, rng: &mut Rng, now: Timestamp) -> Request {
 /// Sets limits that the namespace can reach, or removes them.
 fn limits(rng: &mut Rng) -> Request {
     let mut body = json!({});
-    for (name, most) in [("schedules", 24), ("timers", 6), ("firings", 30)] {
+    for (name, max) in [("schedules", 24), ("timers", 6), ("firings", 30)] {
         if rng.percent(30) {
-            body[name] = json!(1 + rng.below(most));
+            body[name] = json!(1 + rng.below(max));
         }
     }
     Request::with("PUT", format!("/v1/namespaces/{}/limits", rng.pick(&names::NAMESPACES)), body)

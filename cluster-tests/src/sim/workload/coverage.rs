@@ -60,7 +60,6 @@ pub const WANTED: &[&str] = &[
 ];
 
 /// Returns each reached name of [`WANTED`], as often as it was reached.
-#[must_use]
 pub fn met(history: &History) -> Vec<&'static str> {
     let mut met: Vec<&'static str> = history.calls.iter().filter_map(operation).collect();
     conditions(history, &mut met);
@@ -113,8 +112,8 @@ fn operation(call: &Call) -> Option<&'static str> {
 }
 
 fn conditions(history: &History, met: &mut Vec<&'static str>) {
-    for (place, condition) in &history.conditions {
-        match (condition, &history.calls[*place].ended) {
+    for (position, condition) in &history.conditions {
+        match (condition, &history.calls[*position].ended) {
             (Condition::Unchanged(_), Some((_, CallResult::Ok(..)))) => met.push("condition held"),
             (_, Some((_, CallResult::Fail(412, _)))) => met.push("condition refused"),
             _ => {}

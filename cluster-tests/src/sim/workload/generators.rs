@@ -14,7 +14,7 @@ use crate::seed::Rng;
 const ZONES: [&str; 6] =
     ["UTC", "Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Asia/Kathmandu", NEW_ZONE];
 /// Paths of the receivers. At most of them, requests succeed in time.
-const PLACES: [&str; 8] = ["ok", "ok", "ok", "slow", "slow", "flaky", "bad", "gone"];
+const RECEIVER_PATHS: [&str; 8] = ["ok", "ok", "ok", "slow", "slow", "flaky", "bad", "gone"];
 const OVERLAPS: [&str; 6] = ["allow", "skip", "queue_one", "queue_all", "replace", "terminate"];
 
 /// Generates a complete definition that is valid at `now`.
@@ -34,7 +34,7 @@ pub fn draw(rng: &mut Rng, now: Timestamp) -> Value {
 }
 
 /// Generates a definition for this job. Any job can expect pings or run on every worker, and some mostly do.
-pub fn of_job(name: &str, rng: &mut Rng, now: Timestamp) -> Value {
+pub fn for_job(name: &str, rng: &mut Rng, now: Timestamp) -> Value {
     let mut body = draw(rng, now);
     if rng.percent(if names::WATCHED.contains(&name) { 80 } else { 2 }) {
         body["target"] = json!({ "ping": { "grace": seconds(1 + rng.below(15)) } });
@@ -71,7 +71,6 @@ pub fn patch(rng: &mut Rng, now: Timestamp) -> Value {
     }
 }
 
-/// Generates an overlap policy.
 pub fn overlap(rng: &mut Rng) -> Value {
     rng.pick(&OVERLAPS).into()
 }
@@ -114,7 +113,9 @@ pub fn notify(rng: &mut Rng) -> Value {
         0 => json!({}),
         1 => json!({ "pagerduty": "0123456789abcdef0123456789abcdef" }),
         2 => json!({ "slack": "https://slack.example/ok" }),
-        _ => json!({ "webhook": format!("http://team-{}.example/{}", rng.below(2), rng.pick(&PLACES)) }),
+        _ => {
+            json!({ "webhook": format!("http://team-{}.example/{}", rng.below(2), rng.pick(&RECEIVER_PATHS)) })
+        }
     };
     if rng.percent(25) {
         notify["on"] = json!(["failed", "recovered", "missing", "late", "skipped"]);
@@ -144,8 +145,8 @@ fn spec(rng: &mut Rng, now: Timestamp) -> Value {
 
 /// Few schedules have a short period.
 fn period(rng: &mut Rng) -> u64 {
-    let most = rng.pick(&[3, 10, 20, 20, 20]);
-    1 + rng.below(most)
+    let max = rng.pick(&[3, 10, 20, 20, 20]);
+    1 + rng.below(max)
 }
 
 fn target(rng: &mut Rng) -> Value {
@@ -167,9 +168,9 @@ fn queue(rng: &mut Rng) -> Value {
 }
 
 fn webhook(rng: &mut Rng) -> Value {
-    let (host, place) = (rng.below(4), rng.pick(&PLACES));
+    let (host, path) = (rng.below(4), rng.pick(&RECEIVER_PATHS));
     let mut webhook = json!({
-        "url": format!("http://receiver-{host}.example/{place}"),
+        "url": format!("http://receiver-{host}.example/{path}"),
         "timeout": seconds(1 + rng.below(6)),
     });
     if rng.percent(20) {

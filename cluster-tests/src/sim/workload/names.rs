@@ -6,11 +6,8 @@ use crate::seed::Rng;
 pub const JOBS: u64 = 28;
 /// Number of schedules that are applied as a set.
 pub const SETS: u64 = 6;
-/// The queues.
 pub const QUEUES: [&str; 4] = ["batch", "mail", "reports", "slow"];
-/// The calendars.
 pub const CALENDARS: [&str; 3] = ["holidays", "nights", "freezes"];
-/// The secrets.
 pub const SECRETS: [&str; 2] = ["hook", "other-hook"];
 /// A secret that no schedule uses, so that it can be deleted.
 pub const UNUSED_SECRET: &str = "unused";
@@ -25,17 +22,16 @@ pub const ON_EVERY_WORKER: [&str; 3] = ["sim/job-2", "sim/job-10", "other/job-22
 pub const HANDLERS: [&str; 2] = ["render", "deliver"];
 /// The freezes, and the silences.
 pub const WINDOWS: [&str; 3] = ["upgrade", "move", "audit"];
-/// The tokens.
 pub const TOKENS: [&str; 3] = ["ci", "shop", "monitor"];
 /// The deployments of the application that declares the set.
 pub const DEPLOYMENTS: [&str; 3] = ["a1", "b2", "c3"];
-/// The namespace of the schedules whose messages are checked, the one of them that always works, and their recipient.
+/// The namespace of the sentinels: schedules that no client changes, so that their alerts can be checked.
 pub const SENTINELS: &str = "sentinels";
-/// See [`SENTINELS`].
+/// The sentinel that always works.
 pub const STEADY: &str = "sentinels/steady";
-/// See [`SENTINELS`].
+/// Receives the alerts of the sentinels, and accepts all of them.
 pub const SENTINEL_RECIPIENT: &str = "http://sentinels.example/ok";
-/// How each mark begins.
+/// The prefix of each [`mark`].
 pub const MARK: &str = "mark-";
 
 /// Returns a text that only one request has, as a payload, the key of a timer or an output.
@@ -44,7 +40,6 @@ pub fn mark(rng: &mut Rng) -> String {
 }
 
 /// Returns the name of the worker with this number.
-#[must_use]
 pub fn worker(number: usize) -> String {
     format!("worker-{number}")
 }

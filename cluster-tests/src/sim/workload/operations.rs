@@ -16,7 +16,7 @@ use crate::sim::retrying_client::Request;
 #[derive(Debug)]
 pub(super) enum Operation {
     /// Sends a request.
-    Ask(Request),
+    Send(Request),
     /// Cancels the latest firing that the client knows.
     CancelLatest,
 }
@@ -34,26 +34,26 @@ pub(super) struct Known {
 /// Maximum number of ids that a client remembers.
 const REMEMBERED: usize = 24;
 /// How far backfills and rewinds go back, in milliseconds. This limits the number of firings.
-const BACK: u64 = 60_000;
+const MAX_LOOKBACK: u64 = 60_000;
 
 impl Known {
     /// Learns from the response to a request for `path`.
     pub(super) fn learn(&mut self, path: &str, outcome: &CallResult, tag: Option<String>) {
-        let CallResult::Ok(_, answer) = outcome else { return };
+        let CallResult::Ok(_, response) = outcome else { return };
         if let Some(tag) = tag {
             self.tags.insert(path.to_owned(), tag);
         }
-        if let Some(secret) = answer["path"].as_str().filter(|_| path.ends_with("/ping_url")) {
+        if let Some(secret) = response["path"].as_str().filter(|_| path.ends_with("/ping_url")) {
             self.pings.push_front(secret.to_owned());
             self.pings.truncate(names::WATCHED.len());
         }
-        for one in std::iter::once(answer).chain(answer["items"].as_array().into_iter().flatten()) {
-            self.meet(&one["id"]);
-            self.meet(&one["backfill"]["id"]);
+        for one in std::iter::once(response).chain(response["items"].as_array().into_iter().flatten()) {
+            self.remember(&one["id"]);
+            self.remember(&one["backfill"]["id"]);
         }
     }
 
-    fn meet(&mut self, id: &Value) {
+    fn remember(&mut self, id: &Value) {
         let Some(id) = id.as_str() else { return };
         let ids = if id.starts_with("frg_") { &mut self.firings } else { &mut self.backfills };
         if !(id.starts_with("frg_") || id.starts_with("bkf_")) {
@@ -96,8 +96,8 @@ impl Known {
 }
 
 fn pick(among: &VecDeque<String>, rng: &mut Rng) -> Option<String> {
-    let place = rng.below(among.len().max(1) as u64) as usize;
-    among.get(place).cloned()
+    let position = rng.below(among.len().max(1) as u64) as usize;
+    among.get(position).cloned()
 }
 
 /// Returns the next steps, mostly one request.
@@ -106,20 +106,21 @@ pub(super) fn draw(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Operatio
         return cancel(rng);
     }
     if rng.percent(12) {
-        return vec![Operation::Ask(timers(rng, now))];
+        return vec![Operation::Send(timers(rng, now))];
     }
     if rng.percent(4) {
-        return vec![Operation::Ask(dependent(rng))];
+        return vec![Operation::Send(dependent(rng))];
     }
     let requests = match rng.below(100) {
         0..9 => vec![administration::draw(rng, now)],
         9..18 => pings::draw(rng, known),
         _ => requests(rng, known, now),
     };
-    requests.into_iter().map(Operation::Ask).collect()
+    requests.into_iter().map(Operation::Send).collect()
 }
 
-/// Creates, pauses, resumes or deletes a schedule that runs after two jobs. Its jobs and its period follow from its name.
+/// Creates, pauses, resumes or deletes a schedule that runs after two jobs. Its jobs and its period follow from its
+/// name.
 fn dependent(rng: &mut Rng) -> Request {
     let number = rng.below(6);
     let path = format!("/v1/schedules/sim/after-{number}");
@@ -141,10 +142,10 @@ fn dependent(rng: &mut Rng) -> Request {
 fn cancel(rng: &mut Rng) -> Vec<Operation> {
     let state = rng.pick(&["queued", "waiting", "waiting", "running"]);
     let list = Request::bare("GET", format!("/v1/firings?state={state}&limit=1"));
-    vec![Operation::Ask(list), Operation::CancelLatest]
+    vec![Operation::Send(list), Operation::CancelLatest]
 }
 
-/// Sets, moves or cancels timers. Few schedules and keys have them, so that requests meet.
+/// Sets, moves or cancels timers. Only a few schedules and keys are used, so that requests conflict.
 fn timers(rng: &mut Rng, now: Timestamp) -> Request {
     let path = format!("/v1/schedules/sim/job-{}/timers", rng.below(6));
     let key = rng.below(6);
@@ -156,7 +157,7 @@ fn timers(rng: &mut Rng, now: Timestamp) -> Request {
     };
     match rng.below(20) {
         0..9 => Request::with("PUT", format!("{path}/{key}"), timer)
-            .provided(rng.percent(20).then_some(Condition::Absent)),
+            .with_condition(rng.percent(20).then_some(Condition::Absent)),
         9..13 => Request::bare("DELETE", format!("{path}/{key}")),
         draw => {
             // Three of these do not fit into one log entry.
@@ -182,14 +183,14 @@ fn requests(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Request> {
         24..30 => {
             let condition = known.condition(&path, rng).filter(|condition| *condition != Condition::Absent);
             let body = generators::patch(rng, now);
-            vec![Request::with("PATCH", path, body).provided(condition)]
+            vec![Request::with("PATCH", path, body).with_condition(condition)]
         }
         30..34 => {
             let condition = known.condition(&path, rng).filter(|condition| *condition != Condition::Absent);
-            vec![Request::bare("DELETE", path).provided(condition)]
+            vec![Request::bare("DELETE", path).with_condition(condition)]
         }
         34..38 => {
-            let again = generators::of_job(&name, rng, now);
+            let again = generators::for_job(&name, rng, now);
             vec![Request::bare("DELETE", path.clone()), Request::with("PUT", path, again)]
         }
         38..48 => post("trigger", trigger(rng, now)),
@@ -200,12 +201,12 @@ fn requests(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Request> {
         62..65 => vec![Request::with("POST", "/v1/backfills".into(), backfill(rng, now))],
         65..67 => vec![Request::bare("DELETE", format!("/v1/backfills/{}", known.backfill(rng)))],
         67..69 => firing(&known.firing(rng), "cancel", json!({})),
-        69..75 => firing(&known.firing(rng), "rerun", instead(rng)),
+        69..75 => firing(&known.firing(rng), "rerun", overrides(rng)),
         75..80 => vec![queue(rng)],
         80..83 => vec![calendar(rng, now)],
         83 => vec![named_secret(rng)],
         84..86 => vec![apply(rng, now)],
-        86 => vec![letters(rng)],
+        86 => vec![dead_letters(rng)],
         _ => vec![read(rng, known)],
     }
 }
@@ -213,13 +214,13 @@ fn requests(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Request> {
 fn put(name: &str, rng: &mut Rng, known: &Known, now: Timestamp) -> Request {
     let path = format!("/v1/schedules/{name}");
     let condition = known.condition(&path, rng);
-    let body = generators::of_job(name, rng, now);
+    let body = generators::for_job(name, rng, now);
     let query = if rng.percent(4) { "?dry_run=true" } else { "" };
-    Request::with("PUT", format!("{path}{query}"), body).provided(condition)
+    Request::with("PUT", format!("{path}{query}"), body).with_condition(condition)
 }
 
 fn trigger(rng: &mut Rng, now: Timestamp) -> Value {
-    let mut body = instead(rng);
+    let mut body = overrides(rng);
     if rng.percent(60) {
         body["payload"] = names::mark(rng).into();
     }
@@ -230,7 +231,7 @@ fn trigger(rng: &mut Rng, now: Timestamp) -> Value {
 }
 
 /// Generates the overrides of a manual firing.
-fn instead(rng: &mut Rng) -> Value {
+fn overrides(rng: &mut Rng) -> Value {
     match rng.below(4) {
         0 => json!({ "overlap": generators::overlap(rng) }),
         1 => json!({ "payload": { "asked": rng.below(100) } }),
@@ -342,7 +343,7 @@ fn member(number: u64, rng: &mut Rng, now: Timestamp) -> Value {
     body
 }
 
-fn letters(rng: &mut Rng) -> Request {
+fn dead_letters(rng: &mut Rng) -> Request {
     let body = json!({ "namespace": rng.pick(&["sim", "other"]) });
     if rng.percent(50) {
         return Request::with("POST", "/v1/dead_letters/discard".into(), body);
@@ -351,8 +352,9 @@ fn letters(rng: &mut Rng) -> Request {
     Request::with("POST", "/v1/dead_letters/rerun".into(), body)
 }
 
-/// Returns another valid request, if there is a similar one.
-pub(super) fn otherwise(mut request: Request) -> Request {
+/// Changes the body of a request, where it has a field for that, so that its idempotency key is reused for another
+/// request.
+pub(super) fn with_other_body(mut request: Request) -> Request {
     let field = match (request.method, request.path.rsplit('/').next()) {
         ("POST", Some("pause")) => "note",
         ("POST", Some("trigger" | "rerun")) => "payload",
@@ -397,5 +399,5 @@ pub(super) fn read(rng: &mut Rng, known: &Known) -> Request {
 }
 
 fn earlier(now: Timestamp, rng: &mut Rng) -> Value {
-    later(Timestamp::from_millis(now.as_millis() - BACK as i64), rng.below(BACK))
+    later(Timestamp::from_millis(now.as_millis() - MAX_LOOKBACK as i64), rng.below(MAX_LOOKBACK))
 }

@@ -1,4 +1,4 @@
-//! Requests of jobs that run elsewhere, and the manual firings that their pings then meet.
+//! Pings of jobs that run elsewhere, sometimes after manual firings that the pings must then be matched to.
 
 use serde_json::json;
 

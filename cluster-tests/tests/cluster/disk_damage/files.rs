@@ -11,7 +11,7 @@ pub(crate) fn segments(data: &Path) -> Vec<PathBuf> {
 }
 
 /// Returns the snapshots, oldest first.
-pub(crate) fn images(data: &Path) -> Vec<PathBuf> {
+pub(crate) fn snapshots(data: &Path) -> Vec<PathBuf> {
     all(&data.join("snapshots"))
 }
 

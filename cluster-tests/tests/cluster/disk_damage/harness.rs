@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use campanile_cluster_tests::api::Api;
-use campanile_cluster_tests::cluster::members::FIRST_GIVEN;
+use campanile_cluster_tests::cluster::FIRST_ASSIGNED_ID;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::ledger_reader::{Ledger, Row};
 use campanile_cluster_tests::receiver::Receiver;
@@ -42,11 +42,11 @@ pub(crate) struct Harness {
 impl Harness {
     /// Starts three nodes with small segments and a snapshot after this many entries, and creates schedules and
     /// writers.
-    pub(crate) async fn begin(image_every: i64) -> Self {
+    pub(crate) async fn begin(snapshot_every: i64) -> Self {
         let seed = Seed::from_environment();
         let extra = toml::toml! {
             [raft]
-            snapshot_entries = image_every
+            snapshot_entries = snapshot_every
         };
         let options = Options { extra, segment_bytes: Some(20_000), ..Options::new(seed) };
         let (receiver, cluster) = (Receiver::start().await, Cluster::start(options).await);
@@ -163,7 +163,7 @@ impl Harness {
     pub(crate) async fn wait_rebuilt(&self, name: &str, node: usize, old: u64) -> u64 {
         let what = format!("{name}: node {node} to vote under a new id");
         let new = wait_for(&what, SOON, async || self.cluster.replaced(node, old).await).await;
-        assert!(new >= FIRST_GIVEN, "{name}: node {node} was {old} and came back as {new}");
+        assert!(new >= FIRST_ASSIGNED_ID, "{name}: node {node} was {old} and came back as {new}");
         let data = self.cluster.data(node).display().to_string();
         assert!(
             Path::new(&format!("{data}.damaged-1")).is_dir(),

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::cluster::disk_damage::files::{change, cut, flip, images, size};
+use crate::cluster::disk_damage::files::{change, cut, flip, size, snapshots};
 use crate::cluster::disk_damage::harness::{Harness, Recovery};
 
 /// Logged if the log does not have what was synced.
@@ -31,14 +31,14 @@ async fn corrupt_raft_log_is_rebuilt_and_never_truncated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_snapshot_falls_back_to_the_previous_one() {
     let mut harness = Harness::begin(100).await;
-    harness.wait_data("two images", |data| images(data).len() == 2).await;
-    let body = |image: &Path| flip(image, size(image) / 2);
-    let newest = |data: &Path| body(images(data).last().unwrap());
+    harness.wait_data("two images", |data| snapshots(data).len() == 2).await;
+    let body = |snapshot: &Path| flip(snapshot, size(snapshot) / 2);
+    let newest = |data: &Path| body(snapshots(data).last().unwrap());
     let passed = "a snapshot is damaged, trying the previous one";
     for leads in [true, false] {
         harness.damage("a damaged image", leads, newest, Recovery::Healed(passed)).await;
     }
-    let every = |data: &Path| images(data).iter().for_each(|image| body(image));
+    let every = |data: &Path| snapshots(data).iter().for_each(|snapshot| body(snapshot));
     harness
         .damage("all images damaged, and the log reaches back", true, every, Recovery::Healed(passed))
         .await;

@@ -1,4 +1,4 @@
-//! A schedule writes backups, keeps the newest ones, and reports a place that it cannot write to.
+//! A schedule writes backups, keeps the newest ones, and reports a destination that it cannot write to.
 
 use std::fs;
 use std::time::Duration;

@@ -26,10 +26,10 @@ async fn a_planted_secret_is_nowhere_in_clear() {
     let mut cluster = Cluster::start(Options { extra, ..Options::new(Seed::from_environment()) }).await;
     let leader = cluster.leader().await;
     let (api, inbox) = (cluster.api(leader % 3 + 1), Inbox::start().await);
-    let place = |name: &str| searched.path().join(name).to_str().unwrap().to_owned();
+    let location = |name: &str| searched.path().join(name).to_str().unwrap().to_owned();
     let worker =
-        cluster.command(&["worker", "--spool", &place("spool"), "--output-archive", &place("archive")]);
-    let _worker = Process::start(worker, Path::new(&place("worker.log"))).unwrap();
+        cluster.command(&["worker", "--spool", &location("spool"), "--output-archive", &location("archive")]);
+    let _worker = Process::start(worker, Path::new(&location("worker.log"))).unwrap();
 
     put(&api, "/v1/secrets/shop.db", json!({"secret": SECRET})).await;
     put(&api, "/v1/secrets/shop.chat", json!({"secret": format!("{}/{SECRET}", inbox.url)})).await;
@@ -93,9 +93,9 @@ async fn a_planted_secret_is_nowhere_in_clear() {
     let tested = run_to_end(cluster.command(&["notify", "test", "-n", "shop"]));
     assert_eq!(tested.code, Some(0), "{tested}");
     assert_clean("notify test", tested.to_string().as_bytes());
-    assert_eq!(run_to_end(cluster.command(&["backup", &place("backup")])).code, Some(0));
+    assert_eq!(run_to_end(cluster.command(&["backup", &location("backup")])).code, Some(0));
     assert_eq!(
-        run_to_end(binary::campanile(["restore", &place("backup"), "--data", &place("restored")])).code,
+        run_to_end(binary::campanile(["restore", &location("backup"), "--data", &location("restored")])).code,
         Some(0)
     );
     cluster.kill_all();
@@ -107,9 +107,9 @@ async fn a_planted_secret_is_nowhere_in_clear() {
 }
 
 /// Neither half of the secret may occur.
-fn assert_clean(place: &str, bytes: &[u8]) {
+fn assert_clean(location: &str, bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
-    assert!(!text.contains(&SECRET[..11]) && !text.contains(&SECRET[11..]), "the secret is in {place}");
+    assert!(!text.contains(&SECRET[..11]) && !text.contains(&SECRET[11..]), "the secret is in {location}");
 }
 
 /// Searches all files below a path, and returns their number.

@@ -9,7 +9,7 @@ use crate::compat::frozen::VERSION_6;
 
 /// The directories of one restored cluster: during its hold, and after each kind of release.
 pub(super) const RESTORED: [&str; 3] = ["held", "released-run", "released-skip"];
-/// The scheduled times of `shop/sync` between the backup and the restore.
+/// The scheduled times of `shop/sync` in the recovery window, between the backup and the restore.
 const TIMES_OF_THE_GAP: [&str; 3] = ["2025-06-01T00:10:00Z", "2025-06-01T00:20:00Z", "2025-06-01T00:30:00Z"];
 /// The period of the firings with `after`, which is the day on which the release ran.
 const PERIOD_FROM: &str = "2025-06-01T00:00:00Z";

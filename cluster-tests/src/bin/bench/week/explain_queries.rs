@@ -34,7 +34,7 @@ pub(super) enum Picked {
 
 /// A query: the schedule and the time.
 #[derive(Debug, Clone)]
-pub(super) struct Question {
+pub(super) struct Query {
     pub(super) name: String,
     pub(super) at: Timestamp,
 }
@@ -48,18 +48,17 @@ struct Sample {
 
 /// Chooses queries while the rows are written.
 #[derive(Debug)]
-pub(super) struct Questions {
+pub(super) struct Queries {
     rng: Rng,
     names: BTreeMap<ScheduleUid, String>,
     samples: BTreeMap<Picked, Sample>,
 }
 
-impl Questions {
+impl Queries {
     pub(super) fn new(rng: Rng) -> Self {
         Self { rng, names: BTreeMap::new(), samples: BTreeMap::new() }
     }
 
-    /// Considers a row.
     pub(super) fn see(&mut self, row: &EventRow) {
         match &row.event {
             Event::Defined { uid, name, revision, .. } => {
@@ -95,14 +94,14 @@ impl Questions {
             sample.kept.push((uid, at));
             return;
         }
-        let place = self.rng.below(sample.met) as usize;
-        if let Some(kept) = sample.kept.get_mut(place) {
+        let slot = self.rng.below(sample.met) as usize;
+        if let Some(kept) = sample.kept.get_mut(slot) {
             *kept = (uid, at);
         }
     }
 
     /// Returns all queries in random order, so that neighbors do not share cached pages.
-    pub(super) fn all(mut self, schedules: usize, start: Timestamp, week: Span) -> Vec<(Picked, Question)> {
+    pub(super) fn all(mut self, schedules: usize, start: Timestamp, week: Span) -> Vec<(Picked, Query)> {
         let samples = std::mem::take(&mut self.samples);
         let mut all = Vec::new();
         for (picked, sample) in samples {
@@ -118,7 +117,7 @@ impl Questions {
         for last in (1..all.len()).rev() {
             all.swap(last, self.rng.below(last as u64 + 1) as usize);
         }
-        all.into_iter().map(|(picked, name, at)| (picked, Question { name, at })).collect()
+        all.into_iter().map(|(picked, name, at)| (picked, Query { name, at })).collect()
     }
 
     /// Returns a random minute of a period.

@@ -191,7 +191,6 @@ impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
         Ok(())
     }
 
-    /// Simulates an action of a user.
     fn act_as_user(&mut self, now: Timestamp) -> Result<()> {
         while let Some(entry) = self.paused.first_entry().filter(|entry| *entry.key() <= now) {
             let wanted = wanted(&entry.remove())?;

@@ -11,7 +11,6 @@ use crate::in_memory_leader::{cron, pattern};
 const ZONES: [&str; 6] =
     ["Europe/Berlin", "UTC", "America/New_York", "Asia/Kolkata", "Australia/Sydney", "Europe/London"];
 
-/// Returns the name of a schedule.
 pub(super) fn name(n: usize) -> String {
     format!("week/n{n}")
 }

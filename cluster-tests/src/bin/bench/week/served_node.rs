@@ -20,8 +20,8 @@ use campanile_raft::types::{StoredMembership, log_id};
 use campanile_storage::archive::{ArchiveReader, ArchiveWriter};
 use campanile_storage::ledger::Head;
 
-use super::explain_queries::{Picked, Question};
-use super::most_memory;
+use super::explain_queries::{Picked, Query};
+use super::peak_memory;
 use crate::Plan;
 use crate::report::{Report, median};
 use crate::size::disk;
@@ -64,7 +64,7 @@ pub(super) async fn measure(
     backup: &Path,
     what: &str,
     fired: u64,
-    questions: &[(Picked, Question)],
+    queries: &[(Picked, Query)],
 ) -> Result<()> {
     let mut cluster = Cluster::prepare(Options { nodes: 1, ..Options::as_shipped(plan.seed) }).await;
     let mut restore = campanile(["restore"]);
@@ -75,7 +75,7 @@ pub(super) async fn measure(
     cluster.spawn(NODE);
     let until_ready = ready(&mut cluster).await;
     println!("   restored and ready after {until_ready:.0} s");
-    let (_, first) = questions.first().context("no queries")?;
+    let (_, first) = queries.first().context("no queries")?;
     let restored = first_answer(&cluster, first).await?;
     cluster.kill(NODE);
     cluster.spawn(NODE);
@@ -86,11 +86,11 @@ pub(super) async fn measure(
     let kept = disk(&cluster.data(NODE).join("ledger"));
     let how = format!("ledger and history index of a node: {what}");
     report.add("disk_bytes_per_firing", "bytes", vec![kept as f64 / fired as f64], how);
-    let most = cluster.pid(NODE).and_then(most_memory).context("the node's memory")?;
-    report.add("served_rss_mb", "MB", vec![most], format!("the most that the node held meanwhile: {what}"));
-    over_http(&cluster, report, what, questions).await?;
-    pages(&cluster, report, what, questions).await?;
-    by_command(&cluster, report, &questions[..questions.len().min(BY_COMMAND)])?;
+    let peak = cluster.pid(NODE).and_then(peak_memory).context("the node's memory")?;
+    report.add("served_rss_mb", "MB", vec![peak], format!("the most that the node held meanwhile: {what}"));
+    over_http(&cluster, report, what, queries).await?;
+    pages(&cluster, report, what, queries).await?;
+    by_command(&cluster, report, &queries[..queries.len().min(BY_COMMAND)])?;
     cluster.shut_down().await;
     Ok(())
 }
@@ -106,10 +106,10 @@ async fn ready(cluster: &mut Cluster) -> f64 {
 }
 
 /// Returns the seconds until a query is answered.
-async fn first_answer(cluster: &Cluster, question: &Question) -> Result<f64> {
+async fn first_answer(cluster: &Cluster, query: &Query) -> Result<f64> {
     let started = Instant::now();
-    let reply = explain(cluster, question).await?;
-    ensure!(reply.is_success(), "{question:?} was answered {} {}", reply.status, reply.body);
+    let reply = explain(cluster, query).await?;
+    ensure!(reply.is_success(), "{query:?} was answered {} {}", reply.status, reply.body);
     Ok(started.elapsed().as_secs_f64())
 }
 
@@ -118,19 +118,18 @@ async fn over_http(
     cluster: &Cluster,
     report: &mut Report,
     what: &str,
-    questions: &[(Picked, Question)],
+    queries: &[(Picked, Query)],
 ) -> Result<()> {
     let (mut took, mut slowest) = (Vec::new(), (0.0, String::new()));
     let mut by_verdict: BTreeMap<(Picked, String), Vec<f64>> = BTreeMap::new();
-    for (picked, question) in questions {
+    for (picked, query) in queries {
         let started = Instant::now();
-        let reply = explain(cluster, question).await?;
+        let reply = explain(cluster, query).await?;
         let ms = started.elapsed().as_secs_f64() * 1_000.0;
-        ensure!(reply.is_success(), "{question:?} was answered {} {}", reply.status, reply.body);
+        ensure!(reply.is_success(), "{query:?} was answered {} {}", reply.status, reply.body);
         let verdict = reply.body["verdict"].as_str().context("no verdict")?.to_owned();
         if ms > slowest.0 {
-            slowest =
-                (ms, format!("{picked:?} {} at {}: {verdict}", question.name, timestamp_text(question.at)));
+            slowest = (ms, format!("{picked:?} {} at {}: {verdict}", query.name, timestamp_text(query.at)));
         }
         by_verdict.entry((*picked, verdict)).or_default().push(ms);
         took.push(ms);
@@ -153,15 +152,12 @@ async fn pages(
     cluster: &Cluster,
     report: &mut Report,
     what: &str,
-    questions: &[(Picked, Question)],
+    queries: &[(Picked, Query)],
 ) -> Result<()> {
     let (mut received, mut took) = (Vec::new(), Vec::new());
-    for (_, question) in questions {
-        let path = format!(
-            "/v1/schedules/{}/firings?limit=100&before={}",
-            question.name,
-            timestamp_text(question.at)
-        );
+    for (_, query) in queries {
+        let path =
+            format!("/v1/schedules/{}/firings?limit=100&before={}", query.name, timestamp_text(query.at));
         let started = Instant::now();
         let response = cluster.api(NODE).request(reqwest::Method::GET, &path).send().await?;
         let (status, text) = (response.status(), response.text().await?);
@@ -180,18 +176,18 @@ async fn pages(
     Ok(())
 }
 
-async fn explain(cluster: &Cluster, question: &Question) -> Result<ApiResponse> {
-    let path = format!("/v1/explain/{}?at={}", question.name, timestamp_text(question.at));
+async fn explain(cluster: &Cluster, query: &Query) -> Result<ApiResponse> {
+    let path = format!("/v1/explain/{}?at={}", query.name, timestamp_text(query.at));
     Ok(cluster.api(NODE).get(&path).await?)
 }
 
 /// Runs the command line for some queries.
-fn by_command(cluster: &Cluster, report: &mut Report, questions: &[(Picked, Question)]) -> Result<()> {
+fn by_command(cluster: &Cluster, report: &mut Report, queries: &[(Picked, Query)]) -> Result<()> {
     let mut took = Vec::new();
-    for (_, question) in questions {
+    for (_, query) in queries {
         let started = Instant::now();
         let output =
-            run_to_end(cluster.command(&["explain", &question.name, "--at", &timestamp_text(question.at)]));
+            run_to_end(cluster.command(&["explain", &query.name, "--at", &timestamp_text(query.at)]));
         took.push(started.elapsed().as_secs_f64() * 1_000.0);
         ensure!(output.code == Some(0), "explain: {output}");
     }
@@ -202,6 +198,6 @@ fn by_command(cluster: &Cluster, report: &mut Report, questions: &[(Picked, Ques
 
 /// Returns the smallest value of `sorted` that is not exceeded by `percent` of the values.
 fn quantile(sorted: &[f64], percent: usize) -> f64 {
-    let place = (sorted.len() * percent).div_ceil(100).saturating_sub(1);
-    sorted.get(place).copied().unwrap_or(f64::NAN)
+    let position = (sorted.len() * percent).div_ceil(100).saturating_sub(1);
+    sorted.get(position).copied().unwrap_or(f64::NAN)
 }

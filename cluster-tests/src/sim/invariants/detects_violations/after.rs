@@ -39,12 +39,12 @@ fn a_second_start_an_early_one_and_a_missing_one_are_found() {
     let is_join = |event: &Event| matches!(event, Event::Joined { .. });
     assert!(joined().check(&mut AfterStartsOnce::default()).is_clean());
     let mut builder = joined();
-    let (entry, place) = builder.find(is_join);
-    entry.rows.push(entry.rows[place].clone());
+    let (entry, position) = builder.find(is_join);
+    entry.rows.push(entry.rows[position].clone());
     builder.assert_found(PROPERTY, "its period has started before");
     let mut builder = joined();
-    let (entry, place) = builder.find(|event| matches!(event, Event::AttemptEnded { .. }));
-    entry.rows.remove(place);
+    let (entry, position) = builder.find(|event| matches!(event, Event::AttemptEnded { .. }));
+    entry.rows.remove(position);
     builder.assert_found(PROPERTY, "not all have succeeded");
     let mut builder = joined();
     builder.find(is_join).0.rows.clear();

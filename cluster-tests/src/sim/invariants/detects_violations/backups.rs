@@ -29,9 +29,9 @@ fn with_backup(change: impl FnOnce(OpenedBackup) -> Result<OpenedBackup, String>
 fn a_backup_that_does_not_open_or_differs_from_the_log_is_found() {
     with_backup(Ok).assert_clean();
     with_backup(|_| OpenedBackup::open(b"no backup")).assert_found(BACKUPS_OPEN, "does not open");
-    let without_row = |place: fn(usize) -> usize| {
+    let without_row = |position: fn(usize) -> usize| {
         with_backup(|mut backup| {
-            backup.rows.remove(place(backup.rows.len()));
+            backup.rows.remove(position(backup.rows.len()));
             Ok(backup)
         })
     };

@@ -34,8 +34,8 @@ fn retried(policy: Policy) -> HistoryBuilder {
 #[test]
 fn a_fencing_token_that_does_not_increase_is_found() {
     let mut builder = HistoryBuilder::plain();
-    let (entry, place) = builder.find(is_started);
-    let Event::AttemptStarted { lease, .. } = &mut entry.rows[place].event else { unreachable!() };
+    let (entry, position) = builder.find(is_started);
+    let Event::AttemptStarted { lease, .. } = &mut entry.rows[position].event else { unreachable!() };
     lease.fencing_token = FencingToken(7);
     builder.assert_found("one lease per firing at a time", "got the token 7");
 }
@@ -43,13 +43,13 @@ fn a_fencing_token_that_does_not_increase_is_found() {
 #[test]
 fn overlapping_misnumbered_and_unknown_attempts_are_found() {
     let mut builder = HistoryBuilder::plain();
-    let (entry, place) = builder.find(is_started);
-    let again: EventRow = entry.rows[place].clone();
+    let (entry, position) = builder.find(is_started);
+    let again: EventRow = entry.rows[position].clone();
     entry.rows.push(again.clone());
     builder.assert_found("one lease per firing at a time", "inside attempt 1");
     let mut builder = HistoryBuilder::plain();
-    let (entry, place) = builder.find(is_started);
-    let Event::AttemptStarted { lease, .. } = &mut entry.rows[place].event else { unreachable!() };
+    let (entry, position) = builder.find(is_started);
+    let Event::AttemptStarted { lease, .. } = &mut entry.rows[position].event else { unreachable!() };
     lease.attempt = AttemptNumber(2);
     builder.assert_found("one lease per firing at a time", "began attempt 2 after attempt 0");
     let mut builder = HistoryBuilder::plain();
@@ -60,8 +60,8 @@ fn overlapping_misnumbered_and_unknown_attempts_are_found() {
 #[test]
 fn an_accepted_result_of_another_attempt_is_found() {
     let mut builder = HistoryBuilder::plain();
-    let (entry, place) = builder.find(is_settled);
-    let Event::AttemptEnded { attempt, .. } = &mut entry.rows[place].event else { unreachable!() };
+    let (entry, position) = builder.find(is_settled);
+    let Event::AttemptEnded { attempt, .. } = &mut entry.rows[position].event else { unreachable!() };
     *attempt = AttemptNumber(2);
     builder.assert_found("only the current attempt can settle", "was settled by attempt 2");
 }
@@ -79,8 +79,8 @@ fn an_attempt_that_is_ended_by_the_result_of_an_earlier_one_is_found() {
 #[test]
 fn an_accepted_result_without_effect_is_found() {
     let mut builder = HistoryBuilder::plain();
-    let (entry, place) = builder.find(is_settled);
-    entry.rows.remove(place);
+    let (entry, position) = builder.find(is_settled);
+    entry.rows.remove(position);
     builder.assert_found("only the current attempt can settle", "and did nothing");
     builder.assert_found("every firing ends exactly once", "the machine has lost it");
 }
@@ -88,8 +88,9 @@ fn an_accepted_result_without_effect_is_found() {
 #[test]
 fn an_attempt_before_its_retry_time_is_found() {
     let mut builder = retried(Policy::default());
-    let (entry, place) = builder.find(is_settled);
-    let Event::AttemptEnded { outcome: AfterAttempt::Retry { at }, .. } = &mut entry.rows[place].event else {
+    let (entry, position) = builder.find(is_settled);
+    let Event::AttemptEnded { outcome: AfterAttempt::Retry { at }, .. } = &mut entry.rows[position].event
+    else {
         unreachable!()
     };
     *at = instant(100_000);
@@ -99,8 +100,8 @@ fn an_attempt_before_its_retry_time_is_found() {
 #[test]
 fn a_lease_that_ends_before_its_expiry_is_found() {
     let mut builder = HistoryBuilder::plain();
-    let (entry, place) = builder.find(is_settled);
-    let Event::AttemptEnded { report, outcome, .. } = &mut entry.rows[place].event else { unreachable!() };
+    let (entry, position) = builder.find(is_settled);
+    let Event::AttemptEnded { report, outcome, .. } = &mut entry.rows[position].event else { unreachable!() };
     *report = None;
     *outcome = AfterAttempt::End { state: FiringResult::Failed, lateness: Span::ZERO };
     builder.assert_found("only the current attempt can settle", "and had until");
@@ -109,8 +110,8 @@ fn a_lease_that_ends_before_its_expiry_is_found() {
 #[test]
 fn a_firing_that_ends_twice_is_found() {
     let mut builder = HistoryBuilder::plain();
-    let (entry, place) = builder.find(is_settled);
-    let row = entry.rows[place].clone();
+    let (entry, position) = builder.find(is_settled);
+    let row = entry.rows[position].clone();
     entry.rows.push(row);
     builder.assert_found("every firing ends exactly once", "which is not live");
 }
@@ -123,8 +124,8 @@ fn results_without_a_firing_and_leases_that_never_end_are_found() {
     builder.begin();
     builder.moment = 200_000;
     builder.assert_found("every firing ends exactly once", "had until");
-    let (entry, place) = builder.find(|event| matches!(event, Event::Fired { .. }));
-    entry.rows.remove(place);
+    let (entry, position) = builder.find(|event| matches!(event, Event::Fired { .. }));
+    entry.rows.remove(position);
     builder.assert_found("every firing ends exactly once", "never fired");
 }
 
@@ -199,8 +200,8 @@ fn a_second_request_of_an_at_most_once_firing_is_found() {
     builder.settle(firing, 1, AttemptResult::NotSent).unwrap();
     builder.send(firing, &lease, 200);
     builder.assert_found("at most once", "was reported as not sent");
-    let (entry, place) = builder.find(is_settled);
-    let Event::AttemptEnded { report: Some(report), .. } = &mut entry.rows[place].event else {
+    let (entry, position) = builder.find(is_settled);
+    let Event::AttemptEnded { report: Some(report), .. } = &mut entry.rows[position].event else {
         unreachable!()
     };
     report.result = AttemptResult::TimedOut;
@@ -245,8 +246,8 @@ fn leases_of_a_paused_queue_or_by_the_wrong_kind_of_holder_are_found() {
     builder.entries.last_mut().unwrap().before = paused;
     builder.assert_found("queue limits", "which is paused");
     let mut builder = leased(None, None);
-    let (entry, place) = builder.find(is_started);
-    let Event::AttemptStarted { lease, .. } = &mut entry.rows[place].event else { unreachable!() };
+    let (entry, position) = builder.find(is_started);
+    let Event::AttemptStarted { lease, .. } = &mut entry.rows[position].event else { unreachable!() };
     lease.holder = Holder::Node(NodeId(1));
     assert!(builder.machine.named(&name("n/a")).is_some());
     builder.assert_found("queue limits", "was started by Node(1)");
@@ -270,17 +271,17 @@ fn repeated_missing_and_unexpected_chained_firings_are_found() {
     let is_chained = |event: &Event| matches!(event, Event::Fired { kind: FiringKind::FollowUp(_), .. });
     assert!(followed().check(&mut super::super::chained_firings::ChainedFirings::default()).is_clean());
     let mut builder = followed();
-    let (entry, place) = builder.find(is_chained);
-    let again = entry.rows[place].clone();
+    let (entry, position) = builder.find(is_chained);
+    let again = entry.rows[position].clone();
     entry.rows.push(again);
     builder.assert_found(PROPERTY, "which has no further follow-up");
     let mut builder = followed();
-    let (entry, place) = builder.find(is_chained);
-    entry.rows.remove(place);
+    let (entry, position) = builder.find(is_chained);
+    entry.rows.remove(position);
     builder.assert_found(PROPERTY, "has not been followed, and nothing waits");
     let mut builder = followed();
-    let (entry, place) = builder.find(is_settled);
-    entry.rows.remove(place);
+    let (entry, position) = builder.find(is_settled);
+    entry.rows.remove(position);
     builder.assert_found(PROPERTY, "which has no further follow-up");
 }
 

@@ -1,4 +1,4 @@
-//! A false green, a missing message and a false alarm.
+//! A broken schedule that is shown as healthy, a missing alert and a false alarm.
 
 use campanile_api::time::Rfc3339;
 use campanile_core::definition::Policy;
@@ -39,8 +39,9 @@ fn tell(builder: &mut HistoryBuilder, schedule: &str, kind: &str, moment: u64) {
 #[test]
 fn a_failure_that_health_does_not_show_is_found() {
     let mut builder = watched();
-    let (entry, place) = builder.find(|event| matches!(event, Event::AttemptEnded { .. }));
-    let Event::AttemptEnded { outcome: AfterAttempt::End { state, .. }, .. } = &mut entry.rows[place].event
+    let (entry, position) = builder.find(|event| matches!(event, Event::AttemptEnded { .. }));
+    let Event::AttemptEnded { outcome: AfterAttempt::End { state, .. }, .. } =
+        &mut entry.rows[position].event
     else {
         unreachable!()
     };

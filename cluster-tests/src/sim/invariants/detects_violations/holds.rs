@@ -38,19 +38,19 @@ fn a_firing_or_an_attempt_in_a_freeze_and_a_frozen_time_outside_are_found() {
     frozen().assert_clean();
 
     let mut builder = frozen();
-    let (entry, place) = builder.find(|event| matches!(event, Event::Fired { .. }));
-    let Event::Fired { firing, .. } = &mut entry.rows[place].event else { unreachable!() };
+    let (entry, position) = builder.find(|event| matches!(event, Event::Fired { .. }));
+    let Event::Fired { firing, .. } = &mut entry.rows[position].event else { unreachable!() };
     firing.scheduled_at = instant(20_000);
     builder.assert_found(PROPERTY, "fired");
 
     let mut builder = frozen();
-    let (entry, place) = builder.find(|event| matches!(event, Event::AttemptStarted { .. }));
-    entry.rows[place].at = instant(15_000);
+    let (entry, position) = builder.find(|event| matches!(event, Event::AttemptStarted { .. }));
+    entry.rows[position].at = instant(15_000);
     builder.assert_found(PROPERTY, "started");
 
     let mut builder = frozen();
-    let (entry, place) = builder.find(|event| matches!(event, Event::Skipped { .. }));
-    let Event::Skipped { to, .. } = &mut entry.rows[place].event else { unreachable!() };
+    let (entry, position) = builder.find(|event| matches!(event, Event::Skipped { .. }));
+    let Event::Skipped { to, .. } = &mut entry.rows[position].event else { unreachable!() };
     *to = instant(25_000);
     builder.assert_found(PROPERTY, "without a freeze");
 }
@@ -64,8 +64,8 @@ fn limited(claimed: Limits) -> HistoryBuilder {
     builder.put("n/b", every(10, Policy::default()), None);
     builder.tick_at(10_000);
     builder.tick_at(20_000);
-    let (entry, place) = builder.find(|event| matches!(event, Event::LimitsSet { .. }));
-    let Event::LimitsSet { limits, .. } = &mut entry.rows[place].event else { unreachable!() };
+    let (entry, position) = builder.find(|event| matches!(event, Event::LimitsSet { .. }));
+    let Event::LimitsSet { limits, .. } = &mut entry.rows[position].event else { unreachable!() };
     *limits = claimed;
     builder
 }
@@ -73,16 +73,16 @@ fn limited(claimed: Limits) -> HistoryBuilder {
 #[test]
 fn usage_above_a_limit_and_a_skip_below_it_are_found() {
     const PROPERTY: &str = "namespace limits hold";
-    let firings = |most| Limits { firings: Some(most), ..Limits::default() };
+    let firings = |max| Limits { firings: Some(max), ..Limits::default() };
     limited(firings(2)).assert_clean();
     limited(firings(1)).assert_found(PROPERTY, "exceeds the firings");
     limited(firings(3)).assert_found(PROPERTY, "is below the limit");
     limited(Limits { schedules: Some(1), ..firings(2) }).assert_found(PROPERTY, "exceeds the schedules");
 
     let mut builder = limited(Limits { timers: Some(0), ..firings(2) });
-    let (entry, place) = builder.find(|event| matches!(event, Event::Skipped { .. }));
-    let (uid, set) = (entry.rows[place].event.uid().unwrap(), vec![("k".into(), instant(60_000))]);
-    entry.rows[place].event =
+    let (entry, position) = builder.find(|event| matches!(event, Event::Skipped { .. }));
+    let (uid, set) = (entry.rows[position].event.uid().unwrap(), vec![("k".into(), instant(60_000))]);
+    entry.rows[position].event =
         Event::TimersChanged { uid, set, cancelled: Vec::new(), by: "ann".into(), needs: Needs };
     builder.assert_found(PROPERTY, "exceeds the timers");
 }

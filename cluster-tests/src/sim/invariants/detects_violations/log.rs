@@ -121,8 +121,8 @@ fn exceeded_size_limits_are_found() {
     tick.on_time = vec![tick.on_time[0]; 10_000];
     builder.assert_found("size limits hold", "10000 scheduled times in a tick");
     let mut builder = HistoryBuilder::plain();
-    let (entry, place) = builder.find(|event| matches!(event, Event::AttemptEnded { .. }));
-    let Event::AttemptEnded { report: Some(report), .. } = &mut entry.rows[place].event else {
+    let (entry, position) = builder.find(|event| matches!(event, Event::AttemptEnded { .. }));
+    let Event::AttemptEnded { report: Some(report), .. } = &mut entry.rows[position].event else {
         unreachable!()
     };
     report.output = "x".repeat(20_000).into();

@@ -61,9 +61,9 @@ fn edits_pauses_and_deletions_are_no_violation() {
 fn a_failover_and_an_outage_are_no_violation() {
     let rules = [CatchUpMode::All, CatchUpMode::Latest, CatchUpMode::None];
     let mut builder = HistoryBuilder::new();
-    for (place, mode) in rules.into_iter().enumerate() {
+    for (position, mode) in rules.into_iter().enumerate() {
         let catch_up = CatchUp::new(mode, Some(Span::from_secs(600)));
-        builder.put(&format!("n/{place}"), every(10, Policy { catch_up, ..Policy::default() }), None);
+        builder.put(&format!("n/{position}"), every(10, Policy { catch_up, ..Policy::default() }), None);
     }
     builder.tick_at(10_000);
     let running = builder.begin();

@@ -53,16 +53,16 @@ fn a_success_that_no_job_has_reported_and_an_end_within_the_grace_are_found() {
     builder.assert_found("at least once", "which no job has reported");
 
     let mut builder = watched();
-    let (entry, place) = builder.find(|event| matches!(event, Event::AttemptEnded { .. }));
-    entry.rows[place].at = instant(64_999);
+    let (entry, position) = builder.find(|event| matches!(event, Event::AttemptEnded { .. }));
+    entry.rows[position].at = instant(64_999);
     builder.assert_found("only the current attempt can settle", "without a ping");
 }
 
 #[test]
 fn a_list_of_follow_ups_that_runs_in_part_is_found() {
     let mut builder = watched();
-    let (entry, place) =
+    let (entry, position) =
         builder.find(|event| matches!(event, Event::Fired { kind, .. } if kind.cause().is_some()));
-    entry.rows.remove(place);
+    entry.rows.remove(position);
     builder.assert_found("chained firings run once", "has not been followed");
 }

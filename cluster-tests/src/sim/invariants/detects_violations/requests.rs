@@ -16,14 +16,14 @@ const EFFECT_ONCE: &str = "an accepted request has its effect once";
 const KEY_ONCE: &str = "an idempotency key acts once";
 const PATH: &str = "/v1/schedules/n/a/trigger";
 
-/// A cluster whose table has room for two keys.
+/// A cluster that remembers only two idempotency keys.
 fn cluster(version: FormatVersion) -> HistoryBuilder {
     let mut builder = HistoryBuilder::at_version(version, Capacities { replies: 2, ..Capacities::default() });
     builder.put("n/a", every(3_600, Policy::default()), None);
     builder
 }
 
-fn of_node(text: &str) -> RequestMeta {
+fn node_request(text: &str) -> RequestMeta {
     let mut request = request(Some(text));
     let key = request.key.as_mut().unwrap();
     (key.text, key.keep) = (format!("i:{text}").into(), Span::from_secs(30));
@@ -63,7 +63,7 @@ fn the_key_of_a_client_may_act_again_only_after_the_table_was_full() {
 
 #[test]
 fn the_key_of_a_node_may_act_again_only_in_a_full_table_of_an_old_format() {
-    let first = of_node("go");
+    let first = node_request("go");
     let newest = doubled(FormatVersion::NEWEST, &first, 5);
     newest.assert_found(EFFECT_ONCE, "the request mark-1");
     newest.assert_found(KEY_ONCE, "the key i:go was answered");
@@ -76,18 +76,18 @@ fn the_key_of_a_node_may_act_again_only_in_a_full_table_of_an_old_format() {
 #[test]
 fn a_request_that_a_node_repeats_under_another_key_is_found() {
     let mut builder = cluster(FormatVersion::NEWEST);
-    trigger(&mut builder, "mark-1", of_node("first"));
-    trigger(&mut builder, "mark-1", of_node("first"));
+    trigger(&mut builder, "mark-1", node_request("first"));
+    trigger(&mut builder, "mark-1", node_request("first"));
     builder.post(PATH, json!({ "payload": "mark-1" }), CallResult::Ok(202, Value::Null));
     builder.assert_clean();
-    trigger(&mut builder, "mark-1", of_node("second"));
+    trigger(&mut builder, "mark-1", node_request("second"));
     builder.assert_found(EFFECT_ONCE, "acted in entry 4 and again in 6");
 }
 
 #[test]
 fn an_accepted_request_without_an_effect_and_a_refused_one_with_an_effect_are_found() {
     let mut builder = cluster(FormatVersion::NEWEST);
-    trigger(&mut builder, "mark-1", of_node("go"));
+    trigger(&mut builder, "mark-1", node_request("go"));
     builder.post(PATH, json!({ "payload": "mark-1" }), CallResult::Fail(503, "no_quorum".into()));
     builder.post(PATH, json!({ "payload": "mark-2" }), CallResult::Ok(202, Value::Null));
     builder.assert_found(EFFECT_ONCE, "mark-1 was refused, and acted in entry 4");

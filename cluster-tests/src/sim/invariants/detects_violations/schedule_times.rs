@@ -15,8 +15,8 @@ const fn is_fired(event: &Event) -> bool {
 
 /// Changes a firing of this kind to the time at `moment`.
 fn fire_instead(builder: &mut HistoryBuilder, at: u64, kind: FiringKind) {
-    let (entry, place) = builder.find(is_fired);
-    let Event::Fired { firing, kind: was, .. } = &mut entry.rows[place].event else { unreachable!() };
+    let (entry, position) = builder.find(is_fired);
+    let Event::Fired { firing, kind: was, .. } = &mut entry.rows[position].event else { unreachable!() };
     (firing.scheduled_at, *was) = (instant(at), kind);
 }
 
@@ -28,8 +28,8 @@ fn catching_up(mode: CatchUpMode) -> HistoryBuilder {
 #[test]
 fn a_scheduled_time_that_fires_twice_is_found() {
     let mut builder = HistoryBuilder::plain();
-    let (entry, place) = builder.find(is_fired);
-    let row = entry.rows[place].clone();
+    let (entry, position) = builder.find(is_fired);
+    let row = entry.rows[position].clone();
     builder.entries.last_mut().unwrap().rows.push(row);
     builder.assert_found("one firing per identity", "again");
     builder.assert_found("scheduled times fire in order", "after");
@@ -48,8 +48,8 @@ fn a_firing_without_a_scheduled_time_is_found() {
 #[test]
 fn a_firing_by_another_revision_than_the_current_one_is_found() {
     let mut builder = HistoryBuilder::plain();
-    let (entry, place) = builder.find(is_fired);
-    let Event::Fired { revision, .. } = &mut entry.rows[place].event else { unreachable!() };
+    let (entry, position) = builder.find(is_fired);
+    let Event::Fired { revision, .. } = &mut entry.rows[position].event else { unreachable!() };
     *revision = Revision(7);
     builder.assert_found("no unscheduled firing", "by revision 7");
 }
@@ -58,8 +58,8 @@ fn a_firing_by_another_revision_than_the_current_one_is_found() {
 fn a_skip_that_does_not_end_at_a_scheduled_time_is_found() {
     let mut builder = catching_up(CatchUpMode::None);
     builder.tick_at(120_000);
-    let (entry, place) = builder.find(|event| matches!(event, Event::Skipped { .. }));
-    let Event::Skipped { to, .. } = &mut entry.rows[place].event else { unreachable!() };
+    let (entry, position) = builder.find(|event| matches!(event, Event::Skipped { .. }));
+    let Event::Skipped { to, .. } = &mut entry.rows[position].event else { unreachable!() };
     *to = *to - Span::from_secs(1);
     builder.assert_found("no unscheduled firing", "is not a scheduled time");
 }
@@ -106,11 +106,11 @@ fn a_late_decision_is_found_unless_an_outage_explains_it() {
         builder
     };
     late().assert_found("no scheduled time is missed", "due at 20000, was decided at 115000");
-    let mut excused = late();
-    excused.history.outages.push((22_000, 40_000));
+    let mut in_outage = late();
+    in_outage.history.outages.push((22_000, 40_000));
     let mut invariant = super::super::no_missed_time::NoMissedTime::new(super::super::Bounds::default());
-    assert!(excused.check(&mut invariant).is_clean());
-    // An outage that ended long before is no excuse.
+    assert!(in_outage.check(&mut invariant).is_clean());
+    // An outage that ended long before does not explain the delay.
     let mut other = late();
     other.history.outages.push((0, 1_000));
     other.assert_found("no scheduled time is missed", "was decided at 115000");
@@ -122,9 +122,9 @@ fn a_scheduled_time_that_is_never_decided_is_found() {
     builder.moment = 150_000;
     builder.assert_found("no scheduled time is missed", "was not decided at 150000");
     let mut lost = HistoryBuilder::plain();
-    let (entry, place) = lost
+    let (entry, position) = lost
         .find(|event| matches!(event, Event::Fired { firing, .. } if firing.scheduled_at == instant(30_000)));
-    entry.rows.remove(place);
+    entry.rows.remove(position);
     lost.assert_found("verify agrees", "Missing");
 }
 
@@ -149,9 +149,9 @@ fn more_firings_than_the_catch_up_policy_allows_are_found() {
 fn skips_within_the_grace_and_catch_ups_outside_the_window_are_found() {
     let mut builder = catching_up(CatchUpMode::None);
     builder.tick_at(120_000);
-    let (entry, place) =
+    let (entry, position) =
         builder.find(|event| matches!(event, Event::Skipped { reason: SkipReason::TooLate, .. }));
-    let Event::Skipped { to, .. } = &mut entry.rows[place].event else { unreachable!() };
+    let Event::Skipped { to, .. } = &mut entry.rows[position].event else { unreachable!() };
     *to = instant(100_000);
     builder.assert_found("catch-up rule", "no older than the grace");
     let mut builder = HistoryBuilder::with(every(10, Policy::default()));
@@ -213,11 +213,11 @@ fn an_overlap_skip_without_an_overlap_is_found() {
     {
         let mut builder = HistoryBuilder::with(every(10, Policy { overlap, ..Policy::default() }));
         builder.tick_at(10_000);
-        let (entry, place) = builder.find(is_fired);
-        let Event::Fired { firing, revision, .. } = entry.rows[place].event else { unreachable!() };
+        let (entry, position) = builder.find(is_fired);
+        let Event::Fired { firing, revision, .. } = entry.rows[position].event else { unreachable!() };
         let (from, to) = (firing.scheduled_at, firing.scheduled_at);
         assert_eq!(firing.run, RerunNumber(0));
-        entry.rows[place].event = Event::Skipped {
+        entry.rows[position].event = Event::Skipped {
             uid: firing.uid,
             revision,
             reason: SkipReason::Overlap,
@@ -234,10 +234,10 @@ fn an_overlap_skip_without_an_overlap_is_found() {
 fn a_backlog_skip_below_the_limit_is_found() {
     let mut builder = HistoryBuilder::with(every(10, Policy::default()));
     builder.tick_at(10_000);
-    let (entry, place) = builder.find(is_fired);
-    let Event::Fired { firing, revision, .. } = entry.rows[place].event else { unreachable!() };
+    let (entry, position) = builder.find(is_fired);
+    let Event::Fired { firing, revision, .. } = entry.rows[position].event else { unreachable!() };
     let (from, to) = (firing.scheduled_at, firing.scheduled_at);
-    entry.rows[place].event = Event::Skipped {
+    entry.rows[position].event = Event::Skipped {
         uid: firing.uid,
         revision,
         reason: SkipReason::Backlog,

@@ -34,8 +34,8 @@ fn on_every_worker() -> HistoryBuilder {
 fn a_worker_with_no_firing_of_a_time_or_with_two_is_found() {
     on_every_worker().assert_clean();
     let mut builder = on_every_worker();
-    let (entry, place) = builder.find(|event| matches!(event, Event::WorkerAssigned { .. }));
-    let Event::WorkerAssigned { worker, .. } = &mut entry.rows[place].event else { unreachable!() };
+    let (entry, position) = builder.find(|event| matches!(event, Event::WorkerAssigned { .. }));
+    let Event::WorkerAssigned { worker, .. } = &mut entry.rows[position].event else { unreachable!() };
     *worker = "w".into();
     builder.assert_found(PROPERTY, "is the second firing of its time for w");
     builder.assert_found(PROPERTY, "leaves out v");

@@ -53,14 +53,14 @@ fn a_timer_that_fires_twice_never_or_too_late_is_found() {
     assert!(fired().check(&mut TimersFireOnce::new(Bounds::default())).is_clean());
 
     let mut twice = fired();
-    let (entry, place) = twice.find(is_timer);
-    entry.rows.push(entry.rows[place].clone());
+    let (entry, position) = twice.find(is_timer);
+    entry.rows.push(entry.rows[position].clone());
     twice.assert_found(PROPERTY, "did not wait like that");
     twice.assert_found("verify agrees", "had fired, was cancelled or was never set");
 
     let mut never = fired();
-    let (entry, place) = never.find(is_timer);
-    entry.rows.remove(place);
+    let (entry, position) = never.find(is_timer);
+    entry.rows.remove(position);
     never.assert_found(PROPERTY, "is lost");
 
     let mut late = waiting();
