@@ -35,7 +35,7 @@ use setup::Dir;
 use worker::Worker;
 
 /// How long the nodes may take to elect a leader. A busy machine can need several seconds.
-const START: Duration = Duration::from_secs(30);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time after which a run that did not arrive is missing. It covers the lease of a killed node (2 s for the attempt and
 /// 10 s to report it), the pause before the retry, and the delivery.
 const MISSING_AFTER: Span = Span::from_secs(18);
@@ -152,9 +152,9 @@ async fn wait_for_leader(
                 );
             }
         }
-        if since.elapsed() > START {
+        if since.elapsed() > ELECTION_TIMEOUT {
             bail!(
-                "no leader was elected within {START:?}. The end of the log of node 1:\n{}",
+                "no leader was elected within {ELECTION_TIMEOUT:?}. The end of the log of node 1:\n{}",
                 nodes[0].log_tail()
             );
         }

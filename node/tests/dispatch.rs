@@ -1,8 +1,6 @@
 //! Tests the leader's tasks and the dispatcher with an in-process state machine and a receiver on loopback: the order
 //! and the limits of what begins, is sent and settles, and the effects of a lost leadership.
 
-#![allow(clippy::unwrap_used)]
-
 mod cancellation;
 mod custom_transport;
 mod delivery;

@@ -1,5 +1,4 @@
 //! Tests the HTTP API by direct calls of its router, with an in-memory cluster and a real ledger.
-#![allow(clippy::unwrap_used)]
 
 mod access;
 mod acknowledged;

@@ -1,8 +1,6 @@
 //! The pages `docs/reference/{http-api,cli,configuration,metrics}.md` are generated from the program. These tests fail when a
 //! committed page is not current; `DOCS_UPDATE=1 cargo test -p campanile --test node_tests reference::` writes them again.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Tests workers against a simulated queue: `campanile worker` as a process, and the client library. Only the test in
 //! `dev` starts a server; the others check the requests and the behavior of the worker.
 
-#![allow(clippy::unwrap_used, clippy::print_stderr)]
+#![allow(clippy::print_stderr)]
 
 mod archive;
 mod as_in_cron;

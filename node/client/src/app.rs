@@ -350,7 +350,8 @@ impl App {
     /// Returns errors that waiting cannot fix: an invalid definition, a rejected token, a lasting limit, or a
     /// schedule of another application.
     pub fn run(&self, stop: CancellationToken) -> impl Future<Output = Result<(), Error>> + Send + use<> {
-        // This is not in the future: a timer that is set right after a spawn must wait too.
+        // The apply begins here and not inside the future, so that a timer that is set right after the spawn also waits
+        // for it.
         let (app, applying) = (self.clone(), self.link.begin_apply());
         async move { work::run(&app, Some(applying), stop).await }
     }
@@ -364,7 +365,9 @@ impl App {
         async move { work::run(&app, None, stop).await }
     }
 
-    /// Staging has the same queue as production, so only the namespaces keep their firings apart. A token can lack the default one.
+    /// Returns the lists of namespaces that the workers try to ask for, the widest first. They must name some, because
+    /// staging and production share a queue and differ only in their namespaces. The second list is for a token without
+    /// access to the default namespace.
     fn own_namespaces(&self) -> Vec<Vec<String>> {
         let declared: BTreeSet<&str> = self.declared.keys().map(ScheduleName::namespace).collect();
         let all = declared.iter().copied().chain([&*self.namespace]).collect();

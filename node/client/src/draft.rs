@@ -31,7 +31,7 @@ impl NewSchedule {
             serde_json::to_value(&self.definition).expect("strings, maps and JSON values serialize");
         let mut body = json!({ "namespace": self.name.namespace(), "name": self.name.name() });
         if let (Value::Object(body), Value::Object(mut fields)) = (&mut body, definition) {
-            keep_given(&mut fields);
+            remove_defaults(&mut fields);
             body.append(&mut fields);
         }
         body
@@ -39,7 +39,7 @@ impl NewSchedule {
 }
 
 /// Removes the fields that have their default value. The API reads them as if they were left out.
-fn keep_given(fields: &mut Map<String, Value>) {
+fn remove_defaults(fields: &mut Map<String, Value>) {
     fields.retain(|name, value| match value {
         // The payload belongs to the user: keep its empty values.
         _ if name == "payload" => !value.is_null(),
@@ -47,12 +47,12 @@ fn keep_given(fields: &mut Map<String, Value>) {
             !map.is_empty()
         }
         Value::Object(fields) => {
-            keep_given(fields);
-            // An empty object disables messages.
+            remove_defaults(fields);
+            // An empty object disables alerts.
             !fields.is_empty() || name == "notify"
         }
         Value::Array(items) => {
-            items.iter_mut().filter_map(Value::as_object_mut).for_each(keep_given);
+            items.iter_mut().filter_map(Value::as_object_mut).for_each(remove_defaults);
             // A schedule without specs runs only when triggered. The API rejects one that leaves them out.
             !items.is_empty() || name == "specs"
         }

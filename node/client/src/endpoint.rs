@@ -44,7 +44,6 @@ impl Endpoint {
     }
 
     /// Returns true for `https`, which needs certificates.
-    #[must_use]
     pub(super) fn is_encrypted(&self) -> bool {
         self.0.scheme() == "https"
     }

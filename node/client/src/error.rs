@@ -3,7 +3,8 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-/// The title of a problem with `lasting`. Programs write [`Problem`] as a literal, so it cannot get a field for that.
+/// The title of a problem with `lasting`. The title carries the flag, because a new field would break programs that
+/// construct a [`Problem`].
 const LASTING: &str = "a limit is reached";
 
 /// Reasons why a request has no result.

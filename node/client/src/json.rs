@@ -8,10 +8,7 @@ use serde_json::{Deserializer, Error, Value};
 /// Maximum nesting. Each level uses stack space.
 const MAX_DEPTH: usize = 256;
 
-/// Parses a JSON text.
-///
-/// # Errors
-/// Fails if the text is not valid JSON or is nested too deeply.
+/// Parses a JSON text. Fails if the text is not valid JSON or is nested too deeply.
 pub(super) fn parse(text: &str) -> Result<Value, Error> {
     let mut input = Deserializer::from_str(text);
     if json_depth(text) <= MAX_DEPTH {

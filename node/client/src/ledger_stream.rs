@@ -10,9 +10,9 @@ use reqwest::Response;
 use serde_json::Value;
 
 use super::json::parse;
-use super::open::STREAM_IDLE_TIMEOUT;
 use super::retry::Backoff;
 use super::sse::{Message, Parser};
+use super::streaming::STREAM_IDLE_TIMEOUT;
 use super::{ApiRequest, Client, Error, FailureLog, Problem};
 
 /// Minimum time for a connection attempt, even after the deadline.
@@ -58,9 +58,9 @@ pub struct LedgerStream<'a> {
     call: ApiRequest,
     position: Option<String>,
     open: Option<OpenStream>,
-    waits: Backoff,
+    backoff: Backoff,
     /// True after the first connection attempt.
-    is_again: bool,
+    is_reconnect: bool,
 }
 
 #[derive(Debug)]
@@ -91,8 +91,8 @@ impl Client {
             call,
             position: None,
             open: None,
-            waits: Backoff::default(),
-            is_again: false,
+            backoff: Backoff::default(),
+            is_reconnect: false,
         }
     }
 }
@@ -119,7 +119,7 @@ impl LedgerStream<'_> {
                 }
                 continue;
             }
-            let received = open.receive(&mut self.waits).await;
+            let received = open.receive(&mut self.backoff).await;
             if !matches!(received, Ok(true)) {
                 self.open = None;
                 // A node ends its streams when it stops, so continue with another one.
@@ -138,10 +138,10 @@ impl LedgerStream<'_> {
     async fn connect(&mut self, deadline: Instant) -> Result<OpenStream, Error> {
         let call = self.call.clone().last_event(self.position.as_deref());
         loop {
-            if self.is_again {
-                tokio::time::sleep(self.waits.next()).await;
+            if self.is_reconnect {
+                tokio::time::sleep(self.backoff.next()).await;
             }
-            self.is_again = true;
+            self.is_reconnect = true;
             let mut failed = FailureLog::default();
             let until = deadline.max(Instant::now() + LAST_TRY);
             let error = match self.client.open_each(&call, until, &mut failed).await {
@@ -191,14 +191,14 @@ impl LedgerStream<'_> {
 
 impl OpenStream {
     /// Reads a chunk. Returns false if the connection has ended.
-    async fn receive(&mut self, waits: &mut Backoff) -> Result<bool, Error> {
+    async fn receive(&mut self, backoff: &mut Backoff) -> Result<bool, Error> {
         let Ok(Ok(Some(chunk))) = tokio::time::timeout(STREAM_IDLE_TIMEOUT, self.response.chunk()).await
         else {
             return Ok(false);
         };
         self.parser.feed(&chunk, &mut self.messages).map_err(unexpected)?;
         if !self.messages.is_empty() {
-            *waits = Backoff::default();
+            *backoff = Backoff::default();
         }
         Ok(true)
     }

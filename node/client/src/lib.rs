@@ -12,22 +12,20 @@
 #![warn(missing_docs)]
 
 pub mod app;
-mod download;
 pub mod draft;
 mod endpoint;
 mod environment;
 mod error;
-mod events;
 mod json;
 mod lease;
 mod ledger_stream;
-mod open;
 mod output;
 mod pages;
 mod request;
 mod retry;
 mod s3;
 mod sse;
+mod streaming;
 mod tls;
 mod transport;
 pub mod worker;
@@ -39,11 +37,11 @@ use std::time::{Duration, Instant};
 pub use endpoint::{Endpoint, NewToken, Token, TokenSource};
 pub use error::{Error, FieldError, Problem, TryOutcome};
 pub use ledger_stream::{LedgerFilter, LedgerStream, StreamEvent};
-pub use open::Download;
 pub use output::{AttemptOutput, OutputRange};
 pub use pages::Pages;
 pub use request::{ApiRequest, Precondition};
 pub use s3::S3Bucket;
+pub use streaming::Download;
 pub use tls::ClientTls;
 pub use transport::ApiResponse;
 
@@ -55,8 +53,8 @@ use transport::TryError;
 /// and 1,000 ms) are longer than an election.
 const ROUNDS: u32 = 4;
 const FIRST_WAIT: Duration = Duration::from_millis(250);
-/// Connect timeout. A running node accepts a connection at once, so continue with the next endpoint after that.
-const CONNECT_LIMIT: Duration = Duration::from_secs(3);
+/// A running node accepts a connection immediately, so after this time it is better to try the next endpoint.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Configuration of a [`Client`].
 #[derive(Debug, Clone)]
@@ -103,13 +101,13 @@ impl Client {
         Ok(Self { http, options, pems: Arc::new(pems), preferred: AtomicUsize::new(0) })
     }
 
-    /// Returns a client that uses only the endpoint at index `place`.
+    /// Returns a client that uses only the endpoint at `index`.
     ///
     /// # Panics
     /// Panics if the index is out of range.
     #[must_use]
-    pub fn with_endpoint(&self, place: usize) -> Self {
-        self.at(self.options.endpoints[place].clone())
+    pub fn with_endpoint(&self, index: usize) -> Self {
+        self.at(self.options.endpoints[index].clone())
     }
 
     /// Returns a client that uses only `endpoint`, with the same token and timeout.
@@ -187,22 +185,22 @@ impl Client {
         deadline: Instant,
         failed: &mut FailureLog,
     ) -> Result<Option<ApiResponse>, Error> {
-        let mut turns = self.rotation(deadline);
-        while let Some(turn) = turns.next(call, failed) {
+        let mut rotation = self.rotation(deadline);
+        while let Some(next) = rotation.next(call, failed) {
             match transport::send_once(
                 &self.http,
-                turn.endpoint,
+                next.endpoint,
                 self.options.token.as_ref(),
                 call,
-                turn.timeout,
+                next.timeout,
             )
             .await
             {
                 Ok(response) => {
-                    self.preferred.store(turn.place, Ordering::Relaxed);
+                    self.preferred.store(next.index, Ordering::Relaxed);
                     return Ok(Some(response));
                 }
-                Err(outcome) => failed.record(turn.endpoint, call, outcome)?,
+                Err(outcome) => failed.record(next.endpoint, call, outcome)?,
             }
         }
         Ok(None)
@@ -211,7 +209,7 @@ impl Client {
     /// Returns an iterator over the endpoints that starts with the one that responded last.
     fn rotation(&self, deadline: Instant) -> EndpointRotation<'_> {
         let first = self.preferred.load(Ordering::Relaxed);
-        EndpointRotation { endpoints: &self.options.endpoints, first, taken: 0, deadline }
+        EndpointRotation { endpoints: &self.options.endpoints, first, tried: 0, deadline }
     }
 
     /// Makes the next request start with another endpoint.
@@ -243,7 +241,7 @@ fn http_client(is_encrypted: bool) -> reqwest::ClientBuilder {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let builder = reqwest::Client::builder()
         .user_agent(concat!("campanile/", env!("CARGO_PKG_VERSION")))
-        .connect_timeout(CONNECT_LIMIT)
+        .connect_timeout(CONNECT_TIMEOUT)
         .redirect(reqwest::redirect::Policy::none());
     match is_encrypted {
         true => builder,
@@ -260,14 +258,14 @@ fn client_error(error: reqwest::Error) -> Error {
 struct EndpointRotation<'a> {
     endpoints: &'a [Endpoint],
     first: usize,
-    taken: usize,
+    tried: usize,
     deadline: Instant,
 }
 
 /// One try of a request.
 struct EndpointTry<'a> {
     endpoint: &'a Endpoint,
-    place: usize,
+    index: usize,
     /// Time limit of this try.
     timeout: Duration,
 }
@@ -276,7 +274,7 @@ impl<'a> EndpointRotation<'a> {
     /// Returns the next try, or `None` if all endpoints were tried or the time is up.
     fn next(&mut self, call: &ApiRequest, failed: &mut FailureLog) -> Option<EndpointTry<'a>> {
         let count = self.endpoints.len();
-        if self.taken == count {
+        if self.tried == count {
             return None;
         }
         let left = self.deadline.saturating_duration_since(Instant::now());
@@ -285,11 +283,11 @@ impl<'a> EndpointRotation<'a> {
             return None;
         }
         // Divide the remaining time, so that a node that hangs leaves time for the others.
-        let fair = (left / (count - self.taken) as u32).max(Duration::from_secs(1));
-        let share = call.attempt_timeout.unwrap_or(fair).min(left);
-        let place = (self.first + self.taken) % count;
-        self.taken += 1;
-        Some(EndpointTry { endpoint: &self.endpoints[place], place, timeout: share })
+        let fair = (left / (count - self.tried) as u32).max(Duration::from_secs(1));
+        let timeout = call.attempt_timeout.unwrap_or(fair).min(left);
+        let index = (self.first + self.tried) % count;
+        self.tried += 1;
+        Some(EndpointTry { endpoint: &self.endpoints[index], index, timeout })
     }
 }
 
@@ -312,10 +310,7 @@ impl FailureLog {
         self.problem.is_some() || self.lost
     }
 
-    /// Records the result of a failed try.
-    ///
-    /// # Errors
-    /// Returns errors that a retry cannot fix.
+    /// Records the result of a failed try. Returns errors that a retry cannot fix.
     fn record(&mut self, endpoint: &Endpoint, call: &ApiRequest, outcome: TryError) -> Result<(), Error> {
         match outcome {
             TryError::Final(error) => return Err(error),

@@ -14,7 +14,7 @@ pub struct Pages<'a> {
     call: ApiRequest,
     /// Number of items still to read; `None` reads all.
     left: Option<u64>,
-    place: PageCursor,
+    cursor: PageCursor,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -28,8 +28,8 @@ impl Client {
     /// Returns the pages of the list at `call`, with at most `limit` items in total.
     #[must_use]
     pub fn pages(&self, call: ApiRequest, limit: Option<u64>) -> Pages<'_> {
-        let place = if limit == Some(0) { PageCursor::Done } else { PageCursor::First };
-        Pages { client: self, call, left: limit, place }
+        let cursor = if limit == Some(0) { PageCursor::Done } else { PageCursor::First };
+        Pages { client: self, call, left: limit, cursor }
     }
 }
 
@@ -40,7 +40,7 @@ impl Pages<'_> {
     /// See [`Client::send`]. Returns [`Error::InvalidConfig`] if the response is not a list or repeats a page token.
     pub async fn next(&mut self) -> Result<Option<Vec<Value>>, Error> {
         let size = self.left.unwrap_or(MAX_PAGE).min(MAX_PAGE);
-        let call = match &self.place {
+        let call = match &self.cursor {
             PageCursor::Done => return Ok(None),
             PageCursor::First => self.call.clone().query("limit", &size),
             PageCursor::Next(token) => self.call.clone().query("limit", &size).query("page_token", token),
@@ -51,7 +51,7 @@ impl Pages<'_> {
         };
         items.truncate(size as usize);
         self.left = self.left.map(|left| left - items.len() as u64);
-        self.place = self.after(&body, items.is_empty())?;
+        self.cursor = self.after(&body, items.is_empty())?;
         Ok(Some(items))
     }
 
@@ -59,7 +59,7 @@ impl Pages<'_> {
         match body.get("next_page_token").and_then(Value::as_str) {
             Some(next) if !next.is_empty() && self.left != Some(0) => {
                 // A filter can make a page empty, but an empty page with the same token would repeat forever.
-                if empty && self.place == PageCursor::Next(next.to_owned()) {
+                if empty && self.cursor == PageCursor::Next(next.to_owned()) {
                     return Err(Error::InvalidConfig("the node's list repeats a page token".into()));
                 }
                 Ok(PageCursor::Next(next.to_owned()))

@@ -23,14 +23,11 @@ pub struct ApiRequest {
     pub(super) user_agent: Option<&'static str>,
 }
 
-/// Body of a request.
 #[derive(Debug, Clone)]
 pub(super) enum RequestBody {
-    /// A JSON value.
     Json(Value),
     /// A text with its media type.
     Text(String, &'static str),
-    /// Bytes of any kind.
     Binary(Bytes),
 }
 
@@ -66,7 +63,6 @@ impl ApiRequest {
     }
 
     /// Creates a PUT request with bytes of any kind.
-    #[must_use]
     pub(super) fn put_bytes(path: impl Into<String>, bytes: impl Into<Bytes>) -> Self {
         Self::new(Method::PUT, path.into(), Some(RequestBody::Binary(bytes.into())))
     }
@@ -84,7 +80,6 @@ impl ApiRequest {
     }
 
     /// Creates a PATCH request with a JSON merge patch.
-    #[must_use]
     pub(super) fn merge_patch(path: impl Into<String>, patch: Value) -> Self {
         Self::new(Method::PATCH, path.into(), Some(RequestBody::Json(patch)))
     }

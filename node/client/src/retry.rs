@@ -9,26 +9,25 @@ use super::{ApiRequest, ApiResponse, Client, Error, FailureLog};
 /// First wait between two rounds over the endpoints. A planned leadership transfer takes less.
 const FIRST_WAIT: Duration = Duration::from_millis(100);
 /// Maximum wait between two rounds. After an outage, the holder of a lease has 10 s to reach the cluster.
-const LONGEST_WAIT: Duration = Duration::from_secs(2);
+const MAX_WAIT: Duration = Duration::from_secs(2);
 
 impl Client {
     /// Sends a request unchanged to all endpoints, round after round, until one responds.
     ///
-    /// # Errors
-    /// Returns errors that a retry cannot fix at once, and the last other error at `until`.
+    /// Fails immediately if a retry cannot fix the error, and otherwise with the last error at `until`.
     pub(super) async fn send_with_retry(
         &self,
         call: &ApiRequest,
         until: Instant,
     ) -> Result<ApiResponse, Error> {
-        let mut waits = Backoff::default();
+        let mut backoff = Backoff::default();
         loop {
             let error = match self.send_to_each(call, until).await {
                 Ok(response) => return Ok(response),
                 Err(error) if error.is_retryable() => error,
                 Err(error) => return Err(error),
             };
-            let wait = waits.next();
+            let wait = backoff.next();
             if Instant::now() + wait >= until {
                 return Err(error);
             }
@@ -39,7 +38,8 @@ impl Client {
     /// Like [`Client::send`], but tries until `until`, also while no node accepts connections.
     pub(super) async fn send_until(&self, call: &ApiRequest, until: Instant) -> Result<ApiResponse, Error> {
         // One log for all rounds, so that the error says whether any of them may have acted.
-        let (call, mut failed, mut waits) = (self.with_key(call)?, FailureLog::default(), Backoff::default());
+        let (call, mut failed, mut backoff) =
+            (self.with_key(call)?, FailureLog::default(), Backoff::default());
         loop {
             if let Some(response) = self.try_each_endpoint(&call, until, &mut failed).await? {
                 return Ok(response);
@@ -47,7 +47,7 @@ impl Client {
             failed.may_have_acted |=
                 failed.problem.as_ref().is_some_and(|last| last.code == "unknown_outcome");
             failed.lost |= failed.may_have_acted;
-            let wait = waits.next();
+            let wait = backoff.next();
             if Instant::now() + wait >= until {
                 return Err(failed.into_error());
             }
@@ -57,7 +57,6 @@ impl Client {
 
     /// Sends a request unchanged to each endpoint once, starting with the one that responded last.
     ///
-    /// # Errors
     /// Returns the failure of the round. After a temporary error of one node, the next round starts with another one.
     pub(super) async fn send_to_each(&self, call: &ApiRequest, until: Instant) -> Result<ApiResponse, Error> {
         let mut failed = FailureLog::default();
@@ -89,12 +88,12 @@ impl Backoff {
 
     /// Returns the wait before the next retry.
     pub(super) fn next(&mut self) -> Duration {
-        let whole = FIRST_WAIT.saturating_mul(1 << self.tries.min(10)).min(LONGEST_WAIT);
+        let ceiling = FIRST_WAIT.saturating_mul(1 << self.tries.min(10)).min(MAX_WAIT);
         self.tries += 1;
         let mut random = [0];
         // Without randomness, use the longest wait.
         let random = getrandom::fill(&mut random).map_or(u8::MAX, |()| random[0]);
-        whole / 2 + whole * u32::from(random) / 510
+        ceiling / 2 + ceiling * u32::from(random) / 510
     }
 }
 
@@ -104,12 +103,12 @@ mod tests {
 
     #[test]
     fn waits_grow_to_the_maximum_and_stay_in_the_upper_half_of_their_range() {
-        let mut waits = Backoff::default();
-        let mut whole = FIRST_WAIT;
+        let mut backoff = Backoff::default();
+        let mut ceiling = FIRST_WAIT;
         for _ in 0..20 {
-            let wait = waits.next();
-            assert!(wait >= whole / 2 && wait <= whole, "{wait:?} of {whole:?}");
-            whole = (whole * 2).min(LONGEST_WAIT);
+            let wait = backoff.next();
+            assert!(wait >= ceiling / 2 && wait <= ceiling, "{wait:?} of {ceiling:?}");
+            ceiling = (ceiling * 2).min(MAX_WAIT);
         }
     }
 }

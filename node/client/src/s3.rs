@@ -1,6 +1,7 @@
 //! Uploads, lists and deletes files in a bucket of Amazon S3, or of a service with the same API.
-
-mod credentials;
+//!
+//! Credentials are found as the AWS SDKs find them. Temporary ones are requested for each try of an upload, so they
+//! never expire in between.
 
 use std::io;
 use std::path::Path;
@@ -8,17 +9,19 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use campanile_api::text_file;
 use md5::{Digest, Md5};
-use reqwest::header::CONTENT_LENGTH;
-use reqwest::{RequestBuilder, Response, StatusCode, Url};
-use rusty_s3::{Bucket, S3Action as _, UrlStyle};
+use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
+use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
+use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
+use serde_json::Value;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
+use url::form_urlencoded;
 
 use super::retry::Backoff;
 use super::transport::error_chain;
 use super::{Error, client_error, http_client};
-use credentials::Source;
 
 /// How long a signed request can be started. The clocks of this machine and of the service may differ.
 const SIGNED_FOR: Duration = Duration::from_secs(3600);
@@ -28,23 +31,28 @@ const DEFAULT_REGION: &str = "us-east-1";
 const PREFIXES: [&str; 2] = ["CAMPANILE_ARCHIVE_", "AWS_"];
 /// Errors with the status 400 or 403 after which another try can succeed.
 const TEMPORARY: [&str; 5] = ["RequestTimeout", "SlowDown", "BadDigest", "IncompleteBody", "ExpiredToken"];
+/// The maximum time for one request for credentials.
+const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The address of the credentials of ECS tasks.
+const CONTAINER: &str = "http://169.254.170.2";
+/// The address of the metadata service of EC2.
+const INSTANCE: &str = "http://169.254.169.254";
 
 /// A bucket for uploads.
 #[derive(Debug)]
 pub struct S3Bucket {
-    http: reqwest::Client,
+    http: Client,
     bucket: Bucket,
-    credentials: Source,
+    credentials: CredentialSource,
 }
 
-/// Why a request failed.
-struct PutFailure {
+struct RequestFailure {
     why: String,
     is_retryable: bool,
 }
 
-impl From<PutFailure> for io::Error {
-    fn from(failure: PutFailure) -> Self {
+impl From<RequestFailure> for io::Error {
+    fn from(failure: RequestFailure) -> Self {
         Self::other(failure.why)
     }
 }
@@ -61,7 +69,7 @@ impl S3Bucket {
     pub fn from_env(name: &str) -> Result<Self, Error> {
         let region = variable("REGION").or_else(|| variable("DEFAULT_REGION"));
         let region = region.unwrap_or_else(|| DEFAULT_REGION.to_owned());
-        let credentials = Source::from_env(&region).ok_or_else(|| {
+        let credentials = CredentialSource::from_env(&region).ok_or_else(|| {
             Error::InvalidConfig(format!(
                 "the bucket {name} needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment, a web identity or \
                  container credentials; for the role of an EC2 instance, set CAMPANILE_ARCHIVE_INSTANCE_ROLE=true"
@@ -74,8 +82,8 @@ impl S3Bucket {
             // Without the slash, the name of the bucket would replace the last segment of the path.
             Some(endpoint) => (format!("{}/", endpoint.trim_end_matches('/')), UrlStyle::Path),
             // The certificate of Amazon is not valid for a host name with the dots of a bucket.
-            None if name.contains('.') => (amazon("s3", &region), UrlStyle::Path),
-            None => (amazon("s3", &region), UrlStyle::VirtualHost),
+            None if name.contains('.') => (amazon_endpoint("s3", &region), UrlStyle::Path),
+            None => (amazon_endpoint("s3", &region), UrlStyle::VirtualHost),
         };
         let invalid =
             |why: String| Error::InvalidConfig(format!("the endpoint {endpoint:?} is invalid: {why}"));
@@ -98,7 +106,7 @@ impl S3Bucket {
     /// # Errors
     /// Fails if the file cannot be read. Returns errors that a retry cannot fix, and the last other error.
     pub async fn put_file(&self, key: &str, file: &Path, until: Instant) -> io::Result<()> {
-        let (mut waits, digest) = (Backoff::default(), md5(file).await?);
+        let (mut backoff, digest) = (Backoff::default(), md5(file).await?);
         loop {
             // Each try opens the file again: an earlier request may still be reading.
             let content = File::open(file).await?;
@@ -107,7 +115,7 @@ impl S3Bucket {
             let Err(failure) = self.try_put(key, (content, length, &digest), left).await else {
                 return Ok(());
             };
-            let wait = waits.next();
+            let wait = backoff.next();
             if !failure.is_retryable || Instant::now() + wait >= until {
                 return Err(failure.into());
             }
@@ -158,7 +166,7 @@ impl S3Bucket {
         key: &str,
         (content, length, digest): (File, u64, &str),
         limit: Duration,
-    ) -> Result<(), PutFailure> {
+    ) -> Result<(), RequestFailure> {
         let credentials = self.credentials.get().await?;
         let mut action = self.bucket.put_object(Some(&credentials), key);
         // Buckets with Object Lock require a checksum.
@@ -168,8 +176,8 @@ impl S3Bucket {
         self.send(request.header("content-md5", digest).body(content).timeout(limit)).await.map(drop)
     }
 
-    async fn send(&self, request: RequestBuilder) -> Result<Response, PutFailure> {
-        let response = request.send().await.map_err(|error| PutFailure {
+    async fn send(&self, request: RequestBuilder) -> Result<Response, RequestFailure> {
+        let response = request.send().await.map_err(|error| RequestFailure {
             // The URL has a signature, which must not be logged.
             why: error_chain(error.without_url()),
             is_retryable: true,
@@ -183,12 +191,12 @@ impl S3Bucket {
             || TEMPORARY.contains(&code.as_str())
             || matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT);
         let why = format!("the bucket {} responded {status} {code}", self.name());
-        Err(PutFailure { why: why.trim_end().to_owned(), is_retryable })
+        Err(RequestFailure { why: why.trim_end().to_owned(), is_retryable })
     }
 }
 
 /// Returns the endpoint of a service of Amazon.
-fn amazon(service: &str, region: &str) -> String {
+fn amazon_endpoint(service: &str, region: &str) -> String {
     let domain = match region.split('-').next() {
         Some("cn") => "amazonaws.com.cn",
         Some("eusc") => "amazonaws.eu",
@@ -227,4 +235,143 @@ fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 async fn error_code(mut response: Response) -> String {
     let start = response.chunk().await.ok().flatten().unwrap_or_default();
     element(&String::from_utf8_lossy(&start), "Code").unwrap_or_default().to_owned()
+}
+
+#[derive(Debug)]
+enum CredentialSource {
+    Keys(Credentials),
+    /// A role for a service account of Kubernetes (IRSA).
+    WebIdentity {
+        endpoint: String,
+        role: String,
+        token_file: String,
+    },
+    /// The role of an ECS task, or EKS Pod Identity.
+    Container {
+        url: String,
+    },
+    /// The role of an EC2 instance.
+    Instance {
+        endpoint: String,
+    },
+}
+
+impl CredentialSource {
+    /// Returns the first source that the environment describes.
+    fn from_env(region: &str) -> Option<Self> {
+        // A key and its secret must have the same prefix.
+        let keys = PREFIXES.iter().find_map(|prefix| {
+            let (key, secret) = (prefixed(prefix, "ACCESS_KEY_ID")?, prefixed(prefix, "SECRET_ACCESS_KEY")?);
+            Some(Self::Keys(match prefixed(prefix, "SESSION_TOKEN") {
+                Some(token) => Credentials::new_with_token(key, secret, token),
+                None => Credentials::new(key, secret),
+            }))
+        });
+        let web_identity = || {
+            // `CAMPANILE_ARCHIVE_ENDPOINT_URL` names only the bucket's service.
+            let endpoint = variable("ENDPOINT_URL_STS").or_else(|| prefixed("AWS_", "ENDPOINT_URL"));
+            let endpoint = endpoint.unwrap_or_else(|| amazon_endpoint("sts", region));
+            let (role, token_file) = (variable("ROLE_ARN")?, variable("WEB_IDENTITY_TOKEN_FILE")?);
+            Some(Self::WebIdentity { endpoint, role, token_file })
+        };
+        let container = || {
+            let relative =
+                variable("CONTAINER_CREDENTIALS_RELATIVE_URI").map(|path| format!("{CONTAINER}{path}"));
+            Some(Self::Container { url: relative.or_else(|| variable("CONTAINER_CREDENTIALS_FULL_URI"))? })
+        };
+        let instance = || {
+            let endpoint = variable("EC2_METADATA_SERVICE_ENDPOINT").unwrap_or_else(|| INSTANCE.to_owned());
+            (variable("INSTANCE_ROLE")? == "true").then_some(Self::Instance { endpoint })
+        };
+        keys.or_else(web_identity).or_else(container).or_else(instance)
+    }
+
+    /// Returns credentials that are valid now.
+    async fn get(&self) -> Result<Credentials, RequestFailure> {
+        let found = match self {
+            Self::Keys(keys) => Ok(keys.clone()),
+            Self::WebIdentity { endpoint, role, token_file } => {
+                assume_web_identity(endpoint, role, token_file).await
+            }
+            Self::Container { url } => fetch_from_container(url).await,
+            Self::Instance { endpoint } => fetch_from_instance(endpoint.trim_end_matches('/')).await,
+        };
+        found.map_err(|why| RequestFailure {
+            why: format!("no credentials for the bucket: {why}"),
+            is_retryable: true,
+        })
+    }
+}
+
+async fn assume_web_identity(endpoint: &str, role: &str, token_file: &str) -> Result<Credentials, String> {
+    let session = variable("ROLE_SESSION_NAME").unwrap_or_else(|| "campanile".to_owned());
+    let form = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs([("Action", "AssumeRoleWithWebIdentity"), ("Version", "2011-06-15")])
+        .extend_pairs([
+            ("RoleArn", role),
+            ("RoleSessionName", &session),
+            ("WebIdentityToken", &read_token(token_file)?),
+        ])
+        .finish();
+    let http = http_client(endpoint.starts_with("https:")).build().map_err(error_chain)?;
+    let xml =
+        fetch_text(http.post(endpoint).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(form))
+            .await?;
+    temporary_credentials(["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|name| element(&xml, name)))
+}
+
+async fn fetch_from_container(url: &str) -> Result<Credentials, String> {
+    let from_file =
+        variable("CONTAINER_AUTHORIZATION_TOKEN_FILE").map(|file| read_token(&file)).transpose()?;
+    let request = client_without_proxy(url)?.get(url);
+    fetch_json_credentials(match from_file.or_else(|| variable("CONTAINER_AUTHORIZATION_TOKEN")) {
+        Some(token) => request.header(AUTHORIZATION, token),
+        None => request,
+    })
+    .await
+}
+
+/// Asks the metadata service, in its version 2.
+async fn fetch_from_instance(endpoint: &str) -> Result<Credentials, String> {
+    let http = client_without_proxy(endpoint)?;
+    let request = http.put(format!("{endpoint}/latest/api/token")).body("");
+    let token = fetch_text(request.header("x-aws-ec2-metadata-token-ttl-seconds", "60")).await?;
+    let get = |role: &str| {
+        let url = format!("{endpoint}/latest/meta-data/iam/security-credentials/{role}");
+        http.get(url).header("x-aws-ec2-metadata-token", &token)
+    };
+    let role = fetch_text(get("")).await?;
+    fetch_json_credentials(get(role.trim())).await
+}
+
+/// Returns a client for a service on this machine, which no proxy can reach.
+fn client_without_proxy(url: &str) -> Result<Client, String> {
+    http_client(url.starts_with("https:")).no_proxy().build().map_err(error_chain)
+}
+
+fn read_token(file: &str) -> Result<String, String> {
+    let text = text_file::read(Path::new(file)).map_err(|error| format!("cannot read {file}: {error}"))?;
+    Ok(text.trim().to_owned())
+}
+
+async fn fetch_json_credentials(request: RequestBuilder) -> Result<Credentials, String> {
+    let json: Value = serde_json::from_str(&fetch_text(request).await?).unwrap_or_default();
+    temporary_credentials(["AccessKeyId", "SecretAccessKey", "Token"].map(|name| json[name].as_str()))
+}
+
+fn temporary_credentials(parts: [Option<&str>; 3]) -> Result<Credentials, String> {
+    let [Some(key), Some(secret), Some(token)] = parts else {
+        return Err("the response has no keys".to_owned());
+    };
+    Ok(Credentials::new_with_token(key, secret, token))
+}
+
+async fn fetch_text(request: RequestBuilder) -> Result<String, String> {
+    let response = request.timeout(CREDENTIALS_TIMEOUT).send().await.map_err(error_chain)?;
+    let (url, status) = (response.url().clone(), response.status());
+    let text = response.text().await.map_err(error_chain)?;
+    match status.is_success() {
+        true => Ok(text),
+        false => Err(format!("{url} responded {status} {}", element(&text, "Code").unwrap_or_default())),
+    }
 }

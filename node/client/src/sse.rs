@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 
 /// Maximum size of an event: 16 MiB, more than any ledger row.
-const LONGEST: usize = 16 * 1024 * 1024;
+const MAX_EVENT_BYTES: usize = 16 * 1024 * 1024;
 
 /// A server-sent event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,7 +30,6 @@ pub(super) struct Parser {
 impl Parser {
     /// Parses the next chunk of input and appends the events that it completes.
     ///
-    /// # Errors
     /// Fails if an event is larger than 16 MiB.
     pub(super) fn feed(
         &mut self,
@@ -39,7 +38,7 @@ impl Parser {
     ) -> Result<(), &'static str> {
         for part in chunk.split_inclusive(|byte| *byte == b'\n') {
             self.line.extend_from_slice(part);
-            if self.line.len() + self.data.as_ref().map_or(0, String::len) > LONGEST {
+            if self.line.len() + self.data.as_ref().map_or(0, String::len) > MAX_EVENT_BYTES {
                 return Err("an event is too long");
             }
             if self.line.ends_with(b"\n") {
@@ -109,7 +108,7 @@ mod tests {
     #[test]
     fn events_above_the_maximum_size_are_rejected() {
         let (mut parser, mut messages) = (Parser::default(), VecDeque::new());
-        let chunk = vec![b'x'; LONGEST];
+        let chunk = vec![b'x'; MAX_EVENT_BYTES];
         assert!(parser.feed(&chunk, &mut messages).is_ok());
         assert!(parser.feed(b"x", &mut messages).is_err());
     }

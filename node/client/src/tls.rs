@@ -46,10 +46,7 @@ impl ClientTls {
         *self != Self::default()
     }
 
-    /// Reads the files.
-    ///
-    /// # Errors
-    /// [`Error::InvalidConfig`] with the name of the file that cannot be read.
+    /// Reads the files. The error names the file that cannot be read.
     pub(super) fn read(&self) -> Result<Pems, Error> {
         let content = |file: &Option<PathBuf>| file.as_deref().map_or(Ok(Vec::new()), read);
         Ok(Pems {
@@ -59,10 +56,7 @@ impl ClientTls {
         })
     }
 
-    /// Adds the certificates of the files to an HTTP client.
-    ///
-    /// # Errors
-    /// [`Error::InvalidConfig`] with the name of the file that cannot be used.
+    /// Adds the certificates of the files to an HTTP client. The error names the file that cannot be used.
     pub(super) fn add_to(&self, pems: &Pems, mut builder: ClientBuilder) -> Result<ClientBuilder, Error> {
         if let Some(file) = &self.ca_file {
             builder = builder.tls_certs_merge(ca_certificates(file, &pems.ca)?);

@@ -171,7 +171,7 @@ fn refused(endpoint: &Endpoint, status: StatusCode, headers: &HeaderMap, body: &
         None if status.is_redirection() => {
             TryError::Final(Error::InvalidConfig(redirected(endpoint, headers)))
         }
-        // A proxy answers for a node that is down.
+        // A proxy responds with these when the node behind it is down.
         None if matches!(status.as_u16(), 502..=504) => {
             TryError::NoResponse(format!("a proxy responded {status}"))
         }

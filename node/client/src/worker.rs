@@ -1,7 +1,7 @@
 //! Runs the jobs of a queue: leases firings, sends heartbeats and reports results until it is stopped.
 //!
 //! ```text
-//! stop? ─▶ poll: leases for the free places ─▶ one task per lease ─▶ handler(Job) ─▶ Outcome ─▶ settle
+//! stop? ─▶ poll: leases for the free slots ─▶ one task per lease ─▶ handler(Job) ─▶ Outcome ─▶ settle
 //!                                                  └─ heartbeat every third of the ttl; cancels the job if the lease is lost
 //! ```
 //! A job with [`LeasedFiring::may_outlive_lease`] continues while the cluster cannot be reached, and its outcome is
@@ -10,7 +10,7 @@
 //! process stalls, [`LeasedFiring::fencing_token`] protects the data: everything that the job writes to should
 //! compare it.
 //!
-//! Outcomes that are ready together are reported in one request, which also leases firings for their places.
+//! Outcomes that are ready together are reported in one request, which also leases firings for their slots.
 //!
 //! Jobs run at least once. The same firing can come again as another attempt, with a greater fencing token. A worker
 //! does not run it beside its own earlier attempt, nor after its own success.
@@ -60,7 +60,6 @@ mod handover;
 mod holder;
 mod job;
 mod lease_timer;
-mod log_writer;
 mod output;
 mod poll;
 mod renew;
@@ -98,9 +97,8 @@ use attempts::{Attempts, Entry};
 use batch::{Ended, Reporter};
 pub(crate) use contact::Contact;
 use holder::Holder;
-pub use job::{Job, Outcome, StopReason};
+pub use job::{Job, LogWriter, Outcome, StopReason};
 use lease_timer::Grant;
-pub use log_writer::LogWriter;
 pub use output::JobOutput;
 use poll::Poller;
 use report::JobResult;
@@ -176,7 +174,7 @@ pub struct WorkerStats {
 }
 
 impl WorkerStats {
-    /// Counts a job, and returns the next lease for its place.
+    /// Counts a job, and returns the next lease for its slot.
     fn count(&mut self, ended: Result<impl Into<Ended>, JoinError>) -> Option<(Grant, Entry)> {
         let Ended { result, next } = ended.map_or(JobResult::Lost.into(), Into::into);
         match result {
@@ -242,8 +240,8 @@ impl Worker {
     /// Runs jobs until `stop` is cancelled, then waits for the running jobs. Their heartbeats continue.
     ///
     /// Retries while no node responds. A success is reported until the cluster accepts or rejects it, also after
-    /// `stop`. A handler that panics counts as failed. A handler must end after [`Job::cancelled`] returns; until
-    /// then it occupies its place. If this future is dropped, the handlers are dropped too and their leases end by
+    /// `stop`. A handler that panics counts as failed. A handler must end after [`Job::cancelled`] returns; until then
+    /// it occupies its slot. If this future is dropped, the handlers are dropped too and their leases end by
     /// themselves.
     ///
     /// # Errors
@@ -311,7 +309,7 @@ impl Worker {
     }
 }
 
-/// See [`Worker::serve`]. A job can end with the next lease for its place.
+/// See [`Worker::serve`]. A job can end with the next lease for its slot.
 async fn serve<S, F>(poller: &Poller, start: S, stop: &CancellationToken) -> Result<WorkerStats, Error>
 where
     S: Fn(Grant, Entry) -> F,

@@ -8,17 +8,15 @@ use tokio::sync::watch;
 use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Error, Options};
 
 /// Time between two requests to a node. A failover takes some hundred milliseconds.
-const EVERY: Duration = Duration::from_millis(20);
-/// Timeout of a request.
-const LIMIT: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// The current leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LeaderInfo {
     /// Its node id in the cluster.
     pub(super) node: u64,
     /// Its index in the list of endpoints.
-    pub(super) place: usize,
+    pub(super) index: usize,
     pub(super) term: u64,
 }
 
@@ -32,33 +30,33 @@ pub(super) fn client(apis: &[String], timeout: Duration) -> Result<Client, Error
 /// value stays until another node becomes leader.
 pub(super) fn start(apis: &[String]) -> Result<watch::Receiver<Option<LeaderInfo>>, Error> {
     let (sender, receiver) = watch::channel(None);
-    for (place, api) in apis.iter().enumerate() {
-        tokio::spawn(poll(client(std::slice::from_ref(api), LIMIT)?, place, sender.clone()));
+    for (index, api) in apis.iter().enumerate() {
+        tokio::spawn(poll(client(std::slice::from_ref(api), REQUEST_TIMEOUT)?, index, sender.clone()));
     }
     Ok(receiver)
 }
 
-async fn poll(client: Client, place: usize, sender: watch::Sender<Option<LeaderInfo>>) {
+async fn poll(client: Client, index: usize, sender: watch::Sender<Option<LeaderInfo>>) {
     let call = ApiRequest::get("/v1/cluster").query("consistency", "stale");
     while !sender.is_closed() {
         if let Some(leader) =
-            client.send(&call).await.ok().and_then(|response| leader_info(&response.body, place))
+            client.send(&call).await.ok().and_then(|response| leader_info(&response.body, index))
         {
             sender.send_if_modified(|current: &mut Option<LeaderInfo>| {
                 let newer = current.is_none_or(|current| current.term < leader.term);
                 newer.then(|| *current = Some(leader)).is_some()
             });
         }
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns the leader if the node that responded leads. Other nodes may still report a leader that is dead.
-fn leader_info(cluster: &serde_json::Value, place: usize) -> Option<LeaderInfo> {
+fn leader_info(cluster: &serde_json::Value, index: usize) -> Option<LeaderInfo> {
     let number = |name: &str| cluster.get(name)?.as_u64();
     let (node, leader) = (number("node")?, number("leader")?);
     // A positive epoch means that the leader has committed its first entry. Before that, it cannot start runs.
-    (node == leader && number("epoch")? > 0).then_some(LeaderInfo { node, place, term: number("term")? })
+    (node == leader && number("epoch")? > 0).then_some(LeaderInfo { node, index, term: number("term")? })
 }
 
 /// Converts a duration, to print it in the usual format.

@@ -19,7 +19,6 @@ pub(super) struct Node {
     process: Option<Child>,
 }
 
-/// The ports of a node.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ports {
     pub(super) api: u16,

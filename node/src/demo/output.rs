@@ -8,7 +8,6 @@ use campanile_core::time::Timestamp;
 
 use super::scoreboard::{Delivery, Score};
 
-/// Prints one line.
 pub(super) fn print_line(line: &str) {
     let mut out = std::io::stdout().lock();
     // An error means that the reader of the pipe is gone.
@@ -20,7 +19,6 @@ pub(super) fn headline(line: &str) {
     print_line(&format!("*** {line}"));
 }
 
-/// Prints the column headings.
 pub(super) fn print_header() {
     print_line(&row(["TIME", "SCHEDULE", "DUE", "ATTEMPT", "FENCING TOKEN", "SENT BY", "DELAY"]));
 }

@@ -14,7 +14,7 @@ use super::scoreboard::Delivery;
 use campanile_server::clock::Clock;
 
 /// Maximum number of deliveries that wait to be printed. If there are more, responses are delayed.
-const WAITING: usize = 4_096;
+const MAX_UNPRINTED: usize = 4_096;
 
 #[derive(Clone)]
 struct ReceiverState {
@@ -26,7 +26,7 @@ struct ReceiverState {
 pub(super) async fn start(clock: Clock) -> std::io::Result<(SocketAddr, mpsc::Receiver<Delivery>)> {
     let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
     let address = listener.local_addr()?;
-    let (arrivals, incoming) = mpsc::channel(WAITING);
+    let (arrivals, incoming) = mpsc::channel(MAX_UNPRINTED);
     let router = Router::new().fallback(any(receive)).with_state(ReceiverState { clock, arrivals });
     tokio::spawn(async move { axum::serve(listener, router).await });
     Ok((address, incoming))

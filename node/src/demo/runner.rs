@@ -26,7 +26,6 @@ const SUMMARY_INTERVAL: Duration = Duration::from_secs(10);
 /// A year, for timers that are not set.
 const NEVER: Duration = Duration::from_secs(60 * 60 * 24 * 365);
 
-/// The options of the demo.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct DemoOptions {
     /// When to kill the leader, once.
@@ -35,7 +34,6 @@ pub(super) struct DemoOptions {
     pub(super) end_after: Option<Span>,
 }
 
-/// The state of the demo.
 pub(super) struct DemoRunner {
     /// Is dropped before the nodes, so that it can report its last results.
     _worker: Worker,
@@ -137,31 +135,31 @@ impl DemoRunner {
         if let Some(leader) =
             leader.filter(|leader| self.leader.is_none_or(|before| before.term < leader.term))
         {
-            let node = &self.nodes[leader.place];
+            let node = &self.nodes[leader.index];
             let pid = node.pid().map_or_else(|| "?".to_owned(), |pid| pid.to_string());
-            let gap = self
+            let failover = self
                 .leaderless_since
                 .take()
                 .map(|since| format!(", elected {} after the last leader died", to_span(since.elapsed())));
             output::headline(&format!(
                 "node {} (pid {pid}) is the leader{}. To test a failover: kill -9 {pid}",
                 leader.node,
-                gap.unwrap_or_default()
+                failover.unwrap_or_default()
             ));
             self.leader = Some(leader);
         }
     }
 
     fn check_nodes(&mut self) -> Result<()> {
-        for place in 0..self.nodes.len() {
-            if let Some((pid, status)) = self.nodes[place].ended() {
-                self.died(place, pid, &how(status));
+        for index in 0..self.nodes.len() {
+            if let Some((pid, status)) = self.nodes[index].ended() {
+                self.died(index, pid, &describe_exit(status));
             }
         }
         let now = Instant::now();
         while let Some(waiting) = self.to_start.iter().position(|(_, at)| *at <= now) {
-            let (place, _) = self.to_start.swap_remove(waiting);
-            let node = &mut self.nodes[place];
+            let (index, _) = self.to_start.swap_remove(waiting);
+            let node = &mut self.nodes[index];
             node.start()?;
             let pid = node.pid().unwrap_or_default();
             output::headline(&format!("node {} (pid {pid}) was restarted with its data", node.number));
@@ -169,20 +167,20 @@ impl DemoRunner {
         Ok(())
     }
 
-    fn died(&mut self, place: usize, pid: u32, how: &str) {
-        let was_leader = self.leader.is_some_and(|leader| leader.place == place);
+    fn died(&mut self, index: usize, pid: u32, how: &str) {
+        let was_leader = self.leader.is_some_and(|leader| leader.index == index);
         let role = if was_leader { ", the leader," } else { "" };
-        output::headline(&format!("node {} (pid {pid}){role} {how}", self.nodes[place].number));
+        output::headline(&format!("node {} (pid {pid}){role} {how}", self.nodes[index].number));
         if was_leader {
             self.leaderless_since.get_or_insert_with(Instant::now);
         }
-        self.to_start.push((place, Instant::now() + RESTART_DELAY));
+        self.to_start.push((index, Instant::now() + RESTART_DELAY));
     }
 
     fn kill_leader(&mut self) -> Result<()> {
         let Some(leader) = self.leader else { return Ok(()) };
         self.leaderless_since = Some(Instant::now());
-        Ok(self.nodes[leader.place].kill()?)
+        Ok(self.nodes[leader.index].kill()?)
     }
 
     fn count(&self, until: Timestamp) {
@@ -214,8 +212,7 @@ fn at(start: Instant, after: Option<Span>) -> tokio::time::Instant {
     (start + after.map_or(NEVER, |span| Duration::from_millis(span.as_millis()).min(NEVER))).into()
 }
 
-/// Describes how a process ended.
-fn how(status: std::process::ExitStatus) -> String {
+fn describe_exit(status: std::process::ExitStatus) -> String {
     use std::os::unix::process::ExitStatusExt;
     match (status.signal(), status.code()) {
         (Some(9), _) => "was killed".to_owned(),

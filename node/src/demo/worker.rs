@@ -15,7 +15,7 @@ use super::node_process::own_program;
 /// Definitions by the names of their schedules. One of them fails.
 const COMMANDS: &str = include_str!("commands.json");
 /// How long the worker can take to stop its commands.
-const STOP: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A `campanile worker` process.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl Drop for Worker {
         let _ =
             Command::new("sh").args(["-c", &format!("kill {}", self.pid())]).stderr(Stdio::null()).status();
         let since = Instant::now();
-        while since.elapsed() < STOP && matches!(self.0.try_wait(), Ok(None)) {
+        while since.elapsed() < STOP_TIMEOUT && matches!(self.0.try_wait(), Ok(None)) {
             std::thread::sleep(Duration::from_millis(20));
         }
         let _ = self.0.kill();

@@ -1,7 +1,5 @@
 //! Tests the commands for tokens and the audit, and the summary of the cluster.
 
-#![allow(clippy::unwrap_used)]
-
 use crate::cli_support::{Node, ReceivedRequest, cli, complete, json_response, problem};
 use campanile_cli::ExitStatus;
 use serde_json::{Value, json};

@@ -1,7 +1,5 @@
 //! Tests the agenda, and times in the time zone of the terminal.
 
-#![allow(clippy::unwrap_used)]
-
 use crate::cli_support::{Node, cli, cli_in_zone, cli_reading, json_response, problem};
 use campanile_cli::ExitStatus;
 use serde_json::{Value, json};

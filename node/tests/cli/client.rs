@@ -1,7 +1,5 @@
 //! Tests how the command line reaches a cluster: endpoints, keys, tokens, waits, and each kind of failure.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::cli_support::{

@@ -1,7 +1,5 @@
 //! Tests the requests and the output of commands that have no test file of their own.
 
-#![allow(clippy::unwrap_used)]
-
 use crate::cli_support::{
     Node, ReceivedRequest, ScriptedResponse, cli, cli_reading, complete, firing, json_response, problem,
 };

@@ -1,7 +1,5 @@
 //! Tests contexts and sign-ins with the real process, against scripted nodes. The tests of the dashboard have a real issuer.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 use std::process::{Command, Stdio};
 
@@ -46,7 +44,8 @@ impl Home {
     }
 }
 
-/// Returns a node whose users are named after it and their token. It accepts each sign-in, and then answers as `refresh`.
+/// Returns a node whose users are named after it and their token. It accepts each sign-in, and responds to a refresh
+/// with `refresh`.
 fn node(name: &'static str, refresh: fn() -> ScriptedResponse) -> Node {
     Node::start(move |request| match request.path.as_str() {
         "/v1/session/device" => json_response(

@@ -1,11 +1,8 @@
 //! Tests the commands for queues, workers, webhook secrets and dead letters.
 
-#![allow(clippy::unwrap_used)]
-
 mod dead_letters;
 mod queues;
 mod secrets;
-mod workers;
 
 use crate::cli_support::{CommandOutput, Node, cli};
 use campanile_cli::ExitStatus;

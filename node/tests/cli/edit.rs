@@ -1,7 +1,5 @@
 //! Tests `campanile schedule edit` with the real process and scripts as editors.
 
-#![allow(clippy::unwrap_used)]
-
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};

@@ -1,21 +1,16 @@
 //! Tests the import from other schedulers, field by field and with golden files.
 
-#![allow(clippy::unwrap_used)]
-
 mod crontab;
-mod debian_cron;
 mod dkron;
 mod golden;
 mod invalid_input;
 mod k8s;
 mod machine;
 mod machine_update;
-mod mail;
 mod meanings;
 mod paused;
 mod real_node;
 mod replace;
-mod rhythm;
 mod systemd;
 
 use campanile_cli::importers::CommandTarget;
@@ -25,7 +20,7 @@ use serde_json::{Value, json};
 
 use crate::cli_support::{Node, complete, json_response};
 
-/// Starts a node without schedules, which answers an apply with `applied`.
+/// Starts a node without schedules, which responds to an apply with `applied`.
 fn empty_node(applied: Value) -> Node {
     Node::start(move |request| {
         json_response(

@@ -1,7 +1,5 @@
 //! Tests the commands for past runs: backfills, the watermark, revisions and reruns.
 
-#![allow(clippy::unwrap_used)]
-
 use std::ffi::OsString;
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -1,7 +1,5 @@
 //! Tests with the real process: exit codes as a shell receives them, and a pipe whose reader closes.
 
-#![allow(clippy::unwrap_used)]
-
 use std::process::{Command, Output, Stdio};
 
 fn campanile(args: &[&str]) -> Command {

@@ -1,5 +1,4 @@
 //! Runs the real binary as a node or a worker.
-#![allow(clippy::unwrap_used)]
 
 use std::process::{Child, Command, Stdio};
 

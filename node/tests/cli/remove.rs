@@ -1,7 +1,5 @@
 //! Tests `schedule rm` with a filter.
 
-#![allow(clippy::unwrap_used)]
-
 use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 

@@ -1,7 +1,5 @@
 //! Tests the requests and the output of the schedule commands.
 
-#![allow(clippy::unwrap_used)]
-
 use std::io::{self, Write};
 
 use crate::cli_support::{Node, cli, cli_reading, complete, exit_of, json_response, problem};

@@ -1,5 +1,4 @@
 //! Tests the commands for maintenance, recipients and limits with a real node.
-#![allow(clippy::unwrap_used)]
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

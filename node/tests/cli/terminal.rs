@@ -1,7 +1,5 @@
 //! Tests what a person sees at a terminal: tables that fit, suggestions, and the way back from a mistake.
 
-#![allow(clippy::unwrap_used)]
-
 use campanile_cli::ExitStatus;
 use serde_json::json;
 
@@ -18,7 +16,7 @@ fn words<'a>(line: &'a str, url: &'a str) -> Vec<&'a str> {
 }
 
 /// Runs a command that must succeed and fit.
-fn fitted(line: &str, url: &str, columns: usize) -> CommandOutput {
+fn run_within_columns(line: &str, url: &str, columns: usize) -> CommandOutput {
     let ran = cli_at_terminal(&words(line, url), columns, "");
     let is_too_wide = ran.out.lines().chain(ran.err.lines()).any(|line| line.chars().count() > columns);
     assert!(ran.exit == ExitStatus::Done && !is_too_wide, "{line}:\n{}{}", ran.out, ran.err);
@@ -38,11 +36,11 @@ fn lists_fit_80_columns_with_whole_names() {
     let node = with_nightly_jobs();
     NIGHTLY.iter().for_each(|name| drop(node.run(&["schedule", "trigger", name])));
     for line in ["schedule ls", "firing ls", "agenda --after +1000d"] {
-        let shown = fitted(line, &node.url, 80).out;
+        let shown = run_within_columns(line, &node.url, 80).out;
         assert!(NIGHTLY.iter().all(|name| shown.contains(name)), "{shown}");
     }
     for line in ["cluster status", "queue ls", "audit ls", "schedule get operations/backup-database"] {
-        fitted(line, &node.url, 80);
+        run_within_columns(line, &node.url, 80);
     }
 }
 
@@ -55,8 +53,10 @@ fn minor_columns_go_first_and_wide_output_and_pipes_have_everything() {
         "attempts": 5, "status": 503, "error": error,
     });
     let node = Node::start(move |_| json_response(200, json!({"items": [letter]})));
-    let (narrow, medium) =
-        (fitted("dead-letter ls", &node.url(), 80), fitted("dead-letter ls", &node.url(), 140));
+    let (narrow, medium) = (
+        run_within_columns("dead-letter ls", &node.url(), 80),
+        run_within_columns("dead-letter ls", &node.url(), 140),
+    );
     assert!(narrow.out.contains(NIGHTLY[0]) && narrow.out.contains("the disk is full"), "{}", narrow.out);
     assert!(!narrow.out.contains("FIRING") && narrow.err.contains("-o wide also shows"), "{narrow:?}");
     assert!(medium.out.contains(&"7".repeat(32)) && !medium.out.contains("QUEUE"), "{}", medium.out);
@@ -118,8 +118,9 @@ fn a_deleted_schedule_comes_back_with_the_command_that_rm_prints() {
         node.schedules().iter().map(|schedule| fields.map(|field| schedule[field].clone())).collect()
     };
     let before = definitions();
-    let told =
-        fitted(&format!("schedule rm {} {}", NIGHTLY[0], NIGHTLY[1]), &node.url, 80).err.replace("\\\n", "");
+    let told = run_within_columns(&format!("schedule rm {} {}", NIGHTLY[0], NIGHTLY[1]), &node.url, 80)
+        .err
+        .replace("\\\n", "");
     let (get, apply) = told.split_once("campanile ").unwrap().1.split_once('|').unwrap();
     assert_eq!(apply.split_whitespace().collect::<Vec<_>>(), ["campanile", "schedule", "apply", "-f", "-"]);
     let printed = node.run(&get.split_whitespace().collect::<Vec<_>>()).out;

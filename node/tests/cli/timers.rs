@@ -1,7 +1,5 @@
 //! Tests the arguments of the commands for timers, and their tables. `http_api` runs them against a real node.
 
-#![allow(clippy::unwrap_used)]
-
 use campanile_cli::ExitStatus;
 use serde_json::json;
 

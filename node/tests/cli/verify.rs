@@ -1,5 +1,5 @@
 //! Tests the verification of ledgers: a correct one, and the same one with faults.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 mod command;
 mod faults;

@@ -1,7 +1,6 @@
 //! Runs the command line in this process, against a scripted node that records its requests.
 
-// Each test file compiles this as its own module and uses only a part of it.
-#![allow(clippy::unwrap_used, clippy::needless_pass_by_value, dead_code, unreachable_pub)]
+#![allow(clippy::needless_pass_by_value)]
 
 use std::ffi::OsString;
 use std::io::{Read, Write};
@@ -17,43 +16,42 @@ use serde_json::{Value, json};
 
 /// A request that the node received.
 #[derive(Debug, Clone)]
-pub struct ReceivedRequest {
-    pub method: String,
-    pub path: String,
-    pub query: String,
-    pub headers: axum::http::HeaderMap,
-    pub body: Value,
-    pub text: String,
+pub(crate) struct ReceivedRequest {
+    pub(crate) method: String,
+    pub(crate) path: String,
+    pub(crate) query: String,
+    pub(crate) headers: axum::http::HeaderMap,
+    pub(crate) body: Value,
+    pub(crate) text: String,
 }
 
 impl ReceivedRequest {
     /// Returns `GET /path` or `GET /path?query`.
-    pub fn line(&self) -> String {
+    pub(crate) fn line(&self) -> String {
         let query = if self.query.is_empty() { String::new() } else { format!("?{}", self.query) };
         format!("{} {}{query}", self.method, self.path)
     }
 
-    pub fn header(&self, name: &str) -> Option<String> {
+    pub(crate) fn header(&self, name: &str) -> Option<String> {
         self.headers.get(name).map(|value| value.to_str().unwrap().to_owned())
     }
 }
 
 /// A response of the node.
-pub struct ScriptedResponse {
-    pub status: u16,
-    pub headers: Vec<(&'static str, String)>,
-    pub body: String,
+pub(crate) struct ScriptedResponse {
+    pub(crate) status: u16,
+    pub(crate) headers: Vec<(&'static str, String)>,
+    pub(crate) body: String,
 }
 
-/// Creates a JSON response.
-pub fn json_response(status: u16, body: Value) -> ScriptedResponse {
+pub(crate) fn json_response(status: u16, body: Value) -> ScriptedResponse {
     let headers =
         vec![("content-type", "application/json".to_owned()), ("campanile-applied-index", "90".to_owned())];
     ScriptedResponse { status, headers, body: body.to_string() }
 }
 
 /// Returns a firing with these fields, and with the others that each release sends.
-pub fn firing(mut fields: Value) -> Value {
+pub(crate) fn firing(mut fields: Value) -> Value {
     let complete = |value: &mut Value, required: Value| {
         for (name, default) in required.as_object().unwrap() {
             value.as_object_mut().unwrap().entry(name).or_insert_with(|| default.clone());
@@ -74,7 +72,7 @@ pub fn firing(mut fields: Value) -> Value {
 }
 
 /// Adds empty values for the fields that a schema of the OpenAPI document requires.
-pub fn complete(schema: &str, mut value: Value) -> Value {
+pub(crate) fn complete(schema: &str, mut value: Value) -> Value {
     fill(&mut value, &json!({"$ref": format!("#/components/schemas/{schema}")}));
     value
 }
@@ -104,7 +102,7 @@ fn fill(value: &mut Value, schema: &Value) {
 }
 
 /// Creates a problem response with a code.
-pub fn problem(status: u16, code: &str, detail: &str) -> ScriptedResponse {
+pub(crate) fn problem(status: u16, code: &str, detail: &str) -> ScriptedResponse {
     json_response(
         status,
         json!({"type": "about:blank", "title": code, "status": status, "code": code, "detail": detail}),
@@ -112,15 +110,17 @@ pub fn problem(status: u16, code: &str, detail: &str) -> ScriptedResponse {
 }
 
 /// A node that responds as `script` returns. It ends when it is dropped.
-pub struct Node {
-    pub address: SocketAddr,
+pub(crate) struct Node {
+    pub(crate) address: SocketAddr,
     requests: Arc<Mutex<Vec<ReceivedRequest>>>,
     end: Option<tokio::sync::oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Node {
-    pub fn start(script: impl Fn(&ReceivedRequest) -> ScriptedResponse + Send + Sync + 'static) -> Self {
+    pub(crate) fn start(
+        script: impl Fn(&ReceivedRequest) -> ScriptedResponse + Send + Sync + 'static,
+    ) -> Self {
         let requests = Arc::new(Mutex::new(Vec::new()));
         let (end, ended) = tokio::sync::oneshot::channel::<()>();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -142,15 +142,15 @@ impl Node {
         Self { address, requests, end: Some(end), thread: Some(thread) }
     }
 
-    pub fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
-    pub fn requests(&self) -> Vec<ReceivedRequest> {
+    pub(crate) fn requests(&self) -> Vec<ReceivedRequest> {
         self.requests.lock().unwrap().clone()
     }
 
-    pub fn lines(&self) -> Vec<String> {
+    pub(crate) fn lines(&self) -> Vec<String> {
         self.requests().iter().map(ReceivedRequest::line).collect()
     }
 }
@@ -192,41 +192,40 @@ where
 }
 
 /// Returns a URL at which nothing listens. Its port stays bound, so that no other test gets it.
-pub fn dead_url() -> String {
+pub(crate) fn dead_url() -> String {
     let socket = std::mem::ManuallyDrop::new(tokio::net::TcpSocket::new_v4().unwrap());
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     format!("http://{}", socket.local_addr().unwrap())
 }
 
-/// The result of a command.
 #[derive(Debug)]
-pub struct CommandOutput {
-    pub exit: ExitStatus,
-    pub out: String,
-    pub err: String,
+pub(crate) struct CommandOutput {
+    pub(crate) exit: ExitStatus,
+    pub(crate) out: String,
+    pub(crate) err: String,
 }
 
 /// Runs `campanile` with `args`.
-pub fn cli(args: &[&str]) -> CommandOutput {
+pub(crate) fn cli(args: &[&str]) -> CommandOutput {
     cli_reading(args, "")
 }
 
 /// Runs `campanile` with `args` and `input` on its standard input.
-pub fn cli_reading(args: &[&str], input: &str) -> CommandOutput {
+pub(crate) fn cli_reading(args: &[&str], input: &str) -> CommandOutput {
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let exit = exit_of(args, &mut out, &mut err, &mut input.as_bytes());
     CommandOutput { exit, out: String::from_utf8(out).unwrap(), err: String::from_utf8(err).unwrap() }
 }
 
 /// Runs `campanile` with `args` on a machine in a time zone.
-pub fn cli_in_zone(args: &[&str], zone: &str) -> CommandOutput {
+pub(crate) fn cli_in_zone(args: &[&str], zone: &str) -> CommandOutput {
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let exit = exit_in_zone(args, zone, &mut out, &mut err, &mut std::io::empty());
     CommandOutput { exit, out: String::from_utf8(out).unwrap(), err: String::from_utf8(err).unwrap() }
 }
 
 /// Runs `campanile` with `args` at a terminal in Berlin that has `columns`, and answers its questions with `input`.
-pub fn cli_at_terminal(args: &[&str], columns: usize, input: &str) -> CommandOutput {
+pub(crate) fn cli_at_terminal(args: &[&str], columns: usize, input: &str) -> CommandOutput {
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let io = &mut Io {
         out: &mut out,
@@ -245,7 +244,12 @@ pub fn cli_at_terminal(args: &[&str], columns: usize, input: &str) -> CommandOut
 }
 
 /// Runs `campanile` with the given streams.
-pub fn exit_of(args: &[&str], out: &mut dyn Write, err: &mut dyn Write, input: &mut dyn Read) -> ExitStatus {
+pub(crate) fn exit_of(
+    args: &[&str],
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+    input: &mut dyn Read,
+) -> ExitStatus {
     exit_in_zone(args, "UTC", out, err, input)
 }
 

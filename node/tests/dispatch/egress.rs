@@ -4,19 +4,21 @@
 //! Every address here is on loopback, and every name is in a table, so a broken policy cannot reach another machine. The
 //! tests of the policy itself, in the server crate, have the other addresses.
 
-mod trap;
-
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use campanile_core::attempt::AttemptResult;
 use campanile_core::event::{AfterAttempt, Event};
-use campanile_server::egress::{EgressPolicy, EgressRules};
+use campanile_server::egress::{DnsLookup, EgressPolicy, EgressRules};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
 
 use super::receiver::{Receiver, ok};
-use super::test_cluster::{TestCluster, on_demand, with_policy};
-use trap::{Trap, names};
+use super::test_cluster::{TestCluster, in_time, on_demand, with_policy};
 
 fn rules(allow: &[&str], deny: &[&str]) -> EgressRules {
     let entries = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect();
@@ -222,4 +224,51 @@ async fn a_request_has_only_the_headers_of_its_definition_and_of_campanile() {
     ];
     assert_eq!(names, expected);
     cluster.close().await;
+}
+
+/// A port of a loopback address that must not receive connections. Records the source port of each connection, and
+/// closes it.
+struct Trap {
+    host: &'static str,
+    port: u16,
+    connections: watch::Sender<Vec<u16>>,
+}
+
+impl Trap {
+    async fn at(host: &'static str) -> Self {
+        let listener = TcpListener::bind((host, 0)).await.unwrap();
+        let (port, connections) = (listener.local_addr().unwrap().port(), watch::Sender::new(Vec::new()));
+        let recorded = connections.clone();
+        tokio::spawn(async move {
+            while let Ok((_, from)) = listener.accept().await {
+                recorded.send_modify(|all| all.push(from.port()));
+            }
+        });
+        Self { host, port, connections }
+    }
+
+    /// Returns the number of connections. Connections are accepted in order, so the one that this opens is the last.
+    async fn connections(&self) -> usize {
+        let own = tokio::net::TcpStream::connect((self.host, self.port)).await.unwrap();
+        let own = own.local_addr().unwrap().port();
+        let mut connections = self.connections.subscribe();
+        in_time(connections.wait_for(|all| all.contains(&own))).await.unwrap().len() - 1
+    }
+}
+
+/// Creates a DNS that knows only the names in the table. Each list of addresses is returned once, the last one
+/// repeatedly.
+fn names(table: &[(&str, &[&[&str]])]) -> DnsLookup {
+    let lookups = |all: &&[&[&str]]| -> Vec<Vec<IpAddr>> {
+        all.iter().map(|lookup| lookup.iter().map(|ip| ip.parse().unwrap()).collect()).collect()
+    };
+    let table: BTreeMap<String, Vec<Vec<IpAddr>>> =
+        table.iter().map(|(name, all)| ((*name).to_owned(), lookups(all))).collect();
+    let table = Mutex::new(table);
+    Arc::new(move |host| {
+        let mut table = table.lock().unwrap();
+        let lookups = table.get_mut(host.trim_end_matches('.'));
+        let found = lookups.map(|all| if all.len() > 1 { all.remove(0) } else { all[0].clone() });
+        Box::pin(async move { found.ok_or_else(|| io::Error::other("no such name")) })
+    })
 }

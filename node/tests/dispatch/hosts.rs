@@ -18,7 +18,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use super::receiver::{Receiver, ok};
-use super::test_cluster::{TestCluster, in_time, on_demand, with_policy};
+use super::test_cluster::{TestCluster, in_time, on_demand, started_attempts, with_policy};
 use crate::ports::free_address;
 
 const LONGEST: Span = Span::from_secs(LONGEST_PAUSE.as_secs());
@@ -64,10 +64,6 @@ async fn unreachable_host(firings: usize) -> (TestCluster, String) {
     })
     .await;
     (cluster, host)
-}
-
-fn started_attempts(events: &[Event]) -> usize {
-    events.iter().filter(|event| matches!(event, Event::AttemptStarted { .. })).count()
 }
 
 /// Returns the number of attempts with status 200.

@@ -1,7 +1,5 @@
 //! Tests the HTTP client for webhooks against receivers that write raw bytes, with and without TLS.
 
-#![allow(clippy::unwrap_used)]
-
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;

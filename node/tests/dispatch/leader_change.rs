@@ -7,12 +7,8 @@ use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::{FiringId, FiringResult};
 
 use super::receiver::{Receiver, ok};
-use super::test_cluster::{HIGH_LIMITS, TestCluster, in_time, on_demand};
+use super::test_cluster::{HIGH_LIMITS, TestCluster, in_time, on_demand, started_attempts};
 use crate::fake_cluster::faults::Fault;
-
-fn started_attempts(events: &[Event]) -> usize {
-    events.iter().filter(|event| matches!(event, Event::AttemptStarted { .. })).count()
-}
 
 /// Returns the reports, each with the result of its firing.
 fn reports(events: &[Event]) -> Vec<(FiringId, Option<AttemptResult>, Option<FiringResult>)> {

@@ -23,8 +23,8 @@ async fn the_limit_for_requests_in_flight_is_reached_but_not_exceeded() {
     cluster.settled(20).await;
     let requests = receiver.requests();
     assert_eq!(requests.len(), 20);
-    let most = requests.iter().map(|request| request.in_flight).max().unwrap();
-    assert_eq!(most, 5, "the limit is reached, but not exceeded");
+    let peak = requests.iter().map(|request| request.in_flight).max().unwrap();
+    assert_eq!(peak, 5, "the limit is reached, but not exceeded");
     cluster.close().await;
 }
 

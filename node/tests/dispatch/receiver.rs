@@ -12,7 +12,6 @@ use axum::routing::any;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 
-/// A received request.
 #[derive(Debug, Clone)]
 pub(crate) struct ReceivedRequest {
     pub(crate) path: String,
@@ -94,7 +93,6 @@ impl Receiver {
         Self { url, state }
     }
 
-    /// Returns the port of the receiver.
     pub(crate) fn port(&self) -> u16 {
         self.url.rsplit_once(':').unwrap().1.parse().unwrap()
     }

@@ -340,3 +340,7 @@ pub(crate) fn with_webhook(definition: Definition, change: impl FnOnce(&mut Webh
     change(&mut webhook);
     Definition { target: Target::Webhook(webhook), ..definition }
 }
+
+pub(crate) fn started_attempts(events: &[Event]) -> usize {
+    events.iter().filter(|event| matches!(event, Event::AttemptStarted { .. })).count()
+}

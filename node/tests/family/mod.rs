@@ -1,4 +1,5 @@
-//! Finds the processes that a test has started by a variable in their environment. Supervisors outlive their worker.
+//! Finds the processes that a test has started. Supervisors outlive their worker, so they are recognized by a variable
+//! in their environment and not by their parent.
 
 use std::path::Path;
 use std::process::Command;
@@ -18,7 +19,7 @@ pub(crate) fn members(state: &Path) -> Vec<String> {
     names.filter(|name| name.parse::<u32>().is_ok()).filter(has_mark).collect()
 }
 
-/// Kills them.
+/// Kills the processes with this `state`.
 pub(crate) fn kill(state: &Path) {
     // Stop them first, so that none can react to the end of another.
     for name in ["STOP", "KILL", "KILL"] {

@@ -132,10 +132,10 @@ async fn a_new_connection_replaces_the_oldest_silent_one_and_never_a_busy_one() 
     let mut silent: Vec<Client> = (0..6).map(|_| server.connect()).collect();
     sleep(Duration::from_millis(1)).await;
     // Connections without a token use up the limit, then a user connects.
-    for place in 0..6 {
+    for index in 0..6 {
         let mut user = server.connect_and_send(WITH_TOKEN).await;
         assert_eq!(user.status().await, Some(200));
-        assert!(silent[place].is_closed().await, "{place}");
+        assert!(silent[index].is_closed().await, "{index}");
         drop(user);
         sleep(Duration::from_millis(1)).await;
         silent.push(server.connect());

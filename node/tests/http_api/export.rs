@@ -122,10 +122,10 @@ async fn printed_schedules_can_be_put_again_without_changes() {
     // One value of `exclude` refers to this calendar.
     assert_eq!(served.api.put("/v1/calendars/holidays-de", &json!({})).await.status, 201);
     let mut accepted = BTreeSet::new();
-    for (place, (field, value)) in values().into_iter().enumerate() {
+    for (index, (field, value)) in values().into_iter().enumerate() {
         let mut body = minutely();
         body[field] = value;
-        let response = served.api.put(&format!("/v1/schedules/a/s{place}"), &body).await;
+        let response = served.api.put(&format!("/v1/schedules/a/s{index}"), &body).await;
         match response.status.as_u16() {
             201 => accepted.insert(field),
             status => {

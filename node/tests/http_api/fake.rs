@@ -1,21 +1,22 @@
-//! Runs the API on a node of the fake cluster.
+//! Runs the API on a node of the fake cluster, and sends requests to it.
 //!
 //! The ledger and its index are the real ones, in a temporary directory.
 
 mod log;
-mod request;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Body as HttpBody;
+use axum::http::{HeaderName, Request, StatusCode};
 use campanile_api::time::Rfc3339;
 use campanile_api::webhook_host::WebhookHost;
 use campanile_core::format::FormatVersion;
 use campanile_core::id::NodeId;
 use campanile_core::plan::PlannerOptions;
-use campanile_core::time::Timestamp;
+use campanile_core::time::{Span, Timestamp};
 use campanile_server::auth::Authenticator;
 use campanile_server::clock::Clock;
 use campanile_server::cluster_handle::ClusterHandle;
@@ -27,11 +28,12 @@ use campanile_server::service::{Service, ServiceOptions, ServiceParts};
 use futures_util::FutureExt;
 use serde_json::Value;
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tower::ServiceExt;
 
-pub(crate) use crate::fake_cluster::faults::Fault;
 use crate::fake_cluster::log::Log;
 use crate::fake_cluster::node::{Members, Node};
-pub(crate) use request::Response;
+
+pub(crate) use crate::fake_cluster::faults::Fault;
 
 /// 2026-12-01T00:00:00Z.
 pub(crate) const START: i64 = 1_796_083_200_000;
@@ -82,7 +84,7 @@ impl Api {
     }
 
     /// Returns a leader whose requests time out soon, for tests that wait for that. Its followers have the same limits.
-    pub(crate) fn impatient() -> Self {
+    pub(crate) fn with_short_timeouts() -> Self {
         let limit = Duration::from_secs(2);
         Self::with_options(|options| (options.write_timeout, options.read_timeout) = (limit, limit))
     }
@@ -152,6 +154,12 @@ impl Api {
         stop.drop_guard()
     }
 
+    /// Lets a minute pass, and decides what is due.
+    pub(crate) fn next_minute(&self) {
+        self.log.pass(Span::from_secs(60));
+        self.log.tick();
+    }
+
     /// Sets whether this node leads.
     pub(crate) fn set_leads(&self, leads: bool) {
         self.log.set_leader(leads.then(|| self.node.node()));
@@ -186,4 +194,75 @@ pub(crate) fn schedule(specs: &Value) -> Value {
 /// Returns a schedule that runs every minute.
 pub(crate) fn minutely() -> Value {
     schedule(&serde_json::json!([{"every": "1m"}]))
+}
+
+/// Names and values of request headers.
+type Headers<'a> = &'a [(&'a str, &'a str)];
+
+/// A response with its parsed body.
+#[derive(Debug, Clone)]
+pub(crate) struct Response {
+    pub(crate) status: StatusCode,
+    pub(crate) headers: axum::http::HeaderMap,
+    pub(crate) body: Value,
+    pub(crate) text: String,
+}
+
+impl Response {
+    /// Returns a header as text, or an empty text if it is missing.
+    pub(crate) fn header(&self, name: &str) -> &str {
+        self.headers.get(name).map_or("", |value| value.to_str().unwrap())
+    }
+
+    /// Returns status and code of a problem response.
+    pub(crate) fn problem(&self) -> (u16, &str) {
+        assert_eq!(self.header("content-type"), "application/problem+json", "{}", self.text);
+        (self.status.as_u16(), self.body["code"].as_str().unwrap())
+    }
+}
+
+impl Api {
+    /// Waits until the body of `path` meets the condition, and returns it.
+    pub(crate) async fn until(&self, path: &str, condition: impl Fn(&Value) -> bool) -> Value {
+        let deadline = std::time::Instant::now() + Duration::from_secs(20);
+        loop {
+            let response = self.get(path).await;
+            if condition(&response.body) {
+                return response.body;
+            }
+            assert!(std::time::Instant::now() < deadline, "{path} stays {}", response.text);
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    async fn execute(&self, request: Request<HttpBody>) -> Response {
+        let response = self.router.clone().oneshot(request).await.unwrap();
+        let (status, headers) = (response.status(), response.headers().clone());
+        assert!(headers.contains_key("campanile-applied-index"), "every response has the applied index");
+        let bytes = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        let text = String::from_utf8(bytes.to_vec()).unwrap();
+        Response { status, headers, body: serde_json::from_str(&text).unwrap_or_default(), text }
+    }
+
+    /// Sends a request with headers and a body. The body is JSON unless a header says otherwise.
+    pub(crate) async fn send(&self, method: &str, path: &str, headers: Headers<'_>, body: &str) -> Response {
+        let mut new = Request::builder().method(method).uri(path).header("content-type", "application/json");
+        let sent = new.headers_mut().unwrap();
+        for (name, value) in headers {
+            sent.insert(name.parse::<HeaderName>().unwrap(), value.parse().unwrap());
+        }
+        self.execute(new.body(HttpBody::from(body.to_owned())).unwrap()).await
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> Response {
+        self.send("GET", path, &[], "").await
+    }
+
+    pub(crate) async fn put(&self, path: &str, body: &Value) -> Response {
+        self.send("PUT", path, &[], &body.to_string()).await
+    }
+
+    pub(crate) async fn post(&self, path: &str, body: &Value) -> Response {
+        self.send("POST", path, &[], &body.to_string()).await
+    }
 }

@@ -96,7 +96,7 @@ async fn a_create_whose_reply_was_lost_does_not_conflict_with_itself() {
 
 #[tokio::test]
 async fn a_write_that_is_lost_repeatedly_returns_unknown_outcome() {
-    let api = Api::impatient();
+    let api = Api::with_short_timeouts();
     api.log.faults.inject(Fault::ProposalLost, 10_000);
     let response = api.put("/v1/schedules/a/b", &minutely()).await;
     assert_eq!(response.problem(), (504, "unknown_outcome"));
@@ -105,7 +105,7 @@ async fn a_write_that_is_lost_repeatedly_returns_unknown_outcome() {
 
 #[tokio::test]
 async fn a_lost_write_returns_unknown_outcome_if_the_node_is_busy_on_retry() {
-    let api = Api::impatient();
+    let api = Api::with_short_timeouts();
     api.log.faults.inject(Fault::Busy, 1);
     assert_eq!(api.put("/v1/schedules/a/b", &minutely()).await.problem(), (429, "rate_limited"));
     api.log.faults.inject(Fault::ProposalLost, 1);
@@ -115,7 +115,7 @@ async fn a_lost_write_returns_unknown_outcome_if_the_node_is_busy_on_retry() {
 
 #[tokio::test]
 async fn without_a_majority_the_missing_nodes_are_named() {
-    let leader = Api::impatient();
+    let leader = Api::with_short_timeouts();
     let follower = Api::follower_of(&leader);
     follower.node.disconnect();
     for (method, path) in [("PUT", "/v1/schedules/a/b"), ("GET", "/v1/schedules/a/b"), ("GET", "/v1/ledger")]
@@ -174,7 +174,7 @@ async fn a_new_leader_does_not_wait_for_the_unresponsive_previous_leader() {
 
 #[tokio::test]
 async fn a_leader_without_a_majority_rejects_writes_before_the_commit() {
-    let api = Api::impatient();
+    let api = Api::with_short_timeouts();
     api.node.disconnect();
     let response = api.put("/v1/schedules/a/b", &minutely()).await;
     assert_eq!(response.problem(), (503, "no_quorum"));
@@ -184,7 +184,7 @@ async fn a_leader_without_a_majority_rejects_writes_before_the_commit() {
 
 #[tokio::test]
 async fn a_forwarded_write_returns_unknown_outcome_if_the_leader_never_responds() {
-    let follower = Api::follower_of(&Api::impatient());
+    let follower = Api::follower_of(&Api::with_short_timeouts());
     follower.silence_leader();
     let response = follower.put("/v1/schedules/a/b", &minutely()).await;
     assert_eq!(response.problem(), (504, "unknown_outcome"));

@@ -1,4 +1,4 @@
-//! Every answer names the same hold: the status, the upcoming work, `explain` and the search for timers.
+//! Tests that every response names the same hold: the status, the upcoming work, `explain` and the search for timers.
 
 use campanile_core::time::Span;
 use serde_json::{Value, json};

@@ -19,12 +19,6 @@ fn value(api: &Api, series: &str) -> Option<f64> {
     page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
 }
 
-/// Creates the next firing of each schedule that runs every minute.
-fn fire(api: &Api) {
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
-}
-
 #[tokio::test]
 async fn the_last_success_of_a_schedule_and_the_results_of_a_namespace_are_metrics() {
     let api = Api::leader();
@@ -35,7 +29,7 @@ async fn the_last_success_of_a_schedule_and_the_results_of_a_namespace_are_metri
     assert_eq!(api.get("/v1/schedules/a/b").await.body["status"]["last_success_at"], json!(null));
 
     for result in [AttemptResult::Succeeded, AttemptResult::Refused, AttemptResult::Refused] {
-        fire(&api);
+        api.next_minute();
         api.log.work(result);
     }
     for (series, expected) in [
@@ -62,7 +56,7 @@ async fn a_queue_without_settings_has_its_depth_and_the_age_of_its_oldest_firing
             .map(|name| value(&api, &format!("campanile_queue_{name}{{queue=\"batch\"}}")))
     };
     assert_eq!(queue(), [Some(0.0); 3], "a schedule uses the queue");
-    fire(&api);
+    api.next_minute();
     api.log.pass(Span::from_secs(30));
     assert_eq!(queue(), [Some(1.0), Some(0.0), Some(30.0)]);
     let leased = api.post("/v1/queues/batch/lease", &json!({"worker": "w"})).await;

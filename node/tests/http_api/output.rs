@@ -13,7 +13,6 @@ use crate::http_api::fake::{Api, Response, minutely};
 
 const BYTES: [(&str, &str); 1] = [("content-type", "application/octet-stream")];
 
-/// A leased firing.
 struct Leased {
     id: String,
     firing: String,
@@ -90,9 +89,9 @@ async fn output_is_read_from_any_node_while_the_job_runs() {
 async fn the_first_and_the_last_64_kib_of_5_mb_are_shown_with_the_gap() {
     let (api, lease) = leased().await;
     let lines: String = (0..400_000).map(|line| format!("line {line:>6}\n")).collect();
-    for (place, part) in lines.as_bytes().chunks(256 * 1024).enumerate() {
+    for (index, part) in lines.as_bytes().chunks(256 * 1024).enumerate() {
         let text = std::str::from_utf8(part).unwrap();
-        let written = lease.write(&api, &format!("offset={}", place * 256 * 1024), text).await;
+        let written = lease.write(&api, &format!("offset={}", index * 256 * 1024), text).await;
         assert_eq!(written.status, 200, "{}", written.text);
     }
     let read = lease.read(&api, "").await;

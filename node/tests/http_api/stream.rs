@@ -22,10 +22,10 @@ struct Reader {
 
 impl Reader {
     async fn open(api: &Api, path: &str, headers: &[(&str, &str)]) -> Self {
-        Self::of(api.open(path, headers).await).await
+        Self::from_response(api.open(path, headers).await).await
     }
 
-    async fn of(response: Response) -> Self {
+    async fn from_response(response: Response) -> Self {
         assert_eq!(response.status(), 200);
         assert_eq!(response.headers()["content-type"], "text/event-stream");
         let mut reader = Self { body: response.into_body().into_data_stream(), text: String::new() };
@@ -110,13 +110,13 @@ async fn a_stream_sends_new_rows_and_can_be_resumed_after_any_row() {
 
     // The header of a reader that reconnects overrides the position in the URL. Any node can continue.
     let follower = Api::follower_of(&api);
-    for place in [0, 3, before.len() - 1, after.len() - 2] {
-        let id = after[place]["position"].as_str().unwrap();
+    for index in [0, 3, before.len() - 1, after.len() - 2] {
+        let id = after[index]["position"].as_str().unwrap();
         let headers = [("last-event-id", id)];
         let mut again = Reader::open(&follower, "/v1/ledger/stream?after=1.0", &headers).await;
-        assert_eq!(again.rows(after.len() - place - 1).await, after[place + 1..], "behind {id}");
+        assert_eq!(again.rows(after.len() - index - 1).await, after[index + 1..], "behind {id}");
         let mut named = Reader::open(&api, &format!("/v1/ledger/stream?after={id}"), &[]).await;
-        assert_eq!(named.rows(1).await, after[place + 1..place + 2]);
+        assert_eq!(named.rows(1).await, after[index + 1..index + 2]);
     }
 }
 

@@ -41,8 +41,8 @@ fn row_event(position: &str) -> StreamEvent {
 
 #[tokio::test]
 async fn a_client_that_loses_its_node_continues_after_the_last_row_at_another() {
-    let turn = AtomicUsize::new(0);
-    let node = Node::start(move |_| match turn.fetch_add(1, Ordering::SeqCst) {
+    let calls = AtomicUsize::new(0);
+    let node = Node::start(move |_| match calls.fetch_add(1, Ordering::SeqCst) {
         0 => events(&format!("retry: 1000\n\n{}{}id: 3.0", row("1.0"), row("2.0"))),
         1 => problem(429, "rate_limited", "full"),
         2 => events(": nothing new\n\nid: 4.0\nevent: at\ndata: {}\n\nevent: later\ndata: {}\n\n"),

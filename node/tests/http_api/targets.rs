@@ -65,12 +65,6 @@ impl Api {
         self.work(LeaseOps::settle(vec![item]));
     }
 
-    /// Advances the time to the next minute, and decides what is due.
-    fn next_minute(&self) {
-        self.log.pass(Span::from_secs(60));
-        self.log.tick();
-    }
-
     /// Returns the firings of a schedule, latest scheduled time first.
     async fn firings(&self, name: &str) -> Vec<Value> {
         let list = self.get(&format!("/v1/schedules/{name}/firings")).await;

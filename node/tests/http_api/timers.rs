@@ -199,10 +199,10 @@ async fn an_invalid_timer_is_refused_with_a_pointer_and_a_hint() {
         item["key"] = "k".into();
         let batch = json!({"set": [{"key": "valid", "delay": "1m"}, item]});
         let refusals = [(api.put(&path("k"), &body).await, ""), (api.post(TIMERS, &batch).await, "/set/1")];
-        for (refused, place) in refusals {
+        for (refused, prefix) in refusals {
             assert_eq!(refused.problem(), (422, code), "{pointer}: {}", refused.text);
             let error = &refused.body["errors"][0];
-            assert_eq!(error["pointer"], format!("{place}{pointer}"), "{}", refused.text);
+            assert_eq!(error["pointer"], format!("{prefix}{pointer}"), "{}", refused.text);
             assert!(!error["hint"].as_str().unwrap().is_empty(), "{}", refused.text);
         }
     }

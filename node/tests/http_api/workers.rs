@@ -23,12 +23,6 @@ async fn put(api: &Api, more: &Value) {
     assert_eq!(put.status, 201, "{}", put.text);
 }
 
-/// Lets a minute pass, and decides what is due.
-fn tick(api: &Api) {
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
-}
-
 /// Leases up to 9 firings.
 async fn lease(api: &Api, worker: &str, labels: Value) -> Vec<Value> {
     let body = json!({"worker": worker, "labels": labels, "max": 9});
@@ -42,7 +36,7 @@ async fn lease(api: &Api, worker: &str, labels: Value) -> Vec<Value> {
 async fn a_firing_waits_for_a_worker_with_its_labels() {
     let api = Api::leader();
     put(&api, &json!({"worker_labels": {"gpu": "yes"}})).await;
-    tick(&api);
+    api.next_minute();
     assert_eq!(lease(&api, "w1", json!({"gpu": "no"})).await.len(), 0);
     let explained = api.get("/v1/explain/a/b?at=2026-12-01T00:01:00Z").await;
     let text = explained.body["text"].as_str().unwrap();
@@ -55,7 +49,7 @@ async fn the_workers_of_all_nodes_are_listed_in_pages() {
     let leader = Api::leader();
     let follower = Api::follower_of(&leader);
     put(&leader, &json!({})).await;
-    tick(&leader);
+    leader.next_minute();
     assert_eq!(lease(&leader, "w1", json!({"gpu": "yes"})).await.len(), 1);
     lease(&follower, "w2", json!({})).await;
     let first = follower.get("/v1/workers?limit=1").await.body;
@@ -106,7 +100,7 @@ async fn every_worker_gets_a_firing_of_its_own_and_a_rerun_is_for_the_same_worke
     let api = Api::leader();
     put(&api, &json!({"deliver": "every_worker"})).await;
     update(&api, &["w1", "w2"], &[]);
-    tick(&api);
+    api.next_minute();
     assert_eq!(lease(&api, "w3", json!({})).await.len(), 0);
     let leased = lease(&api, "w2", json!({})).await;
     assert_eq!((leased.len(), &leased[0]["run"]), (1, &json!(1)));
@@ -126,7 +120,7 @@ async fn every_worker_gets_a_firing_of_its_own_and_a_rerun_is_for_the_same_worke
     assert_eq!(refused.problem(), (409, "conflict"), "{}", refused.text);
     let backfill = json!({"schedule": "a/b", "after": "2026-12-01T00:00:00Z"});
     assert_eq!(api.post("/v1/backfills", &backfill).await.problem(), (409, "conflict"));
-    tick(&api);
+    api.next_minute();
     let skipped = api.get("/v1/firings?state=skipped").await.body;
     assert_eq!(skipped["items"][0]["reason"], "no_worker");
 }

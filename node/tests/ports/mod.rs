@@ -1,7 +1,7 @@
-//! Ports that no other test gets. Several test programs of this crate include this module.
+//! Ports that no other test gets.
 //!
-//! The kernel can choose a released port again at once. So each port stays bound, without listening, until the process ends.
-#![allow(clippy::unwrap_used, dead_code)]
+//! The kernel can hand out a released port again immediately, so each port stays bound, without listening, until the
+//! process ends.
 
 use std::mem::ManuallyDrop;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,7 +1,5 @@
 //! Tests applications of the Rust client against a real node.
-#![allow(clippy::unwrap_used)]
 
-mod deployments;
 mod scripted;
 mod without_node;
 

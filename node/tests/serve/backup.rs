@@ -1,8 +1,6 @@
 //! Tests backups of a running node: only one at a time, and a stalled reader blocks the next one only while it is
 //! connected.
 
-#![allow(clippy::unwrap_used)]
-
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};

@@ -1,7 +1,5 @@
 //! Tests the configuration: its keys, the text of each error, and that secrets are never shown.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 use std::path::PathBuf;
 

@@ -1,7 +1,5 @@
 //! Tests the configuration of TLS, tokens, encrypted secrets and OpenID Connect: each error, and the warnings.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 
 use campanile_server::config::{ConfigErrors, LoadedConfig, ServeArgs, load_from};

@@ -1,7 +1,5 @@
 //! Tests the configuration of the client that signs users in.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 
 use campanile_server::config::{ConfigErrors, LoadedConfig, ServeArgs, load_from};

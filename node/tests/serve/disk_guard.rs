@@ -1,7 +1,5 @@
 //! Tests a node whose disk has less free space than it needs. Uses the real binary and the disk of this machine.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 use std::net::TcpStream;
 use std::process::Stdio;

@@ -1,29 +1,20 @@
 //! Tests a real node with a token and a cluster secret: which addresses it does not call, and that receivers get
 //! neither secret. Every address is on loopback, so a broken policy cannot reach another machine.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::ports::free_port;
 use tempfile::TempDir;
+
+use crate::ports::free_port;
+use crate::serve_support::campanile;
 
 const TOKEN: &str = "token-of-an-administrator";
 const SECRET: &str = "secret-between-the-nodes";
-
-fn campanile() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_campanile"));
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("CAMPANILE_")) {
-        command.env_remove(name);
-    }
-    command
-}
 
 /// A node that runs until it is dropped.
 struct Node {

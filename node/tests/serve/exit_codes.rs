@@ -1,7 +1,5 @@
 //! Tests that a node which cannot run exits with code 2 and one line that says what to do. Uses the real binary.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 use std::net::TcpListener;
 use std::process::{Command, Output};

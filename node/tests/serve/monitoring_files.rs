@@ -1,5 +1,4 @@
 //! Tests the files in `deploy/monitoring`: they can be parsed, and use only metrics that exist.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
 use std::path::Path;

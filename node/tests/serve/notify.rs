@@ -1,12 +1,8 @@
 //! Tests notifications with a real node, a mail server and a receiver for Slack messages.
 
-#![allow(clippy::unwrap_used)]
-
 mod configuration;
 mod health;
 mod mail_server;
-mod output;
-mod refusals;
 mod services;
 mod workers;
 
@@ -19,11 +15,12 @@ use tempfile::TempDir;
 
 use crate::cli_support::{Node as Receiver, json_response};
 use crate::ports::free_port;
-use crate::serve_support::{Running, campanile, config, serve};
+use crate::serve_support::{Running, campanile, config, send, serve};
 use mail_server::MailServer;
+use workers::until;
 
 /// The port of the node, its configuration, and everything that it calls.
-struct Setting {
+struct Fixture {
     api: u16,
     config: PathBuf,
     mail: MailServer,
@@ -32,7 +29,7 @@ struct Setting {
     _dir: TempDir,
 }
 
-impl Setting {
+impl Fixture {
     fn new() -> Self {
         let (dir, mail, api) = (TempDir::new().unwrap(), MailServer::start(), free_port());
         let receiver = Receiver::start(|request| match request.path.as_str() {
@@ -95,16 +92,16 @@ fn subject(message: &Value) -> &str {
 
 #[test]
 fn five_hundred_failures_are_one_message_with_the_last_lines() {
-    let setting = Setting::new();
-    let _node = setting.start(3);
-    setting.create_failing_job();
+    let fixture = Fixture::new();
+    let _node = fixture.start(3);
+    fixture.create_failing_job();
     // 500 scheduled times on the first of January.
     let range = ["--after", "2024-12-31T23:59:00Z", "--until", "2025-01-01T08:19:00Z"];
-    let backfill = setting.run(&[&["schedule", "backfill", "job"], range.as_slice()].concat());
+    let backfill = fixture.run(&[&["schedule", "backfill", "job"], range.as_slice()].concat());
     assert!(backfill.status.success(), "{backfill:?}");
-    setting.wait_for_messages();
+    fixture.wait_for_messages();
 
-    let (slack, mail) = (setting.slack(), setting.mail.received());
+    let (slack, mail) = (fixture.slack(), fixture.mail.received());
     assert_eq!((slack.len(), mail.len()), (1, 1), "{slack:#?} {mail:#?}");
     assert_eq!(subject(&slack[0]), "default/job failed 500 times: `HTTP status 400: \"no such table\"`");
     assert_eq!(mail[0].to, "<ops@example.com>");
@@ -124,45 +121,102 @@ fn five_hundred_failures_are_one_message_with_the_last_lines() {
 
 #[test]
 fn a_message_is_sent_after_the_node_was_killed_and_started_again() {
-    let setting = Setting::new();
-    let node = setting.start(1);
-    setting.create_failing_job();
-    let triggered = setting.run(&["schedule", "trigger", "job", "--wait"]);
+    let fixture = Fixture::new();
+    let node = fixture.start(1);
+    fixture.create_failing_job();
+    let triggered = fixture.run(&["schedule", "trigger", "job", "--wait"]);
     assert_eq!(triggered.status.code(), Some(8), "{triggered:?}");
     drop(node);
-    assert!(setting.slack().is_empty(), "the node still waits for more failures");
+    assert!(fixture.slack().is_empty(), "the node still waits for more failures");
 
-    let _node = setting.start(1);
-    setting.wait_for_messages();
-    assert_eq!(subject(&setting.slack()[0]), "default/job failed: `HTTP status 400: \"no such table\"`");
+    let _node = fixture.start(1);
+    fixture.wait_for_messages();
+    assert_eq!(subject(&fixture.slack()[0]), "default/job failed: `HTTP status 400: \"no such table\"`");
 }
 
 #[test]
 fn a_test_message_shows_the_result_of_each_channel() {
-    let setting = Setting::new();
-    let _node = setting.start(1);
-    let tested = setting.run(&["notify", "test", "-o", "json"]);
+    let fixture = Fixture::new();
+    let _node = fixture.start(1);
+    let tested = fixture.run(&["notify", "test", "-o", "json"]);
     assert!(tested.status.success(), "{tested:?}");
     let results: Value = serde_json::from_slice(&tested.stdout).unwrap();
     let result =
         |channel: &str, recipient: &str| json!({ "channel": channel, "recipient": recipient, "error": null });
     let items = [result("email", "ops@example.com"), result("slack", "127.0.0.1")];
     assert_eq!(results, json!({ "source": "cluster", "items": items }));
-    assert_eq!((setting.slack().len(), setting.mail.received().len()), (1, 1));
+    assert_eq!((fixture.slack().len(), fixture.mail.received().len()), (1, 1));
 }
 
 #[test]
 fn a_dismissal_is_audited_and_the_next_failure_alerts_again() {
-    let setting = Setting::new();
-    let _node = setting.start(100);
-    setting.create_failing_job();
-    let alerts = || setting.slack().iter().filter(|message| subject(message).contains("job failed")).count();
+    let fixture = Fixture::new();
+    let _node = fixture.start(100);
+    fixture.create_failing_job();
+    let alerts = || fixture.slack().iter().filter(|message| subject(message).contains("job failed")).count();
     for count in [1, 2] {
-        setting.run(&["schedule", "trigger", "job", "--wait"]);
-        workers::until(|| alerts() == count);
+        fixture.run(&["schedule", "trigger", "job", "--wait"]);
+        until(|| alerts() == count);
         // The cluster takes a moment to reach the newest format.
-        workers::until(|| setting.run(&["schedule", "dismiss", "job"]).status.success());
+        until(|| fixture.run(&["schedule", "dismiss", "job"]).status.success());
     }
-    let entries = setting.json_lines(&["audit", "ls"]);
+    let entries = fixture.json_lines(&["audit", "ls"]);
     assert_eq!(entries.iter().filter(|it| it["operation"] == "dismiss_failure").count(), 2, "{entries:#?}");
+}
+
+// A notification channel that refuses its alerts is a problem of the cluster.
+
+#[test]
+fn the_status_names_a_refusing_recipient_until_it_is_replaced() {
+    let fixture = Fixture::new();
+    let _node = fixture.start(100);
+    let status = || String::from_utf8(fixture.run(&["status"]).stdout).unwrap();
+    let notify = |path: &str| {
+        let url = format!("{}{path}", fixture.receiver.url());
+        until(|| fixture.run(&["notify", "put", "-n", "default", "--webhook", &url]).status.success());
+    };
+    notify("/gone");
+    fixture.create_failing_job();
+    fixture.run(&["schedule", "trigger", "job", "--wait"]);
+    until(|| status().contains("notifications by webhook"));
+
+    notify("/slack");
+    until(|| !status().contains("notifications by webhook"));
+}
+
+// The event `output` mails what a job prints, as cron does.
+
+#[test]
+fn a_successful_run_is_mailed_only_if_it_has_printed_something() {
+    let fixture = Fixture::new();
+    let _node = fixture.start(100);
+    let _worker = fixture.worker_with("w", &[]);
+    for (name, run) in
+        [("quiet", "exit 3"), ("dump", "echo 'pg_dump: error: no db' >&2 | gzip -c >/dev/null")]
+    {
+        let schedule = json!({
+            "specs": [],
+            "target": {"command": {"run": run, "success_codes": [3]}},
+            "notify": {"email": ["root@example.com"], "on": ["output", "failed"]},
+        });
+        let put =
+            || send(fixture.api, "PUT", &format!("/v1/schedules/default/{name}"), &schedule.to_string());
+        // The cluster takes a moment to reach the newest format.
+        until(|| put().contains("\"uid\""));
+        fixture.text(&["schedule", "trigger", name, "--wait"]);
+    }
+    until(|| !fixture.mail.received().is_empty());
+    let mails = fixture.mail.received();
+    assert_eq!((mails.len(), mails[0].to.as_str()), (1, "<root@example.com>"), "{mails:#?}");
+    for expected in ["Subject: Output of default/dump", "pg_dump: error: no db"] {
+        assert!(mails[0].text.contains(expected), "{expected} is not in\n{}", mails[0].text);
+    }
+}
+
+#[test]
+fn a_namespace_cannot_ask_for_the_output_of_all_its_jobs() {
+    let fixture = Fixture::new();
+    let _node = fixture.start(100);
+    let put = fixture.run(&["notify", "put", "-n", "shop", "--email", "a@example.com", "--on", "output"]);
+    assert!(!put.status.success() && String::from_utf8_lossy(&put.stderr).contains("output"), "{put:?}");
 }

@@ -3,8 +3,6 @@
 //! That commit's program wrote `prerelease.tar.gz`: a data directory, a backup, an export, and what the first step of the
 //! upgrade page saves.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 use std::path::Path;
 use std::process::Command;

@@ -1,8 +1,6 @@
 //! Tests a node with `secrets.key_file`: its backup does not contain a secret, but the secret signs webhooks. Uses the real
 //! binary.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

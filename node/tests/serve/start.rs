@@ -1,6 +1,4 @@
-//! Tests what a node answers while it starts, and a complete node with TLS. Uses the real binary.
-
-#![allow(clippy::unwrap_used)]
+//! Tests how a node responds while it starts, and a complete node with TLS. Uses the real binary.
 
 use std::fs;
 use std::net::TcpStream;

@@ -1,7 +1,5 @@
 //! Tests the API server with TLS: versions of HTTP, replaced certificates, clients without TLS, and client certificates.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::Arc;
 
 use axum::Router;

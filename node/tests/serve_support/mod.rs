@@ -1,5 +1,4 @@
 //! Runs the real binary as a node, with real ports and disks. The process ends with its test.
-#![allow(clippy::unwrap_used, dead_code, missing_docs, unreachable_pub)]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +10,7 @@ use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-pub fn campanile() -> Command {
+pub(crate) fn campanile() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_campanile"));
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("CAMPANILE_")) {
@@ -21,7 +20,7 @@ pub fn campanile() -> Command {
 }
 
 /// Writes the configuration of a node.
-pub fn config(dir: &Path, data: &Path, api: u16, peer: u16) -> PathBuf {
+pub(crate) fn config(dir: &Path, data: &Path, api: u16, peer: u16) -> PathBuf {
     let path = dir.join("node.toml");
     let text = format!(
         "data_dir = {data:?}\n[api]\nlisten = \"127.0.0.1:{api}\"\n[peer]\nlisten = \"127.0.0.1:{peer}\"\n",
@@ -31,7 +30,7 @@ pub fn config(dir: &Path, data: &Path, api: u16, peer: u16) -> PathBuf {
 }
 
 /// Writes the configuration of a node with TLS that also accepts connections without it. `ca.pem` has the CA certificate.
-pub fn tls_config(dir: &Path, data: &Path, api: u16, peer: u16) -> PathBuf {
+pub(crate) fn tls_config(dir: &Path, data: &Path, api: u16, peer: u16) -> PathBuf {
     TestCa::new("test CA").write_files(dir);
     let path = config(dir, data, api, peer);
     let text = fs::read_to_string(&path).unwrap();
@@ -43,30 +42,29 @@ pub fn tls_config(dir: &Path, data: &Path, api: u16, peer: u16) -> PathBuf {
     path
 }
 
-/// A certificate authority.
-pub struct TestCa(CertifiedIssuer<'static, KeyPair>);
+pub(crate) struct TestCa(CertifiedIssuer<'static, KeyPair>);
 
 impl TestCa {
-    pub fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let mut params = CertificateParams::new(Vec::<String>::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, name);
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
-    pub fn pem(&self) -> String {
+    pub(crate) fn pem(&self) -> String {
         self.0.pem()
     }
 
     /// Returns a certificate for loopback addresses, and its key.
-    pub fn issue(&self) -> (String, String) {
+    pub(crate) fn issue(&self) -> (String, String) {
         let params = CertificateParams::new(["localhost".to_owned(), "127.0.0.1".to_owned()]).unwrap();
         let key = KeyPair::generate().unwrap();
         (params.signed_by(&key, &*self.0).unwrap().pem(), key.serialize_pem())
     }
 
     /// Returns the settings of a server with a new certificate.
-    pub fn server_config(&self) -> std::sync::Arc<ServerConfig> {
+    pub(crate) fn server_config(&self) -> std::sync::Arc<ServerConfig> {
         let (certificate, key) = self.issue();
         let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
@@ -76,7 +74,7 @@ impl TestCa {
     }
 
     /// Writes `ca.pem`, and a new certificate as `node.pem` and `node-key.pem`.
-    pub fn write_files(&self, dir: &Path) {
+    pub(crate) fn write_files(&self, dir: &Path) {
         let (cert, key) = self.issue();
         for (name, text) in [("ca.pem", self.pem()), ("node.pem", cert), ("node-key.pem", key)] {
             fs::write(dir.join(name), text).unwrap();
@@ -84,7 +82,7 @@ impl TestCa {
     }
 
     /// Returns an HTTPS client that trusts only this authority.
-    pub fn client(&self) -> reqwest::ClientBuilder {
+    pub(crate) fn client(&self) -> reqwest::ClientBuilder {
         // An error means that a provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let certificate = reqwest::Certificate::from_pem(self.pem().as_bytes()).unwrap();
@@ -92,22 +90,22 @@ impl TestCa {
     }
 }
 
-pub fn serve(config: &Path) -> Command {
+pub(crate) fn serve(config: &Path) -> Command {
     let mut command = campanile();
     command.args(["serve", "--log", "warn", "--config"]).arg(config);
     command
 }
 
 /// A node that runs until it is dropped.
-pub struct Running(pub Child);
+pub(crate) struct Running(pub(crate) Child);
 
 impl Running {
-    pub fn start(config: &Path, api: u16) -> Self {
+    pub(crate) fn start(config: &Path, api: u16) -> Self {
         Self::spawn(serve(config), api)
     }
 
     /// Starts a node with this command line.
-    pub fn spawn(mut command: Command, api: u16) -> Self {
+    pub(crate) fn spawn(mut command: Command, api: u16) -> Self {
         let mut node = Self(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
         let deadline = Instant::now() + Duration::from_secs(60);
         while !is_ready(api) {
@@ -135,12 +133,12 @@ fn is_ready(api: u16) -> bool {
 }
 
 /// Returns the body of a response to a GET request.
-pub fn get(api: u16, path: &str) -> String {
+pub(crate) fn get(api: u16, path: &str) -> String {
     send(api, "GET", path, "")
 }
 
 /// Sends a request with a JSON body, and returns the body of the response.
-pub fn send(api: u16, method: &str, path: &str, body: &str) -> String {
+pub(crate) fn send(api: u16, method: &str, path: &str, body: &str) -> String {
     use std::io::{Read, Write};
     let mut stream = std::net::TcpStream::connect(("127.0.0.1", api)).unwrap();
     let headers = "host: localhost\r\nconnection: close\r\ncontent-type: application/json\r\n";

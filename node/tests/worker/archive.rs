@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
 
-use super::fake::Queue;
+use super::fake::{Queue, command};
 use super::node::Node;
 use super::process::{Process, lines, worker};
 use crate::cli_support::{Node as Service, ScriptedResponse};
@@ -15,10 +15,6 @@ use crate::cli_support::{Node as Service, ScriptedResponse};
 const FIRST: &str = "ns/name/2026-12-01T01-30-00Z-frg_1-attempt2.log";
 /// Writes more than the cluster keeps, without a newline at the end.
 const LONG: &str = "head -c 200000 /dev/zero | tr '\\0' x";
-
-fn command(line: &str) -> Value {
-    json!({"command": {"run": line}})
-}
 
 fn archive(directory: &Path) -> [&str; 2] {
     ["--output-archive", directory.to_str().unwrap()]

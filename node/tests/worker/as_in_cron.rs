@@ -2,15 +2,11 @@
 
 use std::process::Command;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::fake::Queue;
+use super::fake::{Queue, command};
 use super::node::Node;
 use super::process::{Held, Process, is_root, is_running, lines, processes, run_one, wait_for, worker};
-
-fn command(line: &str) -> Value {
-    json!({"command": {"run": line}})
-}
 
 #[test]
 fn a_background_process_finishes_before_the_firing_ends() {

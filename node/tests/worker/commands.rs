@@ -123,7 +123,7 @@ fn the_concurrency_option_limits_parallel_commands() {
     queue.wait("three leases", |state| (state.leases.len() == 3).then_some(()));
     fs::write(&go, "").unwrap();
     queue.settled(9);
-    assert_eq!(queue.change(|state| state.most_held), 3);
+    assert_eq!(queue.change(|state| state.max_held), 3);
 }
 
 #[test]

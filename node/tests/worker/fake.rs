@@ -36,7 +36,7 @@ pub(crate) struct State {
     /// The method, the path with the query, and the `User-Agent` of all requests.
     pub(crate) requests: Vec<(String, String, String)>,
     /// The highest number of leases that were held at the same time.
-    pub(crate) most_held: usize,
+    pub(crate) max_held: usize,
 }
 
 /// A firing that waits for a worker.
@@ -161,7 +161,6 @@ impl Queue {
         }
     }
 
-    /// Handles a heartbeat.
     pub(super) fn heartbeat(&self, id: &str, body: &Value) -> (u16, Value) {
         self.change(|state| {
             let Some(lease) = state.held(id) else { return lost() };
@@ -201,17 +200,17 @@ impl Queue {
 
 impl State {
     fn give(&mut self, queue: &str, body: &Value) -> Vec<Value> {
-        let most = usize::try_from(body["max"].as_u64().unwrap()).unwrap();
+        let max = usize::try_from(body["max"].as_u64().unwrap()).unwrap();
         let is_in_queue = |firing: &Firing| firing.fields["queue"].as_str().unwrap_or("batch") == queue;
         let mut firings = Vec::new();
-        while firings.len() < most
-            && let Some(place) = self.ready.iter().position(is_in_queue)
+        while firings.len() < max
+            && let Some(index) = self.ready.iter().position(is_in_queue)
         {
-            firings.extend(self.ready.remove(place));
+            firings.extend(self.ready.remove(index));
         }
         let given = firings.iter().map(|firing| self.grant(firing, parse_duration(&body["ttl"]))).collect();
         let held = self.leases.iter().filter(|lease| lease.is_held()).count();
-        self.most_held = self.most_held.max(held);
+        self.max_held = self.max_held.max(held);
         given
     }
 
@@ -275,4 +274,9 @@ fn instant(at: Instant) -> At {
 fn parse_duration(text: &Value) -> Duration {
     let span: Span = text.as_str().unwrap_or("0s").parse().unwrap();
     Duration::from_millis(span.as_millis())
+}
+
+/// Returns the fields of a lease that runs this shell command.
+pub(crate) fn command(line: &str) -> Value {
+    json!({"command": {"run": line}})
 }

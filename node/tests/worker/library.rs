@@ -39,10 +39,10 @@ pub(crate) async fn wait<T: Send + 'static>(
 async fn firings_run_in_parallel_and_each_is_settled_once() {
     let queue = Queue::with((0..40).map(Value::from));
     let node = Node::start(&queue);
-    let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let (running, max_running) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let stop = CancellationToken::new();
     let worker = worker(&[&node], Options { concurrency: 8, ..Options::new("batch", "test") });
-    let (now, peak) = (running.clone(), most.clone());
+    let (now, peak) = (running.clone(), max_running.clone());
     let run = worker.run(
         move |job: Job| {
             let (now, peak) = (now.clone(), peak.clone());
@@ -65,7 +65,7 @@ async fn firings_run_in_parallel_and_each_is_settled_once() {
     };
     let (totals, ()) = tokio::join!(run, all);
     assert_eq!(totals.unwrap(), WorkerStats { settled: 40, lost: 0 });
-    assert!(most.load(Ordering::SeqCst) <= 8);
+    assert!(max_running.load(Ordering::SeqCst) <= 8);
     let leases = queue.settled(40);
     let mut outputs: Vec<u32> = leases.iter().map(|lease| lease.output().parse().unwrap()).collect();
     outputs.sort_unstable();

@@ -12,8 +12,8 @@ use super::process::{Held, Process, is_running, lines, signal, wait_for, worker}
 
 /// Holds about 20 MB in the background: `tail` keeps a line until its end.
 const MEMORY: &str = "(head -c 20000000 /dev/zero; sleep 2) | tail -n 1 > /dev/null &";
-/// Uses the processor in short processes that have no parent.
-const PROCESSOR: &str = "while :; do (head -c 2000000 /dev/zero | cksum &) | cat > /dev/null; done";
+/// Uses CPU time in short processes that have no parent.
+const CPU: &str = "while :; do (head -c 2000000 /dev/zero | cksum &) | cat > /dev/null; done";
 
 /// Runs commands below and above their limits. No single process exceeds one. Each command begins with `first`.
 fn check_limits(first: &str, start: impl FnOnce(Command) -> Process) {
@@ -30,7 +30,7 @@ fn check_limits(first: &str, start: impl FnOnce(Command) -> Process) {
             "failed",
             memory,
         ),
-        (json!({"run": PROCESSOR, "max_cpu_time": "300ms"}), "failed", cpu_time),
+        (json!({"run": CPU, "max_cpu_time": "300ms"}), "failed", cpu_time),
         (json!({"run": "sleep 1", "max_cpu_time": "300ms"}), "succeeded", ""),
     ];
     let queue = Queue::default();
@@ -96,7 +96,7 @@ fn limits_also_work_in_a_cgroup() {
     check_limits("", |worker| cgroup.start(&worker));
 }
 
-/// `su` does that through `pam_systemd`.
+/// `su` moves a process to another cgroup through `pam_systemd`.
 #[test]
 fn limits_count_processes_that_have_left_the_cgroup() {
     let Some((cgroup, session)) = Delegated::new("left").zip(Delegated::new("session")) else {

@@ -66,7 +66,7 @@ fn output_before_a_deadline_or_a_lost_lease_is_reported() {
     queue.push_until(Value::Null, Duration::from_secs(4));
     let node = Node::start(&queue);
     let _process = Process::shell(&[&node], &["--ttl", "3s"], "echo hi; exec sleep 600");
-    let reported = |place: usize| queue.wait("a report", |state| state.leases.get(place)?.reported.clone());
+    let reported = |index: usize| queue.wait("a report", |state| state.leases.get(index)?.reported.clone());
     let at_deadline = reported(0);
     assert_eq!(
         (at_deadline["outcome"].as_str(), at_deadline["output"].as_str()),

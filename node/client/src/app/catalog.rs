@@ -39,7 +39,8 @@ impl Catalog {
         self.state().schedules.clone()
     }
 
-    /// Creates the tasks that the cluster does not have. Calls that have `missed` one at the same time share a request.
+    /// Creates the tasks that the cluster does not have. `missed` is when the caller sent the request that did not find
+    /// its task. A creation that began later is not repeated, so concurrent callers share one request.
     pub(super) async fn create_missing_tasks(
         &self,
         client: &Client,

@@ -33,7 +33,7 @@ pub struct Definition {
     /// Merge patches, in the order of the calls.
     patches: Vec<Value>,
     time_zone: Option<String>,
-    /// It is not a patch, because its `null` values must stay.
+    /// Kept apart from the patches, because a merge patch would remove its `null` values.
     payload: Option<Result<Value, String>>,
     former_names: Vec<String>,
     follows_task: bool,
@@ -141,7 +141,7 @@ impl Definition {
 
     /// Returns the schedule of a job.
     pub(super) fn into_job(self, name: &ScheduleName, queue: &str) -> Result<Value, Error> {
-        let fields = self.over(json!({ "target": { "queue": { "name": queue } } }), name, None)?;
+        let fields = self.merge_into(json!({ "target": { "queue": { "name": queue } } }), name, None)?;
         match fields.get("specs") {
             Some(_) => Ok(fields),
             None => Err(invalid(name, "has no time: use Definition::cron, every or at, or declare a task")),
@@ -164,7 +164,7 @@ impl Definition {
         };
         let former_names = self.former_names.drain(..).map(parse).collect::<Result<_, _>>()?;
         let base = json!({ "specs": [], "target": { "queue": { "name": queue } } });
-        let fields = self.over(base, name, Some(name.name()))?;
+        let fields = self.merge_into(base, name, Some(name.name()))?;
         match fields["specs"] == json!([]) {
             true => Ok((fields, former_names)),
             false => Err(invalid(name, "is a task with a time: use Definition::new, or declare a job")),
@@ -191,11 +191,11 @@ impl Definition {
             }
             self = Self { follows_task: false, ..self }.with_label(FOLLOWS.0, FOLLOWS.1);
         }
-        self.over(inherited, name, Some(task.name()))
+        self.merge_into(inherited, name, Some(task.name()))
     }
 
     /// Returns `fields` with these options, and with `handler` in the target.
-    fn over(self, fields: Value, name: &ScheduleName, handler: Option<&str>) -> Result<Value, Error> {
+    fn merge_into(self, fields: Value, name: &ScheduleName, handler: Option<&str>) -> Result<Value, Error> {
         if !self.former_names.is_empty() {
             return Err(invalid(name, "has former names, but is not a task: leave them out"));
         }

@@ -36,11 +36,11 @@ pub(super) struct Deployment {
     names: Vec<ScheduleName>,
     body: Value,
     /// `None` before the first claim. With `Current` and `Unsupported`, the schedules were applied.
-    standing: Option<Standing>,
+    state: Option<ClaimState>,
     /// True if it must apply again although it was current.
     is_outdated: bool,
     /// True if another deployment ran at the last claim. It may have kept schedules from being deleted, or created some.
-    was_beside_another: bool,
+    had_other_deployment: bool,
     /// When it has last compared its schedules with those of the newer deployment.
     compared_at: Option<Instant>,
     /// The random name of this process in its claims.
@@ -53,7 +53,7 @@ pub(super) struct Deployment {
 
 /// The response to a claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum ClaimState {
     Current,
     Superseded,
     /// The cluster is too old for deployments.
@@ -80,9 +80,9 @@ impl Deployment {
             id,
             names,
             body,
-            standing: None,
+            state: None,
             is_outdated: false,
-            was_beside_another: false,
+            had_other_deployment: false,
             compared_at: None,
             process: random_key()?,
             claimed_at: None,
@@ -93,9 +93,9 @@ impl Deployment {
     /// Makes the deployment current, and applies it.
     pub(super) async fn force(&self, client: &Client) -> Result<ApplyResponse, Error> {
         let until = Instant::now() + client.timeout();
-        let (standing, _) =
+        let (state, _) =
             read_claim(client.send_until(&self.claim_call(json!({ "force": true })), until).await)?;
-        self.conclude(client.send_until(&self.apply_call(standing), until).await)
+        self.conclude(client.send_until(&self.apply_call(state), until).await)
     }
 
     /// Claims that the deployment runs, and applies it if it has become current. Tries each node once.
@@ -103,25 +103,25 @@ impl Deployment {
     /// After its first success, the tasks exist.
     pub(super) async fn renew(&mut self, client: &Arc<Client>) -> Result<(), Error> {
         let claimed_before = self.claimed_at;
-        let (mut standing, is_alone) = self.claim(client).await?;
+        let (mut state, is_alone) = self.claim(client).await?;
         let was_silent = claimed_before.is_some_and(|at| at.elapsed() > MAX_SILENCE);
-        self.is_outdated |= was_silent || (is_alone && self.was_beside_another);
-        self.was_beside_another = !is_alone;
-        match (self.standing, standing) {
-            // One old node does not change what a new one has said.
-            (Some(_), Standing::Unsupported) => return Ok(()),
-            (Some(Standing::Current), Standing::Current) if !self.is_outdated => {}
-            (_, Standing::Superseded) => {}
-            _ => match self.conclude(client.try_once(&self.apply_call(standing)).await) {
+        self.is_outdated |= was_silent || (is_alone && self.had_other_deployment);
+        self.had_other_deployment = !is_alone;
+        match (self.state, state) {
+            // A node that is too old for deployments must not override what a newer node has responded.
+            (Some(_), ClaimState::Unsupported) => return Ok(()),
+            (Some(ClaimState::Current), ClaimState::Current) if !self.is_outdated => {}
+            (_, ClaimState::Superseded) => {}
+            _ => match self.conclude(client.try_once(&self.apply_call(state)).await) {
                 Ok(_) => (self.is_outdated, self.compared_at) = (false, None),
-                Err(error) if error.has_code("version_conflict") => standing = Standing::Superseded,
+                Err(error) if error.has_code("version_conflict") => state = ClaimState::Superseded,
                 Err(error) => return Err(error),
             },
         }
         let is_due = self.compared_at.is_none_or(|at| at.elapsed() > COMPARE_INTERVAL);
-        match (self.standing, standing) {
-            (None, Standing::Superseded) => self.apply_only("missing_tasks", client).await?,
-            (Some(Standing::Superseded), Standing::Superseded) if is_due => {
+        match (self.state, state) {
+            (None, ClaimState::Superseded) => self.apply_only("missing_tasks", client).await?,
+            (Some(ClaimState::Superseded), ClaimState::Superseded) if is_due => {
                 match self.apply_only("stopped", client).await {
                     Err(error) if error.is_retryable() => return Err(error),
                     // An old definition that has become invalid must not end a replica that works.
@@ -134,16 +134,16 @@ impl Deployment {
             }
             _ => {}
         }
-        if self.standing.replace(standing) != Some(standing) && standing == Standing::Superseded {
+        if self.state.replace(state) != Some(state) && state == ClaimState::Superseded {
             let application = self.application.name();
             tracing::info!(application, "a newer deployment runs: its definitions apply");
         }
         Ok(())
     }
 
-    /// Applies what a superseded deployment may.
+    /// Applies only `part` of the set, which is all that a superseded deployment may store.
     async fn apply_only(&self, part: &str, client: &Client) -> Result<(), Error> {
-        let call = self.apply_call(Standing::Superseded).query("only", part);
+        let call = self.apply_call(ClaimState::Superseded).query("only", part);
         match self.conclude(client.try_once(&call).await) {
             // Older nodes do not know the parameter.
             Err(error) if error.status() == Some(400) => Ok(()),
@@ -153,7 +153,7 @@ impl Deployment {
 
     /// Returns the time until the next claim.
     pub(super) fn interval(&self) -> Duration {
-        if self.standing == Some(Standing::Superseded) { SUPERSEDED_INTERVAL } else { CLAIM_INTERVAL }
+        if self.state == Some(ClaimState::Superseded) { SUPERSEDED_INTERVAL } else { CLAIM_INTERVAL }
     }
 
     /// Gives up the claim of this process. If that fails, the claim ends after 2 minutes.
@@ -169,7 +169,7 @@ impl Deployment {
     }
 
     /// Claims for this process, or without its name if the node is too old. See [`read_claim`].
-    async fn claim(&mut self, client: &Arc<Client>) -> Result<(Standing, bool), Error> {
+    async fn claim(&mut self, client: &Arc<Client>) -> Result<(ClaimState, bool), Error> {
         let (own, call) =
             (client.clone(), self.claim_call(json!({ "force": false, "process": self.process })));
         let claiming = AbortOnDropHandle::new(tokio::spawn(async move { own.try_once(&call).await }));
@@ -196,13 +196,13 @@ impl Deployment {
         ApiRequest::put(self.path(), body).raw()
     }
 
-    fn apply_call(&self, standing: Standing) -> ApiRequest {
+    fn apply_call(&self, state: ClaimState) -> ApiRequest {
         let deployment =
-            (standing != Standing::Unsupported).then(|| format!("{}/{}", self.application, self.id));
+            (state != ClaimState::Unsupported).then(|| format!("{}/{}", self.application, self.id));
         ApiRequest::post("/v1/apply", self.body.clone()).query_if("deployment", deployment).raw()
     }
 
-    /// Logs the result of an apply. Its errors name the schedules instead of their places in the set.
+    /// Logs the result of an apply. Its errors name the schedules instead of their indexes in the set.
     fn conclude(&self, response: Result<ApiResponse, Error>) -> Result<ApplyResponse, Error> {
         match response.and_then(|response| read::<ApplyResponse>(&response)) {
             Ok(applied) => {
@@ -241,22 +241,22 @@ impl Deployment {
     /// Replaces `/schedules/0` at the start of a text with the name of that schedule.
     fn with_name(&self, text: &str) -> String {
         let named = text.strip_prefix("/schedules/").and_then(|rest| {
-            let (place, rest) =
+            let (index, rest) =
                 rest.split_at(rest.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(rest.len()));
-            Some(format!("{}{rest}", self.names.get(place.parse::<usize>().ok()?)?))
+            Some(format!("{}{rest}", self.names.get(index.parse::<usize>().ok()?)?))
         });
         named.unwrap_or_else(|| text.to_owned())
     }
 }
 
-/// Returns the standing, and whether no other deployment of the application runs.
-fn read_claim(response: Result<ApiResponse, Error>) -> Result<(Standing, bool), Error> {
+/// Returns the state of the claim, and whether no other deployment of the application runs.
+fn read_claim(response: Result<ApiResponse, Error>) -> Result<(ClaimState, bool), Error> {
     match response.and_then(|response| read::<DeploymentStatus>(&response)) {
         Ok(status) => {
-            Ok((if status.current { Standing::Current } else { Standing::Superseded }, status.alone))
+            Ok((if status.current { ClaimState::Current } else { ClaimState::Superseded }, status.alone))
         }
         Err(error) if matches!(error.status(), Some(404 | 405)) || error.has_code("upgrade_required") => {
-            Ok((Standing::Unsupported, false))
+            Ok((ClaimState::Unsupported, false))
         }
         Err(error) => Err(error),
     }

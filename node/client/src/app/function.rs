@@ -16,7 +16,7 @@ use crate::worker::{Job, Outcome};
 pub struct Failure(Outcome);
 
 impl Failure {
-    /// The firing has failed for good, and is not tried again.
+    /// The firing has failed permanently, and is not tried again.
     #[must_use]
     pub fn permanent(error: impl Display) -> Self {
         Self(Outcome::failed(error.to_string()))
@@ -62,7 +62,7 @@ impl Function {
         T: Serialize,
     {
         Self::new(move |job: Job| {
-            // It is tried again: a replica of a newer deployment may be able to read it.
+            // A payload that cannot be read is retried, because a replica of a newer deployment may be able to read it.
             let running = job.payload().map(|payload| function(job, payload));
             async move { running.map_err(|error| format!("the function cannot read the payload: {error}"))?.await }
         })

@@ -50,7 +50,7 @@ pub struct Health {
     pub last_error: Option<String>,
 }
 
-/// What the health follows from.
+/// The shared state from which [`Health`] is computed.
 #[derive(Debug, Default)]
 pub(super) struct Status {
     /// Never `Unreachable`, which follows from `contact`.

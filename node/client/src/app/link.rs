@@ -1,4 +1,5 @@
-//! What an application, its tasks and its client for schedules share: the way to the cluster, and its formats.
+//! What an application, its tasks and its client for schedules share: the connection to the cluster, and the
+//! conversions to the types of the API.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -111,7 +112,7 @@ pub(super) fn schedule_name(namespace: &str, text: &str) -> Result<ScheduleName,
 }
 
 /// Writes and checks a payload. `null` means that of the schedule.
-pub(super) fn payload_of(payload: &impl Serialize) -> Result<Payload, Error> {
+pub(super) fn encode_payload(payload: &impl Serialize) -> Result<Payload, Error> {
     let text = serde_json::to_string(payload)
         .map_err(|error| Error::InvalidConfig(format!("the payload is not JSON: {error}")))?;
     check_payload(&text)

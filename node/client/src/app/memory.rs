@@ -58,7 +58,8 @@ impl Memory {
     /// Returns timers as a node does.
     pub(super) fn list(&self, schedule: &ScheduleName, prefix: &str) -> Vec<Box<RawValue>> {
         let state = self.state();
-        let found = state.timers.iter().filter(|((of, key), _)| of == schedule && key.starts_with(prefix));
+        let found =
+            state.timers.iter().filter(|((owner, key), _)| owner == schedule && key.starts_with(prefix));
         found.filter_map(|(_, timer)| to_raw_value(timer).ok()).collect()
     }
 
@@ -112,7 +113,8 @@ impl Memory {
 
 impl State {
     fn with_status(&self, name: &ScheduleName, mut fields: Value) -> Value {
-        let timers = self.timers.range((name.clone(), String::new())..).take_while(|((of, _), _)| of == name);
+        let timers =
+            self.timers.range((name.clone(), String::new())..).take_while(|((owner, _), _)| owner == name);
         fields["namespace"] = name.namespace().into();
         fields["name"] = name.name().into();
         fields["status"] = json!({ "state": "active", "next": [], "timers": timers.count() });

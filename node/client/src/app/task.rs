@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::link::{Backend, Link, payload_of, system_time, time_text};
+use super::link::{Backend, Link, encode_payload, system_time, time_text};
 use super::listing::Listing;
 use super::timer_queue::{Change, TimerQueue};
 use crate::lease::{parse, read};
@@ -120,7 +120,7 @@ impl<P: Serialize> Task<P> {
 
     fn timer(&self, request: Result<TimerRequest, Error>, payload: &P) -> SetTimer {
         let request = request.and_then(|mut request| {
-            request.payload = payload_of(payload)?;
+            request.payload = encode_payload(payload)?;
             Ok(request)
         });
         SetTimer {
@@ -192,7 +192,7 @@ impl<P: DeserializeOwned> Task<P> {
             }
         };
         let first = found.first().map(|timer| parse::<timer::Timer>(timer.get())).transpose()?;
-        first.filter(|timer| timer.key == key).map(Timer::of).transpose()
+        first.filter(|timer| timer.key == key).map(Timer::from_response).transpose()
     }
 
     /// Returns the waiting timers whose keys start with `prefix`, in the order of their keys.
@@ -204,7 +204,7 @@ impl<P: DeserializeOwned> Task<P> {
                 (Vec::new(), Some(call.query_if("prefix", Some(prefix).filter(|prefix| !prefix.is_empty()))))
             }
         };
-        Listing::new(self.queue.link.clone(), first, call, |text| Timer::of(parse(text)?))
+        Listing::new(self.queue.link.clone(), first, call, |text| Timer::from_response(parse(text)?))
     }
 }
 
@@ -221,7 +221,7 @@ impl<P> fmt::Debug for Task<P> {
 }
 
 impl<P: DeserializeOwned> Timer<P> {
-    fn of(timer::Timer { key, at, payload, .. }: timer::Timer) -> Result<Self, Error> {
+    fn from_response(timer::Timer { key, at, payload, .. }: timer::Timer) -> Result<Self, Error> {
         let payload = (!payload.0.is_empty()).then(|| serde_json::from_str(&payload.0)).transpose();
         let payload = payload.map_err(|error| {
             Error::InvalidConfig(format!(

@@ -36,7 +36,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::App;
-use super::link::{Backend, payload_of, schedule_name, system_time, time_text};
+use super::link::{Backend, encode_payload, schedule_name, system_time, time_text};
 use super::memory::Memory;
 use super::task::Task;
 use crate::Error;
@@ -136,7 +136,7 @@ impl TestApp {
     /// # Errors
     /// Fails if the task has no function, or the payload is invalid.
     pub async fn run<P: Serialize>(&self, task: &Task<P>, payload: &P) -> Result<Run, Error> {
-        self.fire(task.schedule(), "manual", None, payload_of(payload)?).await
+        self.fire(task.schedule(), "manual", None, encode_payload(payload)?).await
     }
 
     /// Runs a job or a created schedule once, with the payload of its definition.

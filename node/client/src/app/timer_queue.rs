@@ -24,7 +24,7 @@ const MAX_BYTES: usize = 60_000;
 const TIMER_BYTES: usize = 40;
 /// Maximum number of requests in flight.
 const SENDERS: usize = 4;
-/// Maximum number of calls in the queue. Further ones wait for room.
+/// Maximum number of calls in the queue. Further ones wait for a permit.
 const MAX_CALLS: usize = 10_000;
 /// How long a call waits beyond its deadline, so that it gets the error of its request.
 const LAST_RESPONSE: Duration = Duration::from_millis(500);
@@ -65,8 +65,8 @@ impl Change {
 struct Call {
     change: Change,
     until: Instant,
-    answer: oneshot::Sender<Result<bool, Error>>,
-    _room: OwnedSemaphorePermit,
+    reply: oneshot::Sender<Result<bool, Error>>,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// The changes to the timers of one schedule that are not committed yet.
@@ -74,7 +74,7 @@ struct Call {
 pub(super) struct TimerQueue {
     pub(super) link: Arc<Link>,
     pub(super) schedule: ScheduleName,
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     state: Mutex<State>,
 }
 
@@ -88,7 +88,7 @@ struct State {
 
 impl TimerQueue {
     pub(super) fn new(link: Arc<Link>, schedule: ScheduleName) -> Self {
-        Self { link, schedule, room: Arc::new(Semaphore::new(MAX_CALLS)), state: Mutex::default() }
+        Self { link, schedule, permits: Arc::new(Semaphore::new(MAX_CALLS)), state: Mutex::default() }
     }
 
     pub(super) fn path(&self) -> String {
@@ -107,11 +107,11 @@ impl TimerQueue {
         }
         let timed_out = |may_have_acted| Error::TimedOut { may_have_acted, tried: Vec::new() };
         let until = self.link.ready(timeout).await?;
-        let room = timeout_at(until, self.room.clone().acquire_owned()).await.ok().and_then(Result::ok);
-        let (answer, answered) = oneshot::channel();
-        self.push(Call { change, until, answer, _room: room.ok_or_else(|| timed_out(false))? });
-        let answered = timeout_at(until + LAST_RESPONSE, answered).await.ok().and_then(Result::ok);
-        answered.unwrap_or_else(|| Err(timed_out(true)))
+        let permit = timeout_at(until, self.permits.clone().acquire_owned()).await.ok().and_then(Result::ok);
+        let (reply, replied) = oneshot::channel();
+        self.push(Call { change, until, reply, _permit: permit.ok_or_else(|| timed_out(false))? });
+        let replied = timeout_at(until + LAST_RESPONSE, replied).await.ok().and_then(Result::ok);
+        replied.unwrap_or_else(|| Err(timed_out(true)))
     }
 
     fn push(self: &Arc<Self>, call: Call) {
@@ -124,7 +124,7 @@ impl TimerQueue {
         }
     }
 
-    /// Sends the calls, and answers each. One that the node refuses does not fail the others.
+    /// Sends the calls, and replies to each. One that the node refuses does not fail the others.
     async fn send(&self, calls: Vec<Call>) {
         let mut parts = vec![calls];
         while let Some(mut calls) = parts.pop() {
@@ -136,18 +136,18 @@ impl TimerQueue {
                     let second = calls.split_off(calls.len() / 2);
                     parts.extend([second, calls]);
                 }
-                // A cancellation needs no room.
+                // The limit on timers does not apply to cancellations, so send them separately.
                 Err(error) if error.has_code("too_many_timers") && (1..calls.len()).contains(&sets) => {
                     let (sets, cancels) =
                         calls.into_iter().partition(|call| call.change.cancelled().is_none());
                     parts.extend([sets, cancels]);
                 }
                 _ => {
-                    for Call { change, answer, .. } in calls {
+                    for Call { change, reply, .. } in calls {
                         let cancelled = |existed: &HashSet<_>| {
                             change.cancelled().is_some_and(|key| existed.contains(key))
                         };
-                        let _ = answer.send(result.as_ref().map(cancelled).map_err(Error::clone));
+                        let _ = reply.send(result.as_ref().map(cancelled).map_err(Error::clone));
                     }
                 }
             }
@@ -197,31 +197,32 @@ impl TimerQueue {
 impl State {
     /// Removes the calls of the next request from the queue, and marks their keys as busy.
     fn take(&mut self) -> Vec<Call> {
-        let (mut taken, mut passed, mut passed_keys) = (Vec::new(), VecDeque::new(), HashSet::new());
+        let (mut taken, mut skipped, mut skipped_keys) = (Vec::new(), VecDeque::new(), HashSet::new());
         let (mut timers, mut bytes) = (0, 0);
         while let Some(call) = self.waiting.pop_front() {
-            if call.answer.is_closed() {
+            if call.reply.is_closed() {
                 continue;
             }
-            if call.change.keys().any(|key| self.busy.contains(key) || passed_keys.contains(key)) {
-                passed_keys.extend(call.change.keys().cloned());
-                passed.push_back(call);
+            if call.change.keys().any(|key| self.busy.contains(key) || skipped_keys.contains(key)) {
+                skipped_keys.extend(call.change.keys().cloned());
+                skipped.push_back(call);
                 continue;
             }
             (timers, bytes) = (timers + call.change.keys().count(), bytes + call.change.bytes());
             if !taken.is_empty() && (timers > MAX_TIMERS || bytes > MAX_BYTES) {
-                passed.push_back(call);
+                skipped.push_back(call);
                 break;
             }
             self.busy.extend(call.change.keys().cloned());
             taken.push(call);
         }
-        passed.into_iter().rev().for_each(|call| self.waiting.push_front(call));
+        skipped.into_iter().rev().for_each(|call| self.waiting.push_front(call));
         taken
     }
 }
 
-/// Sends requests until no call can be taken. It frees its keys and its place also if its runtime ends.
+/// Sends requests until no call is ready. It releases its keys and its sender slot on drop, so that they are not lost
+/// when its runtime shuts down.
 struct Sender {
     queue: Arc<TimerQueue>,
     keys: Vec<String>,

@@ -116,16 +116,16 @@ fn workers(app: &App) -> Result<Vec<Worker>, Error> {
 
 /// Claims and applies a deployment, and retries as long as waiting can help.
 async fn renew(deployment: &mut Deployment, client: &Arc<Client>, contact: &Contact) -> Result<(), Error> {
-    let mut waits = Backoff::default();
+    let mut backoff = Backoff::default();
     loop {
         let result = deployment.renew(client).await;
         contact.record(result.as_ref().err());
         match result {
             Err(error) if error.is_retryable() || error.has_code("upgrade_required") => {
-                if !waits.has_waited() {
+                if !backoff.has_waited() {
                     tracing::warn!(error = describe(&error), "waiting for the cluster");
                 }
-                sleep(waits.next()).await;
+                sleep(backoff.next()).await;
             }
             result => return result,
         }
@@ -142,7 +142,7 @@ async fn keep_claiming(
     loop {
         sleep(deployment.interval()).await;
         match renew(deployment, client, contact).await {
-            // The workers know whether a new token can still come.
+            // A rejected token is left to the workers, which know whether its file can still get a new one.
             Err(error) if error.status() != Some(401) => return error,
             _ => {}
         }
@@ -171,7 +171,7 @@ async fn keep_checking(link: &Link, client: &Client) -> Infallible {
 struct Dispatcher {
     link: Arc<Link>,
     functions: BTreeMap<String, Function>,
-    /// Cancelled when the shutdown has had its time.
+    /// Cancelled when `drain_within` has passed, to drop the functions that still run.
     dropping: CancellationToken,
 }
 

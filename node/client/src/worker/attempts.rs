@@ -29,7 +29,7 @@ struct State {
 struct Open {
     firing: String,
     attempt: u32,
-    takes_place: bool,
+    takes_slot: bool,
 }
 
 /// One attempt in the list. It leaves the list when this is dropped.
@@ -42,14 +42,14 @@ pub struct Entry {
 }
 
 impl Attempts {
-    /// Adds an attempt. With `takes_place`, it counts for the concurrency of the worker.
+    /// Adds an attempt. With `takes_slot`, it counts for the concurrency of the worker.
     #[must_use]
-    pub fn enter(&self, firing: &str, attempt: u32, takes_place: bool) -> Entry {
+    pub fn enter(&self, firing: &str, attempt: u32, takes_slot: bool) -> Entry {
         let mut key = 0;
         self.0.send_modify(|state| {
             key = state.next_key;
             state.next_key += 1;
-            state.open.insert(key, Open { firing: firing.to_owned(), attempt, takes_place });
+            state.open.insert(key, Open { firing: firing.to_owned(), attempt, takes_slot });
         });
         Entry { attempts: self.clone(), key, firing: firing.to_owned(), attempt }
     }
@@ -57,7 +57,7 @@ impl Attempts {
     /// Waits until at least `minimum` of `slots` are free, and returns how many are.
     pub(super) async fn free(&self, slots: usize, minimum: usize) -> usize {
         self.wait(|state| {
-            let taken = state.open.values().filter(|open| open.takes_place).count();
+            let taken = state.open.values().filter(|open| open.takes_slot).count();
             slots.checked_sub(taken).filter(|free| *free >= minimum)
         })
         .await

@@ -1,7 +1,7 @@
-//! Reports outcomes that are ready together in one request, which also leases firings for their places.
+//! Reports outcomes that are ready together in one request, which also leases firings for their slots.
 //!
-//! A batch asks for one lease for each report, and a job hands its place to that lease. The poller never counts
-//! these places as free, so the worker takes no lease without room. If a batch fails, each job reports alone.
+//! A batch asks for one lease for each report, and a job hands its slot to that lease. The poller never counts these
+//! slots as free, so the worker never takes a lease that it cannot start. If a batch fails, each job reports alone.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ const MAX_TEXT: usize = 150 * 1024;
 /// The end of a job.
 pub(super) struct Ended {
     pub(super) result: JobResult,
-    /// The lease that takes its place.
+    /// The lease that takes over its slot.
     pub(super) next: Option<(Grant, Entry)>,
 }
 
@@ -53,10 +53,10 @@ struct Waiting {
     firing: String,
     since: Instant,
     /// Dropped if the job must report alone.
-    answer: oneshot::Sender<Answer>,
+    reply: oneshot::Sender<Reply>,
 }
 
-struct Answer {
+struct Reply {
     /// The error says why the lease is lost. `None` if the response does not mention the report.
     result: Option<Result<SettleResponse, String>>,
     next: Option<(Grant, Entry)>,
@@ -77,23 +77,24 @@ impl Reporter {
         if !holder.prepare_report(outcome).await {
             return JobResult::Lost.into();
         }
-        let of = Attempt::from(holder.job().leased());
-        let (result, next) = self.send(&of, outcome).await.map_or((None, None), |got| (got.result, got.next));
+        let attempt = Attempt::from(holder.job().leased());
+        let (result, next) =
+            self.send(&attempt, outcome).await.map_or((None, None), |got| (got.result, got.next));
         let result = match result {
-            Some(result) => conclude(&of, outcome, result),
+            Some(result) => conclude(&attempt, outcome, result),
             None => holder.deliver(outcome).await,
         };
         Ended { result, next }
     }
 
-    async fn send(&self, of: &Attempt, outcome: &Outcome) -> Option<Answer> {
-        let report = LeaseReport { lease: of.lease.parse().ok()?, result: outcome.request().clone() };
-        let (answer, answered) = oneshot::channel();
+    async fn send(&self, attempt: &Attempt, outcome: &Outcome) -> Option<Reply> {
+        let report = LeaseReport { lease: attempt.lease.parse().ok()?, result: outcome.request().clone() };
+        let (reply, replied) = oneshot::channel();
         self.0
-            .send(Waiting { report, firing: of.firing.clone(), since: Instant::now(), answer })
+            .send(Waiting { report, firing: attempt.firing.clone(), since: Instant::now(), reply })
             .await
             .ok()?;
-        answered.await.ok()
+        replied.await.ok()
     }
 }
 
@@ -135,7 +136,7 @@ impl Sender {
         let Poller { client, options, attempts, .. } = &*self.poller;
         let mut batch = SettleBatch::default();
         batch.reports = reports.iter().map(|waiting| waiting.report.clone()).collect();
-        batch.lease = self.may_lease().then(|| self.poller.order(reports.len(), Duration::ZERO));
+        batch.lease = self.may_lease().then(|| self.poller.lease_request(reports.len(), Duration::ZERO));
         let Ok(call) = client.batch_call(&options.queue, &batch) else { return };
         let (call, sent) = (self.poller.with_selection(call), Instant::now());
         let response = tokio::select! {
@@ -148,16 +149,16 @@ impl Sender {
         let mut settled: HashMap<_, _> =
             settled.into_iter().map(|settled| ((settled.firing.clone(), settled.attempt), settled)).collect();
         let (mut leases, received) = (leases.into_iter(), Instant::now());
-        for Waiting { report, firing, answer, .. } in reports {
+        for Waiting { report, firing, reply, .. } in reports {
             let lost = || lost.iter().find(|lost| lost.lease.parse() == Ok(report.lease));
             let result = settled.remove(&(firing, report.lease.attempt.0)).map(Ok);
             let result = result.or_else(|| lost().map(|lost| Err(lost.detail.clone())));
-            // The new entry exists before the old one ends, so the place is never free.
+            // The new entry exists before the old one ends, so the poller never sees the slot as free.
             let next = leases.next().map(|leased| {
                 let entry = attempts.enter(&leased.firing, leased.attempt, true);
                 (Grant { leased: Arc::new(leased), ttl: options.ttl, sent, received }, entry)
             });
-            let _ = answer.send(Answer { result, next });
+            let _ = reply.send(Reply { result, next });
         }
     }
 
@@ -169,10 +170,10 @@ impl Sender {
     async fn repeat(
         &self,
         mut call: ApiRequest,
-        has_order: bool,
+        asks_for_leases: bool,
         until: Instant,
     ) -> Option<SettleBatchResult> {
-        let (client, mut waits, mut limit) = (&self.poller.client, Backoff::default(), FIRST_TIMEOUT);
+        let (client, mut backoff, mut limit) = (&self.poller.client, Backoff::default(), FIRST_TIMEOUT);
         loop {
             limit = limit.min(client.rpc_timeout());
             call = call.attempt_timeout(limit);
@@ -190,15 +191,15 @@ impl Sender {
                 "batch of reports failed"
             );
             if !error.is_retryable() {
-                if !self.poller.leaves_out_rejected(&call, &error) {
+                if !self.poller.drop_rejected_parameter(&call, &error) {
                     self.batches.set_rejected();
                 }
                 return None;
             }
             self.poller.contact.record(Some(&error));
             limit *= 2;
-            sleep(waits.next()).await;
-            if Instant::now() >= until || (has_order && !self.may_lease()) {
+            sleep(backoff.next()).await;
+            if Instant::now() >= until || (asks_for_leases && !self.may_lease()) {
                 return None;
             }
         }

@@ -1,22 +1,23 @@
-//! The input and the result of a job handler.
+//! The input and the result of a job handler, and a writer that sends its ordinary logging to its output.
 
 use std::fmt::Display;
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
-
-use super::{JobOutput, span};
-use crate::{Client, Error};
 use campanile_api::lease::{
     LeasedFiring, MAX_CHECKPOINT_BYTES, MAX_RETRY_AFTER, SettleOutcome, SettleRequest, tail,
 };
 use campanile_api::output::last_lines;
 use campanile_api::payload::Payload;
 use campanile_api::time::DurationText;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use super::{JobOutput, span};
+use crate::{Client, Error};
 
 /// Reasons to cancel a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +64,7 @@ pub struct Job {
     leased: Arc<LeasedFiring>,
     stop: watch::Receiver<Option<StopReason>>,
     /// True after the handler has learned that it must stop.
-    was_told: Arc<AtomicBool>,
+    stop_observed: Arc<AtomicBool>,
     output: JobOutput,
     checkpoint: Arc<Mutex<Payload>>,
     /// `None` in a test without a cluster.
@@ -77,7 +78,7 @@ impl Job {
         client: Option<Arc<Client>>,
     ) -> Self {
         let checkpoint = Arc::new(Mutex::new(leased.checkpoint.clone()));
-        Self { leased, stop, was_told: Arc::default(), output: JobOutput::default(), checkpoint, client }
+        Self { leased, stop, stop_observed: Arc::default(), output: JobOutput::default(), checkpoint, client }
     }
 
     /// Returns the job whose handler calls this. Tasks and threads that the handler spawns have none.
@@ -165,13 +166,13 @@ impl Job {
     #[must_use]
     pub fn stop(&self) -> Option<StopReason> {
         let reason = *self.stop.borrow();
-        self.was_told.fetch_or(reason.is_some(), Ordering::Relaxed);
+        self.stop_observed.fetch_or(reason.is_some(), Ordering::Relaxed);
         reason
     }
 
     /// Returns the reason to stop, if the handler knows of one. Otherwise it has done all its work.
     pub(super) fn known_stop(&self) -> Option<StopReason> {
-        self.stop.borrow().filter(|_| self.was_told.load(Ordering::Relaxed))
+        self.stop.borrow().filter(|_| self.stop_observed.load(Ordering::Relaxed))
     }
 
     /// Waits until the job must stop. Can be dropped and called again.
@@ -182,7 +183,7 @@ impl Job {
         let reason = stop.wait_for(Option::is_some).await.ok().and_then(|reason| *reason);
         match reason {
             Some(reason) => {
-                self.was_told.store(true, Ordering::Relaxed);
+                self.stop_observed.store(true, Ordering::Relaxed);
                 reason
             }
             // The sender is gone: the job has ended, and this is a clone that still exists.
@@ -212,7 +213,7 @@ impl Outcome {
         Self::new(SettleOutcome::Succeeded, String::new())
     }
 
-    /// The job failed for good and is not retried.
+    /// The job failed permanently and is not retried.
     #[must_use]
     pub fn failed(error: impl Into<String>) -> Self {
         Self::new(SettleOutcome::Failed, error.into())
@@ -313,5 +314,54 @@ fn bounded(text: String) -> String {
     match tail(&text) {
         end if end.len() == text.len() => text,
         end => end.to_owned(),
+    }
+}
+
+/// Writes to the output of [`Job::current`]. Outside of a job, it discards everything.
+///
+/// Give it to a logger. With `tracing-subscriber`, it can be one layer beside the others:
+///
+/// ```
+/// use campanile_client::app::{Definition, testing::TestApp};
+/// use campanile_client::worker::LogWriter;
+/// use tracing_subscriber::prelude::*;
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), campanile_client::Error> {
+/// tracing_subscriber::registry()
+///     .with(tracing_subscriber::fmt::layer().with_ansi(false).with_writer(LogWriter::new))
+///     .init();
+///
+/// let mut test = TestApp::new("shop", std::time::UNIX_EPOCH);
+/// let greet = test.app().task("greet", Definition::new(), async |_job, name: String| {
+///     tracing::info!("hello, {name}");
+///     Ok(())
+/// })?;
+/// assert!(test.run(&greet, &"Ada".to_owned()).await?.output.contains("hello, Ada"));
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct LogWriter;
+
+impl LogWriter {
+    /// Returns the writer.
+    #[must_use]
+    pub const fn new() -> Self {
+        Self
+    }
+}
+
+impl io::Write for LogWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if let Some(job) = Job::current() {
+            job.output().write(bytes);
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }

@@ -27,7 +27,7 @@ pub struct Grant {
 }
 
 /// Longer than any lease or deadline, and small enough to add to any `Instant`.
-const AGES: Duration = Duration::from_secs(366 * 86_400);
+const FAR_FUTURE: Duration = Duration::from_secs(366 * 86_400);
 /// Maximum time by which exclusive work ends before its lease.
 const MARGIN: Duration = Duration::from_secs(1);
 
@@ -39,7 +39,8 @@ pub(super) struct LeaseTimer {
     deadline: Instant,
     /// Time from the start to the deadline.
     time_limit: Duration,
-    /// The time that exclusive work would like to have for stopping. `None` if the work may outlive its lease.
+    /// The grace period of exclusive work, which must have stopped before its lease ends. `None` if the work may
+    /// outlive its lease.
     grace: Option<Duration>,
     next_heartbeat: Instant,
     /// The job can start until then. Later, it could be cancelled before it has done anything.
@@ -94,7 +95,7 @@ impl LeaseTimer {
 
     /// Returns the time at which the work must have ended without another heartbeat. Only exclusive work has one.
     pub(super) fn kill_at(&self) -> Instant {
-        self.notice().map_or(self.deadline + AGES, |notice| self.before_end(MARGIN.min(notice / 4)))
+        self.notice().map_or(self.deadline + FAR_FUTURE, |notice| self.before_end(MARGIN.min(notice / 4)))
     }
 
     /// Returns how long before the end exclusive work is told to stop. It takes at most a quarter of a lease, or a
@@ -139,7 +140,7 @@ impl LeaseTimer {
 }
 
 fn between(earlier: Timestamp, later: Timestamp) -> Duration {
-    Duration::from_millis(later.since(earlier).as_millis()).min(AGES)
+    Duration::from_millis(later.since(earlier).as_millis()).min(FAR_FUTURE)
 }
 
 #[cfg(test)]
@@ -196,7 +197,7 @@ mod tests {
         leased.may_outlive_lease = true;
         let free = timer(&leased, TTL, sent, sent);
         assert_eq!((free.stop_at() - sent, free.reason()), (3600 * SECOND, StopReason::Deadline));
-        assert!(free.kill_at() > sent + AGES);
+        assert!(free.kill_at() > sent + FAR_FUTURE);
     }
 
     #[test]

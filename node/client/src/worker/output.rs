@@ -19,7 +19,7 @@ use campanile_api::output::{OutputBuffer, OutputPart};
 /// Time from the first new output to its upload.
 const UPLOAD_DELAY: Duration = Duration::from_millis(500);
 /// Maximum time for one upload with all its tries.
-const MAX_TRIES: Duration = Duration::from_secs(10);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of requests before the uploader waits. Two are usual: one for the start, one for the end.
 const MAX_REQUESTS: usize = 8;
 
@@ -125,13 +125,13 @@ struct Uploader {
 impl Uploader {
     /// Uploads new output until everything that was written before `job_ended` is uploaded.
     async fn run(mut self, job_ended: CancellationToken) {
-        let mut waits = Backoff::default();
+        let mut backoff = Backoff::default();
         loop {
             let is_last = job_ended.is_cancelled();
             match self.upload_new().await {
                 Ok(()) if is_last => return,
                 Ok(()) => {
-                    waits = Backoff::default();
+                    backoff = Backoff::default();
                     tokio::select! {
                         biased;
                         () = job_ended.cancelled() => {}
@@ -141,9 +141,9 @@ impl Uploader {
                         }
                     }
                 }
-                // The file of a rejected token can get a new one.
+                // A rejected token is retried too, because its file may get a new one.
                 Err(error) if error.is_retryable() || error.status() == Some(401) => {
-                    sleep(waits.next()).await
+                    sleep(backoff.next()).await
                 }
                 Err(error) => {
                     // If the lease is lost, the report of the outcome says so.
@@ -158,7 +158,7 @@ impl Uploader {
     }
 
     async fn upload_new(&mut self) -> Result<(), Error> {
-        // What the node has, as far as this call knows.
+        // The offset up to which the node has confirmed the output during this call.
         let mut stored = None;
         for _ in 0..MAX_REQUESTS {
             let Some(part) = self.output.next_part(self.next) else { return Ok(()) };
@@ -169,7 +169,7 @@ impl Uploader {
                 true => OutputPart { offset: self.next, bytes: Vec::new() },
                 false => part,
             };
-            let until = Instant::now() + MAX_TRIES;
+            let until = Instant::now() + UPLOAD_TIMEOUT;
             let skip = part.offset > self.next;
             let progress = self.client.write_output(&self.leased.lease, part, skip, until.into_std()).await?;
             self.next = progress.next;

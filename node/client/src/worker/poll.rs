@@ -25,19 +25,19 @@ use campanile_api::time::DurationText;
 /// leases right now, and they would expire unused. In an idle queue nothing is lost.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// Minimum time between two requests without a result. A node responds at once for a paused queue.
-const IDLE: Duration = Duration::from_secs(1);
+const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum duration of one round over all nodes.
 const MAX_ROUND: Duration = Duration::from_secs(600);
 /// Time between two requests of a permanent worker that takes no firings.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// Maximum time that overdue attempts get to reach a cluster that responds again.
-const OVERDUE_REPORTS: Duration = Duration::from_secs(15);
+const OVERDUE_REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a worker waits for a new token in its file, after the cluster has accepted the old one before.
-const NEW_TOKEN: Duration = Duration::from_secs(60);
+const NEW_TOKEN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a worker leaves out a part of the API after a node of an older release has rejected it.
-const OLD_NODE: Duration = Duration::from_secs(60);
+const FEATURE_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Maximum time for signing off.
-const SIGN_OFF: Duration = Duration::from_secs(2);
+const SIGN_OFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends the requests of a worker that concern its queue.
 #[derive(Debug)]
@@ -46,7 +46,8 @@ pub(super) struct Poller {
     pub(super) options: Options,
     pub(super) attempts: Attempts,
     pub(super) namespaces: Vec<String>,
-    /// Further namespaces that it names, unless a node rejects them. The first list is used, and dropped if it is forbidden.
+    /// Lists of further namespaces to ask for, unless the nodes are too old for that. Requests use the first list,
+    /// which is dropped if the token does not allow it.
     pub(super) own_namespaces: Mutex<Vec<Vec<String>>>,
     pub(super) handlers: Vec<String>,
     pub(super) contact: Contact,
@@ -55,8 +56,8 @@ pub(super) struct Poller {
     /// True after a node has responded to a lease request.
     was_accepted: AtomicBool,
     permanence: NewFeature,
-    naming: NewFeature,
-    scoping: NewFeature,
+    handler_filter: NewFeature,
+    namespace_filter: NewFeature,
 }
 
 /// A part of the API that older nodes reject. Holds the time of the last rejection.
@@ -65,7 +66,10 @@ pub(super) struct NewFeature(Mutex<Option<Instant>>);
 
 impl NewFeature {
     pub(super) fn is_usable(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_none_or(|at| at.elapsed() > OLD_NODE)
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .is_none_or(|at| at.elapsed() > FEATURE_RETRY_DELAY)
     }
 
     pub(super) fn set_rejected(&self) {
@@ -95,8 +99,8 @@ impl Poller {
             user_agent: None,
             was_accepted: AtomicBool::new(false),
             permanence: NewFeature::default(),
-            naming: NewFeature::default(),
-            scoping: NewFeature::default(),
+            handler_filter: NewFeature::default(),
+            namespace_filter: NewFeature::default(),
         }
     }
 
@@ -115,16 +119,13 @@ impl Poller {
     }
 
     /// Requests leases for `free` slots, and retries until a node responds. The list is empty if there was no
-    /// work. Returns `None` after `stop`.
-    ///
-    /// # Errors
-    /// Returns errors that a retry cannot fix.
+    /// work. Returns `None` after `stop`. Returns errors that a retry cannot fix.
     pub(super) async fn poll(
         &self,
         free: usize,
         stop: &CancellationToken,
     ) -> Result<Option<Vec<Grant>>, Error> {
-        let (mut waits, mut unanswered, mut rejected_at) = (Backoff::default(), None::<Request>, None);
+        let (mut backoff, mut unanswered, mut rejected_at) = (Backoff::default(), None::<Request>, None);
         loop {
             if until_stopped(stop, self.wait_for_overdue()).await.is_none() {
                 return Ok(None);
@@ -144,14 +145,14 @@ impl Poller {
                 None => return Ok(None),
                 Some(Ok(leases)) => {
                     self.contact.record(None);
-                    if waits.has_waited() {
+                    if backoff.has_waited() {
                         tracing::info!(queue = self.options.queue, "the cluster responds again");
                     }
                     return Ok(self.grants(leases, free, request.sent, stop).await);
                 }
                 Some(Err(error)) => error,
             };
-            if self.leaves_out_rejected(&request.call, &error) {
+            if self.drop_rejected_parameter(&request.call, &error) {
                 continue;
             }
             self.contact.record(Some(&error));
@@ -159,12 +160,12 @@ impl Poller {
                 return Err(self.explain(error));
             }
             // Log only the first failure of a series.
-            if !waits.has_waited() {
+            if !backoff.has_waited() {
                 let error = describe(&error);
                 tracing::warn!(queue = self.options.queue, error, "lease request failed, retrying");
             }
             unanswered = Some(request);
-            if until_stopped(stop, sleep(waits.next())).await.is_none() {
+            if until_stopped(stop, sleep(backoff.next())).await.is_none() {
                 return Ok(None);
             }
         }
@@ -176,7 +177,7 @@ impl Poller {
         loop {
             let keep_alive = async {
                 sleep(KEEP_ALIVE).await;
-                self.ask_for_nothing().await;
+                self.send_keep_alive().await;
             };
             tokio::select! {
                 biased;
@@ -189,32 +190,32 @@ impl Poller {
     /// Takes the worker off the list of its queue. Ignores errors.
     pub(super) async fn sign_off(&self) {
         if let Ok(call) = sign_off_call(&self.options.queue, &self.options.name) {
-            let _ = self.client.with_timeout(SIGN_OFF).try_once(&call).await;
+            let _ = self.client.with_timeout(SIGN_OFF_TIMEOUT).try_once(&call).await;
         }
     }
 
-    /// Waits until no attempt is overdue, or until they have had their time since the cluster responds again.
+    /// Waits until no attempt is overdue, but at most [`OVERDUE_REPORT_TIMEOUT`] after the cluster responds again.
     async fn wait_for_overdue(&self) {
-        let had_their_time = async {
+        let timed_out = async {
             tracing::info!(
                 queue = self.options.queue,
                 "taking no firings until earlier attempts have reported"
             );
-            let mut waits = Backoff::default();
-            while !self.ask_for_nothing().await {
-                sleep(waits.next()).await;
+            let mut backoff = Backoff::default();
+            while !self.send_keep_alive().await {
+                sleep(backoff.next()).await;
             }
-            sleep(OVERDUE_REPORTS).await;
+            sleep(OVERDUE_REPORT_TIMEOUT).await;
         };
         tokio::select! {
             biased;
             () = self.attempts.overdue(false) => {}
-            () = had_their_time => self.attempts.ignore_overdue(),
+            () = timed_out => self.attempts.ignore_overdue(),
         }
     }
 
     /// Sends a request for no leases. Returns true if a node responds; those of older releases reject it.
-    async fn ask_for_nothing(&self) -> bool {
+    async fn send_keep_alive(&self) -> bool {
         let Ok(request) = self.request(0, Duration::ZERO) else { return true };
         match self.client.send_to_each(&request.call, (Instant::now() + MAX_ROUND).into_std()).await {
             Ok(_) => true,
@@ -244,25 +245,25 @@ impl Poller {
     }
 
     fn request(&self, free: usize, wait: Duration) -> Result<Request, Error> {
-        let call = self.client.lease_call(&self.options.queue, &self.order(free, wait))?;
+        let call = self.client.lease_call(&self.options.queue, &self.lease_request(free, wait))?;
         Ok(Request { call: self.with_selection(call), sent: Instant::now() })
     }
 
     /// Returns the body of a request for `free` leases.
-    pub(super) fn order(&self, free: usize, wait: Duration) -> LeaseRequest {
+    pub(super) fn lease_request(&self, free: usize, wait: Duration) -> LeaseRequest {
         let max = u32::try_from(free).unwrap_or(MAX_LEASES).min(MAX_LEASES);
         let (ttl, wait) = (DurationText(span(self.options.ttl)), DurationText(span(wait)));
         let (worker, labels) = (self.options.name.clone(), self.options.labels.clone());
         LeaseRequest { worker, max, ttl, wait, labels }
     }
 
-    /// Adds to a request what the worker is, and which firings it takes.
+    /// Adds the user agent, the permanence, and the filters for namespaces and handlers to a request.
     pub(super) fn with_selection(&self, mut call: ApiRequest) -> ApiRequest {
         call.user_agent = self.user_agent;
-        let own = self.own_namespaces().first().filter(|_| self.scoping.is_usable()).cloned();
+        let own = self.own_namespaces().first().filter(|_| self.namespace_filter.is_usable()).cloned();
         let namespaces = self.namespaces.iter().chain(own.iter().flatten());
         let mut call = namespaces.fold(call, |call, namespace| call.query("namespace", namespace));
-        if self.handlers.len() <= state::MAX_HANDLERS && self.naming.is_usable() {
+        if self.handlers.len() <= state::MAX_HANDLERS && self.handler_filter.is_usable() {
             match &mut call.body {
                 Some(RequestBody::Json(body)) if self.handlers.len() > MAX_HANDLERS => {
                     body["handlers"] = self.handlers.as_slice().into();
@@ -273,8 +274,8 @@ impl Poller {
         call.query_if("permanent", (self.is_permanent && self.permanence.is_usable()).then_some(true))
     }
 
-    /// Returns true if a node may have rejected a parameter, which the next requests leave out.
-    pub(super) fn leaves_out_rejected(&self, call: &ApiRequest, error: &Error) -> bool {
+    /// If `error` can mean that the node has rejected a parameter, leaves it out of the next requests and returns true.
+    pub(super) fn drop_rejected_parameter(&self, call: &ApiRequest, error: &Error) -> bool {
         let has = |parameter: &str| call.query.iter().any(|(name, _)| name == parameter);
         let in_body = matches!(&call.body, Some(RequestBody::Json(body)) if body.get("handlers").is_some());
         let is_unknown = error.status() == Some(400);
@@ -282,11 +283,11 @@ impl Poller {
         let is_bad_body = in_body && (error.has_code("unknown_field") || error.status() == Some(413));
         if is_bad_body || ((has("handler") || in_body) && (is_unknown || error.has_code("upgrade_required")))
         {
-            self.naming.set_rejected();
+            self.handler_filter.set_rejected();
         } else if has("permanent") && is_unknown {
             self.permanence.set_rejected();
         } else if has_own && (is_unknown || error.has_code("upgrade_required")) {
-            self.scoping.set_rejected();
+            self.namespace_filter.set_rejected();
         } else if has_own && error.status() == Some(403) {
             let named = call.query.iter().filter(|(name, _)| name == "namespace").count();
             self.own_namespaces().retain(|choice| choice.len() < named);
@@ -305,14 +306,14 @@ impl Poller {
     fn wait(&self) -> Duration {
         let Options { wait, ttl, concurrency, .. } = self.options;
         let wait = wait.min(ttl / 3);
-        if concurrency > MAX_LEASES as usize { wait.min(IDLE.max(ttl / 4)) } else { wait }
+        if concurrency > MAX_LEASES as usize { wait.min(MIN_POLL_INTERVAL.max(ttl / 4)) } else { wait }
     }
 
     /// Returns true if the token was rejected a short time ago, and its file may still get a new one.
     fn awaits_token(&self, error: &Error, rejected_at: &mut Option<Instant>) -> bool {
         let has_file = self.client.options.token.as_ref().is_some_and(|token| token.file().is_some());
         let may_change = error.status() == Some(401) && has_file && self.was_accepted.load(Ordering::Relaxed);
-        may_change && rejected_at.get_or_insert_with(Instant::now).elapsed() < NEW_TOKEN
+        may_change && rejected_at.get_or_insert_with(Instant::now).elapsed() < NEW_TOKEN_TIMEOUT
     }
 
     /// Adds the remedy to the error of a node that does not know namespaces of workers.
@@ -334,7 +335,7 @@ impl Poller {
     ) -> Option<Vec<Grant>> {
         self.was_accepted.store(true, Ordering::Relaxed);
         if leases.is_empty() {
-            until_stopped(stop, sleep(IDLE.saturating_sub(sent.elapsed()))).await?;
+            until_stopped(stop, sleep(MIN_POLL_INTERVAL.saturating_sub(sent.elapsed()))).await?;
         }
         let (ttl, received) = (self.options.ttl, Instant::now());
         // A node must not return more leases than requested. Extra leases expire.

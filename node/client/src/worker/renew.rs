@@ -81,17 +81,17 @@ impl LeaseRenewer {
 
     /// Waits until a node says that the work must stop. A heartbeat then decides, because that node may lag behind.
     async fn watch(&self) {
-        let mut waits = Backoff::default();
+        let mut backoff = Backoff::default();
         while self.stop.borrow().is_none() {
             sleep(WATCH_DELAY).await;
             let Ok(call) = watch_call(&self.leased.lease, WATCH_WAIT) else { break };
             let response = self.client.send_to_each(&call, (Instant::now() + MAX_ROUND).into_std()).await;
             match response.and_then(|response| read::<HeartbeatResponse>(&response)) {
                 Ok(response) if response.stop => return,
-                Ok(_) => waits = Backoff::default(),
+                Ok(_) => backoff = Backoff::default(),
                 Err(error) if error.status() == Some(409) => return,
                 Err(error) if error.is_retryable() || error.status() == Some(401) => {
-                    sleep(waits.next()).await
+                    sleep(backoff.next()).await
                 }
                 Err(_) => sleep(WATCH_PAUSE).await,
             }
@@ -112,7 +112,7 @@ impl LeaseRenewer {
 
     /// Sends a heartbeat, and retries until a node responds. Fails if the lease is lost.
     pub(super) async fn renew(&self) -> Result<HeartbeatResponse, Error> {
-        let (firing, mut waits) = (&self.leased.firing, Backoff::default());
+        let (firing, mut backoff) = (&self.leased.firing, Backoff::default());
         loop {
             let sent = Instant::now();
             match self.send_heartbeat().await {
@@ -124,7 +124,7 @@ impl LeaseRenewer {
                 // Retry after every error, even a missing permission: the error may be temporary.
                 Err(error) => tracing::debug!(firing, error = describe(&error), "heartbeat failed, retrying"),
             }
-            sleep(waits.next()).await;
+            sleep(backoff.next()).await;
         }
     }
 
@@ -136,7 +136,7 @@ impl LeaseRenewer {
         read(&self.client.send_to_each(&call, (Instant::now() + MAX_ROUND).into_std()).await?)
     }
 
-    /// Tells the work to stop. Only the loss of the lease replaces an earlier reason, and only a cancellation.
+    /// Tells the work to stop. The first reason stays, except that the loss of the lease replaces a cancellation.
     fn stop_for(&self, reason: StopReason, why: &str) {
         let is_new = self.stop.send_if_modified(|stop| {
             let is_new = stop.is_none_or(|earlier| reason.is_lost() && !earlier.is_lost());

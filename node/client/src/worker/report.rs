@@ -47,22 +47,26 @@ pub enum JobResult {
 }
 
 /// Reports an outcome, and retries without a time limit: it counts as long as no later attempt has started.
-pub async fn deliver(client: &Client, of: &Attempt, outcome: &Outcome) -> JobResult {
-    let (firing, mut result) = (&of.firing, settle(client, of, outcome.request()).await);
+pub async fn deliver(client: &Client, attempt: &Attempt, outcome: &Outcome) -> JobResult {
+    let (firing, mut result) = (&attempt.firing, settle(client, attempt, outcome.request()).await);
     if let Err(error) = &result
         && !error.is_lease_lost()
     {
         // The node may not understand the full report. Send at least the outcome.
         tracing::error!(firing, error = describe(error), "report rejected, sending only the outcome");
-        result = settle(client, of, &outcome.without_output()).await;
+        result = settle(client, attempt, &outcome.without_output()).await;
     }
-    conclude(of, outcome, result.map_err(|why| describe(&why)))
+    conclude(attempt, outcome, result.map_err(|why| describe(&why)))
 }
 
 /// Logs what the cluster has responded to a report.
-pub(super) fn conclude(of: &Attempt, outcome: &Outcome, result: Result<SettleResponse, String>) -> JobResult {
+pub(super) fn conclude(
+    reported: &Attempt,
+    outcome: &Outcome,
+    result: Result<SettleResponse, String>,
+) -> JobResult {
     let (Attempt { firing, schedule, attempt, .. }, SettleRequest { outcome, error, .. }) =
-        (of, outcome.request());
+        (reported, outcome.request());
     match result {
         Ok(SettleResponse { state, .. }) => {
             tracing::info!(firing, schedule, attempt, ?outcome, error, state, "settled");
@@ -76,9 +80,13 @@ pub(super) fn conclude(of: &Attempt, outcome: &Outcome, result: Result<SettleRes
 }
 
 /// Sends a report with one idempotency key until a node responds to it.
-async fn settle(client: &Client, of: &Attempt, request: &SettleRequest) -> Result<SettleResponse, Error> {
-    let mut call = client.settle_call(&of.lease, request)?;
-    let (mut waits, mut limit) = (Backoff::default(), FIRST_TIMEOUT);
+async fn settle(
+    client: &Client,
+    attempt: &Attempt,
+    request: &SettleRequest,
+) -> Result<SettleResponse, Error> {
+    let mut call = client.settle_call(&attempt.lease, request)?;
+    let (mut backoff, mut limit) = (Backoff::default(), FIRST_TIMEOUT);
     loop {
         limit = limit.min(client.rpc_timeout());
         call = call.attempt_timeout(limit);
@@ -90,10 +98,10 @@ async fn settle(client: &Client, of: &Attempt, request: &SettleRequest) -> Resul
         if !error.is_retryable() && error.status().is_some_and(|status| !matches!(status, 401 | 403)) {
             return Err(error);
         }
-        if !waits.has_waited() {
-            tracing::warn!(firing = of.firing, error = describe(&error), "report failed, retrying");
+        if !backoff.has_waited() {
+            tracing::warn!(firing = attempt.firing, error = describe(&error), "report failed, retrying");
         }
         limit *= 2;
-        sleep(waits.next()).await;
+        sleep(backoff.next()).await;
     }
 }

@@ -22,7 +22,7 @@ const LAST_REPORT: Duration = Duration::from_secs(10);
 pub(crate) struct Shutdown {
     /// The program has stopped the worker.
     pub(crate) requested: CancellationToken,
-    /// The same, or the cluster has refused the worker.
+    /// The program has stopped the worker, or the cluster has refused it.
     pub(crate) ending: CancellationToken,
 }
 
@@ -66,7 +66,8 @@ async fn attempt(
     entry.set_outcome(&outcome);
     let gives_up = async {
         shutdown.gives_up(holder).await;
-        // Only a worker that the cluster refuses drops a success.
+        // After a requested shutdown, a success is reported however long that takes. It is dropped only if the cluster
+        // has refused the worker.
         if outcome.is_success() && shutdown.requested.is_cancelled() {
             std::future::pending::<()>().await;
         }

@@ -1,11 +1,10 @@
-//! Tests the import of a realistic crontab: every line becomes a schedule or is named in a note.
+//! Tests the import of crontabs. Every line of a realistic one becomes a schedule or is named in a note.
 
 use std::collections::BTreeMap;
 
 use campanile_cli::ExitStatus;
-use campanile_cli::importers::CommandTarget;
 use campanile_cli::importers::crontab::{CrontabOptions, read};
-use campanile_cli::importers::{Import, Severity};
+use campanile_cli::importers::{CommandTarget, Import, Severity};
 use campanile_core::cron::parse_timestamp;
 use serde_json::{Value, json};
 
@@ -147,9 +146,9 @@ fn every_line_is_imported_or_reported() {
         .map(|found| found.line)
         .chain(import.diagnostics.iter().map(|note| note.line))
         .collect();
-    for (place, text) in CRONTAB.lines().enumerate() {
+    for (index, text) in CRONTAB.lines().enumerate() {
         let needs_no_note = text.is_empty() || text.starts_with('#') || text.starts_with("CRON_TZ");
-        assert!(needs_no_note || covered.contains(&(place + 1)), "line {}: {text}", place + 1);
+        assert!(needs_no_note || covered.contains(&(index + 1)), "line {}: {text}", index + 1);
     }
 }
 
@@ -246,7 +245,7 @@ fn an_applied_crontab_only_needs_a_worker() {
         ran.err
     );
     let applied = applied(&node);
-    let user = |place: usize| &applied[place]["target"]["command"]["user"];
+    let user = |index: usize| &applied[index]["target"]["command"]["user"];
     assert_eq!([user(0), user(1)], ["root", "app"]);
     let step = "start a worker on the machine that ran these jobs, as root:\n  \
                 campanile worker --concurrency 20 --namespace default --allow-user app --allow-user root\n";
@@ -346,4 +345,118 @@ fn extensions_of_some_crons_are_imported_or_reported() {
     assert_eq!(lines, ["5", "6:3", "7", "8:1"]);
     let advice = notes(&import, Severity::Info);
     assert!(advice.iter().any(|text| text.starts_with("3 cron chooses a random time")), "{advice:#?}");
+}
+
+// Lines that Debian's cron runs in another way are reported.
+
+#[test]
+fn backslashes_and_ranges_up_to_sunday_are_reported() {
+    let crontab =
+        "PATH=/bin\n0 1 * * Mon-Sun one\n0 2 * * sun two\n0 3 * * * grep 'a\\\\b'\n0 4 * * * grep 'a\\b'\n";
+    let ran = cli_reading(&["import", "crontab", "-", "--tz", "UTC"], crontab);
+    assert_eq!(ran.exit, ExitStatus::Done, "{}", ran.err);
+    let notes: Vec<&str> = ran.err.lines().filter(|line| line.contains(": note: ")).collect();
+    assert_eq!(
+        notes,
+        [
+            "-:2: note: the schedule runs on \"mon-sun\", as in cronie since March 2025; older crons do not",
+            "-:4: note: the command keeps `\\\\`, as in cronie; Debian's cron replaces it with `\\`",
+            "-:4: note: exit code 1 of `grep` counts as a success: it only means no",
+            "-:5: note: exit code 1 of `grep` counts as a success: it only means no",
+        ]
+    );
+}
+
+#[test]
+fn a_step_without_a_range_is_imported_with_a_note() {
+    let ran = cli_reading(&["import", "crontab", "-", "--tz", "UTC"], "5/10 * * * * one\n*/10 * * * * two\n");
+    assert_eq!(ran.exit, ExitStatus::Done, "{}", ran.err);
+    assert!(ran.out.contains("cron: 5/10 * * * *"), "{}", ran.out);
+    let notes: Vec<&str> = ran.err.lines().filter(|line| line.contains("Debian's cron rejects")).collect();
+    assert!(matches!(notes[..], [note] if note.starts_with("-:1: note: `5/10`")), "{}", ran.err);
+}
+
+// `MAILTO` becomes the recipients of alerts.
+
+const WITH_MAILTO: &str = "PATH=/bin\n0 1 * * * one\nMAILTO=ops@example.com, dba@example.com\n0 2 * * * two\n\
+    MAILTO=a@example.com\n0 3 * * * three\nMAILTO=\"\"\n0 4 * * * four\n";
+
+#[test]
+fn mailto_receives_output_and_failures_and_an_empty_one_keeps_the_recipients_of_the_cluster() {
+    let node = empty_node(json!({}));
+    let args = ["import", "crontab", "-", "--tz", "UTC", "--apply", "--endpoint", &node.url()];
+    let ran = cli_reading(&args, WITH_MAILTO);
+    assert_eq!(ran.exit, ExitStatus::Done, "{}", ran.err);
+    let applied = applied(&node);
+    let notify: Vec<Value> =
+        applied.as_array().unwrap().iter().map(|schedule| schedule["notify"].clone()).collect();
+    let notifying =
+        |email: Value| json!({ "on": ["failed", "recovered", "missing", "output"], "email": email });
+    let both = json!(["ops@example.com", "dba@example.com"]);
+    assert_eq!(notify, [Value::Null, notifying(both), notifying(json!(["a@example.com"])), Value::Null]);
+    for note in ["the recipients of the cluster get nothing", "nobody gets the output"] {
+        assert_eq!(ran.err.matches(note).count(), 1, "{}", ran.err);
+    }
+}
+
+// The frequency of a line decides its catch-up policy, and the concurrency of the suggested worker.
+
+/// Returns the schedule of a crontab with one job.
+fn schedule(line: &str, more: &[&str]) -> Value {
+    let node = empty_node(json!({}));
+    let url = node.url();
+    let args = ["import", "crontab", "-", "--tz", "Europe/Berlin", "--apply", "--endpoint", &url];
+    let ran = cli_reading(&[&args, more].concat(), line);
+    assert_eq!(ran.exit, ExitStatus::Done, "{}", ran.err);
+    applied(&node)[0].clone()
+}
+
+fn suggested_concurrency(crontab: &str) -> usize {
+    let ran = cli_reading(&["import", "crontab", "-"], crontab);
+    ran.err.trim_end().rsplit_once("campanile worker --concurrency ").unwrap().1.parse().unwrap()
+}
+
+#[test]
+fn a_line_runs_at_most_once_and_catches_up_for_half_of_its_interval() {
+    for (times, window) in [
+        ("* * * * *", "1m"),
+        ("*/30 * * * *", "1m"),
+        ("0,5 3 * * *", "1m"),
+        ("17 * * * *", "30m"),
+        ("0 9-17 * * mon-fri", "30m"),
+        ("0 6,12,22 * * *", "3h"),
+        ("# campanile: every 90m\n", "45m"),
+        ("30 2 * * *", "12h"),
+        ("0 8 * * mon-fri", "12h"),
+        ("@weekly", "1d"),
+        ("0 0 29 2 *", "1d"),
+    ] {
+        let schedule = schedule(&format!("{times} job\n"), &[]);
+        let catch_up = json!({"mode": "latest", "window": window, "in_queue": true});
+        assert_eq!(
+            (&schedule["catch_up"], &schedule["delivery"]),
+            (&catch_up, &json!("at_most_once")),
+            "{times}"
+        );
+    }
+}
+
+#[test]
+fn a_webhook_keeps_its_retries_and_catches_up_only_if_it_is_rare() {
+    let daily = schedule("@daily job\n", &["--url", "http://h/"]);
+    assert_eq!(daily["catch_up"], json!({"mode": "latest", "window": "12h"}));
+    assert_eq!(daily["delivery"], Value::Null);
+    assert_eq!(schedule("* * * * * job\n", &["--url", "http://h/"])["catch_up"], Value::Null);
+}
+
+#[test]
+fn the_suggested_worker_has_the_default_concurrency_or_what_slow_commands_need() {
+    assert_eq!(suggested_concurrency("@daily one\n@hourly two\n"), 20);
+    assert_eq!(suggested_concurrency(&"@daily job\n".repeat(35)), 35);
+    assert_eq!(suggested_concurrency(&"* * * * * job\n".repeat(3)), 30);
+    // The first line alone takes 20 slots.
+    let hanging =
+        "# campanile: seconds\n*/5 * * * * * sleep 100\n# campanile: seconds\n*/10 * * * * * date\n";
+    assert_eq!(suggested_concurrency(hanging), 180);
+    assert_eq!(suggested_concurrency(&"# campanile: every 1s\njob\n".repeat(2)), 1000);
 }

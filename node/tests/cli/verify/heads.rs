@@ -51,9 +51,9 @@ fn a_rebuilt_hash_chain_does_not_match_the_trusted_heads() {
     let rows = &SampleLedger::get().rows;
     let mut forged = rows.clone();
     // This is the note of a user, so no scheduled time depends on it.
-    let place = forged.len() - 200;
-    let decoded = read(&forged[place - 1]);
-    forged[place] = super::sample_ledger::with(&forged[place], &decoded);
+    let index = forged.len() - 200;
+    let decoded = read(&forged[index - 1]);
+    forged[index] = super::sample_ledger::with(&forged[index], &decoded);
     let forged = Forger::Perfect.hide(forged);
     let report = verify_report(export(&forged), expecting(&heads()));
     let violations: Vec<_> =

@@ -23,18 +23,14 @@ use campanile_storage::ledger::{self, Ledger, Row};
 
 /// 2026-12-01T00:00:00Z.
 const START: i64 = 1_796_083_200_000;
-/// Duration of a step.
 const STEP: Span = Span::from_secs(5);
-/// Number of steps.
 const STEPS: u64 = 1_440;
 /// A schedule whose runs take longer than its interval.
 const SLOW: &str = "b/slow";
 
 /// The ledger with its schedules.
 pub(crate) struct SampleLedger {
-    /// All rows.
     pub(crate) rows: Vec<Row>,
-    /// The end time.
     pub(crate) end: Timestamp,
     names: BTreeMap<&'static str, ScheduleUid>,
 }
@@ -46,7 +42,6 @@ impl SampleLedger {
         SAMPLE.get_or_init(|| SampleBuilder::new().build())
     }
 
-    /// Returns the uid of a schedule.
     pub(crate) fn uid(&self, name: &str) -> ScheduleUid {
         self.names[name]
     }

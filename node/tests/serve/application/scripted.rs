@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use campanile_client::app::{App, Definition};
 use campanile_client::worker::{Options, Outcome, Worker, WorkerStats};
+use campanile_client::{ApiRequest, Error};
 use futures_util::future::{join_all, try_join_all};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -95,8 +96,8 @@ async fn a_refused_timer_fails_alone_and_a_repeated_request_keeps_its_key() {
 async fn reports_share_requests_that_lease_no_more_than_their_places() {
     const FIRINGS: usize = 200;
     // The number of leases so far, and those that are held.
-    let (queue, most_held) = (Mutex::new((0, BTreeSet::new())), Arc::new(AtomicUsize::new(0)));
-    let (most, refused) = (most_held.clone(), AtomicBool::new(false));
+    let (queue, max_held) = (Mutex::new((0, BTreeSet::new())), Arc::new(AtomicUsize::new(0)));
+    let (peak, refused) = (max_held.clone(), AtomicBool::new(false));
     let node = Node::start(move |request| {
         let (leased, held) = &mut *queue.lock().unwrap();
         let is_batch = request.path == "/v1/queues/shop/settle";
@@ -111,7 +112,7 @@ async fn reports_share_requests_that_lease_no_more_than_their_places() {
         let leases: Vec<_> = (*leased..FIRINGS).take(max.unwrap_or(0) as usize).map(lease).collect();
         *leased += leases.len();
         held.extend(leases.iter().map(|leased| leased["lease"].as_str().unwrap().to_owned()));
-        most.fetch_max(held.len(), Ordering::SeqCst);
+        peak.fetch_max(held.len(), Ordering::SeqCst);
         let lost: Vec<_> = lost.iter().map(|id| json!({ "lease": id, "detail": "taken" })).collect();
         let batch = json!({ "settled": good.into_iter().map(settled).collect::<Vec<_>>(), "lost": lost, "leases": leases });
         json_response(200, if is_batch { batch } else { json!(leases) })
@@ -127,7 +128,7 @@ async fn reports_share_requests_that_lease_no_more_than_their_places() {
     };
     let run = worker.unwrap().with_handlers(["remind", "default/job"]).run(handler, stop.clone());
     assert_eq!(in_time(run).await.unwrap(), WorkerStats { settled: FIRINGS as u64 - 1, lost: 1 });
-    assert_eq!(most_held.load(Ordering::SeqCst), 20);
+    assert_eq!(max_held.load(Ordering::SeqCst), 20);
 
     let requests: Vec<_> = node.requests().into_iter().filter(|request| request.method == "POST").collect();
     assert!(requests.len() < FIRINGS / 2, "{} requests", requests.len());
@@ -197,4 +198,108 @@ async fn a_handler_that_panics_before_it_returns_its_future_fails_its_firing() {
         Worker::new(client(&node.url()), Options::new("shop", "test")).unwrap().run(handler, stop.clone());
     assert_eq!(in_time(run).await.unwrap(), WorkerStats { settled: 1, lost: 0 });
     assert!(node.requests().iter().any(|request| request.body["reports"][0]["outcome"] == "failed"));
+}
+
+// Claims, missing tasks and lasting limits.
+
+fn applied() -> ScriptedResponse {
+    json_response(200, json!({ "created": [], "changed": [], "unchanged": [], "pruned": [], "warnings": [] }))
+}
+
+#[tokio::test]
+async fn a_lasting_limit_is_not_repeated() {
+    let node = Node::start(|_| {
+        json_response(429, json!({ "code": "rate_limited", "detail": "full", "lasting": true }))
+    });
+    let app = with_jobs("shop", client(&node.url()), &["job"]);
+    let errors = [
+        client(&node.url()).send(&ApiRequest::delete("/v1/schedules/a/b")).await.map(drop),
+        app.schedules().delete("b").await,
+        in_time(app.run(CancellationToken::new())).await,
+    ];
+    for error in errors.map(Result::unwrap_err) {
+        assert!(matches!(&error, Error::Problem(problem) if problem.is_lasting() && problem.status == 429));
+        assert!(error.has_code("rate_limited") && !error.is_retryable() && error.to_string() == "full");
+    }
+    assert_eq!(node.requests().len(), 3);
+}
+
+#[tokio::test]
+async fn a_stop_gives_up_a_claim_that_was_in_flight() {
+    let (stop, process) = (CancellationToken::new(), Arc::new(OnceLock::new()));
+    let (stopping, claimed) = (stop.clone(), process.clone());
+    let node = Node::start(move |request| {
+        if let Some(process) = request.body["process"].as_str() {
+            claimed.set(process.to_owned()).unwrap();
+            stopping.cancel();
+        }
+        json_response(200, json!({ "current": true }))
+    });
+    in_time(with_jobs("shop", client(&node.url()), &["job"]).run(stop)).await.unwrap();
+    let requests = node.requests();
+    let release = format!("DELETE {}?process={}", requests[0].path, process.get().unwrap());
+    assert_eq!(requests.last().unwrap().line(), release);
+}
+
+#[tokio::test]
+async fn a_superseded_application_with_many_tasks_works_with_nodes_of_format_5() {
+    let node = Node::start(|request| match (request.method.as_str(), request.path.as_str()) {
+        _ if request.body.get("process").or(request.body.get("handlers")).is_some() => {
+            problem(422, "unknown_field", "")
+        }
+        ("PUT", _) => json_response(200, json!({ "current": false })),
+        ("POST", "/v1/apply") => problem(400, "bad_request", "unknown parameter"),
+        ("POST", "/v1/queues/shop/lease") => json_response(200, json!([])),
+        _ => problem(404, "not_found", "no such schedule"),
+    });
+    let (mut app, stop) = (App::new("shop", client(&node.url())), CancellationToken::new());
+    let declare =
+        |number| app.task(&format!("task-{number}"), Definition::new(), async |_job, (): ()| Ok(())).unwrap();
+    let tasks: Vec<_> = (0..101).map(declare).collect();
+    let running = tokio::spawn(app.run(stop.clone()));
+    let sent_to =
+        |path: &str| node.requests().into_iter().filter(|request| request.path == path).collect::<Vec<_>>();
+    until(|| sent_to("/v1/queues/shop/lease").len() >= 2).await;
+    assert!(app.health().ok);
+    let leases = sent_to("/v1/queues/shop/lease");
+    assert_eq!(leases[0].body["handlers"].as_array().unwrap().len(), 101);
+    assert_eq!((leases[1].body.get("handlers"), leases[1].query.as_str()), (None, "namespace=default"));
+
+    let error = tasks[0].later(HOUR, &()).await.unwrap_err();
+    assert!(error.has_code("not_found") && error.to_string().contains("`apply` or `run` first"), "{error}");
+    stop.cancel();
+    in_time(running).await.unwrap().unwrap();
+    let applies = sent_to("/v1/apply");
+    assert!(
+        applies.len() == 2 && applies.iter().all(|request| request.query.ends_with("only=missing_tasks"))
+    );
+}
+
+#[tokio::test]
+async fn a_change_of_timers_creates_the_missing_tasks_and_is_repeated_once() {
+    let exist = AtomicBool::new(false);
+    let node = Node::start(move |request| match request.path.as_str() {
+        "/v1/apply" => {
+            exist.store(true, Ordering::SeqCst);
+            applied()
+        }
+        path if path.contains("/never/") || !exist.load(Ordering::SeqCst) => problem(404, "not_found", ""),
+        _ => {
+            json_response(200, json!({ "created": 1, "moved": 0, "kept": 0, "cancelled": 0, "existed": [] }))
+        }
+    });
+    let mut app = with_jobs("shop", client(&node.url()), &["job"]);
+    let tasks = ["a", "b", "never"].map(|name| app.declare::<()>(name, Definition::new()).unwrap());
+    try_join_all(
+        tasks[..2].iter().map(|task| task.later(HOUR, &()).with_timeout(Duration::MAX).into_future()),
+    )
+    .await
+    .unwrap();
+    let applies: Vec<_> = node.requests().into_iter().filter(|request| request.path == "/v1/apply").collect();
+    assert_eq!((applies.len(), applies[0].query.as_str()), (1, "only=missing_tasks"));
+    let names = applies[0].body["schedules"].as_array().unwrap().iter().map(|task| &task["name"]);
+    assert_eq!(names.collect::<Vec<_>>(), ["a", "b", "never"]);
+
+    assert!(tasks[2].cancel("key").await.unwrap_err().has_code("not_found"));
+    assert_eq!(node.lines().iter().filter(|line| line.contains("/never/")).count(), 2);
 }

@@ -1,4 +1,4 @@
-//! Tests each way in which a job stops against each place that shows health, with a real node and real workers.
+//! Tests each way in which a job stops against each view of its health, with a real node and real workers.
 //!
 //! All cases run at once, each in its own namespace and queue. The alert reads the gauge, and the dashboard the API; both have
 //! their own tests.
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::Setting;
+use super::Fixture;
 use super::workers::Worker;
 use crate::cli_support::{Node as Receiver, json_response};
 use crate::serve_support::{get, send};
@@ -49,47 +49,51 @@ const CASES: &[(&str, &str, &str, &str)] = &[
 /// The reasons that a person has asked for.
 const HELD: [&str; 4] = ["paused", "frozen", "queue_paused", "ended"];
 
-struct Site {
+struct Scenario {
     /// Scripts fail or hang while this folder exists.
     broken: TempDir,
     workers: BTreeMap<String, Worker>,
-    setting: Setting,
+    fixture: Fixture,
     recipient: Receiver,
 }
 
 #[test]
 fn no_place_is_green_while_a_job_does_no_work_and_all_are_afterwards() {
-    let (setting, recipient) = (Setting::new(), Receiver::start(|_| json_response(200, json!("ok"))));
-    let _node = setting.start(100);
-    let mut site = Site { broken: TempDir::new().unwrap(), workers: BTreeMap::new(), setting, recipient };
+    let (fixture, recipient) = (Fixture::new(), Receiver::start(|_| json_response(200, json!("ok"))));
+    let _node = fixture.start(100);
+    let mut scenario =
+        Scenario { broken: TempDir::new().unwrap(), workers: BTreeMap::new(), fixture, recipient };
     until_empty(|| {
-        (site.get("/v1/cluster")["format_version"] == 4).then(|| "format 4".to_owned()).into_iter().collect()
+        (scenario.get("/v1/cluster")["format_version"] == 4)
+            .then(|| "format 4".to_owned())
+            .into_iter()
+            .collect()
     });
-    site.setting.text(&["notify", "put", "--webhook", &site.recipient.url()]);
+    scenario.fixture.text(&["notify", "put", "--webhook", &scenario.recipient.url()]);
 
-    CASES.iter().for_each(|(namespace, _, cause, _)| site.run(namespace, cause));
-    until_empty(|| site.wrong_cells(true));
+    CASES.iter().for_each(|(namespace, _, cause, _)| scenario.run(namespace, cause));
+    until_empty(|| scenario.wrong_cells(true));
     for (namespace, reason, ..) in CASES {
-        let shown = site.setting.text(&["schedule", "get", &format!("{namespace}/job")]);
+        let shown = scenario.fixture.text(&["schedule", "get", &format!("{namespace}/job")]);
         assert!(shown.contains(&format!(" {}: ", state_of(Some(reason)))), "{shown}");
     }
 
-    fs::remove_dir(site.broken.path()).unwrap();
-    CASES.iter().for_each(|(namespace, _, _, cure)| site.run(namespace, cure));
-    until_empty(|| site.wrong_cells(false));
+    fs::remove_dir(scenario.broken.path()).unwrap();
+    CASES.iter().for_each(|(namespace, _, _, cure)| scenario.run(namespace, cure));
+    until_empty(|| scenario.wrong_cells(false));
 }
 
-impl Site {
+impl Scenario {
     fn run(&mut self, namespace: &str, steps: &str) {
         for step in steps
             .replace('@', namespace)
-            .replace("GONE", &format!("{}/gone", self.setting.receiver.url()))
+            .replace("GONE", &format!("{}/gone", self.fixture.receiver.url()))
             .split_terminator("; ")
         {
             let worker = |name| format!("{namespace}-{name}");
             match step.split(' ').collect::<Vec<_>>().as_slice() {
                 ["start", name, flags @ ..] => {
-                    let started = self.setting.worker_with(
+                    let started = self.fixture.worker_with(
                         &worker(name),
                         &[&["--queue", namespace, "--ttl", "9s"], flags].concat(),
                     );
@@ -98,7 +102,7 @@ impl Site {
                 ["kill", name] => {
                     // After two runs, the leader has had time to expect the worker.
                     let runs = || {
-                        get(self.setting.api, &format!("/v1/firings?namespace={namespace}&state=succeeded"))
+                        get(self.fixture.api, &format!("/v1/firings?namespace={namespace}&state=succeeded"))
                     };
                     let holder = json!({ "worker": worker(name) }).to_string();
                     until_empty(|| {
@@ -107,10 +111,10 @@ impl Site {
                     self.workers.remove(&worker(name));
                 }
                 ["ping"] => {
-                    _ = send(self.setting.api, "POST", &format!("/v1/schedules/{namespace}/job/ping"), "")
+                    _ = send(self.fixture.api, "POST", &format!("/v1/schedules/{namespace}/job/ping"), "")
                 }
                 ["put", name, script, fields @ ..] => self.put(namespace, name, script, &fields.join(" ")),
-                command => _ = self.setting.text(command),
+                command => _ = self.fixture.text(command),
             }
         }
     }
@@ -129,25 +133,25 @@ impl Site {
             .unwrap()
             .extend(serde_saphyr::from_str::<BTreeMap<String, Value>>(fields).unwrap());
         let answer =
-            send(self.setting.api, "PUT", &format!("/v1/schedules/{namespace}/{name}"), &body.to_string());
+            send(self.fixture.api, "PUT", &format!("/v1/schedules/{namespace}/{name}"), &body.to_string());
         assert!(answer.contains("\"uid\""), "{namespace}/{name}: {answer}");
     }
 
     fn get(&self, path: &str) -> Value {
-        serde_json::from_str(&get(self.setting.api, path)).unwrap()
+        serde_json::from_str(&get(self.fixture.api, path)).unwrap()
     }
 
-    /// Reads all places, and describes each one that does not show what it must.
+    /// Reads all views of the health, and describes each one that does not show what it must.
     fn wrong_cells(&self, is_broken: bool) -> Vec<String> {
-        let (list, metrics) = (self.setting.text(&["schedule", "ls"]), get(self.setting.api, "/metrics"));
-        let status = self.setting.run(&["status", "-o", "name"]);
+        let (list, metrics) = (self.fixture.text(&["schedule", "ls"]), get(self.fixture.api, "/metrics"));
+        let status = self.fixture.run(&["status", "-o", "name"]);
         let messages = self.recipient.requests();
         let events: Vec<&Value> =
             messages.iter().flat_map(|it| it.body["events"].as_array().unwrap()).collect();
         let mut cells = Vec::new();
         for (namespace, reason, ..) in CASES {
             let (name, is_reported) = (format!("{namespace}/job"), !HELD.contains(reason));
-            // With the short patience of this test, a worker that is busy can seem to be away.
+            // With the short grace period of this test, a worker that is busy can seem to be away.
             let events = events.iter().filter(|event| *reason == "worker_away" || !is_about_absence(event));
             let reason = is_broken.then_some(*reason);
             let state = state_of(reason);
@@ -159,7 +163,7 @@ impl Site {
             let last = events.filter(|it| it["schedule"] == name).max_by_key(|it| it["last_at"].as_str());
             let is_open = last.map(|it| it["kind"] != "recovered" && it["kind"] != "served");
             let needs_attention = String::from_utf8_lossy(&status.stdout).lines().any(|line| line == name);
-            let places = [
+            let views = [
                 ("the API", json!([health["state"], health["reason"]]), json!([state, reason])),
                 ("the list", json!(listed.unwrap_or("healthy")), json!(state)),
                 (
@@ -170,9 +174,7 @@ impl Site {
                 ("the messages", json!(is_open), json!(is_reported.then_some(is_broken))),
                 ("the status", json!(needs_attention), json!(state == "unhealthy")),
             ];
-            cells.extend(
-                places.map(|(place, found, expected)| (format!("{name} in {place}"), found, expected)),
-            );
+            cells.extend(views.map(|(view, found, expected)| (format!("{name} in {view}"), found, expected)));
         }
         let counts = &self.get("/v1/overview")["schedules"];
         // The paused upstream is held too.
@@ -199,7 +201,7 @@ fn state_of(reason: Option<&str>) -> &'static str {
 
 #[track_caller]
 fn until_empty(wrong: impl Fn() -> Vec<String>) {
-    // A job that relapses on a busy machine is flapping, and its recovery is sent only after 40 runs.
+    // A job that fails again on a busy machine is flapping, and its recovery is sent only after 40 runs.
     let deadline = Instant::now() + Duration::from_secs(240);
     while let found @ [_, ..] = wrong().as_slice() {
         assert!(Instant::now() < deadline, "{found:#?}");

@@ -4,7 +4,6 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
-/// A received message.
 #[derive(Debug, Clone)]
 pub(crate) struct Mail {
     pub(crate) to: String,

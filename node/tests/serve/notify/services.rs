@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use rustls::{ServerConnection, StreamOwned};
 use serde_json::json;
 
-use super::{MailServer, Setting};
+use super::{Fixture, MailServer};
 use crate::cli_support::{Node as Receiver, json_response};
 use crate::serve_support::{TestCa, get};
 
-impl Setting {
+impl Fixture {
     fn replace(&self, old: &str, new: &str) {
         let text = std::fs::read_to_string(&self.config).unwrap();
         assert!(text.contains(old), "{text}");
@@ -28,43 +28,43 @@ fn until(condition: impl Fn() -> bool) {
 
 #[test]
 fn a_mail_server_can_have_a_certificate_of_the_own_authority() {
-    let (setting, ca) = (Setting::new(), TestCa::new("company"));
-    let (tls, dir) = (ca.server_config(), setting.config.parent().unwrap());
+    let (fixture, ca) = (Fixture::new(), TestCa::new("company"));
+    let (tls, dir) = (ca.server_config(), fixture.config.parent().unwrap());
     let mail = MailServer::wrapping(move |socket| {
         StreamOwned::new(ServerConnection::new(tls.clone()).unwrap(), socket)
     });
     ca.write_files(dir);
-    setting.replace(
-        &format!("port = {}\ntls = \"none\"", setting.mail.port),
+    fixture.replace(
+        &format!("port = {}\ntls = \"none\"", fixture.mail.port),
         &format!("port = {}\ntls = \"tls\"", mail.port),
     );
-    setting.replace("[smtp]", &format!("[dispatch]\nca_file = {:?}\n[smtp]", dir.join("ca.pem")));
-    let _node = setting.start(1);
-    let tested = setting.run(&["notify", "test"]);
+    fixture.replace("[smtp]", &format!("[dispatch]\nca_file = {:?}\n[smtp]", dir.join("ca.pem")));
+    let _node = fixture.start(1);
+    let tested = fixture.run(&["notify", "test"]);
     assert!(tested.status.success() && mail.received().len() == 1, "{tested:?}");
 }
 
 #[test]
 fn dead_addresses_are_given_up_at_once_and_pagerduty_is_tried_again_when_it_says() {
-    let (setting, is_first) = (Setting::new(), AtomicBool::new(true));
+    let (fixture, is_first) = (Fixture::new(), AtomicBool::new(true));
     let pagerduty = Receiver::start(move |_| {
         let mut response =
             json_response(if is_first.swap(false, Ordering::Relaxed) { 429 } else { 202 }, json!({}));
         response.headers.push(("retry-after", "3".into()));
         response
     });
-    setting.replace("ops@", "gone@");
-    setting.replace("/slack\"", &format!("/removed\"\npagerduty = \"{}\"", "a".repeat(32)));
-    setting.replace("[smtp]", &format!("[pagerduty]\nurl = \"{}\"\n[smtp]", pagerduty.url()));
-    setting.replace("[api]", "[api]\npublic_url = \"https://jobs.example.com\"");
-    let _node = setting.start(100);
-    setting.create_failing_job();
+    fixture.replace("ops@", "gone@");
+    fixture.replace("/slack\"", &format!("/removed\"\npagerduty = \"{}\"", "a".repeat(32)));
+    fixture.replace("[smtp]", &format!("[pagerduty]\nurl = \"{}\"\n[smtp]", pagerduty.url()));
+    fixture.replace("[api]", "[api]\npublic_url = \"https://jobs.example.com\"");
+    let _node = fixture.start(100);
+    fixture.create_failing_job();
     let started = Instant::now();
-    setting.run(&["schedule", "trigger", "job"]);
+    fixture.run(&["schedule", "trigger", "job"]);
     until(|| pagerduty.requests().len() == 2);
     assert!(started.elapsed() > Duration::from_secs(3));
     assert_eq!(pagerduty.requests()[1].body["links"][0]["href"], "https://jobs.example.com");
-    assert_eq!(setting.receiver.lines().iter().filter(|line| *line == "POST /removed").count(), 1);
-    let metrics = get(setting.api, "/metrics");
+    assert_eq!(fixture.receiver.lines().iter().filter(|line| *line == "POST /removed").count(), 1);
+    let metrics = get(fixture.api, "/metrics");
     assert!(metrics.contains("campanile_notifications_total{outcome=\"given_up\"} 2"), "{metrics}");
 }

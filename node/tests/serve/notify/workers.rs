@@ -1,4 +1,4 @@
-//! Tests the messages about real workers that are missing or stopped. The node reports after 6 seconds, not after 60.
+//! Tests the alerts about real workers that are missing or stopped. The node reports after 6 seconds, not after 60.
 
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::Setting;
+use super::Fixture;
 use crate::serve_support::campanile;
 
 const SPEEDUP: u32 = 100;
-/// Longer than a check of the leader, and than the gap between two messages.
+/// Longer than a check of the leader, and than the interval between two alerts.
 const SILENCE: Duration = Duration::from_secs(5);
 
 pub(super) struct Worker(Child, #[expect(dead_code, reason = "removes the spool")] TempDir);
@@ -21,7 +21,7 @@ impl Drop for Worker {
     }
 }
 
-impl Setting {
+impl Fixture {
     fn worker(&self, name: &str) -> Worker {
         self.worker_with(name, &["--ttl", "3s"])
     }
@@ -70,67 +70,67 @@ pub(super) fn until(condition: impl Fn() -> bool) {
 
 #[test]
 fn firings_without_a_worker_are_reported_once_while_they_wait_and_count_as_late() {
-    let setting = Setting::new();
-    let _node = setting.start(SPEEDUP);
-    let created = setting.run(&["schedule", "create", "job", "--every", "1s", "--command", "true"]);
+    let fixture = Fixture::new();
+    let _node = fixture.start(SPEEDUP);
+    let created = fixture.run(&["schedule", "create", "job", "--every", "1s", "--command", "true"]);
     assert!(
         String::from_utf8_lossy(&created.stderr).contains("no worker has asked for work from queue default")
     );
-    setting.wait_for_messages();
+    fixture.wait_for_messages();
     std::thread::sleep(SILENCE);
-    assert_eq!(setting.subjects(), ["default/job is waiting: `no worker for queue default`"]);
-    assert!(setting.text(&["schedule", "ls", "--status", "waiting"]).contains("no worker for queue default"));
+    assert_eq!(fixture.subjects(), ["default/job is waiting: `no worker for queue default`"]);
+    assert!(fixture.text(&["schedule", "ls", "--status", "waiting"]).contains("no worker for queue default"));
 
-    let paused = setting.text(&["schedule", "pause", "job"]);
+    let paused = fixture.text(&["schedule", "pause", "job"]);
     assert!(paused.contains("waiting firings will still run, unless you add --waiting hold"), "{paused}");
-    let waiting = setting.json_lines(&["firing", "ls", "-s", "job"]);
+    let waiting = fixture.json_lines(&["firing", "ls", "-s", "job"]);
     let kept = waiting[waiting.len() - 2]["scheduled_at"].as_str().unwrap();
-    let cancelled = setting.text(&["firing", "cancel", "--queue", "default", "--before", kept]);
+    let cancelled = fixture.text(&["firing", "cancel", "--queue", "default", "--before", kept]);
     assert_eq!(cancelled, format!("cancelled {}\n", waiting.last().unwrap()["id"].as_str().unwrap()));
 
-    let _worker = setting.worker("w");
-    until(|| setting.subjects().len() > 1);
-    assert_eq!(setting.subjects()[1..], ["default/job no longer waits for a worker"]);
-    let started = setting.json_lines(&["firing", "ls", "-s", "job"]);
+    let _worker = fixture.worker("w");
+    until(|| fixture.subjects().len() > 1);
+    assert_eq!(fixture.subjects()[1..], ["default/job no longer waits for a worker"]);
+    let started = fixture.json_lines(&["firing", "ls", "-s", "job"]);
     assert!(started[started.len() - 2]["start_delay_ms"].as_u64().unwrap() > 6_000, "{started:?}");
 }
 
 #[test]
 fn a_stopped_worker_gives_one_message_while_it_is_away_and_one_when_it_is_back() {
-    let setting = Setting::new();
-    let _node = setting.start(SPEEDUP);
-    let worker = setting.worker("db1");
-    setting.wait_for_workers(1);
+    let fixture = Fixture::new();
+    let _node = fixture.start(SPEEDUP);
+    let worker = fixture.worker("db1");
+    fixture.wait_for_workers(1);
     // In this order, so that the result does not depend on whether it dies with a lease. `health_worker.txt` has that case.
     drop(worker);
     for name in ["one", "two"] {
-        setting.text(&["schedule", "create", name, "--every", "1s", "--command", "true"]);
+        fixture.text(&["schedule", "create", name, "--every", "1s", "--command", "true"]);
     }
-    setting.wait_for_messages();
+    fixture.wait_for_messages();
     std::thread::sleep(SILENCE);
-    assert_eq!(setting.subjects(), ["worker db1 is away"]);
-    assert_eq!(setting.json_lines(&["worker", "ls"])[0]["state"], "away");
+    assert_eq!(fixture.subjects(), ["worker db1 is away"]);
+    assert_eq!(fixture.json_lines(&["worker", "ls"])[0]["state"], "away");
 
-    let _worker = setting.worker("db1");
-    until(|| setting.subjects().len() > 1);
+    let _worker = fixture.worker("db1");
+    until(|| fixture.subjects().len() > 1);
     std::thread::sleep(SILENCE);
-    assert_eq!(setting.subjects(), ["worker db1 is away", "worker db1 is back"]);
+    assert_eq!(fixture.subjects(), ["worker db1 is away", "worker db1 is back"]);
 }
 
 #[test]
 fn each_scheduled_time_records_a_machine_that_is_away_until_it_is_forgotten() {
-    let setting = Setting::new();
-    let _node = setting.start(SPEEDUP);
-    let (_stays, leaves) = (setting.worker("stays"), setting.worker("leaves"));
-    setting.wait_for_workers(2);
+    let fixture = Fixture::new();
+    let _node = fixture.start(SPEEDUP);
+    let (_stays, leaves) = (fixture.worker("stays"), fixture.worker("leaves"));
+    fixture.wait_for_workers(2);
     drop(leaves);
-    setting.text(&["schedule", "create", "certs", "--every", "1s", "--command", "true", "--every-worker"]);
-    let newest = || setting.json_lines(&["firing", "ls", "-s", "certs", "--limit", "4"]);
+    fixture.text(&["schedule", "create", "certs", "--every", "1s", "--command", "true", "--every-worker"]);
+    let newest = || fixture.json_lines(&["firing", "ls", "-s", "certs", "--limit", "4"]);
     until(|| newest().iter().any(|firing| firing["reason"] == "worker leaves was away"));
-    setting.wait_for_messages();
-    assert_eq!(setting.subjects(), ["worker leaves is away (default/certs)"]);
+    fixture.wait_for_messages();
+    assert_eq!(fixture.subjects(), ["worker leaves is away (default/certs)"]);
 
-    assert_eq!(setting.text(&["worker", "forget", "leaves"]), "forgot leaves in queue default\n");
-    assert_eq!(setting.json_lines(&["schedule", "get", "certs"])[0]["status"]["away_workers"], Value::Null);
+    assert_eq!(fixture.text(&["worker", "forget", "leaves"]), "forgot leaves in queue default\n");
+    assert_eq!(fixture.json_lines(&["schedule", "get", "certs"])[0]["status"]["away_workers"], Value::Null);
     until(|| newest().iter().all(|firing| firing["worker"] == "stays"));
 }

@@ -1,6 +1,6 @@
 //! Generates sets of units with templates, drop-ins and resets, and their calendar events.
 
-/// The directories of the units, the one that wins first.
+/// The directories of the units, in the order of their precedence.
 pub(super) const DIRECTORIES: [&str; 3] =
     ["etc/systemd/system", "run/systemd/system", "usr/lib/systemd/system"];
 
@@ -35,8 +35,8 @@ impl Random {
         list.split(separator).nth(self.below(list.split(separator).count())).unwrap()
     }
 
-    fn several(&mut self, most: usize, separator: &str, mut one: impl FnMut(&mut Self) -> String) -> String {
-        (0..=self.below(most)).map(|_| one(self)).collect::<Vec<_>>().join(separator)
+    fn several(&mut self, max: usize, separator: &str, mut one: impl FnMut(&mut Self) -> String) -> String {
+        (0..=self.below(max)).map(|_| one(self)).collect::<Vec<_>>().join(separator)
     }
 
     /// Returns the files of one timer and its service. All their names start with `name`.
