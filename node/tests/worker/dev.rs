@@ -55,6 +55,7 @@ fn a_test_node_beyond_loopback_needs_the_token_that_it_prints_and_keeps() {
 
         let token = std::fs::read_to_string(&token_file).unwrap();
         assert_eq!(token_file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(data.metadata().unwrap().permissions().mode() & 0o777, 0o700);
         let link = format!("http://localhost:{port}/#token={token}");
         assert!(wait_for(|| std::fs::read_to_string(&log).unwrap().contains(&link)));
         node.signal("TERM");

@@ -2,9 +2,9 @@
 //! node on such a port, as in a container, generates its own token.
 
 use std::fmt;
-use std::fs::{self, OpenOptions};
+use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
@@ -423,7 +423,11 @@ fn check_role(role: &OidcRole) -> Result<(), String> {
 
 /// Returns warnings about connections without encryption, and about a client secret that others can read.
 pub(super) fn warnings(config: &Config) -> Vec<String> {
-    let insecure = "insecure is set: tokens and data can be sent unencrypted; set up [tls], then remove it";
+    let insecure = if config.api.has_generated_token {
+        "the trial mode uses plain HTTP: publish its port only on 127.0.0.1, and do not use it in production"
+    } else {
+        "insecure is set: tokens and data can be sent unencrypted; set up [tls], then remove it"
+    };
     let plain = "tls.allow_plain is set: connections without encryption are accepted; remove it when all nodes and \
                  clients use TLS";
     [(config.insecure, insecure), (config.tls.allow_plain, plain)]
@@ -442,7 +446,8 @@ pub(super) fn protect_dev_node(config: &mut Config, settings: &mut Settings) {
         return;
     }
     let file = config.data_dir.join(TOKEN_FILE);
-    if let Err(error) = fs::create_dir_all(&config.data_dir).and_then(|()| create_token(&file)) {
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(&config.data_dir);
+    if let Err(error) = created.and_then(|()| create_token(&file)) {
         let why = format!("cannot keep {} ({error}); make it writable for this user", file.display());
         return settings.error("data_dir", &why);
     }
