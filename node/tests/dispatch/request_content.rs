@@ -157,16 +157,16 @@ async fn a_missing_or_invalid_secret_fails_the_firing_without_a_request() {
     receiver.wait_for(1).await;
     // The waiting firing keeps its definition with the secret; the next one has none.
     cluster.put("a/b", &signed_by(on_demand(&receiver.url), "hook")).await;
-    cluster.trigger("a/b").await;
+    let signed = cluster.trigger("a/b").await;
     cluster.put("a/b", &on_demand(&receiver.url)).await;
     let delete = DeleteSecret { name: "hook".into(), condition: Precondition::None, request: request() };
     let deleted = cluster.propose(|_, _| Some(Operation::DeleteSecret(delete))).await;
     assert_eq!(deleted, Some(Reply::Deleted(true)));
     receiver.release(1);
-    assert_eq!(
-        last_report(&cluster.settled(2).await),
-        (AttemptResult::Refused, "there is no secret hook".into())
-    );
+    // The slot is free before the first result is committed, so the two can end in either order.
+    let mut events = cluster.settled(2).await;
+    events.retain(|event| matches!(event, Event::AttemptEnded { firing, .. } if *firing == signed));
+    assert_eq!(last_report(&events), (AttemptResult::Refused, "there is no secret hook".into()));
     cluster.put("a/c", &signed_by(on_demand(&receiver.url), "word")).await;
     cluster.trigger("a/c").await;
     let (result, error) = last_report(&cluster.settled(3).await);
