@@ -287,7 +287,7 @@ impl<T: Keyed + Clone + Eq> Eq for Recent<T> {}
 mod tests {
     use super::*;
 
-    /// Lets each holder in turn take all that it can.
+    /// Lets each tenant fill its quota, one after the other.
     fn greedy(holders: &[&str], room: Room) -> Vec<usize> {
         let mut shares = Shares::default();
         for tenant in holders {

@@ -27,7 +27,7 @@ use campanile_storage::ledger::{Head, Position, Row as Stored, chain_hash};
 
 use crate::Plan;
 use crate::report::Report;
-use explain_queries::Queries;
+use explain_queries::QuerySampler;
 use generator::WeekGenerator;
 
 /// The week in which daylight saving time ends in Europe.
@@ -42,7 +42,7 @@ struct Week {
     head: Head,
     /// The state and the term after the last entry.
     end: (Machine, Term),
-    queries: Queries,
+    queries: QuerySampler,
 }
 
 pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
@@ -88,7 +88,7 @@ fn write(plan: &Plan, schedules: usize, span: Span, file: &Path) -> Result<Week>
     let mut archive = ArchiveWriter::begin(BufWriter::new(File::create(file)?), b"{}")?;
     archive.base(Head::default())?;
     let mut hash = Head::default().hash;
-    let mut queries = Queries::new(plan.seed.rng("questions"));
+    let mut queries = QuerySampler::new(plan.seed.rng("questions"));
     let (fired, rows, end) = {
         let sink = |index: LogIndex, rows: &[EventRow]| {
             let mut stored = Vec::with_capacity(rows.len());

@@ -27,7 +27,7 @@ pub(super) struct Dispatcher {
 }
 
 /// How a supervisor has left its attempt.
-enum Handover {
+enum SupervisorExit {
     /// The attempt has ended, or the worker no longer waits for it.
     Done(JobResult),
     /// The supervisor has ended without a report.
@@ -54,11 +54,11 @@ impl Dispatcher {
                 let id = supervisor.traces.id.clone();
                 (self.follow(supervisor, &entry, &grant).await, Some(id))
             }
-            Err(error) => (Handover::Unreported(unusable(&error.to_string())), None),
+            Err(error) => (SupervisorExit::Unreported(unusable(&error.to_string())), None),
         };
         let result = match handover {
-            Handover::Done(result) => result,
-            Handover::Unreported(outcome) => {
+            SupervisorExit::Done(result) => result,
+            SupervisorExit::Unreported(outcome) => {
                 let result = tokio::select! {
                     biased;
                     result = deliver(client, &attempt, &outcome) => result,
@@ -76,7 +76,7 @@ impl Dispatcher {
         result
     }
 
-    async fn follow(&self, supervisor: Supervisor, entry: &Entry, grant: &Grant) -> Handover {
+    async fn follow(&self, supervisor: Supervisor, entry: &Entry, grant: &Grant) -> SupervisorExit {
         let (Supervisor { mut channel, mut traces }, shutdown) = (supervisor, &self.shutdown);
         let (mut running, mut outcome, mut is_started) = (Some(shutdown.running.token()), None, false);
         let (mut sent_terminate, mut sent_kill) = (false, false);
@@ -88,7 +88,7 @@ impl Dispatcher {
                 event = channel.receive() => match event {
                     None => break,
                     Some(Event::Ready) => {}
-                    Some(Event::Unusable(why)) => return Handover::Unreported(unusable(&why)),
+                    Some(Event::Unusable(why)) => return SupervisorExit::Unreported(unusable(&why)),
                     Some(Event::Started(first)) => (traces.first, is_started) = (first, true),
                     Some(Event::Overdue(is_overdue)) => entry.set_overdue(is_overdue),
                     Some(Event::Ended(ending)) => {
@@ -99,7 +99,7 @@ impl Dispatcher {
                     }
                     Some(Event::Reported(result)) => {
                         shutdown.finishing.spawn(wait_for_exit(channel, shutdown.clone()));
-                        return Handover::Done(result);
+                        return SupervisorExit::Done(result);
                     }
                 },
                 () = shutdown.orders.kill.cancelled(), if !sent_kill => {
@@ -116,10 +116,10 @@ impl Dispatcher {
             }
         }
         if let Some(outcome) = outcome {
-            return Handover::Unreported(outcome);
+            return SupervisorExit::Unreported(outcome);
         }
         tracing::error!(firing = grant.leased.firing, "the supervisor has ended, stopping its command");
-        Handover::Unreported(traces.stop().await)
+        SupervisorExit::Unreported(traces.stop().await)
     }
 
     /// Waits until the worker shuts down and has waited long enough for the cluster.
@@ -136,9 +136,9 @@ fn unusable(why: &str) -> Outcome {
     Outcome::retry(format!("the supervisor of the command cannot be started: {why}"))
 }
 
-fn leave_to_supervisor(grant: &Grant) -> Handover {
+fn leave_to_supervisor(grant: &Grant) -> SupervisorExit {
     tracing::info!(firing = grant.leased.firing, "leaving the attempt to its supervisor");
-    Handover::Done(JobResult::Lost)
+    SupervisorExit::Done(JobResult::Lost)
 }
 
 async fn after(event: impl Future<Output = ()>, time: Duration) {

@@ -83,10 +83,10 @@ impl<O: LeaderHandle> LeaderTask for ClusterProblemTask<O> {
 /// The problems that the last checks have found, by key. It counts checks instead of time, so it works with a wrong
 /// clock.
 #[derive(Debug, Clone, Default)]
-struct ProblemTracker(BTreeMap<Box<str>, Tracked>);
+struct ProblemTracker(BTreeMap<Box<str>, TrackedProblem>);
 
 #[derive(Debug, Clone)]
-struct Tracked {
+struct TrackedProblem {
     problem: ClusterProblem,
     /// `hits` counts the checks that have found the problem, and `misses` those since the last hit.
     hits: u64,
@@ -96,7 +96,7 @@ struct Tracked {
 impl ProblemTracker {
     fn resume(reported: &[ClusterProblem]) -> Self {
         let tracked =
-            |problem: &ClusterProblem| Tracked { problem: problem.clone(), hits: CHECKS, misses: 0 };
+            |problem: &ClusterProblem| TrackedProblem { problem: problem.clone(), hits: CHECKS, misses: 0 };
         Self(reported.iter().map(|problem| (problem.key.clone(), tracked(problem))).collect())
     }
 
@@ -112,7 +112,7 @@ impl ProblemTracker {
             let key = key(kind, node.map(|node| node.to_string()).or_else(|| id.clone()));
             let problem = ClusterProblem { key: key.into(), since: now, text: detail.as_str().into() };
             let tracked =
-                self.0.entry(problem.key.clone()).or_insert(Tracked { problem, hits: 0, misses: 0 });
+                self.0.entry(problem.key.clone()).or_insert(TrackedProblem { problem, hits: 0, misses: 0 });
             if tracked.hits < CHECKS {
                 tracked.problem.text = detail.as_str().into();
             }

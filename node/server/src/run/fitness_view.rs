@@ -24,11 +24,11 @@ pub(super) struct FitnessView {
     consensus: Consensus,
     clocks: ClockSkewMonitor,
     own: Arc<Statement>,
-    cache: Mutex<Cache>,
+    cache: Mutex<FitnessCache>,
 }
 
 #[derive(Default)]
-struct Cache {
+struct FitnessCache {
     /// The last statement of each other node, and its time. Without one, the time at which the node was first asked.
     statements: BTreeMap<NodeId, (Instant, Option<Arc<Statement>>)>,
     result: Option<(Instant, Arc<Fitness>)>,
@@ -62,7 +62,7 @@ impl FitnessView {
         fitness
     }
 
-    fn evaluate(&self, status: &ClusterStatus, cache: &Cache) -> Fitness {
+    fn evaluate(&self, status: &ClusterStatus, cache: &FitnessCache) -> Fitness {
         let machine = self.consensus.machine();
         let (own, others): (Vec<&Member>, Vec<&Member>) =
             status.members.iter().partition(|member| member.node == status.node);
@@ -114,12 +114,12 @@ impl FitnessView {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Cache> {
+    fn lock(&self) -> MutexGuard<'_, FitnessCache> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Cache {
+impl FitnessCache {
     /// Returns a member as it has described itself.
     fn stated(&self, member: &Member) -> NodeFitness {
         let (verdict, statement) = match self.statements.get(&member.node) {

@@ -48,13 +48,13 @@ struct Sample {
 
 /// Chooses queries while the rows are written.
 #[derive(Debug)]
-pub(super) struct Queries {
+pub(super) struct QuerySampler {
     rng: Rng,
     names: BTreeMap<ScheduleUid, String>,
     samples: BTreeMap<Picked, Sample>,
 }
 
-impl Queries {
+impl QuerySampler {
     pub(super) fn new(rng: Rng) -> Self {
         Self { rng, names: BTreeMap::new(), samples: BTreeMap::new() }
     }
