@@ -81,10 +81,10 @@ impl Gap {
     /// window, the lost cluster may have cancelled a timer and given its ordinal to another one. So these count down
     /// from a start that is pseudo-random for each restore.
     pub(crate) fn timer_ordinal(&self, at: Timestamp, ordinal: u32) -> u32 {
-        const ORDINALS: u32 = 1 << 24;
-        const SPARE: u32 = ORDINALS - MAX_TIMERS_PER_SCHEDULE as u32;
-        let first =
-            ORDINALS - 1 - self.until.as_millis().wrapping_mul(480_043).rem_euclid(SPARE.into()) as u32;
+        // `limits.txt` of format 6 pins these two lines, with their names.
+        const PLACES: u32 = 1 << 24;
+        const SPARE: u32 = PLACES - MAX_TIMERS_PER_SCHEDULE as u32;
+        let first = PLACES - 1 - self.until.as_millis().wrapping_mul(480_043).rem_euclid(SPARE.into()) as u32;
         if at <= self.until { first - ordinal } else { ordinal }
     }
 }
