@@ -151,7 +151,7 @@ fn a_worker_keeps_a_few_idle_supervisors_or_as_many_as_were_busy() {
     let meet =
         format!("cd {}; touch $$; until [ $(ls | wc -l) = 9 ]; do sleep 0.1; done", folder.path().display());
     let process = Process::start(worker(&[&node], &["--concurrency", "94"], &["sh", "-c", &meet]));
-    assert!(wait_for(|| process.all().len() == 1 + 4));
+    assert!(wait_for(|| process.all().len() == 1 + 2));
     (0..9).for_each(|number| queue.push(json!(number)));
     queue.settled(9);
     assert!(wait_for(|| process.all().len() == 1 + 9));

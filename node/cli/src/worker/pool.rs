@@ -22,7 +22,7 @@ use super::tree::Traces;
 use super::{cgroup, platform};
 
 /// Number of idle supervisors of a worker that has had little to do. Each takes a few megabytes.
-const MIN_IDLE: usize = 4;
+const MIN_IDLE: usize = 2;
 const MAX_IDLE: usize = 200;
 /// The supervisors of a burst are kept for one to two of these, so that jobs that run every few minutes find them.
 const DEMAND_WINDOW: Duration = Duration::from_mins(6);
@@ -228,14 +228,14 @@ mod tests {
     #[test]
     fn the_supervisors_of_a_burst_are_kept_until_a_whole_window_has_passed_without_one() {
         let mut demand = Demand { concurrency: 94, ..Demand::default() };
-        assert_eq!(demand.wanted_idle(), 4);
-        (0..92).for_each(|_| demand.start());
-        assert_eq!(demand.wanted_idle(), 2, "only two more commands can run");
+        assert_eq!(demand.wanted_idle(), 2);
+        (0..93).for_each(|_| demand.start());
+        assert_eq!(demand.wanted_idle(), 1, "only one more command can run");
         demand.running = 0;
         let next_window = |_| {
             demand.start_window();
             demand.wanted_idle()
         };
-        assert_eq!([(); 3].map(next_window), [92, 4, 4]);
+        assert_eq!([(); 3].map(next_window), [93, 2, 2]);
     }
 }
