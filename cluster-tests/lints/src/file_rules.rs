@@ -5,9 +5,8 @@ use crate::tree::{File, Tree};
 
 /// Module names that say nothing about their content.
 const DRAWERS: [&str; 7] = ["util", "utils", "common", "helper", "helpers", "misc", "stuff"];
-/// Code that marks unfinished work.
-const UNFINISHED: [&[&str]; 4] =
-    [&["todo", "!"], &["unimplemented", "!"], &["#", "[", "ignore"], &["dbg", "!"]];
+/// The tokens of a disabled test. Clippy finds `todo!`, `unimplemented!` and `dbg!`.
+const IGNORE: [&str; 3] = ["#", "[", "ignore"];
 /// Comments that mark unfinished work.
 const NOTES: [&str; 3] = ["TODO", "FIXME", "XXX"];
 /// Top-level directories of a development machine. With slashes around them they are a path.
@@ -22,19 +21,15 @@ pub(crate) fn headers(tree: &Tree) -> Vec<String> {
         .collect()
 }
 
-/// Returns unfinished code and comments.
+/// Returns disabled tests, and comments that mark unfinished work.
 pub(crate) fn unfinished(tree: &Tree) -> Vec<String> {
-    let words = UNFINISHED.iter().flat_map(|words| words.iter()).filter(|word| word.len() > 1).chain(&NOTES);
-    let words: Vec<&str> = words.copied().collect();
+    let words = [NOTES.as_slice(), &["ignore"]].concat();
     tree.rust.iter().filter(|file| file.contains_any(&words)).flat_map(unfinished_in).collect()
 }
 
 fn unfinished_in(file: &File) -> Vec<String> {
     let source = file.source();
-    let in_code = UNFINISHED.iter().flat_map(|words| {
-        let what = words.concat();
-        source.lines_with(words).into_iter().map(move |line| (line, what.clone()))
-    });
+    let in_code = source.lines_with(&IGNORE).into_iter().map(|line| (line, IGNORE.concat()));
     let in_comments = source.comments.iter().flat_map(|(line, text)| {
         NOTES.iter().filter(|note| has_word(text, note)).map(|note| (*line, (*note).to_owned()))
     });
