@@ -111,7 +111,7 @@ async fn leader_with_a_clock_8h_ahead_steps_down() {
     assert!(metrics.as_str().unwrap().contains("campanile_clock_ahead 1\n"), "{metrics}");
     wait_for_status(&cluster, right, "that a peer is ahead", |view| warns(view, "8h")).await;
     let status = run_to_end(cluster.command(&["cluster", "status"]));
-    assert!(status.stdout.contains("is not fit: its clock is ahead"), "{status}");
+    assert!(status.stdout.contains("is not ready: its clock is ahead"), "{status}");
 
     more_calls(&receiver, 2 * SCHEDULES).await;
     assert_ne!(cluster.leader().await, wrong, "a node with a wrong clock must not lead again");

@@ -80,7 +80,7 @@ impl Site {
             .await;
 
         let refused = ready(&self.cluster, odd, "").await;
-        assert!(refused.status == 503 && refused.body.to_string().contains("not fit"), "{}", refused.body);
+        assert!(refused.status == 503 && refused.body.to_string().contains("not ready"), "{}", refused.body);
         for node in (1..=3).filter(|node| *node != odd) {
             self.cluster.wait_ready_of(node).await;
         }
@@ -91,9 +91,9 @@ impl Site {
             Some(run_to_end(self.cluster.command(&["cluster", "status"]))).filter(|it| it.code == Some(0))
         })
         .await;
-        assert!(status.stdout.contains(&format!("warning: node {id} is not fit")), "{status}");
+        assert!(status.stdout.contains(&format!("warning: node {id} is not ready")), "{status}");
         assert!(status.stdout.contains(" unfit "), "{status}");
-        logs(&self.cluster, odd, "this node is not fit").await;
+        logs(&self.cluster, odd, "this node is not ready").await;
     }
 }
 
@@ -154,7 +154,7 @@ async fn a_wiped_node_is_not_ready_until_it_has_the_data() {
     fs::write(&obstacle, "").unwrap();
     cluster.spawn(wiped);
     logs(&cluster, wiped, "refused a snapshot from the leader").await;
-    logs(&cluster, wiped, "this node is not fit: it does not vote yet").await;
+    logs(&cluster, wiped, "this node is not ready: it does not vote yet").await;
     logs(&cluster, leader, "a node has not taken its snapshot").await;
     for query in ["", "?for=clients"] {
         let refused = ready(&cluster, wiped, query).await;

@@ -93,7 +93,7 @@ async fn a_clock_that_stops_all_jobs_is_one_problem_of_the_cluster() {
         let site = Site::start(1).await;
         site.cluster.set_both_clocks(1, days * 86_400_000);
         site.wait_for_event("cluster_problem", "no jobs run").await;
-        site.wait_for_event("cluster_problem", "node 1 is not fit").await;
+        site.wait_for_event("cluster_problem", "node 1 is not ready").await;
         let events = site.events.lock().unwrap().clone();
         assert!(events.iter().all(|event| event.starts_with("campanile/cluster")), "{events:#?}");
     }

@@ -194,6 +194,7 @@ impl Node {
         // A restored node has the newest format, in which its time without a leader extends the leases of workers.
         breaks.retain(|text| !(self.is_restored && is_later_lease_end(text)));
         breaks.retain(|text| !is_unforced_sampling(text));
+        breaks.retain(|text| !is_shorter_description(text));
         allow_stops_after_failures(&mut breaks);
         frozen::assert_compatible(&breaks);
     }
@@ -264,6 +265,12 @@ impl Node {
         let report = self.get("/v1/verify").await;
         assert_eq!(report["clean"], true, "{report}");
     }
+}
+
+/// Releases up to format 6 described an interval as "Every minute of elapsed time". The rest of the text must be the same.
+fn is_shorter_description(text: &str) -> bool {
+    let change = text.split_once(" was \"").and_then(|(_, change)| change.split_once(", and now is \""));
+    change.is_some_and(|(released, current)| released.replace(" of elapsed time", "") == current)
 }
 
 /// Releases up to format 6 gave `failed` as the reason also if the next run hung or never started, which hid that stop.

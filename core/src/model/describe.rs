@@ -112,13 +112,13 @@ pub fn describe_exclusion(exclusion: &Exclusion, texts: &mut ParseCache) -> Stri
     }
 }
 
-/// Returns a text such as `Every 15 minutes of elapsed time`.
+/// Returns a text such as `Every 15 minutes`.
 fn period(every: Span) -> String {
     let millis = every.as_millis();
     let unit = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1_000, "second")];
     match unit.into_iter().find(|(size, _)| millis.is_multiple_of(*size)) {
-        Some((size, name)) if millis == size => format!("Every {name} of elapsed time"),
-        Some((size, name)) => format!("Every {} {name}s of elapsed time", millis / size),
-        None => format!("Every {every} of elapsed time"),
+        Some((size, name)) if millis == size => format!("Every {name}"),
+        Some((size, name)) => format!("Every {} {name}s", millis / size),
+        None => format!("Every {every}"),
     }
 }

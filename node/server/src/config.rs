@@ -150,7 +150,7 @@ pub struct Cluster {
     /// Runs that are late by less than this always run, whatever their catch-up policy. Covers a failover.
     #[serde(with = "duration")]
     pub failover_grace: Span,
-    /// How far a clock may be ahead of a majority of clocks, or behind it. Beyond that, its node is not fit.
+    /// How far a clock may be ahead of a majority of clocks, or behind it. Beyond that, its node is not ready.
     #[serde(with = "duration")]
     pub max_clock_ahead: Span,
     /// How far one entry may advance the log's time. Beyond it, an operator must accept the clock.
@@ -221,8 +221,8 @@ pub struct Output {
     pub max_age: Span,
 }
 
-/// How many timers can wait. The leader's settings apply. A node needs about twice this memory while it writes a
-/// snapshot.
+/// How many timers can wait. The leader's settings apply. At its peak, for example while it writes a snapshot, a node
+/// needs about one and a half times this size as memory.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Timers {
     /// Maximum size of all timers in bytes, at most 3 GiB. A timer takes 28 bytes, its payload, and twice its key.

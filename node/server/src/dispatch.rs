@@ -71,7 +71,7 @@ const SATURATED_POLL: Duration = Duration::from_millis(10);
 const PAUSE: Duration = Duration::from_millis(20);
 /// Timeout for acquiring leases. Most of a lease must be left when the reply arrives.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time between two checks while there is only work that other nodes prefer, or while this node is not fit.
+/// Time between two checks while there is only work that other nodes prefer, or while this node is not ready.
 const FOREIGN_WORK_POLL: Duration = Duration::from_millis(50);
 /// Maximum age of the member list that is used to share the work.
 const MEMBERSHIP_MAX_AGE: Duration = Duration::from_millis(250);

@@ -56,7 +56,7 @@ pub enum Cause {
     Other,
 }
 
-/// Why a node is not fit. Nodes send this to each other, so its JSON names never change.
+/// Why a node is not ready. Nodes send this to each other, so its JSON names never change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unfit {
     /// The most severe cause.
@@ -64,7 +64,7 @@ pub struct Unfit {
     /// The number of secrets that other nodes can read, and this one cannot.
     #[serde(default)]
     pub unreadable_secrets: usize,
-    /// The reason and the remedy, to follow "node 2 is not fit:".
+    /// The reason and the remedy, to follow "node 2 is not ready:".
     pub detail: String,
 }
 
@@ -179,7 +179,7 @@ impl Cause {
 }
 
 impl NodeFitness {
-    /// Returns why it is not fit. `None` also if it is unknown or lost.
+    /// Returns why it is not ready. `None` also if it is unknown or lost.
     pub const fn unfit(&self) -> Option<&Unfit> {
         match &self.verdict {
             Verdict::Unfit(unfit) => Some(unfit),
@@ -262,7 +262,7 @@ impl Fitness {
     /// become unfit.
     pub fn refuses_to_encrypt(&self, key: Option<&str>) -> Option<String> {
         if let Some(unfit) = self.unfit_for_secrets() {
-            return Some(format!("the leader is not fit, and another node takes over: {}", unfit.detail));
+            return Some(format!("the leader is not ready, and another node takes over: {}", unfit.detail));
         }
         let key = key.filter(|key| !self.stored_keys.contains_key(*key))?;
         let without: Vec<NodeId> =

@@ -61,7 +61,7 @@ pub(crate) fn detail(
         Reason::Stuck => stuck(firing.map(|firing| &**firing), now) + &skipped,
         Reason::Retrying => {
             let failed = firing.map_or(0, |firing| firing.attempt.0 - u32::from(firing.lease().is_some()));
-            format!("a run has failed {}, and is tried again{skipped}", times(failed.into()))
+            format!("a run has failed {}, and is being retried{skipped}", times(failed.into()))
         }
         Reason::KeyHeld => {
             let key = schedule.definition.concurrency_key.as_deref().unwrap_or_default();
@@ -79,13 +79,13 @@ pub(crate) fn detail(
         }
         Reason::NoWorker => format!("it runs on every worker, and none matches{skipped}"),
         Reason::Unsent => {
-            format!("no node sends it; its host does not respond, or all places are taken{skipped}")
+            format!("no node sends it; its host does not respond, or all webhook slots are in use{skipped}")
         }
         Reason::NamespaceLimit => {
             format!("the namespace {} has reached its limit of firings{skipped}", schedule.name.namespace())
         }
-        Reason::TooLate => format!("its time was too old to run{skipped}"),
-        Reason::Dropped => "a freeze has skipped its time, and no other follows soon".into(),
+        Reason::TooLate => format!("a run was too late for the catch-up window{skipped}"),
+        Reason::Dropped => "a freeze has skipped a run, and no other run follows soon".into(),
         Reason::Undecided => {
             format!("it has been due for {}, and the cluster has not started it", age(condition.since, now))
         }
@@ -102,7 +102,7 @@ pub(crate) fn detail(
 fn stuck(firing: Option<&Firing>, now: Timestamp) -> String {
     match firing.and_then(Firing::lease) {
         Some(lease) => format!("a run has not ended for {}", age(lease.started_at, now)),
-        None if firing.is_some() => "a run waits, and holds up the later ones".into(),
+        None if firing.is_some() => "a run is waiting, and blocks later runs".into(),
         None => "it waited for an earlier run, and has not succeeded since".into(),
     }
 }

@@ -393,11 +393,7 @@ fn register_notifications(to: &mut Registry) -> Family<ByOutcome, Counter> {
     for result in NotificationResult::ALL {
         drop(counters.get_or_create(&result.label()));
     }
-    to.register(
-        "notifications",
-        "Messages to people that this node sent as leader, by outcome",
-        counters.clone(),
-    );
+    to.register("notifications", "Alerts that this node sent as leader, by outcome", counters.clone());
     counters
 }
 

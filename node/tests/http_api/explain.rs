@@ -95,7 +95,7 @@ async fn a_scheduled_run_names_its_leader_and_lateness() {
         &[
             "a/b ran for 2026-12-01T00:01:00Z and succeeded (status 200).",
             "It was scheduled: node 1 (term 1) decided it 4ms after it was due.",
-            "Revision 1 was in force, since 2026-12-01T00:00:00Z by anonymous: Every minute of elapsed time.",
+            "Revision 1 was in force, since 2026-12-01T00:00:00Z by anonymous: Every minute.",
         ],
     )
     .await;
@@ -525,7 +525,7 @@ async fn schedules_with_the_same_name_are_explained_separately() {
         explain(&api, "a/b", &minute(6), "fired", &["Revision 1 was in force, since 2026-12-01T00:05:30Z"])
             .await;
     assert_ne!(first["uid"], second["uid"]);
-    explain(&api, "a/b", &minute(3), "fired", &["Every minute of elapsed time."]).await;
+    explain(&api, "a/b", &minute(3), "fired", &["Every minute."]).await;
     explain(&api, "a/b", &minute(5), "deleted", &["it was deleted by anonymous"]).await;
     let never = api.get("/v1/explain/a/other?at=2026-12-01T00:01:00Z").await;
     assert_eq!(never.problem(), (404, "not_found"));

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 use crate::wire::object_reader::from_json;
 use crate::wire::time::Rfc3339;
 
-/// The cluster, as seen by the node that answers.
+/// The cluster, as seen by the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Cluster {
     /// The name of the cluster.
@@ -22,11 +22,11 @@ pub struct Cluster {
     pub summary: String,
     /// The number of nodes that can fail now while the others continue to run jobs.
     pub tolerates_failures: u64,
-    /// The id of the node that answers.
+    /// The id of the responding node.
     pub node: u64,
     /// The Campanile version of this node.
     pub version: String,
-    /// The id of the leader. `null` if there is none, or if it cannot reach a majority.
+    /// The id of the leader. `null` if there is none, or if it cannot reach a quorum.
     pub leader: Option<u64>,
     /// The Raft term.
     pub term: u64,
@@ -58,7 +58,7 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     /// Problems that an operator should look at. Empty if there are none.
     pub warnings: Vec<String>,
-    /// What is wrong with the cluster itself, the gravest first. The recipients of the cluster get those that last.
+    /// What is wrong with the cluster itself, the most severe first. Problems that persist send an alert.
     #[serde(default)]
     pub problems: Vec<ClusterProblem>,
 }
@@ -85,7 +85,7 @@ impl ClusterProblem {
     pub const NODE_LOST: &str = "node_lost";
     /// The kind for a cluster that starts nothing until a person ends the hold of its restore.
     pub const RESTORE_HELD: &str = "restore_held";
-    /// The kind for a recipient that does not accept its notifications.
+    /// The kind for a notification channel that does not accept its notifications.
     pub const NOTIFICATION_FAILED: &str = "notification_failed";
 
     /// Returns a problem of the whole cluster.
@@ -131,12 +131,12 @@ pub struct Node {
     /// Why the node is not up. `null` if it responds and follows the log.
     #[serde(default)]
     pub problem: Option<NodeProblem>,
-    /// The round trip from the node that answers to this one, in milliseconds. `null` until it is measured.
+    /// The round trip from the responding node to this one, in milliseconds. `null` until it is measured.
     #[serde(default)]
     pub round_trip_ms: Option<u64>,
     /// The number of log entries that the node is behind. Only the leader knows it.
     pub lag: Option<u64>,
-    /// How far the node's clock is ahead of the clock of the node that answers, in milliseconds.
+    /// How far the node's clock is ahead of the clock of the responding node, in milliseconds.
     pub clock_offset_ms: Option<i64>,
     /// The version of the node's time zone data. `null` if it is not known yet.
     pub tzdb_version: Option<String>,
@@ -147,8 +147,8 @@ pub struct Node {
     /// The free bytes on the disk with the node's data. `null` if the node does not respond, or if its
     /// `watchdog.min_free_disk` is 0.
     pub free_disk_bytes: Option<u64>,
-    /// Why the node is not fit: it is not ready, and leaves the leadership and the attempts to others. `null` if it is
-    /// fit, or does not respond.
+    /// Why the node is not ready, and leaves the leadership and the attempts to other nodes. `null` if it is
+    /// ready, or does not respond.
     #[serde(default)]
     pub unfit: Option<UnfitNode>,
     /// The keys of the configuration that must be the same on all nodes, and in which this one differs from most others.
@@ -173,7 +173,7 @@ pub struct SnapshotTransfer {
     pub remaining_seconds: Option<u64>,
 }
 
-/// Why a node is not fit.
+/// Why a node is not ready.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct UnfitNode {
@@ -196,12 +196,12 @@ impl UnfitNode {
 /// Why a node is not up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeProblem {
-    /// `down`, `starting`, `detached` (it runs, but does not answer the leader), `empty` (it has lost its data), `foreign`
+    /// `down`, `starting`, `detached` (it runs, but does not respond the leader), `empty` (it has lost its data), `foreign`
     /// (it belongs to another cluster) or `reverted` (it was started from an old copy of its data).
     pub kind: String,
     /// The reason, for people.
     pub detail: String,
-    /// Since when the node that answers has seen this. `null` if it does not know.
+    /// Since when the responding node has seen this. `null` if it does not know.
     pub since: Option<Rfc3339>,
 }
 

@@ -95,7 +95,7 @@ pub struct Whoami {
     pub namespaces: Vec<String>,
     /// When the token expires. `null` if it does not, or if another service issued it.
     pub expires_at: Option<Rfc3339>,
-    /// The id of the node that answers.
+    /// The id of the responding node.
     pub node: u64,
 }
 

@@ -8,7 +8,7 @@ use crate::wire::time::Rfc3339;
 /// The webhook hosts that a node sends requests to, or that do not respond to it. Each node has its own list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WebhookHostList {
-    /// The id of the node that answers.
+    /// The id of the responding node.
     pub node: u64,
     /// The hosts, ordered by name.
     pub items: Vec<WebhookHost>,

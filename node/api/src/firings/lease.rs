@@ -233,17 +233,17 @@ pub struct HeartbeatResponse {
 pub enum SettleOutcome {
     /// The work succeeded.
     Succeeded,
-    /// The work failed for good. There are no further attempts.
+    /// The work failed permanently. There are no further attempts.
     Failed,
-    /// The work failed. It is tried again while attempts are left.
+    /// The work failed. It is retried while attempts are left.
     Retry,
     /// The worker stopped, as it was asked to.
     Cancelled,
-    /// The worker stopped because its lease or deadline ended. The work is tried again while attempts and time are
+    /// The worker stopped because its lease or deadline ended. The work is retried while attempts and time are
     /// left.
     TimedOut,
     /// The worker does not know how the work ended, for example after a restart of its machine. With `at_most_once`,
-    /// the firing ends as `unknown`. Otherwise it is tried again.
+    /// the firing ends as `unknown`. Otherwise it is retried.
     Unknown,
 }
 

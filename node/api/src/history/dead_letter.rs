@@ -24,7 +24,7 @@ pub const DEAD_LETTER_STATES: [(&str, FiringResult); 3] = [
     ("unknown", FiringResult::Unknown),
 ];
 
-/// A dead letter: a firing that failed for good. It is kept until it is run again or discarded.
+/// A dead letter: a firing that failed permanently. It is kept until it is run again or discarded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeadLetter {
     /// The id of the firing.

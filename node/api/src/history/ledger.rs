@@ -584,7 +584,7 @@ facts! {
         /// The user who made the change.
         by: String = by.to_string(),
     }
-    /// The recipients of a namespace or the cluster were changed. The ledger does not contain them.
+    /// The notification channels of a namespace or the cluster were changed. The ledger does not contain them.
     RecipientsSet { namespace, is_removed, by } => {
         /// The namespace. `null` is the cluster.
         namespace: Option<String> = namespace.as_deref().map(str::to_owned),

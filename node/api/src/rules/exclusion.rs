@@ -15,7 +15,7 @@ use crate::wire::object_reader::{FromJson, Json, ObjectReader};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub enum Exclusion {
-    /// Excludes times that match a cron pattern.
+    /// Excludes times that match a cron expression.
     Cron(ExcludedCron),
     /// Excludes whole local days.
     Dates(ExcludedDates),
@@ -23,7 +23,7 @@ pub enum Exclusion {
     Calendar(ExcludedCalendar),
 }
 
-/// Excludes local times that match a cron pattern. Five fields cover whole minutes, six fields cover seconds.
+/// Excludes local times that match a cron expression. Five fields cover whole minutes, six fields cover seconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExcludedCron {
     /// Five fields, six fields (seconds first), or a nickname such as `@daily`.

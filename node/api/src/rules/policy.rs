@@ -42,10 +42,10 @@ pub struct RetryFields {
     /// The maximum number of attempts, including the first one.
     #[schema(default = 5, minimum = 1, maximum = 1000)]
     pub max_attempts: u32,
-    /// The maximum delay before the second attempt. Each delay is random, between zero and its maximum.
+    /// The maximum delay before the second attempt, `1s` by default. Each delay is random, between zero and its maximum.
     #[schema(nullable = false)]
     pub initial: Option<DurationText>,
-    /// The upper limit for all delays.
+    /// The upper limit for all delays. The default is `1m`, or `initial` if that is longer.
     #[schema(nullable = false)]
     pub max: Option<DurationText>,
     /// The factor by which the maximum delay grows with each attempt.

@@ -16,7 +16,7 @@ use crate::wire::time::{DurationText, Rfc3339};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub enum Spec {
-    /// A cron pattern in a time zone.
+    /// A cron expression in a time zone.
     Cron(CronFields),
     /// A fixed interval.
     Every(EveryFields),
@@ -26,7 +26,7 @@ pub enum Spec {
     Rule(RuleFields),
 }
 
-/// A cron pattern in a time zone.
+/// A cron expression in a time zone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CronFields {
     /// Five fields (minute, hour, day of month, month, day of week), six fields (seconds first), or a nickname such as
@@ -40,10 +40,10 @@ pub struct CronFields {
     #[schema(default = "any", pattern = "^(any|all)$")]
     pub day_match: Option<String>,
     /// What happens if daylight saving time skips the local time: `run_after` runs right after the change, `skip` does
-    /// not run. Patterns that run at regular intervals, such as `*/10 * * * *`, are not affected.
+    /// not run. Expressions that run at regular intervals, such as `*/10 * * * *`, are not affected.
     #[schema(default = "run_after", pattern = "^(run_after|skip)$")]
     pub dst_gap: Option<String>,
-    /// Which occurrence runs if daylight saving time repeats the local time: `first`, `second` or `both`. Patterns that
+    /// Which occurrence runs if daylight saving time repeats the local time: `first`, `second` or `both`. Expressions that
     /// run at regular intervals are not affected.
     #[schema(default = "first", pattern = "^(first|second|both)$")]
     pub dst_overlap: Option<String>,
@@ -88,7 +88,7 @@ pub struct RuleFields {
 }
 
 impl Spec {
-    /// Returns a spec for a cron pattern in a time zone.
+    /// Returns a spec for a cron expression in a time zone.
     #[must_use]
     pub fn cron(pattern: &str, time_zone: &str) -> Self {
         Self::Cron(CronFields {

@@ -30,24 +30,24 @@ use crate::wire::time::{DurationText, Rfc3339};
 /// The definition of a schedule. Only `specs` and `target` are required.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ScheduleDefinition {
-    /// A free name for people.
+    /// A human-readable name of up to 200 characters.
     #[serde(default)]
     pub display_name: String,
-    /// A description for people.
+    /// A free-form description of up to 4,096 characters.
     #[serde(default)]
     pub description: String,
-    /// Labels. You can filter schedules by them.
+    /// Key-value labels, by which you can filter schedules.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// Whether the schedule is paused. `true` pauses the schedule when the definition is stored. A definition without
-    /// it ends only a pause that a definition started, not one by a user or a rule.
+    /// it ends only a pause that a definition started, not one that a user or a rule started.
     #[serde(default)]
     pub paused: bool,
     /// The rules for the scheduled times. The schedule runs at every time that any of them produces. With an
     /// empty list, it runs only when it is triggered or follows another schedule.
     #[schema(max_items = 16)]
     pub specs: Vec<Spec>,
-    /// Exclusions. The schedule does not run at times that any of them covers.
+    /// Exclusions, such as holidays. The schedule does not run at times that any of them covers.
     #[serde(default)]
     pub exclude: Vec<Exclusion>,
     /// What happens to an excluded time: `drop`, or it moves to the same local time on the `next_day` or the `previous_day`
@@ -55,8 +55,8 @@ pub struct ScheduleDefinition {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(default = "drop", pattern = "^(drop|next_day|previous_day)$")]
     pub if_excluded: Option<String>,
-    /// Runs the schedule once for each period in which all of these have succeeded: `namespace/name`, or a name in the same
-    /// namespace. `specs` must then be empty, and a request can leave it out.
+    /// Runs the schedule once for each period in which all of these upstream schedules have succeeded:
+    /// `namespace/name`, or a name in the same namespace. `specs` must then be empty, and a request can leave it out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 16)]
     pub after: Vec<String>,
@@ -90,8 +90,8 @@ pub struct ScheduleDefinition {
     /// Any JSON, at most 64 KiB. It is sent with each firing.
     #[serde(default)]
     pub payload: Payload,
-    /// What happens at a scheduled time if another firing is active: `allow`, `skip`, `queue_one`, `queue_all`,
-    /// `replace` or `terminate`.
+    /// The concurrency policy: what happens at a scheduled time while an earlier firing is still active. It is `allow`,
+    /// `skip`, `queue_one`, `queue_all`, `replace` or `terminate`.
     #[schema(default = "allow", pattern = "^(allow|skip|queue_one|queue_all|replace|terminate)$")]
     pub overlap: Option<String>,
     /// The maximum number of waiting firings. With overlap `queue_all` the default is 1,000, and further times are
@@ -109,13 +109,13 @@ pub struct ScheduleDefinition {
     pub delivery: Option<String>,
     /// The time after which an unfinished firing ends as `timed_out`, counted from its decision. No attempt starts
     /// later, and no lease lasts longer. `unlimited` disables it. By default, a webhook times out if no attempt could
-    /// start for an hour, for example because its host does not answer. A firing in a queue never does.
+    /// start for an hour, for example because its host does not respond. A firing in a queue never times out by default.
     #[schema(examples("15m", "unlimited"))]
     pub deadline: Option<String>,
-    /// The rules for retrying failed attempts.
+    /// How failed attempts are retried, with exponential backoff.
     #[schema(nullable = false)]
     pub retry: Option<RetryFields>,
-    /// Which failed commands are tried again: `any`, or a list of exit codes. A command that ended by signal `n` has the
+    /// Which failed commands are retried: `any`, or a list of exit codes. A command that ended by signal `n` has the
     /// code `128 + n`. The default is `any` if `retry` is set, and otherwise `[75]`, the code for "try again later". Webhooks
     /// ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -127,14 +127,14 @@ pub struct ScheduleDefinition {
     pub on_failure: Option<Action>,
     /// The follow-up of a firing that succeeded.
     pub on_success: Option<Action>,
-    /// The people that get messages about the schedule. By default, the configuration of the nodes names them for the
-    /// namespace or the cluster. An empty object disables the messages.
+    /// The notification channels for alerts about the schedule. The default is the channels of its namespace or of the
+    /// cluster. An empty object disables alerts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notify: Option<Notify>,
     /// The longest time between two successful firings. After it, the schedule is reported as `missing`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expect_success_within: Option<DurationText>,
-    /// The longest normal duration of an attempt. A longer one is reported as `slow`, and continues.
+    /// The longest normal duration of an attempt. A longer attempt is reported as `slow`, but is not stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expect_duration: Option<DurationText>,
 }

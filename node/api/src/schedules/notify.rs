@@ -1,4 +1,4 @@
-//! Notifications as JSON: their recipients, the messages that webhooks receive, and test messages.
+//! Notifications as JSON: their channels, the alerts that webhooks receive, and test alerts.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ use crate::wire::time::Rfc3339;
 /// The maximum length of an e-mail address (RFC 5321).
 const MAX_ADDRESS: usize = 254;
 
-/// The recipients of messages about a schedule, and their events. What it leaves out comes from the namespace or the
-/// cluster. An empty object turns messages off.
+/// The notification channels for alerts about a schedule, and the events that they receive. Whatever is left out is
+/// inherited from the namespace or the cluster. An empty object disables alerts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Notify {
     /// The events that are reported: `failed`, `recovered`, `late`, `skipped`, `slow` and `missing`, which includes
@@ -36,7 +36,7 @@ pub struct Notify {
     /// The routing key (integration key) of a PagerDuty service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pagerduty: Option<String>,
-    /// A URL that receives each message as JSON.
+    /// A URL that receives each alert as JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(format = "uri")]
     pub webhook: Option<String>,
@@ -44,30 +44,30 @@ pub struct Notify {
     /// also be `{"secret": "NAME"}`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, String>,
-    /// Reports failures only from this number in a row on, and a recovery only after them.
+    /// Sends an alert only after this number of consecutive failures, and reports a recovery only after such an alert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1000)]
     pub after_failures: Option<u32>,
 }
 
-/// The recipients of a namespace or the cluster.
+/// The notification channels of a namespace or the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Recipients {
     /// The namespace. `null` is the cluster.
     pub namespace: Option<String>,
     /// `api`, or `configuration` for a `[[notify]]` table of this node. The URLs and keys of that are shortened.
     pub source: String,
-    /// Who gets which messages.
+    /// Who gets which alerts.
     #[serde(flatten)]
     pub notify: Notify,
     /// The user who made the last change.
     pub updated_by: Option<String>,
 }
 
-/// A message about one or more schedules, as a webhook receives it.
+/// An alert about one or more schedules, as a webhook receives it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotifyMessage {
-    /// The same message has the same id, also if it is sent again.
+    /// The same alert has the same id, also if it is sent again.
     pub id: String,
     /// The name of the cluster.
     pub cluster: String,
@@ -75,7 +75,7 @@ pub struct NotifyMessage {
     pub url: Option<String>,
     /// A summary in one line.
     pub subject: String,
-    /// The message as plain text.
+    /// The alert as plain text.
     pub text: String,
     /// The events, the most important ones first. At most 100.
     pub events: Vec<NotifyEvent>,
@@ -144,15 +144,15 @@ pub struct NotifyEvent {
     pub firing: Option<Firing>,
 }
 
-/// Sends a test message. Without a schedule and a namespace, it goes to the recipients of the cluster.
+/// Sends a test alert. Without a schedule and a namespace, it goes to the notification channels of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, ToSchema)]
 pub struct NotifyTestRequest {
-    /// Tests the recipients of this schedule, `namespace/name`.
+    /// Tests the notification channels of this schedule, `namespace/name`.
     #[schema(value_type = Option<String>)]
     pub schedule: Option<ScheduleName>,
-    /// Tests the recipients of this namespace.
+    /// Tests the notification channels of this namespace.
     pub namespace: Option<String>,
-    /// Tests these recipients, as a schedule in `namespace` would have them. Needs the scope `write`.
+    /// Tests these notification channels, as a schedule in `namespace` would have them. Needs the scope `write`.
     #[schema(value_type = Option<Notify>)]
     pub notify: Option<NotifySettings>,
 }
@@ -170,21 +170,21 @@ from_json!(NotifyTestRequest { schedule, namespace, notify } => |request, fields
     }
 });
 
-/// The results of a test message.
+/// The results of a test alert.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NotifyTestResponse {
-    /// Where the recipients are set: `schedule`, `namespace` or `cluster`. `null` if there are none.
+    /// Where the notification channels are set: `schedule`, `namespace` or `cluster`. `null` if there are none.
     pub source: Option<String>,
-    /// One result for each recipient.
+    /// One result for each notification channel.
     pub items: Vec<NotifyTestResult>,
 }
 
-/// The result of a test message to one recipient.
+/// The result of a test alert to one notification channel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NotifyTestResult {
     /// `email`, `slack`, `pagerduty` or `webhook`.
     pub channel: String,
-    /// The recipient, without secrets.
+    /// The notification channel, without secrets.
     pub recipient: String,
     /// Why it did not accept the message. `null` if it did.
     pub error: Option<String>,
@@ -258,7 +258,7 @@ fn read_settings(fields: &mut ObjectReader<'_>) -> NotifySettings {
     settings
 }
 
-/// The body that sets the recipients of a namespace or the cluster. It can be a response.
+/// The body that sets the notification channels of a namespace or the cluster. It can be a response.
 #[derive(Debug)]
 pub struct RecipientsRequest(pub NotifySettings);
 
@@ -282,7 +282,7 @@ impl FromJson for RecipientsRequest {
     }
 }
 
-/// Checks the syntax of all recipients. Returns the field, the detail and the hint of each error.
+/// Checks the syntax of all notification channels. Returns the field, the detail and the hint of each error.
 #[must_use]
 pub fn check_recipients(settings: &NotifySettings) -> Vec<(&'static str, String, &'static str)> {
     let mut errors = Vec::new();

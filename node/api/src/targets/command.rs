@@ -32,7 +32,7 @@ pub struct Command {
     #[schema(min_length = 1, examples("pg_dump mydb > /backup/mydb.sql"))]
     pub run: String,
     /// `true` runs the command line with `/bin/sh -c`. `false` splits it into a program and its arguments, with the
-    /// quotes of a shell but without variables, pipes and patterns.
+    /// quotes of a shell but without variables, pipes and wildcards.
     #[serde(default = "yes")]
     #[schema(default = true)]
     pub shell: bool,
@@ -65,15 +65,15 @@ pub struct Command {
     /// worker was started.
     #[serde(default)]
     pub working_dir: Option<String>,
-    /// The time limit of one attempt. Then the command is stopped, and tried again while attempts are left. By default,
+    /// The time limit of one attempt. After it, the command is stopped, and retried if attempts are left. By default,
     /// there is none.
     #[serde(default)]
     pub timeout: Option<DurationText>,
-    /// The most memory that all processes of an attempt use together. Above it, the command is killed and fails. By
+    /// The limit on the memory of all processes of an attempt together. Above it, the command is killed and fails. By
     /// default, there is no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_memory: Option<ByteSize>,
-    /// The most processor time that all processes of an attempt use together. Above it, the command is stopped and fails.
+    /// The limit on the CPU time of all processes of an attempt together. Above it, the command is stopped and fails.
     /// By default, there is no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_cpu_time: Option<DurationText>,

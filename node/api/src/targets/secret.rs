@@ -46,7 +46,7 @@ pub struct Secret {
     pub rotated_at: Rfc3339,
     /// Until this time, requests are also signed with the previous text. `null` if they are not.
     pub previous_until: Option<Rfc3339>,
-    /// The number of schedules and lists of recipients that use the secret.
+    /// The number of schedules and lists of notification channels that use the secret.
     pub users: u32,
     /// The user who last changed the secret.
     pub updated_by: String,

@@ -338,7 +338,7 @@ impl<'a> ObjectReader<'a> {
         self.json.add_error_inside(&format!("/{name}/{}", escape(key)), detail, hint);
     }
 
-    /// Adds the error of a cron pattern or recurrence rule at the field that causes it.
+    /// Adds the error of a cron expression or recurrence rule at the field that causes it.
     pub fn add_pattern_error(&self, pattern: &str, wrong: CronError) {
         let name = match wrong.kind {
             CronErrorKind::Cron => pattern,

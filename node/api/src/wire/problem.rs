@@ -53,7 +53,7 @@ pub enum Code {
     RateLimited,
     /// An internal error. The node continues to run.
     Internal,
-    /// A majority of the nodes cannot be reached.
+    /// The cluster has no quorum.
     NoQuorum,
     /// The node is starting or stopping.
     NotReady,
@@ -147,7 +147,7 @@ pub struct FieldError {
     pub detail: String,
     /// What to write instead.
     pub hint: String,
-    /// The column of the error in a cron pattern or recurrence rule, starting at 1.
+    /// The column of the error in a cron expression or recurrence rule, starting at 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub column: Option<u32>,
 }

@@ -12,24 +12,25 @@ pub struct ServeArgs {
     /// Configuration file (TOML)
     #[arg(long, value_name = "FILE", env = "CAMPANILE_CONFIG")]
     pub config: Option<PathBuf>,
-    /// Run a single test node in ./campanile-data, on loopback and without tokens. With another --listen, it creates a
-    /// token and prints a link that signs you in
+    /// Run a single development node, with its data in ./campanile-data, on loopback and without authentication. If
+    /// --listen is not a loopback address, the node creates an admin token and prints a link that signs you in
     #[arg(long)]
     pub dev: bool,
-    /// With --dev: also run the commands of schedules on this machine, for the queue "default". Other nodes run no
-    /// commands; there, start `campanile worker` on the machines that should
+    /// With --dev, also run a worker for the queue `default` in this process. Production nodes never run commands:
+    /// start `campanile worker` on the machines that should run them
     #[arg(long, requires = "dev")]
     pub worker: bool,
     /// Data directory (data_dir)
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Address of the API, as host:port (api.listen)
+    /// Listen address of the API and the dashboard, as host:port (api.listen)
     #[arg(long, value_name = "ADDRESS")]
     pub listen: Option<String>,
-    /// Address for the other nodes, as host:port (peer.listen) [default with --dev: none]
+    /// Listen address for traffic between nodes, as host:port (peer.listen) [default with --dev: none]
     #[arg(long, value_name = "ADDRESS")]
     pub peer_listen: Option<String>,
     /// Log level: error, warn, info, debug, trace, or a filter such as info,campanile=debug (log.level)
+    /// [default: info, or warn with --dev]
     #[arg(long, value_name = "FILTER")]
     pub log: Option<String>,
     /// Log format (log.format)

@@ -60,6 +60,11 @@ impl Settings {
                 settings.set(key, text.into(), flag.to_owned());
             }
         }
+        // Routine lines would push the greeting of `--dev` off the screen. A JSON log has no greeting.
+        let has_greeting = args.dev && settings.table["log"]["format"].as_str() == Some("text");
+        if has_greeting && !settings.is_set("log.level") {
+            *find(&mut settings.table, "log.level").expect("a key of the configuration") = "warn".into();
+        }
         settings
     }
 

@@ -175,8 +175,8 @@ fn all_nodes_stay_fit_and_can_store_secrets_while_a_key_is_replaced() {
 #[test]
 fn a_leader_encrypts_only_with_a_key_that_is_in_use_or_that_a_majority_has() {
     for (nodes, stored, refusal) in [
-        ("z a a", "a", Some("the leader is not fit")),
-        ("- a a", "", Some("the leader is not fit")),
+        ("z a a", "a", Some("the leader is not ready")),
+        ("- a a", "", Some("the leader is not ready")),
         ("ba a a", "a", Some("not known on nodes 2, 3")),
         ("a - -", "", Some("not known on nodes 2, 3")),
         ("a z !", "", Some("not known on nodes 2, 3")),

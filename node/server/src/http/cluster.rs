@@ -20,7 +20,7 @@ use crate::service::write::Caller;
 
 /// Get the state of the cluster.
 ///
-/// Returns what the node that answers knows. It does not need a majority.
+/// Returns what the responding node knows. It does not need a quorum.
 #[utoipa::path(
     get, path = "/v1/cluster", operation_id = "get_cluster", tag = "cluster",
     responses((status = 200, description = "The nodes, the leader and the progress of each node.", body = Cluster)),
@@ -91,7 +91,7 @@ pub(crate) async fn accept_clock(
 
 /// List the webhook hosts of this node.
 ///
-/// Returns the hosts that the node sends requests to, or that do not respond to it. It does not need a majority.
+/// Returns the hosts that the node sends requests to, or that do not respond to it. It does not need a quorum.
 #[utoipa::path(
     get, path = "/v1/hosts", operation_id = "list_hosts", tag = "cluster",
     responses((status = 200, description = "The hosts and their state.", body = WebhookHostList)),

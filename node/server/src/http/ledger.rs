@@ -40,7 +40,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// List the rows of the ledger.
 ///
-/// Returns the rows of the node that answers, oldest first.
+/// Returns the rows of the responding node, oldest first.
 #[utoipa::path(
     get, path = "/v1/ledger", operation_id = "list_ledger", tag = "ledger",
     params(

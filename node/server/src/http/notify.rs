@@ -23,14 +23,14 @@ use crate::service::write::Caller;
 /// The parts of a write.
 type Write = (Extension<Caller>, Extension<Principal>, NoParams, HeaderMap);
 
-/// Send a test message.
+/// Send a test alert.
 ///
 /// The leader sends it through the channels that apply to a schedule, a namespace or the cluster. The response
-/// has the result for each recipient.
+/// has the result for each notification channel.
 #[utoipa::path(
     post, path = "/v1/notify/test", operation_id = "test_notification", tag = "cluster",
     request_body = NotifyTestRequest,
-    responses((status = 200, description = "The result for each recipient.", body = NotifyTestResponse)),
+    responses((status = 200, description = "The result for each notification channel.", body = NotifyTestResponse)),
 )]
 pub(crate) async fn test(
     State(app): State<App>,
@@ -54,14 +54,14 @@ pub(crate) async fn test(
     ok(&app.service.test_notification(&request).await?)
 }
 
-/// List the recipients of namespaces and the cluster.
+/// List the notification channels of namespaces and the cluster.
 #[utoipa::path(
     get, path = "/v1/recipients", operation_id = "list_recipients", tag = "namespaces",
     params(
         PageParams,
         ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
     ),
-    responses((status = 200, description = "A page of the recipients of the user's namespaces.", body = Page<Recipients>)),
+    responses((status = 200, description = "A page of the notification channels of the user's namespaces.", body = Page<Recipients>)),
 )]
 pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
     let (PageParams { limit, page_token }, visible) = (params.page()?, params.visible_namespaces());
@@ -71,9 +71,9 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
     .await
 }
 
-/// Set the recipients of the cluster.
+/// Set the notification channels of the cluster.
 ///
-/// They get the messages about schedules for which neither the schedule nor its namespace names any. Recipients in the configuration
+/// They get the alerts about a schedule if neither it nor its namespace has channels. Channels in the configuration
 /// of the nodes get them too.
 #[utoipa::path(
     put, path = "/v1/recipients", operation_id = "put_cluster_recipients", tag = "namespaces",
@@ -88,7 +88,7 @@ pub(crate) async fn put_for_cluster(State(app): State<App>, write: Write, body: 
     set(&app, None, write, Some(body)).await
 }
 
-/// Remove the recipients of the cluster.
+/// Remove the notification channels of the cluster.
 ///
 /// Those in the configuration of the nodes stay.
 #[utoipa::path(
@@ -100,9 +100,9 @@ pub(crate) async fn delete_for_cluster(State(app): State<App>, write: Write) -> 
     set(&app, None, write, None).await
 }
 
-/// Set the recipients of a namespace.
+/// Set the notification channels of a namespace.
 ///
-/// They get the messages about its schedules that name no recipients. Recipients in the configuration
+/// They get the alerts about its schedules that have no channels of their own. Channels in the configuration
 /// of the nodes get them too.
 #[utoipa::path(
     put, path = "/v1/recipients/{namespace}", operation_id = "put_recipients", tag = "namespaces",
@@ -122,7 +122,7 @@ pub(crate) async fn put(
     set(&app, Some(&namespace), write, Some(body)).await
 }
 
-/// Remove the recipients of a namespace.
+/// Remove the notification channels of a namespace.
 ///
 /// Those in the configuration of the nodes stay.
 #[utoipa::path(

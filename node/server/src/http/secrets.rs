@@ -89,7 +89,7 @@ pub(crate) async fn put(
 
 /// Delete a secret.
 ///
-/// Fails if a schedule or a list of recipients uses the secret. Succeeds if the secret does not exist.
+/// Fails if a schedule or a list of notification channels uses the secret. Succeeds if the secret does not exist.
 #[utoipa::path(
     delete, path = "/v1/secrets/{name}", operation_id = "delete_secret", tag = "secrets",
     params(

@@ -5,7 +5,7 @@
 //! | sends no complete request on a new connection | [`FIRST_REQUEST_TIMEOUT`] |
 //! | sends no further request | [`KEEP_ALIVE_TIMEOUT`] |
 //! | reads nothing of a response | [`write_timeout::WRITE_TIMEOUT`] |
-//! | does not answer an HTTP/2 ping | [`PING_INTERVAL`], twice |
+//! | does not respond an HTTP/2 ping | [`PING_INTERVAL`], twice |
 //!
 //! The first limit includes the TLS handshake. A request in progress has no time limit here, so long polls and streams
 //! are not idle. `super::body` limits the time to receive a body.

@@ -1,4 +1,4 @@
-//! `/v1/verify`: checks the ledger of the node that answers.
+//! `/v1/verify`: checks the ledger of the responding node.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -208,7 +208,7 @@ pub fn register_tables(machine: &Machine, to: &mut Registry) {
         fill.get_or_create(&table).set(shared.percent as f64 / 100.0);
         dropped.get_or_create(&table).inc_by(shared.dropped);
     }
-    let help = "How close the largest namespace in a shared table is to its share; at 1, it loses entries or is refused";
+    let help = "How close the largest namespace in a shared table is to its quota; at 1, it loses entries or is refused";
     to.register("table_fill_ratio", help, fill);
     to.register("table_dropped", "Entries that a full shared table has dropped", dropped);
 }

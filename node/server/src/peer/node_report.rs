@@ -45,7 +45,7 @@ pub(crate) struct NodeReport {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct FitnessReport {
-    /// Why it is not fit.
+    /// Why it is not ready.
     pub(crate) unfit: Option<Unfit>,
     /// The hashes of the settings that must be the same on all nodes.
     pub(crate) settings: SharedSettings,

@@ -55,8 +55,8 @@ impl MetricsSource {
         metrics::register_process(&mut all);
         let to = all.sub_registry_with_prefix("campanile");
         for (name, help, value) in [
-            ("is_leader", "1 if this node is the leader and reaches a majority", u64::from(is_leader)),
-            ("has_quorum", "1 if this node is a leader that reaches a majority, or receives messages from a leader", cluster_status.leader.is_some().into()),
+            ("is_leader", "1 if this node is the leader and reaches a quorum", u64::from(is_leader)),
+            ("has_quorum", "1 if this node is a leader that reaches a quorum, or receives messages from a leader", cluster_status.leader.is_some().into()),
             ("applied_index", "Index of the last log entry that this node has applied", status.applied.0),
             ("last_log_index", "Index of the last entry in this node's log", status.last_log.0),
             ("term", "Raft term", status.term.0),
@@ -108,7 +108,7 @@ impl MetricsSource {
         if let Some(free) = free_bytes(&ledger) {
             to.register_with_unit("disk_free", "Free space on the disk of this node", Unit::Bytes, ConstGauge::new(free));
         }
-        to.register("build", "Version of this program", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
+        to.register("build", "Version of this binary", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
         register_certificates(&cluster_status, to);
         if is_leader {
             register_members(&cluster_status.nodes, to);
@@ -183,10 +183,10 @@ fn register_members(nodes: &[Node], to: &mut Registry) {
     }
     to.register(
         "members",
-        "Members of the cluster that answer the leader or not; only the leader has it",
+        "Members of the cluster, by whether they respond to the leader; only the leader exports it",
         members,
     );
-    to.register("member_lag_entries", "Log entries that a member is behind; only the leader has it", lag);
+    to.register("member_lag_entries", "Log entries that a member is behind; only the leader exports it", lag);
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]

@@ -348,7 +348,8 @@ fn greeting(args: &ServeArgs, config: &Config, listening: SocketAddr) -> Option<
     // A browser does not send the fragment, so the token reaches no log of a proxy.
     let sign_in = generated.map(|(token, _)| format!("/#token={}", token.expose())).unwrap_or_default();
     let hint = if generated.is_some() { " (for a container: docker exec -it NAME sh)" } else { "" };
-    let mut text = format!("\nDashboard: {url}{sign_in}\n\nNext, in another terminal{hint}:\n");
+    let mut text = format!("\nDashboard: {url}{sign_in}\nProcess id: {}\n", std::process::id());
+    text += &format!("\nNext, in another terminal{hint}:\n");
     if url != DEFAULT_ENDPOINT {
         text += &format!("  export CAMPANILE_ENDPOINT={url}\n");
     }

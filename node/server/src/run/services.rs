@@ -385,7 +385,7 @@ fn unready_reasons(
         ReadyFor::Everything => fitness.own.unfit(),
         ReadyFor::Clients => fitness.unfit_for_clients(),
     };
-    reasons.extend(unfit.map(|unfit| format!("this node is not fit: {}", unfit.detail)));
+    reasons.extend(unfit.map(|unfit| format!("this node is not ready: {}", unfit.detail)));
     if purpose == ReadyFor::Everything {
         reasons.extend(
             service.cluster_handle().overdue_ticks().into_iter().chain(service.disk_guard().reason()),

@@ -192,7 +192,7 @@ impl Service {
         match self.cluster_handle().jump() {
             Some(jump) => Err(Problem::new(
                 Code::NotReady,
-                format!("the leader is not fit: {}", fitness::clock_jump(&jump)),
+                format!("the leader is not ready: {}", fitness::clock_jump(&jump)),
             )),
             None => Ok(()),
         }
@@ -227,20 +227,20 @@ fn add_reports(status: &mut ClusterStatus, reports: &BTreeMap<u64, NodeReport>) 
     named.find(leads).map_or(Progress::NoLeader, Progress::CommitsElsewhere)
 }
 
-/// Adds to each node why it is not fit and in which settings it differs. Returns the same as warnings.
+/// Adds to each node why it is not ready and in which settings it differs. Returns the same as warnings.
 fn add_fitness(status: &mut ClusterStatus, fitness: &Fitness) -> Vec<String> {
     let (mut warnings, differences) = (Vec::new(), fitness.differences());
     for node in &mut status.nodes {
         let id = NodeId(node.id);
         let unfit = fitness.node(id).and_then(|it| it.unfit()).filter(|_| node.reachable != Some(false));
-        warnings.extend(unfit.map(|unfit| format!("node {id} is not fit: {}", unfit.detail)));
+        warnings.extend(unfit.map(|unfit| format!("node {id} is not ready: {}", unfit.detail)));
         node.unfit = unfit.map(|unfit| UnfitNode::new(unfit.cause.as_str(), &unfit.detail));
         let own = differences.iter().filter(|difference| difference.nodes.contains(&id));
         node.differing_settings = own.flat_map(|difference| difference.settings.clone()).collect();
     }
     // A node that joins is not among the members that it knows.
     let joining = fitness.own.unfit().filter(|_| status.nodes.iter().all(|node| node.id != status.node.0));
-    warnings.extend(joining.map(|unfit| format!("node {} is not fit: {}", status.node, unfit.detail)));
+    warnings.extend(joining.map(|unfit| format!("node {} is not ready: {}", status.node, unfit.detail)));
     warnings.extend(differences.iter().map(ToString::to_string));
     warnings
 }

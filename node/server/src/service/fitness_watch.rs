@@ -69,10 +69,10 @@ impl Service {
             let why = &unfit.detail;
             match self.cluster.transfer_leadership(Some(to.id)).await {
                 Ok(()) => {
-                    tracing::warn!(to = to.id.0, why, "leadership transferred because this node is not fit")
+                    tracing::warn!(to = to.id.0, why, "leadership transferred because this node is not ready")
                 }
                 Err(error) => {
-                    tracing::warn!(%error, why, "cannot transfer the leadership yet, although this node is not fit")
+                    tracing::warn!(%error, why, "cannot transfer the leadership yet, although this node is not ready")
                 }
             }
         }
@@ -117,10 +117,10 @@ impl FitnessLog {
         (self.logged, self.changed) = (cause, None);
         match own.unfit() {
             Some(unfit) if unfit.cause.lacks_data() => {
-                tracing::warn!("this node is not fit: {}", unfit.detail)
+                tracing::warn!("this node is not ready: {}", unfit.detail)
             }
-            Some(unfit) => tracing::error!("this node is not fit: {}", unfit.detail),
-            None => tracing::info!("this node is fit again"),
+            Some(unfit) => tracing::error!("this node is not ready: {}", unfit.detail),
+            None => tracing::info!("this node is ready again"),
         }
     }
 }

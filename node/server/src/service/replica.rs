@@ -114,7 +114,7 @@ impl Replica {
         match self.cluster.fitness().unfit_for_secrets() {
             Some(unfit) => Err(Problem::new(
                 Code::NotReady,
-                format!("use another node; this one is not fit: {}", unfit.detail),
+                format!("use another node; this one is not ready: {}", unfit.detail),
             )),
             None => Ok(()),
         }

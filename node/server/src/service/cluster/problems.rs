@@ -53,7 +53,8 @@ pub(super) fn local_problems(
     let id = status.node.0;
     let low = disk.own_free().zip(disk.limit()).filter(|(free, limit)| free < limit).map(|(free, limit)| {
         let (free, limit) = (free >> 20, limit >> 20);
-        let detail = format!("the disk of node {id} has {free} MiB left, and needs {limit} MiB: make room");
+        let detail =
+            format!("the disk of node {id} has {free} MiB left, and needs {limit} MiB: free some space");
         ClusterProblem::of_node("disk_low", id, detail)
     });
     let unsound = status.unsound_snapshot.as_deref().map(|why| unsound_snapshot(status, why));
@@ -68,7 +69,7 @@ fn lost(node: &Node) -> Option<ClusterProblem> {
 }
 
 fn unfit(node: &Node) -> Option<ClusterProblem> {
-    let detail = format!("node {} is not fit: {}", node.id, node.unfit.as_ref()?.detail);
+    let detail = format!("node {} is not ready: {}", node.id, node.unfit.as_ref()?.detail);
     node.is_up().then(|| ClusterProblem::of_node("node_unfit", node.id, detail))
 }
 
