@@ -166,7 +166,7 @@ function Banner() {
   if (age < 3_000) return null;
   return (
     <div class="banner late" role="status">
-      <Icon name="warning" /> Live updates stopped {duration(age)} ago. Connecting again …
+      <Icon name="warning" /> Live updates stopped {duration(age)} ago. Reconnecting …
     </div>
   );
 }

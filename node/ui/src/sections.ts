@@ -26,7 +26,7 @@ export const sections = computed<Section[]>(() => {
     Settings: {
       "/settings": "General",
       "/settings/maintenance": "Maintenance",
-      "/settings/recipients": "Recipients",
+      "/settings/recipients": "Alerts",
       "/settings/secrets": "Secrets",
       "/settings/calendars": "Calendars",
       "/settings/namespaces": "Namespaces",

@@ -82,7 +82,7 @@ export const owns = (name: string) => !isBound() || Boolean(user.value?.namespac
 /** Returns why a write with this scope would fail now, or `undefined`. */
 export function denied(scope: Scope): string | undefined {
   if (!can(scope)) return `Your token does not have the scope "${scope}"`;
-  return isWritable.value ? undefined : "Read-only: the cluster has no majority";
+  return isWritable.value ? undefined : "Read-only: the cluster has no quorum";
 }
 
 export async function loadUser(): Promise<void> {

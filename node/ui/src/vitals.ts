@@ -10,13 +10,13 @@ export const FRESH_MS = 10_000;
 const POLL_MS = 2_000;
 /** A hidden tab needs only its title. */
 const HIDDEN_POLL_MS = 20_000;
-/** The time for an answer if the data is old already, as after a suspend. */
+/** The time for a response if the data is old already, as after a suspend. */
 const GRACE_MS = 4_000;
 const TIMEOUT_MS = 15_000;
 
 /** The name of the page, for the title of the tab. */
 export const pageTitle = signal("");
-/** Why the last check has no answer. */
+/** Why the last check has no response. */
 const unanswered = signal<string | undefined>(undefined);
 /** Why the node is not ready, for users who cannot see the cluster. */
 const notReady = signal<string | undefined>(undefined);
@@ -26,7 +26,7 @@ let answeredAt = Date.now();
 let countedAt = Date.now() - FRESH_MS + POLL_MS;
 let isChecking = false;
 
-const SILENT = "This node does not respond.";
+const SILENT = "This node is not responding.";
 const sentence = (text: string) => capitalize(text.replace(/\.?$/, "."));
 
 /** Why nothing on the page can be green. */
@@ -35,8 +35,8 @@ export const alarm = computed((): { title: string; detail: string } | undefined 
   const [state, error] = [cluster.value, problem.value];
   const silence = unanswered.value ?? (error?.code === "offline" && SILENT);
   if (silence) {
-    const title = `No answer for ${roughly(Math.max(1_000, now.value - answeredAt))}`;
-    return { title, detail: `${silence} The page shows the last data.` };
+    const title = `No response for ${roughly(Math.max(1_000, now.value - answeredAt))}`;
+    return { title, detail: `${silence} The page may be out of date.` };
   }
   if (state && (!state.committing || state.leader === null)) {
     const down = state.nodes.filter(({ reachable }) => reachable === false).map(({ id }) => `node ${id}`);
@@ -51,7 +51,7 @@ export const alarm = computed((): { title: string; detail: string } | undefined 
     };
   }
   if (error?.code === "no_quorum")
-    return { title: "Jobs may not run", detail: "This node reaches no majority. The page is read-only." };
+    return { title: "Jobs may not run", detail: "This node cannot reach a quorum. The page is read-only." };
   const reason = error?.message ?? notReady.value;
   return reason ? { title: "Jobs may not run", detail: sentence(reason) } : undefined;
 });
@@ -73,8 +73,8 @@ export async function check(): Promise<void> {
     now.value = Date.now();
     unanswered.value = why;
   };
-  const patience = document.hidden ? FRESH_MS : Math.max(GRACE_MS, answeredAt + FRESH_MS - Date.now());
-  const timer = setTimeout(report, patience, SILENT);
+  const timeout = document.hidden ? FRESH_MS : Math.max(GRACE_MS, answeredAt + FRESH_MS - Date.now());
+  const timer = setTimeout(report, timeout, SILENT);
   try {
     await ask(AbortSignal.timeout(TIMEOUT_MS));
     answeredAt = Date.now();

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { waitFor } from "./cluster.js";
-import { cluster, confirm, dialog, find, hasFocus, message, press, receiver, recordMessages, withPage } from "./session.js";
+import { cluster, confirm, dialog, find, hasFocus, message, press, receiver, recordMessages, unfold, withPage } from "./session.js";
 
 const LIMIT = { timeout: 120_000 };
 
@@ -47,7 +47,7 @@ test("run now offers to run beside an active firing", LIMIT, async () => {
     await press(page, "More actions");
     await find(page, "menuitem", "Run now").click();
     await press(dialog(page), "Run now");
-    await hasFocus(find(page, "checkbox", /^Run both .* another firing is active/));
+    await hasFocus(find(page, "checkbox", /^Run both .* another run is still active/));
     await find(page, "checkbox", "Run both").check();
     await confirm(page, "Run now");
     await hasFocus(find(page, "button", "More actions"));
@@ -98,15 +98,15 @@ test("a pause has a reason, and ends with resume", LIMIT, async () => {
 });
 
 test("a schedule is created, changed and deleted", LIMIT, () =>
-  // The pattern is wrong at first, and the page of the schedule asks for it once more when it is deleted.
+  // The cron expression is wrong at first, and the page of the schedule asks for it once more when it is deleted.
   withPage({ allowed: /422|404/ }, async (page) => {
     await press(page, "New schedule");
     await dialog(page).getByLabel("Name", { exact: true }).fill("tests/nightly");
-    await dialog(page).getByLabel("Pattern").fill("61 2 * * *");
+    await dialog(page).getByLabel("Cron expression").fill("61 2 * * *");
     await dialog(page).getByRole("alert").first().waitFor();
     await press(page, "Hourly");
     await dialog(page).getByText("Every hour").waitFor();
-    await dialog(page).getByLabel("Pattern").fill("15 2 * * mon-fri");
+    await dialog(page).getByLabel("Cron expression").fill("15 2 * * mon-fri");
     await dialog(page).getByText("At 02:15 on Monday to Friday").waitFor();
     await dialog(page).getByLabel("Command line").fill("echo done");
     await confirm(page, "Create");
@@ -114,7 +114,8 @@ test("a schedule is created, changed and deleted", LIMIT, () =>
     await find(page, "heading", "tests/nightly").waitFor();
 
     await press(page, "Edit");
-    await dialog(page).getByLabel("Description").fill("Compacts the archive");
+    await unfold(page, "Display name");
+    await dialog(page).getByLabel("Description", { exact: true }).fill("Compacts the archive");
     await confirm(page, "Save");
     const { definition } = await recorded("defined", { revision: 2, schedule: "tests/nightly" });
     assert.equal(definition.description, "Compacts the archive");
@@ -140,8 +141,8 @@ test("a backfill shows its number of runs first, and can be cancelled", LIMIT, a
     const count = Number.parseInt(size, 10);
     // The last day has 25 of these times if it starts and ends with one.
     assert.ok([24, 25].includes(count) && size.startsWith(`${count} firings for ${count} scheduled times`), size);
-    await dialog(page).getByLabel("Firings at the same time").fill("2");
-    await confirm(page, `Run ${count} times`);
+    await dialog(page).getByLabel("Concurrency").fill("2");
+    await confirm(page, `Start ${count} runs`);
     const { backfill } = await recorded("backfill_created", { instants: count, by: "admin" }, "tests/backfill");
 
     await page.goto("/#/backfills?schedule=tests%2Fbackfill");
@@ -200,7 +201,7 @@ test("missed times are selected and run", LIMIT, () =>
   withPage({ path: "missed?schedule=shop%2Fsync-inventory" }, async (page) => {
     await page.getByLabel("Select all").check();
     await press(page, "Run selected");
-    await confirm(page, /^Run \d/);
+    await confirm(page, /^Start \d/);
     await recorded("fired", { kind: "backfill" }, "shop/sync-inventory");
     await page.getByText("Nothing was missed").waitFor();
   }),

@@ -93,7 +93,7 @@ allow = ["127.0.0.0/8"]
     // Variables of the developer's environment could configure another cluster.
     const own = Object.entries(process.env).filter(([name]) => !name.startsWith("CAMPANILE_"));
     const env = { ...Object.fromEntries(own), ...this.#variables, STATE_DIRECTORY: this.folder, ...(this.#start && { CAMPANILE_TEST_CLOCK_FILE: this.#file("clock") }) };
-    return spawn(BINARY, args, { env, stdio: ["ignore", log, log] });
+    return spawn(BINARY, args, { cwd: this.folder, env, stdio: ["ignore", log, log] });
   }
 
   /** Starts a node with its old data, and waits until it is ready. */
@@ -119,7 +119,14 @@ allow = ["127.0.0.0/8"]
   /** Starts a worker. */
   startWorker(name, ...args) {
     const endpoints = this.nodes.flatMap(({ url }) => ["--endpoint", url]);
-    this.#others.push(this.#spawn(name, ["worker", "--name", name, ...endpoints, "--token-file", this.#file("admin.token"), ...args]));
+    this.run(name, ["worker", "--name", name, ...endpoints, "--token-file", this.#file("admin.token"), ...args]);
+  }
+
+  /** Starts the binary in the folder of the cluster. It ends with the cluster at the latest. */
+  run(name, args) {
+    const child = this.#spawn(name, args);
+    this.#others.push(child);
+    return child;
   }
 
   /** Kills all processes, and removes the folder. */

@@ -6,12 +6,26 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { waitFor } from "./cluster.js";
 import { violations } from "./inspect.js";
-import { cluster, confirm, dialog, find, press, receiver, recordMessages, withPage } from "./session.js";
+import {
+  cluster,
+  confirm,
+  dialog,
+  find,
+  hasFocus,
+  press,
+  receiver,
+  recordMessages,
+  unfold,
+  withPage,
+} from "./session.js";
 
 const LIMIT = { timeout: 120_000 };
 
 const field = (page, label) => dialog(page).getByLabel(label, { exact: true });
 const callOf = (what, isWanted) => waitFor(what, () => receiver.calls.find(isWanted));
+
+/** The titles of the sections of the form that are open. */
+const unfolded = (page) => dialog(page).locator("details[open] > summary").allTextContents();
 
 /** Returns a function that tells how often the user has clicked. A choice from a list needs no click in a test. */
 async function countClicks(page) {
@@ -22,12 +36,82 @@ async function countClicks(page) {
   return () => page.evaluate(() => globalThis.clicks);
 }
 
-test("a command with a secret, retries and a Slack recipient is created in the form", LIMIT, () =>
+test("the form opens with name, command and time, and these are enough", LIMIT, () =>
+  withPage({ path: "" }, async (page) => {
+    await press(page, "New schedule");
+    await hasFocus(field(page, "Name"));
+    const shown = await dialog(page)
+      .locator("input:not([type=radio]), textarea, select")
+      .evaluateAll((all) => all.filter((one) => one.checkVisibility()).map((one) => one.labels[0].textContent));
+    assert.deepEqual(shown, ["Name", "Command line", "Rule", "Cron expression", "Time zone"]);
+    await field(page, "Name").fill("forms/plain");
+    await field(page, "Command line").fill("true");
+    await confirm(page, "Create");
+
+    await find(page, "heading", "forms/plain").waitFor();
+    await press(page, "Edit");
+    await hasFocus(field(page, "Command line"));
+    assert.deepEqual(await unfolded(page), []);
+  }),
+);
+
+test("a section opens by itself if it has another value than the default", LIMIT, async () => {
+  const command = (fields) => ({ target: { command: { run: "true", ...fields } } });
+  const webhook = (fields) => ({ target: { webhook: { url: `${receiver.url}/ok`, ...fields } } });
+  // The API returns the defaults of most fields, and those must open nothing.
+  const cases = [
+    [webhook(), []],
+    [{ target: { queue: { name: "forms" } } }, []],
+    [{ target: { backup: { to: cluster.folder } } }, []],
+    [command({ timeout: "30m" }), ["Queue"]],
+    [command({ shell: false }), ["Queue", "User"]],
+    [{ ...webhook({ secret_ref: "billing-hook" }), retry: { factor: 3 } }, ["Headers", "Retries"]],
+    [{ ...webhook(), payload: {}, catch_up: { mode: "none" }, notify: {} }, ["Headers", "Overlapping", "Alerts"]],
+    [{ retry_on: "any", end_at: "2099-01-01T00:00:00Z", labels: { a: "b" } }, ["Start", "Retries", "Display"]],
+    [{ specs: [{ cron: "0 3 1 1 *", dst_gap: "skip" }], on_failure: { schedule: "plain" } }, ["Daylight", "Follow-up"]],
+  ];
+  await withPage({ path: "settings" }, async (page) => {
+    for (const [place, [fields, expected]] of cases.entries()) {
+      const name = `folds/case-${place}`;
+      await cluster.api("PUT", `/v1/schedules/${name}`, { specs: [{ cron: "0 3 1 1 *" }], ...command(), ...fields });
+      await page.goto(`/#/schedules/${name}`);
+      await find(page, "heading", name).waitFor();
+      await press(page, "Edit");
+      await dialog(page).getByText("More options").waitFor();
+      const firstWords = (await unfolded(page)).map((title) => title.split(/[ ,]/)[0]);
+      assert.deepEqual(firstWords, expected, JSON.stringify(fields));
+      await confirm(page, "Cancel");
+    }
+  });
+  for (const place of cases.keys()) await cluster.api("DELETE", `/v1/schedules/folds/case-${place}`);
+});
+
+test("every section with an error opens", LIMIT, () =>
+  withPage({ path: "", allowed: /422|400/ }, async (page) => {
+    await press(page, "New schedule");
+    await field(page, "Name").fill("forms/errors");
+    await field(page, "Command line").fill("true");
+    const wrong = { "Retries and deadline": "Maximum backoff", "Overlapping and missed runs": "Catch-up window" };
+    for (const [title, label] of Object.entries(wrong)) {
+      await unfold(page, title);
+      await field(page, label).fill("soon");
+      await dialog(page).getByText(title).click();
+    }
+    assert.deepEqual(await unfolded(page), []);
+    await press(page, "Create");
+    await hasFocus(field(page, "Maximum backoff"));
+    await dialog(page).getByRole("alert").nth(1).waitFor();
+    assert.deepEqual(await unfolded(page), Object.keys(wrong));
+  }),
+);
+
+test("a command with a secret, retries and a Slack channel is created in the form", LIMIT, () =>
   withPage({ path: "", allowed: /422|400/ }, async (page) => {
     const clicks = await countClicks(page);
     await press(page, "New schedule");
     await field(page, "Name").fill("forms/dump");
     await field(page, "Command line").fill("printf %s $PGPASSWORD | wc -c");
+    await unfold(page, "Queue, timeout", "Retries", "Alerts");
     await press(page, "Add variable");
     await field(page, "Variable 1: name").fill("PGPASSWORD");
     await field(page, "Variable 1: source").selectOption("New secret …");
@@ -36,14 +120,15 @@ test("a command with a secret, retries and a Slack recipient is created in the f
     await secret.getByLabel("Value", { exact: true }).fill("correct-horse");
     await press(secret, "Save");
     await secret.waitFor({ state: "detached" });
-    await field(page, "Attempts").fill("3");
-    await field(page, "These recipients").check();
+    await field(page, "Maximum attempts").fill("3");
+    await field(page, "Custom channels").check();
     await field(page, "Slack webhook URL").fill(`${receiver.url}/slack`);
-    await press(page, "Send a test message");
+    await press(page, "Send a test alert");
     await dialog(page).getByText("Sent", { exact: true }).waitFor();
     await callOf("the test message", ({ path }) => path === "/slack");
     await confirm(page, "Create");
-    assert.equal(await clicks(), 6);
+    // Three of them open a section.
+    assert.equal(await clicks(), 9);
 
     const { target, retry, notify } = await cluster.get("/v1/schedules/forms/dump");
     assert.deepEqual([target.command.secret_env, retry.max_attempts], [{ PGPASSWORD: "forms.db" }, 3]);
@@ -61,6 +146,7 @@ test("a webhook with headers and a body is created in the form, and errors are a
     await field(page, "Name").fill("forms/db/hook");
     await field(page, "Webhook").check();
     await field(page, "URL").fill(`${receiver.url}/form`);
+    await unfold(page, "Headers");
     await press(page, "Add header");
     await field(page, "Header 1: name").fill("X-Tenant");
     await field(page, "Header 1: value").fill("a, b=c");
@@ -71,8 +157,8 @@ test("a webhook with headers and a body is created in the form, and errors are a
     await field(page, "Name").fill("forms/hook");
     assert.equal(await dialog(page).getByRole("alert").count(), 0);
     await confirm(page, "Create");
-    // One of them was rejected.
-    assert.equal(await clicks(), 6);
+    // One of them opens a section, and one was rejected.
+    assert.equal(await clicks(), 7);
 
     await cluster.api("POST", "/v1/schedules/forms/hook/trigger", {});
     const { headers, body } = await callOf("the request", ({ path }) => path === "/form");
@@ -83,12 +169,11 @@ test("a webhook with headers and a body is created in the form, and errors are a
 
     await press(page, "More actions");
     await find(page, "menuitem", "Duplicate").click();
-    await dialog(page).getByText("Waits between attempts").click();
-    await field(page, "Longest wait").fill("soon");
-    await dialog(page).getByText("Waits between attempts").click();
+    await field(page, "Maximum backoff").fill("soon");
+    await dialog(page).getByText("Retries and deadline").click();
     await press(page, "Create");
     await dialog(page).locator(":focus[aria-invalid=true][data-pointer='/retry/max']").waitFor();
-    await field(page, "Longest wait").fill("5m");
+    await field(page, "Maximum backoff").fill("5m");
     await confirm(page, "Create");
     const [copy, original] = await Promise.all(
       ["hook-copy", "hook"].map((name) => cluster.get(`/v1/schedules/forms/${name}`)),
@@ -122,7 +207,6 @@ test("an edit of the description leaves every other byte of the definition", LIM
     };
     const edit = async (label, text) => {
       await press(page, "Edit");
-      if (label === "Payload") await dialog(page).getByText("User, directory").first().click();
       await field(page, label).fill(text);
       const [request] = await Promise.all([
         page.waitForRequest((one) => one.method() === "PATCH"),
@@ -156,13 +240,14 @@ test("an edit keeps retry_on across kinds of targets, and warns about a queue wi
     const message = await recordMessages(page);
     await press(page, "Edit");
     for (const name of ["Webhook", "Ping", "Command"]) await find(page, "radio", name, { exact: true }).check();
+    await unfold(page, "Queue, timeout");
     const warning = dialog(page).getByText("No worker has asked for work");
-    await field(page, "Queue of the workers").fill("defualt");
+    await field(page, "Worker queue").fill("defualt");
     await warning.getByText("queue defualt").waitFor();
     // The worker of this queue is permanent, so every node knows it.
-    await Promise.all([page.waitForResponse(/workers\?queue=gpu/), field(page, "Queue of the workers").fill("gpu")]);
+    await Promise.all([page.waitForResponse(/workers\?queue=gpu/), field(page, "Worker queue").fill("gpu")]);
     assert.equal(await warning.count(), 0);
-    await field(page, "Queue of the workers").fill("defualt");
+    await field(page, "Worker queue").fill("defualt");
     await warning.waitFor();
     await confirm(page, "Save");
     await message("No worker has asked for work from queue defualt");
@@ -171,22 +256,22 @@ test("an edit keeps retry_on across kinds of targets, and warns about a queue wi
   });
 });
 
-test("a choice for missed times sets the window, and an edit keeps exit codes and events", LIMIT, async () => {
+test("a choice for missed runs sets the window, and an edit keeps exit codes and events", LIMIT, async () => {
   const path = "/v1/schedules/forms/report";
   const notify = { webhook: `${receiver.url}/ok`, on: ["failed"] };
   await cluster.api("PUT", path, { specs: [], target: { command: { run: "df -h" } }, notify });
   await withPage({ path: "schedules/forms/report" }, async (page) => {
     const edit = async (change) => {
       await press(page, "Edit");
-      await field(page, "Description").waitFor();
+      await field(page, "Command line").waitFor();
       await page.locator("dialog details").evaluateAll((all) => all.map((one) => one.toggleAttribute("open", true)));
       await change();
       await confirm(page, "Save");
       return cluster.get(path);
     };
-    const missed = field(page, "Missed times");
+    const missed = field(page, "Missed runs (catch-up)");
     const first = await edit(async () => {
-      assert.equal(await missed.locator(":checked").textContent(), "Run those of the last minute");
+      assert.equal(await missed.locator(":checked").textContent(), "Run if under a minute late");
       await field(page, "Exit codes that count as success").fill("1, 24");
       await field(page, "it prints output").check();
     });
@@ -195,8 +280,8 @@ test("a choice for missed times sets the window, and an edit keeps exit codes an
     await page.getByText("if it fails, or it prints output").waitFor();
 
     const choices = {
-      "Run the newest": { mode: "latest", window: "unlimited" },
-      "Run those of the last minute": { mode: "all", window: "1m" },
+      "Run only the latest": { mode: "latest", window: "unlimited" },
+      "Run if under a minute late": { mode: "all", window: "1m" },
       "Run all": { mode: "all", window: "unlimited" },
     };
     for (const [choice, rule] of Object.entries(choices))
@@ -209,7 +294,7 @@ test("a choice for missed times sets the window, and an edit keeps exit codes an
     );
 
     await page.goto("/#/settings/recipients");
-    await press(page, "New recipients");
+    await press(page, "Add channels");
     await field(page, "it fails").waitFor();
     assert.equal(await field(page, "it prints output").count(), 0);
   });
@@ -243,16 +328,17 @@ test("the form has every field of the API, and is accessible with all of them", 
       for (const option of options) await field(page, label).selectOption(option).then(look);
     };
     await press(page, "New schedule");
-    await field(page, "These recipients").check();
+    await field(page, "Name").waitFor();
     await page.locator("details").evaluateAll((all) => all.map((one) => one.toggleAttribute("open", true)));
-    for (const name of ["exclusion", "variable", "follow-up of a success", "follow-up of a failure"])
+    await field(page, "Custom channels").check();
+    for (const name of ["exclusion", "variable", "follow-up on success", "follow-up on failure"])
       await press(page, `Add ${name}`);
     assert.deepEqual(await violations(page), []);
     await choose("Rule", "Interval", "Once", "Recurrence", "Cron");
-    await choose("Not at", "Dates", "Cron", "Calendar");
-    await choose("After a failure", "Call a webhook", "Run a command", "Fill a queue", "Run a schedule");
-    await press(page, "Add follow-up of a failure");
-    for (const name of ["Webhook", "Queue", "Ping", "Backup", "After other schedules", "A period begins at …"])
+    await choose("Exclude", "Dates", "Cron", "Calendar");
+    await choose("On failure", "Call a webhook", "Run a command", "Send to a queue", "Run a schedule");
+    await press(page, "Add follow-up on failure");
+    for (const name of ["Webhook", "Queue", "Ping", "Backup", "After other jobs", "Custom period"])
       await find(page, "radio", name, { exact: true }).check().then(look);
     assert.deepEqual(
       wanted.filter((pointer) => !seen.some((one) => `${one}/`.startsWith(`${pointer}/`))),

@@ -1,4 +1,4 @@
-/** What the dashboard shows while requests, nodes and the majority fail, and that it recovers by itself. */
+/** What the dashboard shows while requests, nodes and the quorum fail, and that it recovers by itself. */
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -69,7 +69,7 @@ test("a new leader continues, and the page shows each run once", LIMIT, async ()
   await cluster.api("DELETE", `/v1/schedules/${schedule}`);
 });
 
-test("without a majority the page is read-only, and names the missing nodes", LIMIT, () =>
+test("without a quorum the page is read-only, and names the missing nodes", LIMIT, () =>
   withPage({ path: "schedules/billing/send-receipts", allowed }, async (page) => {
     const run = find(page, "button", "Run now");
     await run.waitFor();
@@ -93,11 +93,11 @@ test("a page keeps its data while its node is down, and shows the changes afterw
     const words = page.getByText("Runs only when triggered").first();
     await words.waitFor();
     await without([0], async () => {
-      await page.getByText("The page shows the last data").waitFor();
+      await page.getByText("The page may be out of date").waitFor();
       assert.ok(await words.isVisible());
       await cluster.api("POST", "/v1/schedules/billing/send-receipts/pause", { note: "Changed meanwhile" }, { node: 1 });
     });
-    await page.getByText("The page shows the last data").waitFor({ state: "detached" });
+    await page.getByText("The page may be out of date").waitFor({ state: "detached" });
     await page.getByText("Changed meanwhile").waitFor();
   }),
 );

@@ -117,7 +117,11 @@ describe("health", () => {
 
   test("a run that hangs, is slow or is tried without end is unhealthy in every place", LIMIT, () =>
     open("schedules", async (page) => {
-      const details = { Stuck: /^A run has not ended/, Slow: /^A run has taken more/, Retrying: /is tried again/ };
+      const details = {
+        Stuck: /^A run has not ended/,
+        Slow: /^A run has taken more/,
+        Retrying: /^A run has failed \d+ times/,
+      };
       for (const [reason, detail] of Object.entries(details)) {
         await attention(page).getByText(detail).waitFor();
         const row = find(page, "row", `hang/${reason.toLowerCase()}`);
@@ -152,7 +156,7 @@ describe("health", () => {
     }),
   );
 
-  test("a failure and what it holds up are one row with its error, and a re-run is a success", LIMIT, async () => {
+  test("a failure and what it blocks are one row with its error, and a re-run is a success", LIMIT, async () => {
     await create("chain/load");
     await create("chain/marts", { after: ["load"] });
     await create("chain/a-report", { after: ["marts"] });
@@ -160,7 +164,7 @@ describe("health", () => {
     const output = "No space left on device\n3 copied, 0 failed\ndone in 41s\n";
     await settle(await lease("chain/load"), { outcome: "failed", error: "exit code 1", output });
     await open("schedules?namespace=chain", async (page) => {
-      await attention(page).getByText("chain/load failed, and holds up 2").waitFor();
+      await attention(page).getByText("chain/load failed, and blocks 2").waitFor();
       await find(page, "link", "No space left on device (exit code 1)", { exact: true }).waitFor();
       assert.equal(await attention(page).getByRole("listitem").count(), 1);
       assert.doesNotMatch(await page.getByRole("main").innerText(), /done in 41s|\dT\d\d:/);
@@ -258,8 +262,8 @@ describe("health", () => {
         await waitFor("green", () => hasGreen(page));
         cluster.nodes[0].process.kill("SIGSTOP");
         try {
-          await alarm(page, /^No answer for \d\d s/);
-          await find(page.getByRole("banner"), "link", "No answer").waitFor();
+          await alarm(page, /^No response for \d\d s/);
+          await find(page.getByRole("banner"), "link", "No response").waitFor();
         } finally {
           cluster.nodes[0].process.kill("SIGCONT");
         }

@@ -155,9 +155,9 @@ describe("holds", () => {
 
       await page.goto("/#/schedules/chain/marts");
       await press(page, "Edit");
-      await field(page, "If one runs several times in a period").selectOption("last");
+      await field(page, "If an upstream runs several times in a period").selectOption("last");
       await confirm(page, "Save");
-      await page.getByText("The last time of each upstream schedule").waitFor();
+      await page.getByText("The last run of each upstream schedule").waitFor();
     });
   });
 
@@ -176,10 +176,10 @@ describe("holds", () => {
       await press(page, "New freeze");
       await field(page, "Name").fill("db");
       await press(dialog(page), "Save");
-      await dialog(page).getByText("Choose what it selects").waitFor();
+      await dialog(page).getByText("Choose which schedules it applies to").waitFor();
       await find(page, "radio", "A namespace").check();
       await field(page, "Namespace").fill("elt");
-      await dialog(page).getByText("It selects no schedule").waitFor();
+      await dialog(page).getByText("No schedule matches").waitFor();
       await field(page, "Namespace").fill("etl");
       await dialog(page).getByLabel("From").fill(input(25));
       await dialog(page).getByLabel("Until").fill(input(29));
@@ -193,7 +193,7 @@ describe("holds", () => {
         "Late, at the end: etl/load, etl/poll",
         "Skipped: etl/poll (23 runs)",
       );
-      await find(page, "radio", "Catch-up decides").check();
+      await find(page, "radio", "Use catch-up rule").check();
       await outcome("Holds 3 schedules, 25 runs are skipped.", "Skipped: etl/load, etl/poll (24 runs)");
       await find(page, "radio", "Run once at the end").check();
       assert.deepEqual(await violations(page), []);
@@ -202,7 +202,7 @@ describe("holds", () => {
       const item = (name) => page.getByRole("listitem").filter({ has: page.locator("[data-row]", { hasText: name }) });
       const choices = [
         ["Run once at the end", { catch_up: true, run_once: true }, /^Runs late: freeze db until .* 06:00$/],
-        ["Catch-up decides", { catch_up: true }, /^Skipped: freeze db/],
+        ["Use catch-up rule", { catch_up: true }, /^Skipped: freeze db/],
         ["Skip them", {}, /^Skipped: freeze db/],
       ];
       const edit = async (choice) => {
@@ -219,9 +219,12 @@ describe("holds", () => {
         assert.deepEqual([catch_up, run_once], [stored.catch_up, stored.run_once]);
         await page.goto("/#/upcoming?namespace=etl");
         await item("etl/load").getByText(note).waitFor();
-        await item("etl/poll").getByText("Partly skipped: freeze db").waitFor();
+        // The row begins hours before the freeze.
+        await item("etl/poll")
+          .getByText(/^Partly skipped: freeze db from .* 02:00 until .* 06:00$/)
+          .waitFor();
         await find(page, "link", "etl/load").click();
-        for (const name of ["Status", "Next times"]) await find(page, "region", name).getByText(note).waitFor();
+        for (const name of ["Status", "Next runs"]) await find(page, "region", name).getByText(note).waitFor();
       }
 
       const skipped = /^Skipped: freeze db until .* 06:00$/;
@@ -259,7 +262,7 @@ describe("holds", () => {
         await field(page, "Name").fill("new");
         await find(page, "radio", "All schedules").check();
         await press(dialog(page), "Save");
-        await dialog(page).getByText("Upgrade them, or skip the times").waitFor();
+        await dialog(page).getByText("Upgrade them, or skip the runs").waitFor();
       },
       { allowed: /409/ },
     ),

@@ -13,7 +13,7 @@ const PAGES = {
   schedule: ["schedules/billing/collect-payments", ["heading", "billing/collect-payments"], "Every 30 minutes", "*/30 * * * *", "team billing", ["heading", "Revisions"]],
   "schedule-paused": ["schedules/ops/rotate-logs", "The disk of log-2 is being replaced", ["button", "Resume"]],
   "schedule-waiting": ["schedules/ml/train-model", /^Waiting \d+ \w+, .*gpu/],
-  upcoming: ["upcoming", ["link", "billing/collect-payments"], /^usually \d/, /^First of 4\d times/],
+  upcoming: ["upcoming", ["link", "billing/collect-payments"], /^usually \d/, /^First of 4\d runs/],
   firings: ["firings", ["link", "Failed"], ["link", "Running"], ["link", "Succeeded"]],
   "firing-failed": [() => newest("schedule=etl/import-orders&state=failed").then((id) => `firings/${id}`), /^HTTP status 500: .*connection refused/, ["log", "Output"]],
   "firing-running": [() => newest("schedule=shop/resize-images").then((id) => `firings/${id}`), "Running, new lines appear here", "resized batch 3 of 120"],
@@ -43,7 +43,7 @@ for (const [name, [address, ...contents]] of Object.entries(PAGES)) {
 test("the verification passes and is accessible", { timeout: 120_000 }, () =>
   withPage({ path: "verify" }, async (page) => {
     await press(page, "Verify");
-    await find(page, "heading", "Every scheduled time has exactly one decision").waitFor();
+    await find(page, "heading", "No run is missing or duplicated").waitFor();
     await inspect(page, "verify");
   }),
 );

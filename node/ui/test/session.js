@@ -88,5 +88,10 @@ export async function confirm(page, name) {
   await dialog(page).waitFor({ state: "detached" });
 }
 
+/** Opens folded sections of the open dialog, by the start of their titles. Fails if one is open already. */
+export async function unfold(page, ...titles) {
+  for (const title of titles) await dialog(page).locator("details:not([open]) > summary", { hasText: new RegExp(`^${title}`) }).first().click();
+}
+
 /** The links to the schedules in the list. */
 export const rowsOf = (page) => page.getByRole("table", { name: "Schedules" }).locator("[data-row]");

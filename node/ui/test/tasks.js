@@ -65,6 +65,22 @@ test("a bar of the last results opens its firing", LIMIT, () =>
   }),
 );
 
+test("the page of a schedule has its runs above its chart, on a screen and on a phone", LIMIT, () =>
+  withPage({ path: "schedules/billing/collect-payments" }, async (page) => {
+    const [runs, history] = [find(page, "table", "Firings"), find(page, "region", "History")];
+    await find(runs, "link", "Succeeded").waitFor();
+    await find(history, "img", /^Duration: median/).waitFor();
+    assert.equal(await history.getByRole("figure").count(), 1);
+    for (const width of [1440, 400]) {
+      await page.setViewportSize({ width, height: 900 });
+      await waitFor(`the runs to be first at ${width} pixels`, async () => {
+        const [above, below] = [await runs.boundingBox(), await history.boundingBox()];
+        return above.y + above.height <= below.y;
+      });
+    }
+  }),
+);
+
 test("a phone shows six schedules with their results, and the reason of a failure", LIMIT, () =>
   withPage({ path: "", viewport: { width: 400, height: 860 } }, async (page) => {
     await onScreen(page.getByText(/^HTTP status 500: .*connection refused$/));

@@ -23,7 +23,7 @@ async function act(page, name, action) {
   await find(page, "menuitem", action).click();
 }
 
-test("a team manages its secrets, calendars, recipients, freezes and silences", LIMIT, async () => {
+test("a team manages its secrets, calendars, notification channels, freezes and silences", LIMIT, async () => {
   await create("crm/sync");
   const { token } = await cluster.api("POST", "/v1/tokens", { name: "crm", scopes: ["write"], namespaces: ["crm"] });
   await withPage({ token, path: "settings/secrets", allowed: /403/ }, async (page) => {
@@ -38,13 +38,13 @@ test("a team manages its secrets, calendars, recipients, freezes and silences", 
     await field(page, "Value").fill(`${receiver.url}/crm`);
     await confirm(page, "Save");
 
-    await find(page, "link", "Recipients").click();
-    await press(page, "New recipients");
+    await find(page, "link", "Alerts").click();
+    await press(page, "Add channels");
     await field(page, "Source of Slack webhook URL").selectOption("Secret crm.slack");
-    await field(page, "Failures in a row before a message").fill("3");
+    await field(page, "Failures in a row before an alert").fill("3");
     await confirm(page, "Save");
     await page.getByText("If it fails 3 times in a row").waitFor();
-    await press(page, "Send a test message");
+    await press(page, "Send a test alert");
     await waitFor("the message at the rotated URL", () => receiver.calls.some(({ path }) => path === "/crm"));
     assert.deepEqual(await violations(page), []);
 
@@ -80,14 +80,14 @@ test("a team manages its secrets, calendars, recipients, freezes and silences", 
     await confirm(page, "Delete");
     assert.equal((await cluster.get("/v1/schedules/crm/sync")).status.freeze, undefined);
     await page.goto("/#/audit");
-    for (const text of ["Deleted freeze crm.freeze", "Set the recipients of crm"])
+    for (const text of ["Deleted freeze crm.freeze", "Set the notification channels of crm"])
       await find(page, "table", "Changes").getByText(text).waitFor();
   });
 });
 
 test("an admin limits a namespace, and schedules backups", LIMIT, () =>
   withPage({ path: "settings/namespaces" }, async (page) => {
-    await press(page, "Limits of shop");
+    await press(page, "Quotas of shop");
     await field(page, "Schedules").fill("50");
     await confirm(page, "Save");
     await find(page, "row", /^shop 3 of 50/).waitFor();
@@ -119,7 +119,7 @@ test(
       assert.ok((await fetch(url)).ok);
       await find(find(page, "region", "Status"), "link", "Succeeded").waitFor();
       await page.goto("/#/schedules/legacy/report");
-      await page.getByText("Waits for legacy/index in the period").waitFor();
+      await page.getByText("Waiting for legacy/index in the period").waitFor();
       await page.goto("/#/schedules?namespace=legacy");
       await find(page, "region", "Needs attention")
         .getByText(/^No success within 1s$/)

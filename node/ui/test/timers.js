@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { waitFor } from "./cluster.js";
-import { cluster, confirm, find, hasFocus, press, rowsOf, withPage } from "./session.js";
+import { cluster, confirm, find, hasFocus, press, rowsOf, unfold, withPage } from "./session.js";
 
 async function search(page, key, result) {
   await find(page, "button", "Go to").click();
@@ -36,10 +36,10 @@ test("timers have one row, are found by their key, and an edit keeps the handler
       await page.getByLabel("Finished schedules").selectOption(filter);
       await waitFor(filter, async () => String(await names.allInnerTexts()) === name);
     }
-    await find(page, "row", /1,200 timers wait .* in 1[34] d/).waitFor();
+    await find(page, "row", /1,200 pending timers .* in 1[34] d/).waitFor();
 
     await names.click();
-    await page.getByLabel("Start of a key").fill("user-119");
+    await page.getByLabel("Key prefix").fill("user-119");
     await page.getByText('{"number":119}').waitFor();
     await press(page, "Next page");
     await press(page, "Cancel timer user-1199");
@@ -52,7 +52,8 @@ test("timers have one row, are found by their key, and an edit keeps the handler
       .waitFor();
     await page.getByText("send-reminder").waitFor();
     await press(page, "Edit");
-    await page.getByRole("dialog").getByLabel("Description").fill("Ends a trial");
+    await unfold(page, "Display name");
+    await page.getByRole("dialog").getByLabel("Description", { exact: true }).fill("Ends a trial");
     await press(page.getByRole("dialog"), "Save");
     await page.getByRole("dialog").waitFor({ state: "detached" });
     const saved = await cluster.get(path);
@@ -61,7 +62,7 @@ test("timers have one row, are found by their key, and an edit keeps the handler
       ["Ends a trial", "send-reminder", 1_199],
     );
 
-    await page.getByLabel("Start of a key").fill("user-1198");
+    await page.getByLabel("Key prefix").fill("user-1198");
     await press(page, "Cancel timer user-1198");
     await cluster.api("POST", `${path}/timers`, { set: [{ key: "user-1198", delay: "0s" }] });
     await waitFor("its firing", async () => (await cluster.get(path)).status.timers === 1_198);

@@ -1,8 +1,11 @@
 /** Firings that wait for a worker, workers that are away, pauses that last, and the namespaces of queues. */
 
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 import { waitFor } from "./cluster.js";
+import { inspect } from "./inspect.js";
 import { cluster, confirm, dialog, find, press, settle, withPage } from "./session.js";
 
 const LIMIT = { timeout: 180_000 };
@@ -20,7 +23,7 @@ test("a pause holds or cancels the firings that wait", LIMIT, async () => {
   const firings = [await trigger("tests/hold"), await trigger("tests/hold")];
   await withPage({ path: "schedules/tests/hold" }, async (page) => {
     await press(page, "Pause");
-    await dialog(page).getByText("2 firings wait to start").waitFor();
+    await dialog(page).getByText("2 firings are waiting to start").waitFor();
     await dialog(page).getByLabel("Hold until resumed").check();
     await confirm(page, "Pause");
     await page.getByText("2 firings are held").waitFor();
@@ -46,7 +49,7 @@ test("the times in a pause count before it ends", LIMIT, async () => {
     assert.ok(shown >= 3 && shown <= elapsed(), `${shown} of ${elapsed()} times`);
   };
   await withPage({ path: "schedules?namespace=paused" }, async (page) => {
-    const link = find(page, "link", /^\d+ in a pause/);
+    const link = find(page, "link", /^\d+ skipped while paused/);
     await check(link);
     await link.click();
     await find(page, "radio", /^Skipped on purpose [1-9]/, { checked: true }).waitFor();
@@ -68,6 +71,45 @@ test("a worker that is away is forgotten", LIMIT, async () => {
   });
 });
 
+test("a queue without a worker offers a token and a command, and that command runs its firing", LIMIT, async () => {
+  await create("tests/unserved", "a-new-queue");
+  const firing = await trigger("tests/unserved");
+  await withPage({ path: "workers" }, async (page) => {
+    const notice = page.getByText("Queue a-new-queue has no worker. 1 firing is waiting.");
+    await notice.waitFor();
+    await press(page, "Add a worker for a-new-queue");
+    await dialog(page)
+      .getByText(/^campanile token create a-new-queue-worker \\\s+--scope worker:a-new-queue >/)
+      .waitFor();
+    await inspect(page, "add-worker");
+    await press(page, "Create a worker token");
+    await press(dialog(page), "Create");
+    const shown = page.getByRole("dialog", { name: "Token a-new-queue-worker" });
+    writeFileSync(join(cluster.folder, "worker.token"), await shown.getByText(/^cmp_/).innerText(), { mode: 0o600 });
+    const [program, ...args] = (await shown.locator("pre").innerText()).split(/[\s\\]+/);
+    assert.equal(program, "campanile");
+    assert.deepEqual(args.filter((word) => word.startsWith("http")).sort(), cluster.nodes.map(({ url }) => url).sort());
+    const token = (await cluster.get("/v1/tokens")).items.find(({ name }) => name === "a-new-queue-worker");
+    assert.deepEqual([token.scopes, token.expires_at ?? null], [["worker:a-new-queue"], null]);
+    await confirm(page, "Close");
+
+    const worker = cluster.run("new-worker", [...args, "--name", "new-worker", "--ephemeral"]);
+    await waitFor("the firing to succeed", async () => (await stateOf(firing)) === "succeeded", 60_000);
+    await notice.waitFor({ state: "detached" });
+    worker.kill();
+  });
+});
+
+test("the limit per concurrency key is shown only for a queue that has raised it", LIMIT, async () => {
+  await cluster.api("PUT", "/v1/queues/keyed", { max_in_flight_per_key: 3 });
+  await withPage({ path: "workers" }, async (page) => {
+    await find(page, "row", /^keyed .* up to 3 per concurrency key/).waitFor();
+    await find(page, "row", /^media /).waitFor();
+    assert.equal(await page.getByText(/concurrency key/i).count(), 1);
+  });
+  await cluster.api("DELETE", "/v1/queues/keyed");
+});
+
 test("a team gets a queue and a worker token, and sees its queue", LIMIT, async () => {
   await create("lab/measure", "lab");
   await cluster.api("PUT", "/v1/queues/lab", {});
@@ -82,11 +124,15 @@ test("a team gets a queue and a worker token, and sees its queue", LIMIT, async 
     await page.goto("/#/settings/tokens");
     await press(page, "New token");
     await dialog(page).getByLabel("Name", { exact: true }).fill("lab-worker");
-    await find(dialog(page), "checkbox", /^read/).uncheck();
+    await press(dialog(page), "Create");
+    await dialog(page).getByText("Select at least one scope").waitFor();
     await find(dialog(page), "checkbox", /^worker/).check();
     await dialog(page).getByLabel("Namespaces").fill("lab");
     await press(dialog(page), "Create");
     await page.getByText("Copy the value now").waitFor();
+    await dialog(page)
+      .getByText(/^campanile worker \\\s+--endpoint .*--token-file worker\.token$/s)
+      .waitFor();
     const { scopes, namespaces } = (await cluster.get("/v1/tokens")).items.find(({ name }) => name === "lab-worker");
     assert.deepEqual([scopes, namespaces], [["worker"], ["lab"]]);
   });
@@ -120,6 +166,11 @@ test("the editor and a copy keep the fields that the user has not changed", LIMI
     const yaml = await page.evaluate(() => navigator.clipboard.readText());
     for (const line of ['max_memory: "512MiB"', 'max_cpu_time: "5m"', "in_queue: true"])
       assert.ok(yaml.includes(line), yaml);
+
+    await press(page, "More actions");
+    await find(page, "menuitem", "Copy as CLI").click();
+    const apply = `campanile schedule apply -f - <<'END'\n${yaml}\nEND`;
+    await waitFor(apply, async () => (await page.evaluate(() => navigator.clipboard.readText())) === apply);
   });
 });
 

@@ -175,7 +175,7 @@ async function exchange<T>(method: string, path: string, options: Options): Prom
     });
   } catch (error) {
     if (signal?.aborted) throw error;
-    throw new ApiError(0, "offline", "This node does not respond.");
+    throw new ApiError(0, "offline", "This node is not responding.");
   }
   const text = await response.text();
   const json = text && response.headers.get("Content-Type")?.includes("json") ? parse(text) : text;

@@ -1,11 +1,11 @@
-/** The form of the editor: every field of a definition, the common ones first. */
+/** The form of the editor: the name, the target and the time. All other fields of a definition are folded. */
 
 import type { ComponentChildren } from "preact";
 import { useRef, useState } from "preact/hooks";
 import type { Api } from "../api/client";
 import { qualified } from "../api/names";
-import { Row, Text } from "../form/fields";
-import { useForm } from "../form/form";
+import { More, Row, Text } from "../form/fields";
+import { useForm, useUnfold } from "../form/form";
 import { Pairs } from "../form/pairs";
 import { Payload } from "../form/payload";
 import { RecipientFields, TestMessage } from "../form/recipients";
@@ -14,14 +14,14 @@ import { can } from "../state";
 import { Choices } from "../ui/controls";
 import { recipientsOf, SCHEDULE_EVENTS } from "../ui/recipients";
 import { kindOf, TARGETS, type TargetKind } from "../ui/targets";
-import { keyPointer, Policies } from "./policies";
+import { Concurrency, FollowUps, keyPointer, Retries } from "./policies";
 import { EMPTY_TARGETS, TARGET_FIELDS } from "./targets";
 import { Times } from "./times";
 
 /** Outlasts a deployment of the receiver: five minutes on average. The default of the API ends within 15 seconds. */
 const LASTING_RETRY = { max_attempts: 10, initial: "5s", max: "2m" };
 
-const AUDIENCES = { inherited: "As for the namespace", own: "These recipients", none: "Nobody" };
+const AUDIENCES = { inherited: "Channels of the namespace", own: "Custom channels", none: "No alerts" };
 
 function Section({ title, children }: { title: string; children: ComponentChildren }) {
   return (
@@ -35,25 +35,32 @@ function Section({ title, children }: { title: string; children: ComponentChildr
 export function DefinitionFields({ isNew, preview }: { isNew: boolean; preview: Api["Preview"] | undefined }) {
   return (
     <>
-      <Row>
-        {isNew && <Text at="/name" label="Name" placeholder="namespace/name" required />}
-        <Text at="/display_name" label="Title" placeholder="optional, shown in lists" />
-      </Row>
-      <Section title="What">
+      {isNew && <Text at="/name" label="Name" placeholder="namespace/name" required />}
+      <Section title="What to run">
         <Target isNew={isNew} />
       </Section>
       <Section title="When">
         <Times preview={preview} />
       </Section>
-      <Section title="Retries and overlaps">
-        <Policies />
-      </Section>
-      <Section title="Messages">
-        <Messages />
-      </Section>
-      <Section title="For people">
-        <Text at="/description" label="Description" rows={2} />
-        <Pairs at="/labels" label="Labels" unit="label" hint="The labels owner and team name the owner." />
+      <Section title="More options">
+        <More title="Retries and deadline">
+          <Retries />
+        </More>
+        <More title="Overlapping and missed runs">
+          <Concurrency />
+        </More>
+        <More title="Alerts">
+          <Alerts />
+        </More>
+        <More title="Follow-up jobs">
+          <FollowUps at="/on_success" unit="follow-up on success" />
+          <FollowUps at="/on_failure" unit="follow-up on failure" />
+        </More>
+        <More title="Display name, description and labels">
+          <Text at="/display_name" label="Display name" hint="Lists show it below the name." />
+          <Text at="/description" label="Description" rows={2} />
+          <Pairs at="/labels" label="Labels" unit="label" hint="The labels owner and team are shown as the owner." />
+        </More>
       </Section>
     </>
   );
@@ -88,7 +95,7 @@ function Target({ isNew }: { isNew: boolean }) {
   const choices = choicesOf(TARGETS).filter(({ value }) => value !== "backup" || value === kind || can("admin"));
   return (
     <>
-      <Choices label="What" value={kind} choices={choices} onChange={change} />
+      <Choices label="What to run" value={kind} choices={choices} onChange={change} />
       <Fields at={`/target/${kind}`}>
         <Payload at="/payload" label={kind === "webhook" ? "Body" : "Payload"} onFormat={changeFormat} />
       </Fields>
@@ -96,12 +103,13 @@ function Target({ isNew }: { isNew: boolean }) {
   );
 }
 
-function Messages() {
+function Alerts() {
   const { get, set } = useForm();
   const notify = get<Api["Notify"]>("/notify");
   const [audience, setAudience] = useState<keyof typeof AUDIENCES>(
     notify ? (recipientsOf(notify).length > 0 ? "own" : "none") : "inherited",
   );
+  useUnfold(audience !== "inherited");
   const own = useRef<Api["Notify"]>(undefined);
   const change = (to: typeof audience) => {
     if (audience === "own") own.current = notify;
@@ -111,12 +119,12 @@ function Messages() {
   const [namespace] = qualified(get<string>("/name")?.trim() ?? "").split("/");
   return (
     <>
-      <Choices label="Recipients" value={audience} choices={choicesOf(AUDIENCES)} onChange={change} />
+      <Choices label="Notification channels" value={audience} choices={choicesOf(AUDIENCES)} onChange={change} />
       {audience === "own" && <RecipientFields at="/notify" events={SCHEDULE_EVENTS} />}
       {audience !== "none" && <TestMessage request={{ namespace, notify }} />}
       <Row>
-        <Text at="/expect_success_within" label="Report if nothing succeeds for" placeholder="such as 26h" />
-        <Text at="/expect_duration" label="Report an attempt longer than" placeholder="such as 20m" />
+        <Text at="/expect_success_within" label="Alert if no run succeeds within" placeholder="such as 26h" />
+        <Text at="/expect_duration" label="Alert if an attempt takes longer than" placeholder="such as 20m" />
       </Row>
     </>
   );

@@ -1,8 +1,8 @@
-/** The fields for retries, overlaps, missed times and follow-ups. */
+/** The fields for retries, overlaps, missed runs and follow-ups. */
 
 import type { Api } from "../api/client";
-import { Check, Choice, Integer, Items, More, Row, Select, Text, toInteger } from "../form/fields";
-import { useError, useForm } from "../form/form";
+import { Check, Choice, Integer, Items, Row, Select, Text, toInteger } from "../form/fields";
+import { useError, useForm, useUnfold } from "../form/form";
 import { SchedulePicker } from "../form/pickers";
 import { words } from "../format";
 import { Field } from "../ui/controls";
@@ -11,16 +11,16 @@ import { EMPTY_TARGETS, TARGET_FIELDS } from "./targets";
 
 const OVERLAPS = {
   allow: "Run both",
-  skip: "Skip the new one",
-  queue_one: "Let one wait",
-  queue_all: "Let all wait, in order",
-  replace: "Ask the old one to stop, then start",
-  terminate: "Cancel the old one",
+  skip: "Skip the new run",
+  queue_one: "Queue one run",
+  queue_all: "Queue all runs, in order",
+  replace: "Stop the previous run, then start",
+  terminate: "Cancel the previous run",
 };
 const CATCH_UP = {
-  default: "Run those of the last minute",
+  default: "Run if under a minute late",
   all: "Run all",
-  latest: "Run the newest",
+  latest: "Run only the latest",
   none: "Skip them",
 };
 const DEFAULT_WINDOW = "1m";
@@ -29,87 +29,93 @@ const ACTIONS = {
   schedule: "Run a schedule",
   webhook: "Call a webhook",
   command: "Run a command",
-  queue: "Fill a queue",
+  queue: "Send to a queue",
 };
 
 /** Responses have the key of a queue target inside the target. */
 export const keyPointer = (kind: TargetKind): string =>
   kind === "queue" ? "/target/queue/concurrency_key" : "/concurrency_key";
 
-export function Policies() {
+export function Retries() {
   const { get } = useForm();
-  const kind = kindOf(get("/target"));
   return (
     <>
       <Row>
-        <Integer at="/retry/max_attempts" label="Attempts" placeholder="5" hint="Including the first one" />
-        {kind === "command" && (
+        <Integer at="/retry/max_attempts" label="Maximum attempts" placeholder="5" hint="Including the first attempt" />
+        {kindOf(get("/target")) === "command" && (
           <Text
             at="/retry_on"
-            label="Retry after exit codes"
+            label="Retry on exit codes"
             // The default of the API depends on whether the schedule has a rule for retries.
             placeholder={get("/retry") ? "any" : "75"}
+            initial="75"
             hint="any, or a list such as 1, 75"
             parse={(text) => (/^\s*\d/.test(text) ? words(text).map(toInteger) : text)}
           />
         )}
-        <Choice at="/overlap" label="If a firing is still active" options={OVERLAPS} />
       </Row>
-      <More title="Waits between attempts, deadline and pause">
-        <Row>
-          <Text at="/retry/initial" label="First wait, at most" placeholder="1s" />
-          <Integer at="/retry/factor" label="Growth of the wait" placeholder="2" />
-          <Text at="/retry/max" label="Longest wait" placeholder="1m" />
-        </Row>
-        <Check at="/retry/until_next" label="Stop retrying at the next scheduled time" />
-        <Row>
-          <Text at="/deadline" label="Deadline of a firing" hint="Such as 15m, or unlimited" />
-          <Choice at="/delivery" label="Delivery" options={DELIVERIES} />
-          <Integer at="/pause_after_failures" label="Pause after failures in a row" placeholder="never" />
-        </Row>
-      </More>
-      <More title="Missed times and concurrency">
-        <Row>
-          <MissedTimes />
-          <Text
-            at="/catch_up/window"
-            label="Catch-up window"
-            placeholder={DEFAULT_WINDOW}
-            hint="Such as 6h, or unlimited"
-          />
-        </Row>
-        <Check at="/catch_up/in_queue" label="Also for firings that wait for a worker" />
-        <Row>
-          <Text at={keyPointer(kind)} label="Concurrency key" hint="Schedules with one key share the overlap policy." />
-          <Integer at="/queue_limit" label="Most firings that wait" />
-        </Row>
-      </More>
-      <More title="Follow-up jobs">
-        <FollowUps at="/on_success" unit="follow-up of a success" />
-        <FollowUps at="/on_failure" unit="follow-up of a failure" />
-      </More>
+      <p class="muted">Retries use exponential backoff. Each delay is random, between zero and the current backoff.</p>
+      <Row>
+        <Text at="/retry/initial" label="Initial backoff" placeholder="1s" />
+        <Integer at="/retry/factor" label="Backoff factor" placeholder="2" />
+        <Text at="/retry/max" label="Maximum backoff" placeholder="1m" />
+      </Row>
+      <Check at="/retry/until_next" label="Stop retrying at the next scheduled time" />
+      <Row>
+        <Text at="/deadline" label="Deadline for all attempts" hint="Such as 15m, or unlimited" />
+        <Choice at="/delivery" label="Delivery guarantee" options={DELIVERIES} />
+        <Integer at="/pause_after_failures" label="Pause after failures in a row" placeholder="never" />
+      </Row>
+    </>
+  );
+}
+
+export function Concurrency() {
+  const kind = kindOf(useForm().get("/target"));
+  return (
+    <>
+      <Row>
+        <Choice at="/overlap" label="If the previous run is still active" options={OVERLAPS} />
+        <Integer at="/queue_limit" label="Maximum queued runs" />
+      </Row>
+      <Text
+        at={keyPointer(kind)}
+        label="Concurrency key"
+        hint="The overlap policy applies across all schedules with the same key."
+      />
+      <Row>
+        <MissedRuns />
+        <Text
+          at="/catch_up/window"
+          label="Catch-up window"
+          placeholder={DEFAULT_WINDOW}
+          hint="How late a missed run can start, such as 6h or unlimited"
+        />
+      </Row>
+      <Check at="/catch_up/in_queue" label="Apply the catch-up rule also to runs that are waiting for a worker" />
     </>
   );
 }
 
 /** A choice sets the window too, as `--catch-up` does on the command line. */
-function MissedTimes() {
+function MissedRuns() {
   const { get, set } = useForm();
   const at = "/catch_up/mode";
   const [mode, window] = [get<string>(at) ?? "all", get<string>("/catch_up/window") ?? DEFAULT_WINDOW];
   const value = mode === "all" && window === DEFAULT_WINDOW ? "default" : mode;
+  useUnfold(value !== "default");
   const change = (to: string) => {
     set(at, to === "default" ? "all" : to);
     set("/catch_up/window", to === "all" || to === "latest" ? "unlimited" : DEFAULT_WINDOW);
   };
   return (
-    <Field label="Missed times" error={useError(at)}>
+    <Field label="Missed runs (catch-up)" error={useError(at)}>
       {(ids) => <Select {...ids} data-pointer={at} value={value} options={CATCH_UP} onChange={change} />}
     </Field>
   );
 }
 
-function FollowUps({ at, unit }: { at: string; unit: string }) {
+export function FollowUps({ at, unit }: { at: string; unit: string }) {
   const { get, set } = useForm();
   const stored = get<Api["Action"]>(at);
   const store = (all: Api["Action"][]) => set(at, all.length > 1 ? { all } : all[0]);
@@ -118,7 +124,7 @@ function FollowUps({ at, unit }: { at: string; unit: string }) {
       {(place) => (
         <FollowUp
           at={stored?.all ? `${at}/all/${place}` : at}
-          label={at === "/on_success" ? "After a success" : "After a failure"}
+          label={at === "/on_success" ? "On success" : "On failure"}
         />
       )}
     </Items>

@@ -38,7 +38,7 @@ function Workers({ at }: TargetProps) {
         />
         <Integer at={`${at}/priority`} label="Priority" placeholder="0" hint="From -100 to 100. Higher starts first." />
       </Row>
-      <Pairs at={`${at}/worker_labels`} label="Labels that the worker must have" unit="worker label" />
+      <Pairs at={`${at}/worker_labels`} label="Required worker labels" unit="worker label" />
     </>
   );
 }
@@ -47,39 +47,41 @@ function Command({ at, children }: TargetProps) {
   return (
     <>
       <Text at={`${at}/run`} label="Command line" rows={2} mono required />
-      <Row>
-        <QueuePicker at={`${at}/queue`} label="Queue of the workers" placeholder="default" />
-        <Text at={`${at}/timeout`} label="Time limit of an attempt" placeholder="none, or such as 30m" />
-      </Row>
-      <Pairs at={`${at}/env`} secretsAt={`${at}/secret_env`} label="Environment" unit="variable" />
-      <More title="User, directory, input, exit codes, limits and workers">
+      <More title="Queue, timeout, environment and more">
         <Row>
-          <Text at={`${at}/user`} label="User" placeholder="that of the worker" />
-          <Text at={`${at}/working_dir`} label="Directory" />
+          <QueuePicker at={`${at}/queue`} label="Worker queue" placeholder="default" />
+          <Text at={`${at}/timeout`} label="Timeout per attempt" placeholder="none, or such as 30m" />
         </Row>
-        <Check at={`${at}/shell`} label="Run it with /bin/sh" initial />
-        <Check at={`${at}/systemd`} label="It has the lines of a systemd service, such as ExecStart=" />
-        <Text
-          at={`${at}/env_file`}
-          label="Files with variables"
-          placeholder="/etc/default/backup, -/etc/app/*.env"
-          hint="The worker reads them as systemd does. A file after - can be missing."
-          parse={paths}
-        />
-        <Text
-          at={`${at}/success_codes`}
-          label="Exit codes that count as success"
-          placeholder="only 0"
-          hint="Besides 0, such as 1 for grep or 24 for rsync"
-          parse={(text) => words(text).map(toInteger)}
-        />
-        {children}
-        <Text at={`${at}/stdin`} label="Standard input" rows={2} mono placeholder="the payload" />
-        <Row>
-          <Text at={`${at}/max_memory`} label="Memory limit" placeholder="none, or such as 512MiB" />
-          <Text at={`${at}/max_cpu_time`} label="Processor time limit" placeholder="none, or such as 5m" />
-        </Row>
-        <Workers at={at} />
+        <Pairs at={`${at}/env`} secretsAt={`${at}/secret_env`} label="Environment" unit="variable" />
+        <More title="User, directory, input, exit codes, limits and workers">
+          <Row>
+            <Text at={`${at}/user`} label="Run as user" placeholder="the worker's user" />
+            <Text at={`${at}/working_dir`} label="Working directory" />
+          </Row>
+          <Check at={`${at}/shell`} label="Run the command with /bin/sh" initial />
+          <Check at={`${at}/systemd`} label="The command consists of systemd service lines, such as ExecStart=" />
+          <Text
+            at={`${at}/env_file`}
+            label="Environment files"
+            placeholder="such as /etc/default/backup, -/etc/app/*.env"
+            hint="Read like EnvironmentFile= in systemd. A leading - makes a file optional."
+            parse={paths}
+          />
+          <Text
+            at={`${at}/success_codes`}
+            label="Exit codes that count as success"
+            placeholder="only 0"
+            hint="In addition to 0, such as 1 for grep or 24 for rsync"
+            parse={(text) => words(text).map(toInteger)}
+          />
+          {children}
+          <Text at={`${at}/stdin`} label="Standard input" rows={2} mono placeholder="the payload" />
+          <Row>
+            <Text at={`${at}/max_memory`} label="Memory limit" placeholder="none, or such as 512MiB" />
+            <Text at={`${at}/max_cpu_time`} label="CPU time limit" placeholder="none, or such as 5m" />
+          </Row>
+          <Workers at={at} />
+        </More>
       </More>
     </>
   );
@@ -92,15 +94,15 @@ function Webhook({ at, children }: TargetProps) {
         <Choice at={`${at}/method`} label="Method" options={METHODS} />
         <Text at={`${at}/url`} label="URL" placeholder="https://" required />
       </div>
-      <Pairs at={`${at}/headers`} secretsAt={`${at}/secret_headers`} label="Headers" unit="header" />
-      {children}
-      <More title="Content type, signature and time limit">
+      <More title="Headers, body, signature and timeout">
+        <Pairs at={`${at}/headers`} secretsAt={`${at}/secret_headers`} label="Headers" unit="header" />
+        {children}
         <Row>
           <Text at={`${at}/content_type`} label="Content type" placeholder="application/json" />
-          <SecretPicker at={`${at}/secret_ref`} label="Sign with" />
-          <Text at={`${at}/timeout`} label="Time limit of an attempt" placeholder="30s" />
+          <SecretPicker at={`${at}/secret_ref`} label="Signing secret" />
+          <Text at={`${at}/timeout`} label="Timeout per attempt" placeholder="30s" />
         </Row>
-        <Check at={`${at}/cloud_events`} label="Add the headers of CloudEvents" />
+        <Check at={`${at}/cloud_events`} label="Add CloudEvents headers" />
       </More>
     </>
   );
@@ -110,11 +112,15 @@ function Queue({ at, children }: TargetProps) {
   return (
     <>
       <Row>
-        <QueuePicker at={`${at}/name`} label="Queue" required hint="Your own workers take the firings from it." />
-        <Text at={`${at}/handler`} label="Handler" hint="Without one, the name of the schedule selects the function." />
+        <QueuePicker at={`${at}/name`} label="Queue" required hint="Your own workers take their jobs from it." />
+        <Text
+          at={`${at}/handler`}
+          label="Handler"
+          hint="The function to call. By default, the schedule's name selects it."
+        />
       </Row>
-      {children}
-      <More title="Workers">
+      <More title="Payload, priority and workers">
+        {children}
         <Workers at={at} />
       </More>
     </>
@@ -122,7 +128,8 @@ function Queue({ at, children }: TargetProps) {
 }
 
 function Ping({ at }: TargetProps) {
-  const hint = "The job runs elsewhere, and requests a secret URL. The page of the schedule shows it after the save.";
+  const hint =
+    "A heartbeat monitor: the job runs elsewhere and calls a secret URL, which you get after saving. A run fails if no ping arrives within the grace period.";
   return <Text at={`${at}/grace`} label="Grace period" placeholder="1h" hint={hint} />;
 }
 
@@ -137,10 +144,12 @@ function Backup({ at }: TargetProps) {
         required
         hint={hint}
       />
-      <Row>
-        <Integer at={`${at}/keep`} label="Backups to keep" placeholder="7" />
-        <Text at={`${at}/timeout`} label="Time limit of an attempt" placeholder="15m" />
-      </Row>
+      <More title="Retention and timeout">
+        <Row>
+          <Integer at={`${at}/keep`} label="Backups to keep" placeholder="7" />
+          <Text at={`${at}/timeout`} label="Timeout per attempt" placeholder="15m" />
+        </Row>
+      </More>
     </>
   );
 }

@@ -10,7 +10,7 @@ import { Button, Choices, Field } from "../ui/controls";
 import { Icon } from "../ui/icons";
 import { NextTimes } from "../ui/next-times";
 
-const MODES = { specs: "At set times", after: "After other schedules", none: "On request" };
+const MODES = { specs: "At set times", after: "After other jobs", none: "On demand" };
 type Mode = keyof typeof MODES;
 
 const PRESETS = {
@@ -21,7 +21,7 @@ const PRESETS = {
   Weekly: "0 9 * * mon",
   Monthly: "0 9 1 * *",
 };
-const DAY_MATCHES = { any: "One must match", all: "Both must match" };
+const DAY_MATCHES = { any: "Either must match", all: "Both must match" };
 const HOUR = 3_600_000;
 
 export const firstSpec = () => ({ cron: "0 9 * * *", time_zone: localZone() });
@@ -71,17 +71,17 @@ function Spec({ at }: { at: string }) {
       <div class="field-row short-first">
         {kindField}
         {kind === "cron" && (
-          <Text at={`${at}/cron`} label="Pattern" mono required hint="Minute, hour, day, month, weekday" />
+          <Text at={`${at}/cron`} label="Cron expression" mono required hint="Minute, hour, day, month, day of week" />
         )}
         {kind === "every" && <Text at={`${at}/every`} label="Interval" required hint="Such as 30s, 15m or 1h30m" />}
-        {kind === "every" && <Time at={`${at}/anchor`} label="Counted from" />}
+        {kind === "every" && <Time at={`${at}/anchor`} label="Aligned to" />}
         {kind === "at" && <Time at={`${at}/at`} label="Time" />}
-        {kind === "rrule" && <Text at={`${at}/rrule`} label="Recurrence rule" mono required hint="As in RFC 5545" />}
+        {kind === "rrule" && (
+          <Text at={`${at}/rrule`} label="Recurrence rule" mono required hint="An RRULE, as in RFC 5545" />
+        )}
         {hasZone && <ZonePicker at={`${at}/time_zone`} placeholder="UTC" />}
       </div>
-      {kind === "rrule" && (
-        <Text at={`${at}/start`} label="Counted from" hint="A local time, such as 2027-01-29T09:00:00" />
-      )}
+      {kind === "rrule" && <Text at={`${at}/start`} label="Start" hint="A local time, such as 2027-01-29T09:00:00" />}
       {kind === "cron" && (
         <div class="presets">
           {Object.entries(PRESETS).map(([label, cron]) => (
@@ -92,20 +92,20 @@ function Spec({ at }: { at: string }) {
         </div>
       )}
       {hasZone && (
-        <More title="Clock changes and days">
+        <More title={kind === "cron" ? "Daylight saving time and day matching" : "Daylight saving time"}>
           <Row>
             <Choice
               at={`${at}/dst_gap`}
-              label="If the clock skips the time"
+              label="If DST skips the time"
               options={{ run_after: "Run after the change", skip: "Do not run" }}
             />
             <Choice
               at={`${at}/dst_overlap`}
-              label="If the clock repeats it"
+              label="If DST repeats the time"
               options={{ first: "Run the first time", second: "Run the second time", both: "Run both times" }}
             />
             {kind === "cron" && (
-              <Choice at={`${at}/day_match`} label="With a day and a weekday" options={DAY_MATCHES} />
+              <Choice at={`${at}/day_match`} label="Day of month and of week" options={DAY_MATCHES} />
             )}
           </Row>
         </More>
@@ -115,15 +115,15 @@ function Spec({ at }: { at: string }) {
 }
 
 function Exclusion({ at }: { at: string }) {
-  const [kind, kindField] = useKind(at, EXCLUSIONS, "Not at");
+  const [kind, kindField] = useKind(at, EXCLUSIONS, "Exclude");
   return (
     <div class="field-row short-first">
       {kindField}
       {kind === "calendar" && <CalendarPicker at={`${at}/calendar`} label="Calendar" />}
       {kind === "dates" && <Words at={`${at}/dates`} label="Dates" placeholder="2027-12-25, …" required />}
-      {kind === "cron" && <Text at={`${at}/cron`} label="Excluded pattern" mono required />}
-      <ZonePicker at={`${at}/time_zone`} placeholder={kind === "cron" ? "UTC" : "that of the rule"} />
-      {kind === "cron" && <Choice at={`${at}/day_match`} label="Day and weekday" options={DAY_MATCHES} />}
+      {kind === "cron" && <Text at={`${at}/cron`} label="Excluded times" mono required />}
+      <ZonePicker at={`${at}/time_zone`} placeholder={kind === "cron" ? "UTC" : "same as the schedule"} />
+      {kind === "cron" && <Choice at={`${at}/day_match`} label="Day of month and of week" options={DAY_MATCHES} />}
     </div>
   );
 }
@@ -156,7 +156,7 @@ function SetTimes({ preview }: { preview: Api["Preview"] | undefined }) {
         </List>
         <Choice
           at="/if_excluded"
-          label="An excluded time"
+          label="A run at an excluded time"
           options={{
             drop: "Does not run",
             next_day: "Moves to the next allowed day",
@@ -173,21 +173,21 @@ function After() {
   const hasPeriod = get("/period") !== undefined;
   return (
     <>
-      <p class="muted">It runs once in each period, when all of these have succeeded.</p>
+      <p class="muted">The schedule runs once per period, after all of these upstream schedules have succeeded.</p>
       <List at="/after" unit="schedule" least={1} create={() => ""}>
         {(at) => <SchedulePicker at={at} label="Runs after" required />}
       </List>
       <Choices
         label="Period"
         value={hasPeriod ? "own" : "day"}
-        choices={choicesOf({ day: "A period is a day", own: "A period begins at …" })}
+        choices={choicesOf({ day: "Daily period", own: "Custom period" })}
         onChange={(to) => set("/period", to === "own" ? { ...firstSpec(), cron: "0 0 * * mon" } : undefined)}
       />
       {hasPeriod && <Spec at="/period" />}
       <Choice
         at="/wait_for"
-        label="If one runs several times in a period"
-        options={{ "": "Wait for its first success", last: "Wait for its last time" }}
+        label="If an upstream runs several times in a period"
+        options={{ "": "Wait for its first success", last: "Wait for its last run" }}
       />
     </>
   );
@@ -217,20 +217,20 @@ export function Times({ preview }: { preview: Api["Preview"] | undefined }) {
       <Choices label="When" value={mode} choices={choicesOf(MODES)} onChange={changeMode} />
       {mode === "specs" && <SetTimes preview={preview} />}
       {mode === "after" && <After />}
-      {mode === "none" && <p class="muted">It runs when a user, a timer or a follow-up starts it.</p>}
-      <More title="Start, end and random delay">
+      {mode === "none" && <p class="muted">The schedule runs only when a user, a timer or a follow-up triggers it.</p>}
+      <More title="Start, end and jitter">
         <Row>
           <Time at="/start_at" label="Not before" />
           <Time at="/end_at" label="Not after" />
         </Row>
         <Row>
-          <Integer at="/max_firings" label="Finish after this many firings" placeholder="never" />
+          <Integer at="/max_firings" label="Finish after this many runs" placeholder="never" />
           <Choice
             at="/after_completion"
-            label="When it has finished"
-            options={{ keep: "Keep it", delete: "Delete it" }}
+            label="When finished"
+            options={{ keep: "Keep the schedule", delete: "Delete the schedule" }}
           />
-          <Text at="/jitter" label="Random delay" placeholder="0s" hint="Up to this duration, or auto" />
+          <Text at="/jitter" label="Jitter" placeholder="0s" hint="Maximum random delay, or auto" />
         </Row>
         <Check at="/paused" label="Paused" />
       </More>

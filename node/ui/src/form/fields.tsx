@@ -1,10 +1,10 @@
 /** The fields of a form. `at` is the JSON pointer of the value. An empty field is left out, so it has its default. */
 
 import type { ComponentChildren } from "preact";
-import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { fromInput, toInput, words, zoneLabel } from "../format";
 import { Button, Field } from "../ui/controls";
-import { useError, useForm } from "./form";
+import { Unfold, useError, useForm, useUnfold } from "./form";
 
 export interface FieldProps {
   at: string;
@@ -14,6 +14,8 @@ export interface FieldProps {
 
 export interface TextProps extends FieldProps {
   placeholder?: string;
+  /** The default of the API, if the placeholder does not show it. */
+  initial?: string;
   /** Makes it a field with several lines. */
   rows?: number;
   mono?: boolean;
@@ -28,12 +30,13 @@ export interface TextProps extends FieldProps {
 
 const textOf = (value: unknown) => (Array.isArray(value) ? value.join(", ") : String(value ?? ""));
 
-export function Text({ at, label, hint, rows, mono, required, parse, suggestions, ...rest }: TextProps) {
+export function Text({ at, label, hint, rows, mono, required, initial, parse, suggestions, ...rest }: TextProps) {
   const { get, set } = useForm();
   const list = useId();
   const [typed, setTyped] = useState<string>();
   const read = (text: string) => (text === "" && !required ? undefined : parse ? parse(text) : text);
   const stored = textOf(get(at));
+  useUnfold(stored !== "" && stored !== (initial ?? rest.placeholder));
   const props = {
     ...rest,
     "data-pointer": at,
@@ -104,7 +107,9 @@ export function Select({ options, onChange, ...rest }: SelectProps) {
 /** The first option is the default. */
 export function Choice({ at, label, hint, options }: FieldProps & Pick<SelectProps, "options">) {
   const { get, set } = useForm();
-  const value = get<string>(at) ?? Object.keys(options)[0] ?? "";
+  const [initial = ""] = Object.keys(options);
+  const value = get<string>(at) ?? initial;
+  useUnfold(value !== initial);
   return (
     <Field label={label} hint={hint} error={useError(at)}>
       {(ids) => (
@@ -123,13 +128,15 @@ export function Choice({ at, label, hint, options }: FieldProps & Pick<SelectPro
 export function Check({ at, label, initial = false }: FieldProps & { initial?: boolean }) {
   const { get, set } = useForm();
   const error = useError(at);
+  const isChecked = get<boolean>(at) ?? initial;
+  useUnfold(isChecked !== initial);
   return (
     <label class="check">
       <input
         type="checkbox"
         data-pointer={at}
         aria-invalid={Boolean(error)}
-        checked={get<boolean>(at) ?? initial}
+        checked={isChecked}
         onChange={({ currentTarget: { checked } }) => set(at, checked === initial ? undefined : checked)}
       />
       <span>
@@ -168,6 +175,7 @@ interface ChecksProps {
 export function Time({ at, label, hint }: FieldProps) {
   const { get, set } = useForm();
   const time = Date.parse(get<string>(at) ?? "") || undefined;
+  useUnfold(time !== undefined);
   // A year is wrong while it is typed, and must not be written in another way meanwhile.
   const [typed, setTyped] = useState("");
   const change = (text: string) => {
@@ -236,6 +244,7 @@ export function Items<T>({ items, unit, create, onChange, least = 0, children }:
   const [removals, setRemovals] = useState(0);
   const id = useId();
   const isAdded = useRef(false);
+  useUnfold(items.length > least);
   useLayoutEffect(() => {
     const last = isAdded.current ? document.getElementById(id)?.previousElementSibling : undefined;
     last?.querySelector<HTMLElement>("input, select")?.focus();
@@ -284,12 +293,20 @@ interface ListProps<T> extends Pick<ItemsProps<T>, "unit" | "create" | "least"> 
 
 export const Row = ({ children }: { children: ComponentChildren }) => <div class="field-row">{children}</div>;
 
-/** Fields that are folded, because most users need none of them. */
+/** Fields that most users do not need. They stay folded unless one has an error, or another value than its default. */
 export function More({ title, children }: { title: string; children: ComponentChildren }) {
+  const details = useRef<HTMLDetailsElement>(null);
+  const unfoldOuter = useContext(Unfold);
+  const unfold = () => {
+    details.current?.toggleAttribute("open", true);
+    unfoldOuter();
+  };
   return (
-    <details class="more-fields">
+    <details ref={details} class="more-fields">
       <summary>{title}</summary>
-      <div>{children}</div>
+      <div>
+        <Unfold.Provider value={unfold}>{children}</Unfold.Provider>
+      </div>
     </details>
   );
 }

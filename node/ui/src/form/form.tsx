@@ -1,7 +1,7 @@
 /** A form that edits the body of a request. Each field is named by its JSON pointer, as the errors of the API are. */
 
 import { type ComponentChildren, createContext } from "preact";
-import { useContext, useEffect, useRef, useState } from "preact/hooks";
+import { useContext, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Api, ApiError } from "../api/client";
 import { capitalize } from "../format";
 import { Button } from "../ui/controls";
@@ -99,9 +99,21 @@ export function useForm(): FormState<unknown> {
   return form;
 }
 
+/** Opens the folded sections around a field. */
+export const Unfold = createContext(() => {});
+
+/** Opens the folded sections around a field when it gets something to show. The user can fold them again. */
+export function useUnfold(isNeeded: boolean): void {
+  const unfold = useContext(Unfold);
+  useLayoutEffect(() => {
+    if (isNeeded) unfold();
+  }, [isNeeded]);
+}
+
 /** Returns the errors at or inside these places as one text. The field must list them in `data-pointer`. */
 export function useError(...pointers: string[]): string | undefined {
   const found = useForm().errors.filter((error) => pointers.some((pointer) => contains(pointer, error.pointer)));
+  useUnfold(found.length > 0);
   return found.map(sentence).join(" ") || undefined;
 }
 

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { isRounded, parse } from "../api/json";
 import { Choices } from "../ui/controls";
 import { type FieldProps, Group } from "./fields";
-import { useForm } from "./form";
+import { useForm, useUnfold } from "./form";
 
 type Format = "json" | "text";
 
@@ -24,7 +24,7 @@ function read(text: string, format: Format): { payload?: unknown; problem?: stri
     return { problem: `${(error as Error).message}. Correct it, or select Text.` };
   }
   const { payload } = parse(`{"payload":${text}}`);
-  return isRounded(payload) ? { problem: "This browser would round a number. Use a newer one." } : { payload };
+  return isRounded(payload) ? { problem: "This browser would round a number. Use a newer browser." } : { payload };
 }
 
 export function Payload({ onFormat, ...group }: FieldProps & { onFormat?: (format: Format) => void }) {
@@ -34,6 +34,7 @@ export function Payload({ onFormat, ...group }: FieldProps & { onFormat?: (forma
     if (typeof payload === "string") return { text: payload, format: "text" };
     return { text: JSON.stringify(payload, null, 2) ?? "", format: "json" };
   });
+  useUnfold(text !== "");
   const change = (text: string, format: Format) => {
     const { payload, problem } = read(text, format);
     setInput({ text, format, problem });

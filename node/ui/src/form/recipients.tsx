@@ -1,4 +1,4 @@
-/** The fields for the recipients of messages, and the button that sends them a test message. */
+/** The fields for notification channels, and the button that sends them a test alert. */
 
 import { useState } from "preact/hooks";
 import { type Api, send } from "../api/client";
@@ -8,7 +8,11 @@ import { StatusText } from "../ui/status";
 import { Checks, Integer, Words } from "./fields";
 import { TextOrSecret } from "./secret";
 
-const LABELS = { slack: "Slack webhook URL", pagerduty: "PagerDuty routing key", webhook: "URL for messages as JSON" };
+const LABELS = {
+  slack: "Slack webhook URL",
+  pagerduty: "PagerDuty routing key",
+  webhook: "Webhook URL (alerts as JSON)",
+};
 
 /** `at` is the place of an object `notify`. */
 export function RecipientFields({ at, events = EVENTS }: { at: string; events?: Record<string, string> }) {
@@ -23,8 +27,8 @@ export function RecipientFields({ at, events = EVENTS }: { at: string; events?: 
           label={LABELS[channel]}
         />
       ))}
-      <Checks at={`${at}/on`} label="Send a message if" options={events} initial={DEFAULT_EVENTS} />
-      <Integer at={`${at}/after_failures`} label="Failures in a row before a message" placeholder="1" />
+      <Checks at={`${at}/on`} label="Send an alert if" options={events} initial={DEFAULT_EVENTS} />
+      <Integer at={`${at}/after_failures`} label="Failures in a row before an alert" placeholder="1" />
     </>
   );
 }
@@ -39,10 +43,10 @@ export function TestMessage({ request }: { request: Partial<Api["NotifyTestReque
   return (
     <div class="test-message">
       <Button icon="bell" needs="operate" action={test}>
-        Send a test message
+        Send a test alert
       </Button>
       <div role="status">
-        {results?.length === 0 && "There are no recipients."}
+        {results?.length === 0 && "No notification channel is set up."}
         {results?.map(({ channel, recipient, error }) => (
           <p key={`${channel} ${recipient}`}>
             <StatusText status={error ? "failed" : "ok"}>{error ? "Not sent" : "Sent"}</StatusText> to {recipient}

@@ -7,15 +7,15 @@ import { can, ownPrefix } from "../state";
 import { Button, CopyButton, Field } from "../ui/controls";
 import { toast } from "../ui/toasts";
 import { Choice, type FieldProps, Group, Select, Text } from "./fields";
-import { FormDialog, ONLY_NEW, segment, useError, useForm } from "./form";
+import { FormDialog, ONLY_NEW, segment, useError, useForm, useUnfold } from "./form";
 import { namesIn } from "./pickers";
 
 /** How long the previous value of a secret or a token works. */
 export const KEEP = {
-  "1d": "Works for 1 more day",
-  "7d": "Works for 7 more days",
-  "1h": "Works for 1 more hour",
-  "0s": "Stops immediately",
+  "1d": "Stays valid for 1 day",
+  "7d": "Stays valid for 7 days",
+  "1h": "Stays valid for 1 hour",
+  "0s": "Expires immediately",
 };
 
 /** The names of the secrets. All fields of a form share one request. */
@@ -67,6 +67,7 @@ export function SecretSelect({ none, onChange, ...rest }: SecretSelectProps) {
 /** The name of a secret. */
 export function SecretPicker({ at, label, hint }: FieldProps) {
   const { get, set } = useForm();
+  useUnfold(Boolean(get(at)));
   return (
     <Field label={label} hint={hint} error={useError(at)}>
       {(ids) => (
@@ -131,7 +132,7 @@ export function SecretDialog({ rotated, onSaved, onClose }: SecretDialogProps) {
     >
       {!rotated && <Text at="/name" label="Name" hint="A name such as shop.db belongs to the namespace shop." />}
       <SecretValue />
-      {rotated && <Choice at="/keep_previous" label="The previous value, for signatures" options={KEEP} />}
+      {rotated && <Choice at="/keep_previous" label="Previous value (for webhook signatures)" options={KEEP} />}
     </FormDialog>
   );
 }
@@ -145,7 +146,7 @@ function SecretValue() {
       <Text at="/secret" label="Value" rows={2} mono hint="A password, a key or a URL. It is not shown again." />
       <div class="actions">
         <Button icon="refresh" onClick={() => set("/secret", signingKey())}>
-          Generate a key for signatures
+          Generate a signing key
         </Button>
         <CopyButton text={get<string>("/secret") ?? ""} label="Copy the value" />
       </div>

@@ -92,7 +92,7 @@ export function AuditPage() {
                       <>
                         <strong>{user}</strong>
                         <small>
-                          {address} through node {node}
+                          {address} via node {node}
                         </small>
                       </>
                     ),
@@ -153,7 +153,7 @@ function Details({ of: entry, onClose }: { of: Entry; onClose: () => void }) {
         <CopyButton text={text}>Copy</CopyButton>
       </header>
       <pre class="code">{text}</pre>
-      {entry.more_changes > 0 && <p class="muted">The first {entry.changes.length} are shown. The ledger has all.</p>}
+      {entry.more_changes > 0 && <p class="muted">The first {entry.changes.length} are shown. The ledger has all of them.</p>}
     </Dialog>
   );
 }

@@ -107,7 +107,7 @@ export function BackfillsPage() {
               ]}
             >
               <Empty title={state || schedule ? "No backfill matches" : "No backfills"}>
-                <p>A backfill runs the times of a schedule that have passed, for example after a repair.</p>
+                <p>A backfill runs a schedule for a range of past scheduled times, for example after you have fixed a bug.</p>
               </Empty>
             </Table>
           )}
@@ -117,7 +117,7 @@ export function BackfillsPage() {
       {cancelled && (
         <Confirm title="Cancel the backfill?" confirm="Cancel backfill" danger action={() => cancel(cancelled)} onClose={() => setCancelled(undefined)}>
           <p>
-            It starts no more firings of <strong>{cancelled.schedule}</strong>. Those that have started continue.
+            The backfill starts no more runs of <strong>{cancelled.schedule}</strong>. Runs that have already started continue.
           </p>
         </Confirm>
       )}

@@ -24,7 +24,7 @@ const PROBLEMS: Record<string, string> = {
   starting: "Starting",
   detached: "No contact with the leader",
   empty: "Has lost its data",
-  foreign: "Of another cluster",
+  foreign: "Belongs to another cluster",
   reverted: "Has an old copy of its data",
 };
 
@@ -53,7 +53,7 @@ export function ClusterPage() {
             ["Leader", state.leader ? `Node ${state.leader}` : "None", `Term ${state.term}`],
             ["Schedules", count(state.schedules), "In all namespaces"],
             ["Active firings", count(state.live_firings), "Waiting or running"],
-            ["Ledger rows", count(state.ledger.rows), state.ledger.floor > 0 ? "Older ones are deleted" : "All are kept"],
+            ["Ledger rows", count(state.ledger.rows), state.ledger.floor > 0 ? "Older rows have expired" : "All are kept"],
             ["Version", state.version, `Data format ${state.format_version}`],
           ]}
         />
@@ -110,13 +110,13 @@ function Nodes({ of: { node: own, leader, nodes }, onAction }: { of: Cluster; on
         },
         {
           title: "State",
-          cell: ({ reachable, problem: why }) => <StatusText status={why || reachable === false ? "failed" : reachable ? "ok" : "waiting"}>{PROBLEMS[why?.kind ?? ""] ?? (why || reachable === false ? "Does not respond" : reachable ? "Up" : "Unknown")}</StatusText>,
+          cell: ({ reachable, problem: why }) => <StatusText status={why || reachable === false ? "failed" : reachable ? "ok" : "waiting"}>{PROBLEMS[why?.kind ?? ""] ?? (why || reachable === false ? "Unreachable" : reachable ? "Up" : "Unknown")}</StatusText>,
         },
         { title: "Role", cell: ({ id, role }) => (id === leader ? <strong>Leader</strong> : role === "learner" ? "Learner (no vote)" : "Follower") },
         // Only the leader has the positions of the others.
         ...(own === leader ? [{ title: "Log", cell: ({ lag }: Node) => (typeof lag !== "number" ? "–" : lag < 100 ? "Up to date" : `${plural(lag, "entry", "entries")} behind`) }] : []),
         { title: "Round trip", cell: ({ round_trip_ms: millis }) => (typeof millis !== "number" ? "–" : millis < 1 ? "< 1 ms" : `${millis} ms`) },
-        { title: "Clock", cell: ({ id, clock_offset_ms: offset }) => (id === own ? "Reference" : typeof offset !== "number" ? "–" : Math.abs(offset) < 10 ? "Same" : `${duration(offset)} ${offset > 0 ? "ahead" : "behind"}`) },
+        { title: "Clock offset", cell: ({ id, clock_offset_ms: offset }) => (id === own ? "Reference" : typeof offset !== "number" ? "–" : Math.abs(offset) < 10 ? "In sync" : `${duration(offset)} ${offset > 0 ? "ahead" : "behind"}`) },
         { title: "Free disk", cell: ({ free_disk_bytes: bytes }) => (typeof bytes === "number" ? `${(bytes / 1e9).toFixed(1)} GB` : "–") },
         { title: "Time zone data", cell: ({ tzdb_version: version }) => version ?? "–" },
         { title: "Certificate", cell: ({ certificate_expires_at: at }) => (at ? <>Expires <Ago at={at} /></> : "No TLS") },
@@ -147,9 +147,9 @@ function ActionDialog({ action, cluster: { leader, wall_clock: clock, nodes }, o
   if (action.kind === "transfer") {
     const to = action.to ? `Node ${action.to}` : "Another node";
     return (
-      <Confirm title="Transfer the leadership?" confirm="Transfer" onClose={onClose} action={() => run(send("POST", "/v1/cluster/transfer", { body: action.to ? { to: action.to } : {} }), `${to} becomes the leader`)}>
+      <Confirm title="Transfer leadership?" confirm="Transfer" onClose={onClose} action={() => run(send("POST", "/v1/cluster/transfer", { body: action.to ? { to: action.to } : {} }), `${to} becomes the leader`)}>
         <p>
-          {to} becomes the leader instead of node {leader}. This usually takes less than a second. Firings that are due meanwhile start right after it, and active ones continue.
+          {to} becomes the leader instead of node {leader}. This usually takes less than a second. Firings that are due meanwhile start right after it, and running firings continue.
         </p>
       </Confirm>
     );
@@ -168,9 +168,9 @@ function ActionDialog({ action, cluster: { leader, wall_clock: clock, nodes }, o
     );
   }
   return (
-    <Confirm title="Accept the clock?" confirm="Accept" danger onClose={onClose} action={() => run(send("POST", "/v1/cluster/accept-clock", { body: { clock } }), "The cluster uses the time of the clock")}>
+    <Confirm title="Accept the clock?" confirm="Accept" danger onClose={onClose} action={() => run(send("POST", "/v1/cluster/accept-clock", { body: { clock } }), "The cluster has accepted the clock")}>
       <p>
-        The clock of this node shows <strong>{dateTime(clock)}</strong>. The time of the cluster moves to it, and never goes back. All times between are decided by the catch-up rules of their schedules.
+        The clock of this node shows <strong>{dateTime(clock)}</strong>. The cluster time jumps to this value and can never go back. Runs that were due in between follow the catch-up rules of their schedules.
       </p>
       <p>Do this only if the clock is correct.</p>
     </Confirm>

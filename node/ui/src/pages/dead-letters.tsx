@@ -1,4 +1,4 @@
-/** Firings that failed for good. They are kept until they run again or are discarded. */
+/** Firings that failed permanently. They are kept until they run again or are discarded. */
 
 import { useEffect, useState } from "preact/hooks";
 import { type Api, ApiError, get, getPages, send } from "../api/client";
@@ -197,7 +197,7 @@ export function DeadLettersPage() {
               />
             ) : (
               <Empty title="No dead letters">
-                <p>{params.value.size > 0 ? "No dead letter matches these filters." : "Firings that used all their attempts appear here."}</p>
+                <p>{params.value.size > 0 ? "No dead letter matches these filters." : "A dead letter is a firing that has failed permanently. It stays here until you run it again or discard it."}</p>
               </Empty>
             )
           }

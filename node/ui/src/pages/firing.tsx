@@ -135,12 +135,12 @@ export function FiringPage({ id }: { id: string }) {
             )}
             {data.skipped && data.skipped.count > 1 && (
               <a class="button" href={href(["missed"], { schedule: data.schedule })}>
-                Select times to run
+                Select missed runs
               </a>
             )}
             {data.schedule && data.kind !== "notification" && data.skipped?.count === 1 && (
               <Button kind="primary" icon="refresh" needs="operate" once action={runSkipped}>
-                Run this time
+                Run it now
               </Button>
             )}
             {isBlocked(plan.data) && (
@@ -180,7 +180,9 @@ export function FiringPage({ id }: { id: string }) {
           action={force}
           onClose={() => setForcing(false)}
         >
-          {isBlocked(plan.data) && <p>It runs without a success of {plan.data.missing.join(", ")} in its period.</p>}
+          {isBlocked(plan.data) && (
+            <p>It will run although {plan.data.missing.join(", ")} did not succeed in its period.</p>
+          )}
           {plan.data.then.length > 0 && <p>If it succeeds, these can follow: {plan.data.then.join(", ")}.</p>}
         </Confirm>
       )}
@@ -196,7 +198,7 @@ export function FiringPage({ id }: { id: string }) {
             await firing.reload();
           }}
         >
-          <p>It ends immediately. A later result of its worker or webhook is rejected.</p>
+          <p>The firing ends immediately. If its worker or webhook reports a result later, that result is rejected.</p>
         </Confirm>
       )}
     </Page>
@@ -210,8 +212,8 @@ function Blocked({ plan: { missing, runs, running } }: { plan: Plan }) {
     <Notice icon="pause" status="late">
       <ScheduleLinks names={missing} /> {missing.length > 1 ? "have" : "has"} not succeeded in this period.{" "}
       {running || first.length > 0
-        ? `This schedule follows by itself after a success${running ? "" : ` of ${first.join(", ")}`}.`
-        : "No failed firing can run again for it."}
+        ? `This schedule starts automatically after a successful run${running ? "" : ` of ${first.join(", ")}`}.`
+        : "There is no failed upstream firing to run again."}
     </Notice>
   );
 }
@@ -336,14 +338,14 @@ function Content({ firing, around }: { firing: Firing; around: Surroundings | un
                   "Period",
                   period && `${dateTime(period.from)} until ${dateTime(period.until)} ${zoneLabel(period.until)}`,
                 ],
-                ["Decided", <Ago at={firing.decided.at} />],
+                ["Created", <Ago at={firing.decided.at} />],
                 ["Start delay", last && duration(startDelay(firing))],
                 ["Revision", firing.revision],
-                ["Firing", <code>{firing.id}</code>],
+                ["Firing id", <code>{firing.id}</code>],
                 ["Fencing token", last?.fencing_token],
                 ["Caused by", firing.cause && <a href={firingHref(firing.cause)}>another firing</a>],
                 ["Backfill", firing.backfill && <a href={href(["backfills"])}>{firing.backfill}</a>],
-                ["Same time", others.length > 0 && <Links firings={others} />],
+                ["Other runs", others.length > 0 && <Links firings={others} />],
                 ["Follow-ups", around && around.followUps.length > 0 && <Links firings={around.followUps} />],
                 [
                   "No follow-up",

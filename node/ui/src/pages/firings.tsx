@@ -150,8 +150,8 @@ export function FiringsPage() {
                 <FiringTable firings={items} onEnd={() => void loadMore()} />
               ) : (
                 <Empty title="No firings">
-                  <p>{key ? "No firing matches these filters." : "Firings appear here when a schedule runs."}</p>
-                  {key && <Button onClick={() => setParams(Object.fromEntries([...params.value.keys()].map((name) => [name, null])))}>Remove the filters</Button>}
+                  <p>{key ? "No firing matches these filters." : "A firing is one run of a schedule. Each appears here with its result."}</p>
+                  {key && <Button onClick={() => setParams(Object.fromEntries([...params.value.keys()].map((name) => [name, null])))}>Clear the filters</Button>}
                 </Empty>
               )
             }

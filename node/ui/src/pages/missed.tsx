@@ -20,7 +20,7 @@ import "../styles/firings.css";
 /** Advice for each reason in the API. */
 const ADVICE: Record<string, string> = {
   paused_gap: "Run them now if the work is still needed.",
-  overlap: "To run each time, set the overlap policy to queue_all, or run the job less often.",
+  overlap: "To lose no runs, set the overlap policy to queue_all, or run the job less often.",
   too_late: "To run them automatically next time, increase the catch-up window.",
   coalesced: "If each period needs its own firing, set the catch-up mode to all.",
   limit: "Run them now if the work is still needed.",
@@ -28,16 +28,16 @@ const ADVICE: Record<string, string> = {
   backlog: "Check the host of the webhook.",
   no_worker: "Start a worker for this queue.",
   frozen: "Run them now if the work is still needed.",
-  namespace_limit: "Raise the limit of the namespace in Settings, or find out why its firings wait.",
+  namespace_limit: "Raise the quota of the namespace in Settings, or find out why its firings are waiting.",
 };
 /** Reasons that an outage can have caused. */
 const BY_OUTAGE = ["too_late", "coalesced", "limit"];
 const MAX_PAGES = 10;
 /** What each view shows. */
 const VIEWS: Record<string, string> = {
-  "": "Scheduled times that did not run, although nobody asked for that.",
-  intended: "Scheduled times in a pause or a freeze, and those that a user has skipped.",
-  done: "Scheduled times that did not run at first. A backfill has run them since.",
+  "": "Scheduled runs that did not start, although nobody had paused or skipped them.",
+  intended: "Scheduled runs that were skipped during a pause or a freeze, or by a user.",
+  done: "Scheduled runs that were missed, and that a backfill has since run.",
 };
 
 interface Missed extends Firing {
@@ -111,7 +111,7 @@ export function MissedPage() {
     const backfill = view === "done" && backfillOf(items[0]!, list.data!.backfills);
     const hint = backfill ? (
       <>
-        Made up for by backfill <a href={href(["backfills"], { schedule })}>{backfill.id}</a>
+        Run by backfill <a href={href(["backfills"], { schedule })}>{backfill.id}</a>
       </>
     ) : (
       <>
@@ -135,7 +135,7 @@ export function MissedPage() {
           choices={[
             { value: "", label: "Missed", count: total(views[""]), status: "missed" },
             { value: "intended", label: "Skipped on purpose", count: total(intended) + (pauses?.total ?? 0) },
-            { value: "done", label: "Made up for", count: total(done) },
+            { value: "done", label: "Backfilled", count: total(done) },
           ]}
           onChange={(show) => setParams({ show })}
         />
@@ -156,7 +156,7 @@ export function MissedPage() {
                   selected={selected}
                   onSelect={setSelected}
                   selectedCount={total(chosen)}
-                  unit="time"
+                  unit="run"
                   render={(item) => <Times item={item} />}
                   actions={
                     <Button kind="primary" icon="play" needs="operate" disabled={chosen.length === 0} onClick={() => setRunning(true)}>
@@ -166,7 +166,7 @@ export function MissedPage() {
                 />
               ) : (
                 <Empty title={showsPauses ? "No others" : view ? "None" : "Nothing was missed"}>
-                  <p>{view ? `No ${showsPauses ? "other " : ""}scheduled time matches these filters.` : "Each scheduled time in this range has a firing, or was skipped on purpose."}</p>
+                  <p>{view ? `No ${showsPauses ? "other " : ""}skipped run matches these filters.` : "Every scheduled run in this range has a firing, or was skipped on purpose."}</p>
                 </Empty>
               )}
               {!isComplete && <p class="output-note muted">There are more. Select a schedule or a shorter time range to see them.</p>}
@@ -194,10 +194,10 @@ function Times({ item: { id, skipped, scheduled_at, decided } }: { item: Missed 
   return (
     <span>
       <a href={firingHref(id)}>
-        {skipped.count > 1 ? `${plural(skipped.count, "time")}, ${dateTime(skipped.from)} – ` : ""}
+        {skipped.count > 1 ? `${plural(skipped.count, "run")}, ${dateTime(skipped.from)} – ` : ""}
         {skipped.count > 1 && day(skipped.from) === day(scheduled_at) ? clock(scheduled_at, true) : dateTime(scheduled_at)} {zone}
       </a>{" "}
-      <span class="muted">decided {duration(Date.parse(decided.at) - Date.parse(scheduled_at))} later</span>
+      <span class="muted">skipped {duration(Date.parse(decided.at) - Date.parse(scheduled_at))} later</span>
     </span>
   );
 }
@@ -219,7 +219,7 @@ function RunDialog({ all, chosen, onClose, onDone }: { all: Missed[]; chosen: Mi
     await onDone();
   };
   return (
-    <Confirm title="Run missed times" confirm={runs === undefined ? "Counting …" : `Run ${plural(runs, "time")}`} action={start} onClose={onClose}>
+    <Confirm title="Backfill missed runs" confirm={runs === undefined ? "Counting …" : `Start ${plural(runs, "run")}`} action={start} onClose={onClose}>
       {counted.error ? (
         <p class="failed">{counted.error.message}</p>
       ) : (

@@ -7,11 +7,12 @@ import { useLoad } from "../load";
 import { firingHref } from "../router";
 import { isBound, owns } from "../state";
 import { Button } from "../ui/controls";
-import { Ago, Card, Empty, Page, Show } from "../ui/layout";
+import { Ago, Card, Empty, Notice, Page, Show } from "../ui/layout";
 import { Confirm, Menu } from "../ui/overlays";
 import { type Status, StatusText } from "../ui/status";
 import { Table } from "../ui/table";
 import { toast } from "../ui/toasts";
+import { AddWorkerDialog } from "./queues/add-worker";
 import { LimitsDialog, PauseDialog, periodText } from "./queues/dialogs";
 import "../styles/operations.css";
 
@@ -20,6 +21,12 @@ type Worker = Api["Worker"];
 
 const namespacesText = ({ namespaces }: Queue | Worker) => namespaces?.join(", ") || "All";
 const isAway = ({ state }: Worker) => state === "away";
+
+const countWorkers = ({ name }: Queue, workers: Worker[] | undefined) =>
+  workers?.filter((worker) => worker.queue === name && !isAway(worker)).length;
+
+/** The most queues without a worker that have a notice. The table has all. */
+const NOTICES = 3;
 
 export function QueuesPage() {
   const queues = useLoad("queues", (signal) => get<Api["Page_Queue"]>("/v1/queues", { limit: 1000 }, signal), 2_000);
@@ -33,15 +40,37 @@ export function QueuesPage() {
     (signal) => get<Api["Page_Firing"]>("/v1/firings", { state: "running", limit: 200 }, signal),
     3_000,
   );
+  /** The queue for which the user adds a worker. */
+  const [adding, setAdding] = useState<string>();
+  // A user of some namespaces does not see all workers.
+  const unserved = (isBound() ? [] : (queues.data?.items ?? [])).filter(
+    (queue) => queue.depth > 0 && !queue.paused && countWorkers(queue, workers.data?.items) === 0,
+  );
+  const add = (
+    <Button icon="plus" onClick={() => setAdding("default")}>
+      Add a worker
+    </Button>
+  );
   return (
     <Page title="Workers and queues">
-      <Card title="Workers">
+      {unserved.slice(0, NOTICES).map(({ name, depth }) => (
+        <Notice
+          key={name}
+          icon="warning"
+          status="failed"
+          action={<Button onClick={() => setAdding(name)}>Add a worker for {name}</Button>}
+        >
+          <strong>Queue {name} has no worker.</strong> {plural(depth, "firing is", "firings are")} waiting.
+        </Notice>
+      ))}
+      <Card title="Workers" actions={add}>
         <Show of={workers}>
           {({ items }) => <Workers items={items} running={running.data?.items ?? []} reload={workers.reload} />}
         </Show>
       </Card>
       <Queues list={queues} workers={workers.data?.items} />
       {!isBound() && <HostsCard />}
+      {adding !== undefined && <AddWorkerDialog queue={adding} onClose={() => setAdding(undefined)} />}
     </Page>
   );
 }
@@ -58,7 +87,7 @@ type Action = { kind: "pause" | "limits" | "reset"; queue: Queue };
 
 function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Queue"]>>; workers?: Worker[] }) {
   const [action, setAction] = useState<Action>();
-  const workersOf = ({ name }: Queue) => workers?.filter((worker) => worker.queue === name && !isAway(worker)).length;
+  const workersOf = (queue: Queue) => countWorkers(queue, workers);
   const done = (text: string) => {
     toast(text);
     return list.reload();
@@ -127,12 +156,15 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
               {
                 title: "Running",
                 class: "number",
-                cell: ({ leased, max_in_flight: most }) =>
-                  most ? `${count(leased)} of ${count(most)}` : count(leased),
+                cell: ({ leased, max_in_flight: most, max_in_flight_per_key: perKey }) => (
+                  <>
+                    {most ? `${count(leased)} of ${count(most)}` : count(leased)}
+                    {perKey > 1 && <small>up to {count(perKey)} per concurrency key</small>}
+                  </>
+                ),
               },
-              { title: "Per concurrency key", cell: ({ max_in_flight_per_key: most }) => `${count(most)} at a time` },
               {
-                title: "Rate",
+                title: "Rate limit",
                 cell: ({ rate }) => (rate ? `${count(rate.count)} per ${periodText(rate.per)}` : "No limit"),
               },
               { title: "Workers", class: "number", cell: (queue) => workersOf(queue) ?? "–" },
@@ -162,7 +194,8 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
           onClose={close}
         >
           <p>
-            The queue gets the default limits, all namespaces may use it, and a pause ends. Its waiting firings stay.
+            The queue gets the default limits, all namespaces may use it, and it is resumed if it was paused. Its
+            waiting firings stay.
           </p>
         </Confirm>
       )}
@@ -211,7 +244,7 @@ function Workers({
           { title: "Queues", cell: ([, queues]) => queues.map(({ queue }) => queue).join(", ") },
           { title: "Namespaces", cell: ([, queues]) => [...new Set(queues.map(namespacesText))].join("; ") },
           {
-            title: "Runs now",
+            title: "Running now",
             class: "wide",
             cell: ([name, queues]) => {
               const firings = firingsOf(name).slice(0, 5);
@@ -257,9 +290,7 @@ function Workers({
         ]}
       >
         <Empty title="No workers in the last 10 minutes">
-          <p>
-            A worker runs the commands of schedules: <code>campanile worker</code>
-          </p>
+          <p>A worker is the process that runs commands on one of your machines. Select “Add a worker” to start one.</p>
         </Empty>
       </Table>
       {forgotten !== undefined && (
@@ -313,10 +344,10 @@ function Labels({ of }: { of: Record<string, string> }) {
 }
 
 const HOST_STATES: Record<string, [Status, string]> = {
-  closed: ["ok", "Responds"],
-  returning: ["running", "Responds again"],
-  half_open: ["waiting", "Being tested"],
-  open: ["failed", "Does not respond"],
+  closed: ["ok", "Responding"],
+  returning: ["running", "Recovering"],
+  half_open: ["waiting", "Probing"],
+  open: ["failed", "Not responding"],
 };
 
 function HostsCard() {
@@ -358,9 +389,7 @@ function Hosts({ node, items }: Api["WebhookHostList"]) {
       ]}
     >
       <Empty title="No webhooks">
-        <p>
-          Node {node} sends no webhooks at the moment, and no host has failed to respond. Each node has its own list.
-        </p>
+        <p>Node {node} is not sending any webhooks, and no host has failed to respond. Each node has its own list.</p>
       </Empty>
     </Table>
   );

@@ -72,7 +72,7 @@ export function SchedulePage({ name }: { name: string }) {
           <>
             {stored.error && !alarm.value && (
               <Notice icon="warning" status="failed">
-                This page shows the last data: {stored.error.message}
+                This page may be out of date: {stored.error.message}
               </Notice>
             )}
             <Notices schedule={schedule} actions={actions} />
@@ -80,10 +80,10 @@ export function SchedulePage({ name }: { name: string }) {
               <Job schedule={schedule} />
               <Summary schedule={schedule} runs={next.data?.items} />
             </div>
-            <Runs schedule={schedule} />
             <div class="schedule-columns">
               <div>
                 <Firings schedule={schedule} />
+                <Runs schedule={schedule} />
                 <Explain name={name} />
                 <Revisions schedule={schedule} onRestore={stored.reload} />
               </div>
@@ -169,12 +169,12 @@ function Summary({ schedule, runs }: { schedule: Schedule; runs: Api["UpcomingRu
                 )}
               </>,
             ],
-            ["Last result", result || "It has not run yet"],
+            ["Last result", result || "No runs yet"],
             ["Last success", last && (status.last_success_at ? <Ago at={status.last_success_at} /> : "Never")],
-            ["Next", upcoming || (status.state === "active" ? "No time is set" : capitalize(status.state))],
+            ["Next run", upcoming || (status.state === "active" ? "None scheduled" : capitalize(status.state))],
             ["Active", active.join(", ")],
             ["Workers", workerProblems(schedule, 3).join(" · ")],
-            ["Fired", schedule.specs.length > 0 && plural(status.fired, "scheduled time")],
+            ["Scheduled runs", schedule.specs.length > 0 && `${count(status.fired)} so far`],
           ]}
         />
       </div>
@@ -220,14 +220,14 @@ function Notices({ schedule, actions }: { schedule: Schedule; actions: ScheduleA
       )}
       {period && period.state !== "skipped" && period.missing.length > 0 && (
         <Notice icon="pause">
-          {period.state === "waiting" ? "Waits for" : "Did not run, because there was no success of"}{" "}
+          {period.state === "waiting" ? "Waiting for" : "Did not run, because there was no successful run of"}{" "}
           <ScheduleLinks names={period.missing} /> in the period from {moment(period.from, now.peek())} until{" "}
           {moment(period.until, now.peek())} {zoneLabel(period.until)}.
         </Notice>
       )}
       {application && (
         <Notice icon="edit">
-          The application {application} declares this schedule. Its next start overwrites an edit.
+          The application {application} manages this schedule, and overwrites your edits when it next starts.
         </Notice>
       )}
     </>
@@ -299,17 +299,17 @@ function Stopped({ schedule }: { schedule: Schedule }) {
 function Next({ schedule, next }: { schedule: Schedule; next: NextRuns }) {
   const { status } = schedule;
   return (
-    <Card title="Next times">
+    <Card title="Next runs">
       <Show of={next}>
         {({ items }) => (
           <div class="body">
             {status.state === "paused" && items.length > 0 && (
-              <p class="muted">They do not run while the schedule is paused.</p>
+              <p class="muted">These runs do not start while the schedule is paused.</p>
             )}
             {items.length > 0 ? (
               <NextTimes runs={items} zone={ownZone(schedule)} showHolds={status.state !== "paused"} />
             ) : (
-              <p class="muted">It has no more scheduled times.</p>
+              <p class="muted">No more runs are scheduled.</p>
             )}
             <Warnings warnings={warningsOf(schedule, true)} />
           </div>
@@ -366,7 +366,7 @@ function Firings({ schedule }: { schedule: Schedule }) {
                 <p>
                   {chosen
                     ? "The schedule had no firings on this day."
-                    : "The firings of this schedule appear here, with their results."}
+                    : "A firing is one run of a schedule. Each appears here with its result."}
                 </p>
               </Empty>
             )

@@ -154,7 +154,7 @@ export function SchedulesPage() {
     .map((value) => ({
       value,
       status: value === "unhealthy" ? ("failed" as const) : undefined,
-      label: value === "late" ? "Decided late" : capitalize(value),
+      label: value === "late" ? "Delayed" : capitalize(value),
       count: countOf(value),
     }));
   const loadAll = async (signal: AbortSignal) => ({
@@ -261,11 +261,11 @@ export function SchedulesPage() {
             </Empty>
           ) : (
             <Empty title="No schedules yet">
-              <p>A schedule runs a command, calls a webhook or fills a queue at the times that you set.</p>
+              <p>A schedule runs a command, calls a webhook or sends a job to a queue at the times that you set.</p>
               <Button kind="primary" needs="write" icon="plus" onClick={() => setCreating(true)}>
                 Create the first schedule
               </Button>
-              <p>Or move the jobs of a machine. This command imports its crontab:</p>
+              <p>Or import an existing crontab:</p>
               <div class="snippet">
                 <code>{IMPORT}</code>
                 <CopyButton text={IMPORT} />

@@ -44,14 +44,14 @@ function General() {
     <div class="grid">
       <Card title="Display">
         <div class="body settings">
-          <Setting title="Times" hint={`Now it is ${clock(now.value, true)} ${zoneLabel(now.value)}`}>
+          <Setting title="Time zone" hint={`Now it is ${clock(now.value, true)} ${zoneLabel(now.value)}`}>
             <Choices
-              label="Times"
+              label="Time zone"
               value={zone.value}
               choices={[
                 { value: "local", label: "Local" },
                 { value: "utc", label: "UTC" },
-                { value: "schedule", label: "Of each schedule" },
+                { value: "schedule", label: "Per schedule" },
               ]}
               onChange={(value) => (zone.value = value)}
             />
@@ -91,7 +91,7 @@ function General() {
               ["Expires", expires && <Ago at={expires} />],
               [
                 "Access",
-                principal === "anonymous" && "This node has no token, so everyone on this machine can do everything.",
+                principal === "anonymous" && "This node requires no token, so everyone on its machine has full access.",
               ],
             ]}
           />

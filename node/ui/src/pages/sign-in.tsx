@@ -150,8 +150,8 @@ export function SignInPage() {
           An administrator can create a token for you: <code>campanile token create NAME --scope read</code>
         </p>
         <p class="muted">
-          In a new cluster, use the admin token. It is in the file <code>admin.token</code> that{" "}
-          <code>campanile init</code> has written. The trial image prints a link that signs you in.
+          In a new cluster, use the admin token. <code>campanile init</code> writes it to the file{" "}
+          <code>admin.token</code>. The trial image prints a link that signs you in.
         </p>
       </form>
     </main>

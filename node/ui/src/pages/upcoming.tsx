@@ -66,9 +66,9 @@ export function UpcomingPage() {
         {(found) => (
           <>
             <p class="muted">
-              {plural(found.times, "scheduled time")} from {moment(found.from, now.peek())} until{" "}
+              {plural(found.times, "scheduled run")} from {moment(found.from, now.peek())} until{" "}
               {moment(found.to, now.peek())} {zoneLabel(found.to)}.
-              {!found.complete && " The list is not complete. Select a shorter time or a namespace."}
+              {!found.complete && " The list is not complete. Select a shorter range or a namespace."}
             </p>
             {freezes.map(
               (freeze) =>
@@ -88,7 +88,7 @@ export function UpcomingPage() {
             })}
             {found.items.length === 0 && (
               <Card>
-                <Empty title="Nothing is scheduled in this time" />
+                <Empty title="Nothing is scheduled in this range" />
               </Card>
             )}
           </>
@@ -113,7 +113,7 @@ function Work({ schedule, at, count: times, after, hold, usual_ms: usual }: Api[
             After <ScheduleLinks names={after} />
           </div>
         )}
-        {times > 1 && <div>First of {count(times)} times</div>}
+        {times > 1 && <div>First of {count(times)} runs</div>}
         <HoldNote hold={hold} subject={subject} />
       </div>
       <span class="usual">{usual != null && `usually ${duration(usual)}`}</span>

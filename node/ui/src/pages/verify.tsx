@@ -19,7 +19,7 @@ type Run = { rows?: number; of?: number; report?: Report; error?: ApiError };
 const DAYS: Record<string, number> = { day: 1, week: 7 };
 const FAULTS: [keyof Report, string][] = [
   ["missing", "Missing"],
-  ["doubled", "Doubled"],
+  ["doubled", "Duplicated"],
   ["phantom", "Without a cause"],
   ["early", "Too early"],
   ["never_started", "Never started"],
@@ -66,7 +66,7 @@ export function VerifyPage() {
       <Card>
         <div class="body verify">
           <p>
-            Computes every scheduled time from the definitions in the ledger, and compares it with what was decided. It finds firings that are missing, doubled or too early, and rows that somebody has changed.
+            Checks that every scheduled time has exactly one firing or was skipped for a recorded reason. It finds missing, duplicated and early firings, and ledger rows that have been tampered with.
           </p>
           <div class="toolbar">
             <Choices
@@ -107,14 +107,14 @@ function Result({ of: report }: { of: Report }) {
     <div class="verdict" role="status">
       <h2 class={clean ? "ok" : "failed"}>
         <StatusIcon status={clean ? "ok" : "failed"} />
-        {clean ? "Every scheduled time has exactly one decision" : "The ledger has errors"}
+        {clean ? "No run is missing or duplicated" : "The ledger has errors"}
       </h2>
       <Figures
         figures={[
           ["Scheduled times", count(report.decided), `Of ${plural(report.schedules, "schedule")}`],
-          ["Ran", count(report.fired), `${count(report.unscheduled)} more on request`],
+          ["Ran", count(report.fired), `${count(report.unscheduled)} more on demand`],
           ["Skipped", count(missed), "With a recorded reason"],
-          ["Ledger rows", count(chain.rows), chain.ok ? "Not one was changed" : "The hash chain is broken"],
+          ["Ledger rows", count(chain.rows), chain.ok ? "None was changed" : "The hash chain is broken"],
         ]}
       />
       <Facts
@@ -122,7 +122,7 @@ function Result({ of: report }: { of: Report }) {
           ["Checked until", until && `${dateTime(until)} ${zoneLabel(until)}, on node ${report.node}`],
           ["Hash chain", chain.broken && sentence(chain.broken.why)],
           ["Not decided yet", report.pending > 0 && count(report.pending)],
-          ["Not checked", report.unverified > 0 && `${plural(report.unverified, "row")}, because retention has deleted earlier ones`],
+          ["Not checked", report.unverified > 0 && `${plural(report.unverified, "row")}, because retention has deleted earlier rows`],
           ["Time zone data", report.zones_differ && `A leader used ${report.zones_differ}, which differs from this node`],
           ["Errors", faults.map(([fault, label]) => `${label}: ${count(report[fault] as number)}`).join(" · ")],
         ]}
@@ -158,7 +158,7 @@ function OtherNodes() {
           <a href={`${address}/#/verify`}>node {id}</a>
         </>
       ))}
-      . All at once: <code>campanile verify</code>
+      . To verify all nodes, run <code>campanile verify</code>
     </p>
   );
 }

@@ -64,12 +64,12 @@ export function BackfillDialog({ schedule: given, onClose, onCreated }: Backfill
           <Field label={`From (${zoneLabel(start ?? undefined)})`}>{(ids) => <input {...ids} type="datetime-local" value={from} onInput={(event) => setFrom(event.currentTarget.value)} />}</Field>
           <Field label={`Until (${zoneLabel(end ?? undefined)})`}>{(ids) => <input {...ids} type="datetime-local" value={until} onInput={(event) => setUntil(event.currentTarget.value)} />}</Field>
         </div>
-        <Field label="Firings at the same time" hint="At most this many firings of the backfill are active.">
+        <Field label="Concurrency" hint="The maximum number of active runs of this backfill.">
           {(ids) => <input {...ids} type="number" min={1} max={10_000} value={limit} onInput={(event) => setLimit(event.currentTarget.value)} />}
         </Field>
         <label class="check">
           <input type="checkbox" checked={refire} onChange={(event) => setRefire(event.currentTarget.checked)} />
-          Also repeat the times that have already run
+          Also repeat scheduled times that have already run
         </label>
         <p class={`backfill-count ${isCurrent && count.error ? "failed" : ""}`} role="status">
           {!isComplete ? "Select a schedule and a time range." : !isCurrent || !(count.data || count.error) ? "Counting …" : count.error ? count.error.message : summary(count.data!)}
@@ -77,7 +77,7 @@ export function BackfillDialog({ schedule: given, onClose, onCreated }: Backfill
         <footer>
           <Button onClick={onClose}>Cancel</Button>
           <Button kind="primary" type="submit" needs="operate" disabled={runs === 0} action={create}>
-            {runs > 0 ? `Run ${plural(runs, "time")}` : "Run"}
+            {runs > 0 ? `Start ${plural(runs, "run")}` : "Start"}
           </Button>
         </footer>
       </form>
@@ -86,7 +86,7 @@ export function BackfillDialog({ schedule: given, onClose, onCreated }: Backfill
 }
 
 function summary({ instants, would_fire: runs, already_fired: done }: Api["BackfillDryRun"]): string {
-  if (instants === 0) return "The schedule has no times in this range.";
-  const left = done > 0 ? ` ${plural(done, "time has", "times have")} already run.` : "";
+  if (instants === 0) return "The schedule has no scheduled times in this range.";
+  const left = done > 0 ? ` ${plural(done, "scheduled time has", "scheduled times have")} already run.` : "";
   return `${plural(runs, "firing")} for ${plural(instants, "scheduled time")}.${left}`;
 }

@@ -85,7 +85,10 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
     onClose();
   };
 
-  useLayoutEffect(() => form.root.current?.querySelector<HTMLElement>("input")?.focus(), []);
+  useLayoutEffect(
+    () => form.root.current?.querySelector<HTMLElement>("input:not([type=radio]), textarea")?.focus(),
+    [],
+  );
 
   const { specs, exclude, if_excluded, start_at, end_at } = definition;
   const rules = useDebounced(JSON.stringify({ specs, exclude, if_excluded, start_at, end_at, count: 3 }));
@@ -95,12 +98,12 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
   const lastPreview = useLast(preview.data);
 
   const write = async (etag: string | null) => {
-    if (!name.trim()) throw invalid("/name", "the name is missing", "write one such as billing/invoice-run");
+    if (!name.trim()) throw invalid("/name", "the name is missing", "enter a name such as billing/invoice-run");
     if (isRounded(isNew ? definition.payload : patch.payload))
       throw invalid(
         "/payload",
         "this browser would round a number of the payload",
-        "use a newer one, or the command line",
+        "use a newer browser, or the command line",
       );
     const path = pathOf(qualified(name.trim()));
     if (etag === null) return send<Api["Schedule"]>("PUT", path, { body: definition, headers: ONLY_NEW });
@@ -144,8 +147,8 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
       {conflict && (
         <div class="notice failed" role="alert">
           <span>
-            Not saved: this schedule was changed meanwhile. It has revision {conflict[0].revision}, by{" "}
-            {conflict[0].updated_by}, <Ago at={conflict[0].updated_at} />.
+            Not saved: this schedule changed while you were editing it. It is now at revision {conflict[0].revision},
+            saved by {conflict[0].updated_by}, <Ago at={conflict[0].updated_at} />.
           </span>
           <Button onClick={() => start(baseOf(conflict))}>Use the stored version</Button>
           <Button action={() => save(conflict[1].get("ETag"))}>Apply my changes to it</Button>
@@ -167,7 +170,9 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
         </p>
       )}
       {application && (
-        <p class="notice">The application {application} declares this schedule. Its next start overwrites an edit.</p>
+        <p class="notice">
+          The application {application} manages this schedule, and overwrites your edits when it next starts.
+        </p>
       )}
       {view === "form" ? (
         <DefinitionFields key={starts} isNew={isNew} preview={preview.error ? undefined : lastPreview} />

@@ -16,15 +16,15 @@ export type Firing = Api["Firing"];
 /** The reasons why a scheduled time did not run, by their names in the API. */
 export const SKIP_REASONS: Record<string, string> = {
   paused_gap: "The schedule was paused",
-  overlap: "Another firing was active",
-  too_late: "Missed for longer than the catch-up rule allows",
-  coalesced: "Missed, and a newer missed time ran instead",
-  limit: "More than 1,000 times were missed",
+  overlap: "Another run was still active",
+  too_late: "Too late for the catch-up window",
+  coalesced: "Only the latest missed run was caught up",
+  limit: "More than 1,000 runs were missed",
   superseded: "A user skipped ahead",
-  backlog: "Too many firings waited for a host that does not answer",
+  backlog: "Too many runs were waiting for an unresponsive host",
   no_worker: "No worker was connected",
   frozen: "A freeze held the schedule",
-  namespace_limit: "The namespace had its most firings",
+  namespace_limit: "The namespace had reached its quota of firings",
 };
 
 /** Reasons for which a user wanted a scheduled time not to run. */
@@ -34,7 +34,7 @@ export const INTENDED_SKIPS = ["paused_gap", "superseded", "frozen"];
 export const KINDS: Record<string, string> = {
   scheduled: "Scheduled",
   catch_up: "Catch-up",
-  manual: "Started by a user",
+  manual: "Manual",
   backfill: "Backfill",
   rerun: "Re-run",
   timer: "Timer",
@@ -84,7 +84,7 @@ export function outputLine(status: number | null | undefined, output: string | n
 export function resultOf(firing: Firing): string {
   if (firing.skipped) {
     const reason = SKIP_REASONS[firing.reason ?? ""] ?? firing.reason ?? "";
-    return firing.skipped.count > 1 ? `${plural(firing.skipped.count, "time")} · ${reason}` : reason;
+    return firing.skipped.count > 1 ? `${plural(firing.skipped.count, "run")} · ${reason}` : reason;
   }
   const last = firing.attempts.at(-1);
   const isWaitingForOther = isActive(firing) && firing.reason && firing.reason !== last?.error;
@@ -148,7 +148,7 @@ export function FiringTable({ firings, showSchedule = true, onEnd }: FiringTable
                 Late
               </span>
               <span role="columnheader" class="number">
-                Took
+                Duration
               </span>
               <span role="columnheader">Ran on</span>
               <span role="columnheader">Result</span>

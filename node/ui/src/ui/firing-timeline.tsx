@@ -12,11 +12,11 @@ const OUTCOMES: Record<string, string> = {
   failed: "Failed",
   timed_out: "Timed out",
   refused: "Refused",
-  gone: "Receiver is gone",
+  gone: "Endpoint is gone",
   not_sent: "Not sent",
   cancelled: "Cancelled",
   broken: "Connection lost",
-  lease_ended: "No report before the end of the lease",
+  lease_ended: "Lease expired without a result",
 };
 
 interface Step {

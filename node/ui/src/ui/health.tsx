@@ -11,10 +11,10 @@ type Schedule = Api["Schedule"];
 const STATUSES: Record<string, Status> = { healthy: "ok", held: "paused", unhealthy: "failed" };
 /** The reasons whose names are too long for a column. */
 const SHORT: Record<string, string> = {
-  upstream: "Held up",
+  upstream: "Blocked",
   upstream_missing: "No upstream",
   follow_up_missing: "No follow-up",
-  namespace_limit: "At its limit",
+  namespace_limit: "Quota reached",
   timers_overdue: "Overdue",
   paused_by_rule: "Paused",
 };

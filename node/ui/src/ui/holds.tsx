@@ -8,7 +8,7 @@ import { nextRunAt } from "./timers";
 export type Hold = Api["Hold"];
 
 const EFFECTS: Record<string, string> = { skipped: "Skipped", catch_up: "Held", wait: "Waits" };
-const CAUSES: Record<string, string> = { queue_pause: "pause of queue", key: "concurrency key" };
+const CAUSES: Record<string, string> = { queue_pause: "paused queue", key: "concurrency key" };
 
 /** Returns the hold that contains a time. One that skips it comes first. */
 export function holdAt(holds: Hold[] | null | undefined, at: number): Hold | undefined {
@@ -36,11 +36,16 @@ type Subject = "rule" | "time" | "several";
 
 /** `Skipped: freeze db until 08:30`. */
 export function holdText(hold: Hold, subject: Subject = "rule"): string {
-  const { kind, name, until, times } = hold;
-  const cause = [CAUSES[kind] ?? kind, name, until && `until ${moment(until, now.peek())}`].filter(Boolean).join(" ");
+  const { kind, name, from, until, times } = hold;
+  // The row of several times has the first one, which can be hours before the hold.
+  const start = subject === "several" && from && Date.parse(from) > now.peek() && `from ${moment(from, now.peek())}`;
+  const end = until && `until ${moment(until, now.peek())}`;
+  const cause = [CAUSES[kind] ?? kind, name, start, end].filter(Boolean).join(" ");
   if (subject === "several") return `Partly ${times === "skipped" ? "skipped" : "held"}: ${cause}`;
   if (times !== "catch_up") return `${holdLabel(hold)}: ${cause}`;
-  return subject === "time" && kind === "freeze" ? `Runs late: ${cause}` : `Held: ${cause}, then catch-up decides`;
+  return subject === "time" && kind === "freeze"
+    ? `Runs late: ${cause}`
+    : `Held: ${cause}, then the catch-up rule applies`;
 }
 
 export const HoldNote = ({ hold, subject }: { hold: Hold | null | undefined; subject?: Subject }) =>

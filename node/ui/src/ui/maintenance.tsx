@@ -21,14 +21,15 @@ export const MAINTENANCE = {
     title: "Freezes",
     path: "/v1/freezes",
     about:
-      "A freeze holds schedules. Their firings wait for its end, and their scheduled times run late or are skipped.",
-    ending: "Firings that have waited can start.",
+      "A freeze is a maintenance window in which the selected schedules start no runs. Runs that are due during it start late or are skipped.",
+    ending: "Firings that were waiting for it can start.",
   },
   silence: {
     title: "Silences",
     path: "/v1/silences",
-    about: "A silence mutes messages. The schedules run, and problems that remain at its end are reported.",
-    ending: "The problems that remain are reported.",
+    about:
+      "A silence mutes alerts while the schedules keep running. You are alerted to problems that remain when it ends.",
+    ending: "You are alerted to problems that remain.",
   },
 };
 export type MaintenanceKind = keyof typeof MAINTENANCE;
@@ -79,13 +80,14 @@ const SCOPES = { namespace: "A namespace", labels: "Labels", all: "All schedules
 type Scope = keyof typeof SCOPES;
 
 /** What a freeze does with its scheduled times, by the values of the parameter `freeze` of the preview. */
-const RULES = { run_once: "Run once at the end", catch_up: "Catch-up decides", skip: "Skip them" };
+const RULES = { run_once: "Run once at the end", catch_up: "Use catch-up rule", skip: "Skip them" };
 type Rule = keyof typeof RULES;
 const RULE_HINTS: Record<Rule, string> = {
-  run_once: "Each held schedule runs at least once, whatever its catch-up window, unless it skips missed times.",
+  run_once:
+    "Each held schedule runs at least once, whatever its catch-up window, unless it is set to skip missed runs.",
   catch_up:
-    "Each schedule's catch-up rule decides at the end. The default rule runs only the times of the last minute.",
-  skip: "They do not run, unless a schedule catches up all times without a limit.",
+    "Each schedule's catch-up rule applies at the end. By default, it skips runs that are more than a minute late.",
+  skip: "The runs are skipped, unless a schedule catches up all missed runs with an unlimited window.",
 };
 
 /** The API selects all schedules if it gets no selection, so the form has its own field for that choice. */
@@ -99,7 +101,7 @@ const ruleOf = (item: Window): Rule => (item.run_once ? "run_once" : item.catch_
 function windowOf(draft: Draft): Api["MaintenanceRequest"] | ApiError {
   const { scope, from, until } = draft;
   const namespace = scope === "namespace" ? draft.namespace?.trim() : undefined;
-  if (!scope) return invalid("/scope", "choose what it selects");
+  if (!scope) return invalid("/scope", "choose which schedules it applies to");
   if (scope === "namespace" && !namespace) return invalid("/namespace", "the namespace is missing");
   if (scope === "labels" && !hasLabels(draft)) return invalid("/labels", "add a label");
   if (!until) return invalid("/until", "the end is missing");
@@ -114,7 +116,7 @@ function loadEffect({ namespace, labels, from, until }: Api["MaintenanceRequest"
 }
 
 function effectText(kind: MaintenanceKind, { schedules, frozen }: Api["Upcoming"]) {
-  if (schedules === 0) return "It selects no schedule. Check the namespace and the labels.";
+  if (schedules === 0) return "No schedule matches. Check the namespace and the labels.";
   if (kind === "silence") return `Mutes ${plural(schedules, "schedule")}.`;
   const sum = (outcome: "late" | "skipped") => (frozen ?? []).reduce((all, times) => all + times[outcome], 0);
   const outcomes = [
@@ -155,7 +157,7 @@ export function MaintenanceDialog({ kind, item, namespace, onSaved, onClose }: M
     const body = { ...window, note, ...(catchesUp && { [rule]: true }) };
     await send("PUT", `${path}/${name}`, { body, headers: item ? {} : ONLY_NEW }).catch((error) => {
       if (!catchesUp || error.code !== "upgrade_required") throw error;
-      throw invalid("/rule", "not all nodes support this choice", "upgrade them, or skip the times");
+      throw invalid("/rule", "not all nodes support this choice", "upgrade them, or skip the runs");
     });
     const effect = await loadEffect(window, rule).catch(() => undefined);
     const text = `Saved ${kind} ${draft.name}. ${effect ? effectText(kind, effect) : ""}`;
@@ -179,7 +181,7 @@ export function MaintenanceDialog({ kind, item, namespace, onSaved, onClose }: M
       <Text at="/note" label="Reason" />
       <Selection />
       <Row>
-        <Time at="/from" label="From" hint="Empty for now." />
+        <Time at="/from" label="From" hint="Leave empty to start now." />
         <Time at="/until" label="Until" />
       </Row>
       {kind === "freeze" && <Ending />}
@@ -193,9 +195,9 @@ function Selection() {
   const scope = get<Scope>("/scope");
   return (
     <>
-      <Group at="/scope" label="Selects">
+      <Group at="/scope" label="Applies to">
         <Choices<string>
-          label="Selects"
+          label="Applies to"
           value={scope ?? ""}
           choices={choicesOf(SCOPES)}
           onChange={(to) => set("/scope", to)}
@@ -211,9 +213,9 @@ function Ending() {
   const { get, set } = useForm();
   const rule = get<Rule>("/rule") ?? "skip";
   return (
-    <Group at="/rule" label="Runs that are due in it" hint={RULE_HINTS[rule]}>
+    <Group at="/rule" label="Runs that are due during the freeze" hint={RULE_HINTS[rule]}>
       <Choices
-        label="Runs that are due in it"
+        label="Runs that are due during the freeze"
         value={rule}
         choices={choicesOf(RULES)}
         onChange={(to) => set("/rule", to)}

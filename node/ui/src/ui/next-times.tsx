@@ -5,9 +5,9 @@ import { inZone, localZone } from "../format";
 import { HoldNote } from "./holds";
 
 const NOTES: Record<string, string> = {
-  moved_from_gap: "Moved: the clock skips this time",
-  first_pass: "First of two: the clock repeats this hour",
-  second_pass: "Second of two: the clock repeats this hour",
+  moved_from_gap: "Moved: DST skips this time",
+  first_pass: "First of two: DST repeats this hour",
+  second_pass: "Second of two: DST repeats this hour",
 };
 
 /** `zone` is the zone of the schedule. Columns that would show the same times are left out. */

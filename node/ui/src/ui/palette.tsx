@@ -22,7 +22,14 @@ interface Entry {
 
 const SCHEDULES = 12;
 /** Other words that find a page. */
-const WORDS: Record<string, string> = { "/upcoming": "tonight agenda", "/settings/maintenance": "freezes silences" };
+const WORDS: Record<string, string> = {
+  "/upcoming": "tonight agenda next runs",
+  "/firings": "runs",
+  "/workers": "queues",
+  "/settings/maintenance": "maintenance windows freezes silences",
+  "/settings/recipients": "notification channels recipients",
+  "/settings/namespaces": "quotas limits",
+};
 
 const isOpen = signal(false);
 
@@ -128,7 +135,7 @@ function Finder({ onClose }: { onClose: () => void }) {
     <Dialog title="Go to" kind="top" onClose={onClose}>
       <input
         role="combobox"
-        aria-label="Schedule, page, key of a timer or id of a firing"
+        aria-label="Schedule, page, timer key or firing id"
         placeholder="Schedule, page, timer key or firing id"
         aria-expanded={entries.length > 0}
         aria-controls={id}

@@ -1,17 +1,17 @@
-/** Texts about the recipients of messages. */
+/** Texts about notification channels. */
 
 import type { Api } from "../api/client";
 
 export const CHANNELS = { slack: "Slack", pagerduty: "PagerDuty", webhook: "a webhook" };
 
-/** The occasions for a message, by their names in the API. */
+/** The events that send an alert, by their names in the API. */
 export const EVENTS: Record<string, string> = {
   failed: "it fails",
   recovered: "it recovers",
-  missing: "a success is missing",
+  missing: "it misses an expected success",
   slow: "it is slow",
   late: "it is late",
-  skipped: "a time is skipped",
+  skipped: "a run is skipped",
 };
 /** Only a schedule can ask for its output; a namespace and the cluster cannot. */
 export const SCHEDULE_EVENTS: Record<string, string> = { ...EVENTS, output: "it prints output" };

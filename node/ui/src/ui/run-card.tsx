@@ -62,7 +62,7 @@ export function RunCard() {
       : [
           [mark.count > 1 ? "Latest" : "Scheduled", firing || to === from ? `${clock(firing?.scheduled_at ?? from, true)} ${zone}` : bucket],
           ["Started", started && `+${duration(Date.parse(started.started_at) - Date.parse(firing.scheduled_at))} on ${holderOf(started)}`],
-          ["Took", started ? <RunTime firing={firing} /> : mark.duration_ms > 0 ? duration(mark.duration_ms) : null],
+          ["Duration", started ? <RunTime firing={firing} /> : mark.duration_ms > 0 ? duration(mark.duration_ms) : null],
           ["Attempts", started && count(firing.attempts.length)],
         ];
   return (

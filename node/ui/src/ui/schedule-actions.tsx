@@ -84,7 +84,7 @@ export function useScheduleActions(onChange?: () => unknown): ScheduleActions {
     {
       label: "Copy as CLI",
       icon: "copy",
-      onSelect: () => copyText(`campanile schedule put -f - <<'END'\n${scheduleYaml(schedule)}\nEND`),
+      onSelect: () => copyText(`campanile schedule apply -f - <<'END'\n${scheduleYaml(schedule)}\nEND`),
     },
     { label: "Delete", icon: "trash", danger: true, needs: "write", onSelect: () => show(Delete)(schedule) },
   ];
@@ -116,7 +116,7 @@ function Run({ schedule, onClose }: ActionProps) {
     } catch (error) {
       if (!isOverlap(error)) throw error;
       setOverlap(true);
-      throw invalid("/both", "nothing was started, because another firing is active");
+      throw invalid("/both", "nothing was started, because another run is still active");
     }
   };
   return (
@@ -136,7 +136,7 @@ function Run({ schedule, onClose }: ActionProps) {
         <Payload
           at="/payload"
           label="Payload"
-          hint="Only for this firing. If it is empty, the firing has the payload of the schedule."
+          hint="Applies only to this run. Leave it empty to use the payload of the schedule."
         />
       )}
       {hasOverlap && <Check at="/both" label="Run both at the same time." />}
@@ -194,7 +194,7 @@ export function PauseFields({ waiting, onChange }: { waiting: number; onChange: 
   };
   return (
     <>
-      <Field label="Reason" hint="Others see it on the page of the schedule.">
+      <Field label="Reason" hint="Shown on the page of the schedule.">
         {(ids) => (
           <input
             {...ids}
@@ -225,10 +225,10 @@ export function PauseFields({ waiting, onChange }: { waiting: number; onChange: 
       {(waiting > 0 || fields.action !== "run") && (
         <>
           <p>
-            <strong>{plural(waiting, "firing waits", "firings wait")} to start.</strong>
+            <strong>{plural(waiting, "firing is", "firings are")} waiting to start.</strong>
           </p>
           <Choices
-            label="Firings that wait"
+            label="Waiting firings"
             value={fields.action}
             choices={FOR_WAITING}
             onChange={(action) => change({ action })}
@@ -247,7 +247,7 @@ function Pause({ schedule, onClose }: ActionProps) {
   };
   return (
     <Confirm title={`Pause ${nameOf(schedule)}`} confirm="Pause" action={pause} onClose={onClose}>
-      <p class="muted">Scheduled times in the pause do not run. Active firings continue.</p>
+      <p class="muted">Runs that are due during the pause are skipped. Active runs continue.</p>
       <PauseFields waiting={waitingFirings(schedule)} onChange={setChoice} />
     </Confirm>
   );
@@ -267,7 +267,7 @@ function Resume({ schedule, onClose }: ActionProps) {
       {held ? <p>{plural(held, "held firing")} can start again.</p> : null}
       <label class="check">
         <input type="checkbox" checked={catchUp} onChange={(event) => setCatchUp(event.currentTarget.checked)} />
-        Also run the times that it missed, as its catch-up rule allows
+        Also start the missed runs, as far as the catch-up rule allows
       </label>
     </Confirm>
   );

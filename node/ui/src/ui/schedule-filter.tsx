@@ -112,7 +112,7 @@ export function TimeFilter({ initial }: { initial: Span }) {
   const text = [after, before].map((at) => (at ? moment(at, now.peek()) : "")).join(" – ");
   const apply = async ({ after = null, before = null }: { after?: string | null; before?: string | null }) => {
     if (after && before && Date.parse(before) <= Date.parse(after))
-      throw invalid("/before", "it is not after the start");
+      throw invalid("/before", "the end must be after the start");
     setParams({ after, before, range: null });
   };
   return (

@@ -13,7 +13,9 @@ export function targetText({ command, webhook, queue, backup }: Api["Target"]): 
   if (command) return command.run;
   if (webhook) return `${webhook.method ?? "POST"} ${webhook.url}`;
   if (queue) return queue.handler ? `Handler ${queue.handler} in the queue ${queue.name}` : `Queue ${queue.name}`;
-  return backup ? `Backup of the cluster to ${backup.to}` : "A job that runs elsewhere, and reports with a ping";
+  return backup
+    ? `Backup of the cluster to ${backup.to}`
+    : "Heartbeat monitor for a job that runs elsewhere and sends a ping";
 }
 
 /** Returns the follow-ups of a result as a list. */

@@ -5,14 +5,13 @@ import { plural } from "../format";
 
 type Schedule = Api["Schedule"];
 
-/** `1,200 timers wait`; an empty text without timers. */
-export const timersText = ({ status: { timers } }: Schedule) =>
-  timers ? plural(timers, "timer waits", "timers wait") : "";
+/** `1,200 pending timers`; an empty text without timers. */
+export const timersText = ({ status: { timers } }: Schedule) => (timers ? plural(timers, "pending timer") : "");
 
 /** Says when a schedule runs: at its times, and by its timers. */
 export function whenText(schedule: Schedule): string {
   const [timers, times] = [timersText(schedule), schedule.status.text];
-  if (!timers) return times || "Runs on request";
+  if (!timers) return times || "Runs on demand";
   return schedule.specs.length > 0 ? `${timers} · ${times}` : timers;
 }
 

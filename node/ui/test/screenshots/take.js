@@ -17,6 +17,7 @@ const PAGES = {
   schedules: ["schedules"],
   axis: ["schedules?range=24h"],
   schedule: ["schedules/ops/backup-database"],
+  "new-schedule": ["schedules", "New schedule"],
   editor: ["schedules/ops/backup-database", "Edit"],
   firing: [`firings/${status.last.firing}`],
   firings: ["firings"],

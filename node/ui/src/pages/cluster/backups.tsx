@@ -37,8 +37,8 @@ const COLUMNS: Column<Api["Schedule"]>[] = [
     title: "Last backup",
     cell: ({ status }) => (status.last_success_at ? <Ago at={status.last_success_at} /> : "None"),
   },
-  { title: "To", class: "wide", cell: ({ target }) => target.backup?.to },
-  { title: "Keeps", class: "number", cell: ({ target }) => target.backup?.keep },
+  { title: "Destination", class: "wide", cell: ({ target }) => target.backup?.to },
+  { title: "Backups kept", class: "number", cell: ({ target }) => target.backup?.keep },
 ];
 
 const load = (signal: AbortSignal) => getPages<Api["Schedule"]>("/v1/schedules", { target: "backup" }, signal, 100);
@@ -57,7 +57,10 @@ export function Backups() {
         {({ items }) => (
           <Table label="Backups" items={items} keyOf={nameOf} columns={COLUMNS}>
             <Empty title="No schedule writes backups">
-              <p>The cluster can write them to a directory or a bucket, and keep the newest ones.</p>
+              <p>
+                The cluster can back itself up to a directory or an S3 bucket on a schedule, and keeps the latest
+                backups.
+              </p>
             </Empty>
           </Table>
         )}

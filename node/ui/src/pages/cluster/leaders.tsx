@@ -2,7 +2,7 @@
 
 import { useRef } from "preact/hooks";
 import { type Api, get } from "../../api/client";
-import { dateTime, duration } from "../../format";
+import { dateTime, duration, plural } from "../../format";
 import { useLoad } from "../../load";
 import { now } from "../../state";
 import { Axis, useWidth } from "../../ui/lane";
@@ -59,7 +59,7 @@ function Chart({ rows, nodes, hasLeader }: { rows: Row[]; nodes: number[]; hasLe
   return (
     <div class="leaders">
       <p class="muted">
-        {last && hasLeader ? `Node ${last.node} has led for ${duration(last.to - last.from)}.` : "There is no leader now."} {shown.length > 1 && `${shown.length - 1} ${shown.length === 2 ? "change" : "changes"} of the leader since ${dateTime(from)}.`}
+        {last && hasLeader ? `Node ${last.node} has led for ${duration(last.to - last.from)}.` : "There is no leader now."} {shown.length > 1 && `${plural(shown.length - 1, "leader change")} since ${dateTime(from)}.`}
       </p>
       <div class="leader-rows">
         {all.map((node) => (

@@ -53,7 +53,7 @@ export function Outages({ epoch }: { epoch: number }) {
             ]}
           >
             <Empty title="No outages">
-              <p>A time in which no job could start appears here, with the firings that were late or skipped.</p>
+              <p>An outage is a period in which no job could start. Each appears here with the runs that were delayed or skipped.</p>
             </Empty>
           </Table>
         )}
@@ -64,15 +64,15 @@ export function Outages({ epoch }: { epoch: number }) {
 
 function Effect({ of: { late, skipped } }: { of: Api["Outage"] }) {
   const missed = Object.values(skipped).reduce((sum, one) => sum + one, 0);
-  if (late.firings + missed === 0) return <StatusText status="ok">No firing affected</StatusText>;
+  if (late.firings + missed === 0) return <StatusText status="ok">No runs affected</StatusText>;
   return (
     <span class="results">
       {late.firings > 0 && (
         <StatusText status={statusOf("succeeded", late.max_ms ?? 0)}>
-          {plural(late.firings, "firing")} decided up to {duration(late.max_ms ?? 0)} late
+          {plural(late.firings, "run")} delayed by up to {duration(late.max_ms ?? 0)}
         </StatusText>
       )}
-      {missed > 0 && <StatusText status="missed">{plural(missed, "time")} skipped</StatusText>}
+      {missed > 0 && <StatusText status="missed">{plural(missed, "run")} skipped</StatusText>}
     </span>
   );
 }

@@ -25,14 +25,14 @@ export function OpenPausesCard({ items, isComplete }: OpenPauses) {
               </a>
             ),
           },
-          { title: "Times not run", class: "number", cell: (pause) => `${count(pause.count)}${pause.last ? "" : "+"}` },
+          { title: "Skipped runs", class: "number", cell: (pause) => `${count(pause.count)}${pause.last ? "" : "+"}` },
           { title: "First", cell: ({ first }) => time(first) },
           { title: "Last", cell: ({ last }) => time(last) },
         ]}
       />
       <p class="output-note muted">
-        To run these times, resume the schedule and select them here.
-        {!isComplete && " Not all are counted. Select a schedule or a shorter time range."}
+        To backfill these runs, resume the schedule and then select them on this page.
+        {!isComplete && " Not all runs are counted. Select a schedule or a shorter time range."}
       </p>
     </Card>
   );

@@ -20,8 +20,8 @@ export function PauseDialog({ queue: { name }, onDone, onClose }: QueueDialogPro
   };
   return (
     <Confirm title={`Pause ${name}?`} confirm="Pause" action={pause} onClose={onClose}>
-      <p>Workers get no more firings from this queue. Those that have started continue.</p>
-      <Field label="Reason" hint="Others see it beside the queue.">
+      <p>Workers get no more firings from this queue. Firings that have already started continue.</p>
+      <Field label="Reason" hint="Shown beside the queue.">
         {(ids) => <input {...ids} value={note} onInput={(event) => setNote(event.currentTarget.value)} />}
       </Field>
     </Confirm>
@@ -57,12 +57,12 @@ export function LimitsDialog({ queue, onDone, onClose }: QueueDialogProps) {
       <Field label="Namespaces" hint="Only their schedules may use this queue. Separate them with commas.">
         {(ids) => <input {...ids} value={namespaces} placeholder="All namespaces" spellcheck={false} onInput={(event) => setNamespaces(event.currentTarget.value)} />}
       </Field>
-      <Field label="Firings at the same time" hint="Empty for no limit.">
+      <Field label="Concurrency limit" hint="The maximum number of running firings. Leave empty for no limit.">
         {(ids) => <input {...ids} type="number" min={1} value={most} placeholder="No limit" onInput={(event) => setMost(event.currentTarget.value)} />}
       </Field>
-      <Field label="Firings at the same time with the same concurrency key">{(ids) => <input {...ids} type="number" min={1} value={perKey} onInput={(event) => setPerKey(event.currentTarget.value)} />}</Field>
+      <Field label="Limit per concurrency key" hint="Applies only to firings that share a concurrency key.">{(ids) => <input {...ids} type="number" min={1} value={perKey} onInput={(event) => setPerKey(event.currentTarget.value)} />}</Field>
       <div class="field-row">
-        <Field label="Starts" hint="Empty for no limit.">
+        <Field label="Rate limit" hint="The maximum number of starts. Leave empty for no limit.">
           {(ids) => <input {...ids} type="number" min={1} max={1_000_000} value={leases} placeholder="No limit" onInput={(event) => setLeases(event.currentTarget.value)} />}
         </Field>
         <Field label="Per">

@@ -99,7 +99,7 @@ function Cells({ days }: { days: [number, Counts][] }) {
       {days.map(([start, counts], place) => {
         const present = (Object.entries(counts) as [Status, number][]).filter(([, number]) => number > 0);
         const status = worst(present.map(([status]) => status));
-        const text = present.map(([status, number]) => (status === "late" ? "some decided late" : `${count(number)} ${LABELS[status].toLowerCase()}`)).join(", ");
+        const text = present.map(([status, number]) => (status === "late" ? "some delayed" : `${count(number)} ${LABELS[status].toLowerCase()}`)).join(", ");
         const date = day(start);
         const column = Math.floor((place + offset) / 7) + 2;
         const [, dayOfMonth, month] = date.split(" ");

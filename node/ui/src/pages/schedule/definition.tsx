@@ -18,32 +18,32 @@ import { WithTimes } from "./explain";
 type Schedule = Api["Schedule"];
 
 const OVERLAPS: Record<string, string> = {
-  allow: "The next firing starts, too",
-  skip: "The next firing is skipped",
-  queue_one: "One firing waits, further ones are skipped",
-  queue_all: "All firings wait, and start in order",
-  replace: "It is asked to stop, then the next firing starts",
-  terminate: "It is cancelled, and the next firing starts",
+  allow: "Both run at the same time",
+  skip: "The new run is skipped",
+  queue_one: "One run is queued, and further runs are skipped",
+  queue_all: "All runs are queued, and start in order",
+  replace: "The previous run is stopped, then the new run starts",
+  terminate: "The previous run is cancelled, and the new run starts",
 };
 
 function catchUp({ catch_up: rule }: Schedule): string {
-  if (!rule || rule.mode === "none") return "They do not run";
-  const which = rule.mode === "latest" ? "The newest one runs" : "All of them run";
+  if (!rule || rule.mode === "none") return "Skipped";
+  const which = rule.mode === "latest" ? "The latest is caught up" : "All are caught up";
   return rule.window === "unlimited" ? which : `${which}, up to ${spoken(rule.window)} late`;
 }
 
 function retries({ retry, retry_on: codes, target }: Schedule): string {
   if (!retry || retry.max_attempts === 1) return "One attempt";
-  const after = target.command && Array.isArray(codes) ? `, only after exit code ${codes.join(", ")}` : "";
-  return `Up to ${plural(retry.max_attempts, "attempt")}, with waits up to ${spoken(retry.max ?? "1m")}${after}`;
+  const after = target.command && Array.isArray(codes) ? `, only on exit code ${codes.join(", ")}` : "";
+  return `Up to ${plural(retry.max_attempts, "attempt")}, with exponential backoff up to ${spoken(retry.max ?? "1m")}${after}`;
 }
 
 function limits({ target, deadline }: Schedule): string | null {
   const timeout = (target.command ?? target.webhook ?? target.backup)?.timeout;
   return (
     [
-      timeout && `${spoken(timeout)} for each attempt`,
-      deadline && deadline !== "unlimited" && `${spoken(deadline)} for the whole firing`,
+      timeout && `${spoken(timeout)} per attempt`,
+      deadline && deadline !== "unlimited" && `${spoken(deadline)} for all attempts`,
     ]
       .filter(Boolean)
       .join(", ") || null
@@ -67,8 +67,8 @@ function followUps(action: Api["Action"] | null | undefined, namespace: string):
   );
 }
 
-function messages({ notify }: Schedule): string {
-  if (!notify) return "As for the namespace";
+function alerts({ notify }: Schedule): string {
+  if (!notify) return "To the channels of the namespace";
   const recipients = recipientsOf(notify);
   return recipients.length > 0 ? `To ${recipients.join(", ")} ${occasionsOf(notify)}` : "None";
 }
@@ -82,7 +82,7 @@ const excluded = (exclusion: Api["Exclusion"]) =>
 const time = (at: string | null | undefined) => at && `${dateTime(at)} ${zoneLabel(at)}`;
 
 /** A rule for times as a user writes it. */
-function patternOf(spec: Api["Spec"]): string {
+function expressionOf(spec: Api["Spec"]): string {
   if ("every" in spec) return `every ${spec.every}`;
   if ("at" in spec) return `at ${spec.at}`;
   return `${"cron" in spec ? spec.cron : spec.rrule}  ${spec.time_zone ?? "UTC"}`;
@@ -107,7 +107,7 @@ export function Job({ schedule }: { schedule: Schedule }) {
         <WithTimes text={whenText(schedule)} />
       </span>
       {(period ? [period] : specs).map((spec) => (
-        <code>{patternOf(spec)}</code>
+        <code>{expressionOf(spec)}</code>
       ))}
       {after?.map((name) => (
         <ScheduleLink name={qualified(name, namespace)} />
@@ -171,7 +171,7 @@ function PingUrl({ name }: { name: string }) {
         <CopyButton text={url} label="Copy the URL" />
       </div>
       <p class="muted">
-        Everyone who has it can report results. Put this after the job: <code>; {command}</code>
+        Anyone with this URL can report results. Append this to the command of the job: <code>; {command}</code>
       </p>
     </>
   );
@@ -180,47 +180,47 @@ function PingUrl({ name }: { name: string }) {
 export function Rules({ schedule }: { schedule: Schedule }) {
   const { namespace, labels, jitter } = schedule;
   return (
-    <Card title="Rules">
+    <Card title="Policies">
       <div class="body">
         <Facts
           facts={[
             [
-              "If one is active",
+              "On overlap",
               `${OVERLAPS[schedule.overlap ?? "allow"]}${schedule.concurrency_key ? `. Shared with all schedules with the key ${schedule.concurrency_key}` : ""}`,
             ],
             [
-              "Missed times",
+              "Missed runs",
               schedule.specs.length > 0 &&
-                `${catchUp(schedule)}${schedule.catch_up?.in_queue ? ". This also applies to firings that wait for a worker" : ""}`,
+                `${catchUp(schedule)}${schedule.catch_up?.in_queue ? ". This also applies to runs that are waiting for a worker" : ""}`,
             ],
-            ["Waits for", schedule.wait_for === "last" && "The last time of each upstream schedule in the period"],
+            ["Waits for", schedule.wait_for === "last" && "The last run of each upstream schedule in the period"],
             ["Retries", retries(schedule)],
-            ["Time limit", limits(schedule)],
+            ["Timeout", limits(schedule)],
             [
               "Delivery",
               schedule.delivery === "at_most_once"
-                ? "At most once: without an answer, the result is unknown"
+                ? "At most once: without a response, the result is unknown"
                 : "At least once: a receiver can get a firing twice",
             ],
-            ["After success", followUps(schedule.on_success, namespace)],
-            ["After failure", followUps(schedule.on_failure, namespace)],
+            ["On success", followUps(schedule.on_success, namespace)],
+            ["On failure", followUps(schedule.on_failure, namespace)],
             [
-              "Pauses",
+              "Auto-pause",
               schedule.pause_after_failures
                 ? `After ${plural(schedule.pause_after_failures, "failure")} in a row`
                 : null,
             ],
-            ["Messages", messages(schedule)],
+            ["Alerts", alerts(schedule)],
             ["Must succeed", schedule.expect_success_within && `Every ${spoken(schedule.expect_success_within)}`],
             ["Slow after", schedule.expect_duration && spoken(schedule.expect_duration)],
-            ["Not at", (schedule.exclude ?? []).map(excluded).join("; ")],
+            ["Excludes", (schedule.exclude ?? []).map(excluded).join("; ")],
             [
               "If excluded",
               schedule.if_excluded &&
                 `Moves to the ${schedule.if_excluded === "next_day" ? "next" : "previous"} allowed day`,
             ],
             [
-              "Random delay",
+              "Jitter",
               jitter && jitter !== "0s"
                 ? `Up to ${jitter === "auto" ? "a tenth of the interval" : spoken(jitter)}`
                 : null,
@@ -228,9 +228,9 @@ export function Rules({ schedule }: { schedule: Schedule }) {
             ["Starts", time(schedule.start_at)],
             [
               "Ends",
-              time(schedule.end_at) || (schedule.max_firings ? `After ${count(schedule.max_firings)} firings` : null),
+              time(schedule.end_at) || (schedule.max_firings ? `After ${count(schedule.max_firings)} runs` : null),
             ],
-            ["When finished", schedule.after_completion === "delete" ? "It is deleted" : null],
+            ["When finished", schedule.after_completion === "delete" ? "The schedule is deleted" : null],
             [
               "Labels",
               Object.keys(labels ?? {}).length > 0 && (

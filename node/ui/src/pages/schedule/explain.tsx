@@ -46,7 +46,7 @@ export function Explain({ name }: { name: string }) {
                 (time, place) =>
                   time && (
                     <Button key={time} icon={place === 0 ? "back" : "next"} title={`${dateTime(time)} ${zoneLabel(time)}`} action={() => ask(Date.parse(time))}>
-                      {place === 0 ? "Time before" : "Time after"}: {day(time) === day(answer.at) ? "" : `${day(time)} `}
+                      {place === 0 ? "Previous scheduled time" : "Next scheduled time"}: {day(time) === day(answer.at) ? "" : `${day(time)} `}
                       {clock(time, Date.parse(time) % 60_000 > 0)}
                     </Button>
                   ),

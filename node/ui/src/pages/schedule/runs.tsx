@@ -1,4 +1,4 @@
-/** The runs of one schedule on a time axis that can be zoomed and moved, with their lateness and duration. */
+/** The runs of one schedule on a time axis that can be zoomed and moved, with their durations. */
 
 import { computed } from "@preact/signals";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
@@ -124,16 +124,15 @@ export function Runs({ schedule }: { schedule: Api["Schedule"] }) {
         <div class="tracks">
           {current < to && <i class="future" style={{ left: current < range.from ? 0 : left }} />}
           <Lane lane={lane} holds={holds} after={after} bucketMs={bucketMs} range={range} height={56} onPoint={point} onSelect={({ firing }) => firing && (location.hash = firingHref(firing))} label={`Firings of ${name}. ${summary(visible)}`} />
-          <Chart title="Took" marks={visible} value={({ duration_ms }) => duration_ms || undefined} place={({ bucket }) => (after + bucket * bucketMs - range.from) / length} />
-          <Chart title="Decided late by" marks={visible} value={({ state, lateness_ms }) => (state === "planned" || state === "skipped" ? undefined : lateness_ms)} place={({ bucket }) => (after + bucket * bucketMs - range.from) / length} />
+          <Durations marks={visible} place={({ bucket }) => (after + bucket * bucketMs - range.from) / length} />
         </div>
       </div>
       <div class="totals">
         {totals(visible).map(([status, number]) => (
           <StatusText key={status} status={status}>{`${count(number)} ${LABELS[status].toLowerCase()}`}</StatusText>
         ))}
-        {shown && visible.length === 0 && <span class="muted">No firings in this time</span>}
-        {shown && !shown.complete && <span class="muted">Not all firings are counted. Select a shorter time.</span>}
+        {shown && visible.length === 0 && <span class="muted">No firings in this range</span>}
+        {shown && !shown.complete && <span class="muted">Not all firings are counted. Select a shorter range.</span>}
       </div>
       <RunCard />
     </Card>
@@ -149,29 +148,24 @@ const summary = (marks: Mark[]) => totals(marks).map(([status, number]) => `${nu
 /** The tops of a scale, in milliseconds. Each has a round half. */
 const SCALES = [10, 20, 50, 100, 200, 500, ...[1, 2, 4, 10, 20, 60, 120, 240, 600, 1_200, 3_600, 7_200, 14_400, 43_200, 86_400].map((seconds) => seconds * 1_000)];
 
-interface ChartProps {
-  title: string;
+interface DurationsProps {
   marks: Mark[];
-  value: (mark: Mark) => number | undefined;
   /** Returns the place of a mark on the axis, from 0 to 1. */
   place: (mark: Mark) => number;
 }
 
 /** One dot for each mark. The scale goes from zero to a round duration. */
-function Chart({ title, marks, value, place }: ChartProps) {
-  const points = marks.flatMap((mark) => {
-    const found = value(mark);
-    return found === undefined ? [] : [{ mark, value: found }];
-  });
+function Durations({ marks, place }: DurationsProps) {
+  const points = marks.flatMap((mark) => (mark.duration_ms ? [{ mark, value: mark.duration_ms }] : []));
   const values = points.map((point) => point.value).sort((one, other) => one - other);
   const max = values.at(-1);
   if (max === undefined) return null;
   const top = SCALES.find((scale) => scale >= max) ?? max;
-  const text = `${title}: median ${duration(values[values.length >> 1]!)}, maximum ${duration(max)}`;
+  const text = `Duration: median ${duration(values[values.length >> 1]!)}, maximum ${duration(max)}`;
   return (
     <figure>
       <figcaption>
-        {title} <strong>{duration(values[values.length >> 1]!)}</strong> median, <strong>{duration(max)}</strong> maximum
+        Duration <strong>{duration(values[values.length >> 1]!)}</strong> median, <strong>{duration(max)}</strong> maximum
       </figcaption>
       <div class="scale" aria-hidden="true">
         {[top, top / 2, 0].map((value) => (

@@ -67,7 +67,7 @@ export function Timers({ schedule, onChange }: { schedule: Api["Schedule"]; onCh
     // In a body, a key such as `..` is not a part of a path.
     const result = await send<Api["TimerBatchResult"]>("POST", timersPath(schedule), { body: { cancel: [cancelled] } });
     if (result.cancelled > 0) toast(`Cancelled timer ${cancelled}`);
-    else toast(`Too late: timer ${cancelled} has fired, or was cancelled before`, "error");
+    else toast(`Too late: timer ${cancelled} has already fired or been cancelled`, "error");
     isGone.current = true;
     await onChange();
   };
@@ -92,11 +92,11 @@ export function Timers({ schedule, onChange }: { schedule: Api["Schedule"]; onCh
   return (
     <Card title="Timers" actions={<span class="muted">{timersText(schedule)}</span>}>
       <div ref={card} class="body timers" tabIndex={-1}>
-        {state === "paused" && <p class="muted">Those that are due fire when the schedule resumes.</p>}
+        {state === "paused" && <p class="muted">Timers that are due fire when the schedule resumes.</p>}
         <input
           ref={input}
-          aria-label="Start of a key"
-          placeholder="Start of a key"
+          aria-label="Key prefix"
+          placeholder="Key prefix"
           value={text}
           onInput={(event) => setParams({ timer: event.currentTarget.value })}
         />
@@ -105,7 +105,7 @@ export function Timers({ schedule, onChange }: { schedule: Api["Schedule"]; onCh
             <>
               {story && <Story {...story} />}
               {!story && items.length === 0 && (
-                <p class="muted">{prefix ? "No key begins with this." : "No more timers wait."}</p>
+                <p class="muted">{prefix ? "No timer has a key with this prefix." : "No timers are pending."}</p>
               )}
               {items.length > 0 && (
                 <table class="next-times" aria-label="Timers">
@@ -150,7 +150,7 @@ export function Timers({ schedule, onChange }: { schedule: Api["Schedule"]; onCh
           action={cancel}
           onClose={() => setCancelled(undefined)}
         >
-          <p class="timer-key">The timer {cancelled} does not fire.</p>
+          <p class="timer-key">The timer {cancelled} will not fire.</p>
         </Confirm>
       )}
     </Card>

@@ -144,7 +144,7 @@ function AllWell({ loadedAt }: { loadedAt: number }) {
       {age < FRESH_MS ? (
         <StatusText status="ok">Nothing needs attention</StatusText>
       ) : (
-        <StatusText status="waiting">No answer about the schedules for {roughly(age)}</StatusText>
+        <StatusText status="waiting">Health not updated for {roughly(age)}</StatusText>
       )}
     </p>
   );
@@ -166,7 +166,7 @@ function Item({ schedule, others, isCause, actions }: Group & { actions: Schedul
         <a href={scheduleHref(name)}>
           <ScheduleName name={name} />
         </a>
-        {isCause && others.length > 0 && ` ${failure ? "failed, and " : ""}holds\u00a0up\u00a0${count(others.length)}`}
+        {isCause && others.length > 0 && ` ${failure ? "failed, and " : ""}blocks\u00a0${count(others.length)}`}
         <small>
           {reason === "failed" ? "Failing" : reasonLabel(schedule)}
           {since && <Since at={since} />}
@@ -179,7 +179,7 @@ function Item({ schedule, others, isCause, actions }: Group & { actions: Schedul
         </a>
         {others.length > 0 && (
           <small>
-            {isCause ? "Held up: " : "With the same cause: "}
+            {isCause ? "Blocked: " : "With the same cause: "}
             {others
               .slice(0, NAMED)
               .map(nameOf)

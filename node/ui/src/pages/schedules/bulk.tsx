@@ -13,7 +13,7 @@ type Action = "Run now" | "Pause" | "Resume" | "Delete";
 const DONE: Record<Action, string> = { "Run now": "Started", Pause: "Paused", Resume: "Resumed", Delete: "Deleted" };
 const TEXTS: Record<Action, string> = {
   "Run now": "Each schedule runs once, in addition to its scheduled times.",
-  Pause: "Scheduled times in the pause do not run. Active firings continue.",
+  Pause: "Runs that are due during the pause are skipped. Active runs continue.",
   Resume: "Each schedule continues with its next scheduled time.",
   Delete: "Timers and firings that have not started are cancelled. The history stays in the ledger.",
 };
@@ -50,7 +50,7 @@ export function Bulk({ selected, pings, waiting, onDone }: BulkProps) {
     setDone(0);
     const work = async () => {
       for (let name = left.shift(); name; name = left.shift()) {
-        await act(name).catch((error: Error) => errors.push(`${name}: ${isOverlap(error) ? "another firing is active" : error.message}`));
+        await act(name).catch((error: Error) => errors.push(`${name}: ${isOverlap(error) ? "another run is still active" : error.message}`));
         setDone((before) => before + 1);
       }
     };

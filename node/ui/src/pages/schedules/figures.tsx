@@ -44,7 +44,7 @@ export function Figures({ overview, namespace }: { overview: Api["Overview"] | u
       {(inPauses > 0 || isPartial) && (
         <a href={href(["missed"], { namespace, show: "intended" })}>
           {count(inPauses)}
-          {isPartial && "+"} in a pause{skipped.frozen ? " or freeze" : ""}
+          {isPartial && "+"} skipped while paused{skipped.frozen ? " or frozen" : ""}
         </a>
       )}
       {stats.start_delay && (

@@ -50,7 +50,7 @@ export function Calendars() {
             ),
           },
           { title: "Schedules", class: "number", cell: ({ users }) => count(users) },
-          { title: "Time zone", cell: ({ time_zone: zone }) => zone ?? "Of each schedule" },
+          { title: "Time zone", cell: ({ time_zone: zone }) => zone ?? "Same as each schedule" },
           {
             title: "Changed",
             cell: ({ updated_at: at, updated_by: by }) => (
@@ -104,7 +104,7 @@ function CalendarDialog({ item, onSaved, onClose }: EditProps<Summary>) {
       {!item && <Text at="/name" label="Name" />}
       <Row>
         <Text at="/description" label="Description" />
-        <ZonePicker at="/time_zone" placeholder="that of each schedule" />
+        <ZonePicker at="/time_zone" placeholder="same as each schedule" />
       </Row>
       <Content />
     </FormDialog>
@@ -160,7 +160,7 @@ function Dates({ of: name, onClose }: { of: string; onClose: () => void }) {
             <Facts
               facts={[
                 ["Description", description && <Linked text={description} />],
-                ["Time zone", zone ?? "Of each schedule"],
+                ["Time zone", zone ?? "Same as each schedule"],
                 ["Used by", plural(users, "schedule")],
               ]}
             />

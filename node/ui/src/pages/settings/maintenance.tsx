@@ -28,7 +28,7 @@ const COLUMNS: Column<Window>[] = [
     title: "State",
     cell: ({ state }) => <StatusText status={STATES[state] ?? "waiting"}>{capitalize(state)}</StatusText>,
   },
-  { title: "Selects", cell: (window) => capitalize(selectionOf(window)) },
+  { title: "Applies to", cell: (window) => capitalize(selectionOf(window)) },
   { title: "From", cell: ({ from }) => time(from) },
   {
     title: "Until",
@@ -61,7 +61,7 @@ function Windows({ kind }: { kind: MaintenanceKind }) {
       canChange={({ name }) => owns(name)}
       removal={({ name, state }) => ({
         path: `${path}/${name}`,
-        effect: state === "active" ? `It ends now. ${ending}` : "The audit keeps its history.",
+        effect: state === "active" ? `It ends immediately. ${ending}` : "The audit log keeps its history.",
       })}
       columns={COLUMNS}
     />

@@ -1,4 +1,4 @@
-/** The namespaces, with what they use of their limits. */
+/** The namespaces, with what they use of their quotas. */
 
 import { useState } from "preact/hooks";
 import { type Api, getPages, send } from "../../api/client";
@@ -16,9 +16,13 @@ import { toast } from "../../ui/toasts";
 type Namespace = Api["Namespace"];
 
 const LIMITS = [
-  ["schedules", "Schedules", "Further ones are refused."],
-  ["timers", "Timers that wait", "Further ones are refused."],
-  ["firings", "Firings that wait or run", "Further scheduled times are skipped, and triggers are refused."],
+  ["schedules", "Schedules", "At the quota, new schedules are rejected."],
+  ["timers", "Pending timers", "At the quota, new timers are rejected."],
+  [
+    "firings",
+    "Active firings",
+    "Waiting or running. At the quota, scheduled runs are skipped and triggers are rejected.",
+  ],
 ] as const;
 
 const USAGE: Column<Namespace>[] = LIMITS.map(([field, title]) => ({
@@ -34,7 +38,7 @@ export function Namespaces() {
   const [frozen, setFrozen] = useState<string>();
   const save = async (body: Namespace["limits"]) => {
     await send("PUT", `/v1/namespaces/${edited?.name}/limits`, { body });
-    toast(`Saved the limits of ${edited?.name}`);
+    toast(`Saved the quotas of ${edited?.name}`);
     await list.reload();
   };
   const link = ({ name }: Namespace) => (
@@ -54,7 +58,7 @@ export function Namespaces() {
       <Button
         kind="quiet"
         icon="edit"
-        label={`Limits of ${namespace.name}`}
+        label={`Quotas of ${namespace.name}`}
         needs="admin"
         onClick={() => setEdited(namespace)}
       />
@@ -63,8 +67,8 @@ export function Namespaces() {
   return (
     <Card title="Namespaces">
       <p class="about">
-        A namespace owns the secrets, calendars, queues, freezes and silences whose names begin with its own, such as
-        shop.db.
+        A namespace owns the secrets, calendars, queues, freezes and silences whose names begin with its name, such as
+        shop.db. Quotas limit how much of the cluster it can use.
       </p>
       <Show of={list}>
         {({ items }) => (
@@ -81,7 +85,7 @@ export function Namespaces() {
       {frozen && <MaintenanceDialog kind="freeze" namespace={frozen} onClose={() => setFrozen(undefined)} />}
       {edited && (
         <FormDialog
-          title={`Limits of ${edited.name}`}
+          title={`Quotas of ${edited.name}`}
           initial={edited.limits}
           confirm="Save"
           action={save}

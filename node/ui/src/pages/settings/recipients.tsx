@@ -1,4 +1,4 @@
-/** The recipients of namespaces and the cluster. */
+/** The notification channels of namespaces and the cluster. */
 
 import { type Api, ApiError, send } from "../../api/client";
 import { FormDialog, invalid, ONLY_NEW, useForm } from "../../form/form";
@@ -20,9 +20,10 @@ const nameOf = (item: Item) => `${item.namespace ?? "the cluster"}${isConfigured
 export function Recipients() {
   return (
     <Resources<Item>
-      title="Recipients"
-      about="They get the messages about schedules that name no recipients. Those of a namespace replace those of the cluster."
-      unit="recipients"
+      title="Notification channels"
+      about="Alerts go to these channels unless a schedule has its own. The channels of a namespace replace those of the cluster."
+      unit="the notification channels of"
+      add="Add channels"
       path="/v1/recipients"
       needs="write"
       nameOf={nameOf}
@@ -30,7 +31,7 @@ export function Recipients() {
       canChange={(item) => !isConfigured(item) && (Boolean(item.namespace) || !isBound())}
       removal={({ namespace }) => ({
         path: pathOf(namespace),
-        effect: "Recipients in the configuration of the nodes stay.",
+        effect: "Channels in the configuration files of the nodes are not affected.",
       })}
       columns={[
         {
@@ -43,11 +44,11 @@ export function Recipients() {
           ),
         },
         {
-          title: "Recipients",
+          title: "Channels",
           class: "widest",
           cell: (item) => (
             <>
-              {recipientsOf(item).join(", ") || "Nobody"}
+              {recipientsOf(item).join(", ") || "None"}
               <small>{capitalize(occasionsOf(item))}</small>
             </>
           ),
@@ -62,14 +63,14 @@ function Dialog({ item, onSaved, onClose }: EditProps<Item>) {
   const save = async ({ namespace, ...body }: Partial<Item>) => {
     await send("PUT", pathOf(namespace?.trim()), { body, headers: item ? {} : ONLY_NEW }).catch((error) => {
       const isTaken = error instanceof ApiError && error.code === "already_exists";
-      throw isTaken ? invalid("/namespace", "it has recipients", "edit those") : error;
+      throw isTaken ? invalid("/namespace", "it already has notification channels", "edit them instead") : error;
     });
-    toast(`Saved the recipients of ${namespace ?? "the cluster"}`);
+    toast(`Saved the notification channels of ${namespace ?? "the cluster"}`);
     await onSaved();
   };
   return (
     <FormDialog<Partial<Item>>
-      title={item ? `Recipients of ${nameOf(item)}` : "New recipients"}
+      title={item ? `Notification channels of ${nameOf(item)}` : "Add notification channels"}
       initial={item ?? { namespace: user.peek()?.namespaces[0] }}
       confirm="Save"
       action={save}

@@ -22,8 +22,10 @@ interface ResourcesProps<T> {
   title: string;
   /** What they are for, in a sentence or two. */
   about: string;
-  /** The word for one, such as `secret`. */
+  /** The words before the name of one, such as `secret`. */
   unit: string;
+  /** The label of the button that creates one. */
+  add?: string;
   path: string;
   /** The scope that a change needs. */
   needs: Scope;
@@ -64,7 +66,7 @@ export function Resources<T>(props: ResourcesProps<T>) {
     );
   const create = (
     <Button icon="plus" needs={needs} onClick={() => setEdited({})}>
-      New {unit}
+      {props.add ?? `New ${unit}`}
     </Button>
   );
   return (

@@ -18,7 +18,7 @@ export function Rotated({ of: { rotated_at: at, previous_until: until } }: { of:
       <Ago at={at} />
       {until && (
         <small>
-          The previous value stops <Ago at={until} />
+          The previous value expires <Ago at={until} />
         </small>
       )}
     </>
@@ -29,7 +29,7 @@ export function Secrets() {
   return (
     <Resources<Secret>
       title="Secrets"
-      about="Passwords, keys and URLs for commands, webhooks and recipients. A definition has only the name of a secret."
+      about="Passwords, keys and URLs for commands, webhooks and notification channels. Schedules refer to a secret by its name."
       unit="secret"
       path="/v1/secrets"
       needs="write"
@@ -49,7 +49,7 @@ export function Secrets() {
       }
       columns={[
         { title: "Secret", cell: ({ name }) => <strong>{name}</strong> },
-        { title: "Uses", class: "number", cell: ({ users }) => count(users) },
+        { title: "Used by", class: "number", cell: ({ users }) => count(users) },
         { title: "Rotated", cell: (secret) => <Rotated of={secret} /> },
         { title: "By", cell: ({ updated_by: by }) => by },
       ]}

@@ -3,12 +3,13 @@
 import { signal } from "@preact/signals";
 import { type Api, send } from "../../api/client";
 import { Checks, Choice, Row, Text, Words } from "../../form/fields";
-import { FormDialog, useForm } from "../../form/form";
+import { FormDialog, invalid, useForm } from "../../form/form";
 import { KEEP } from "../../form/secret";
 import { href } from "../../router";
 import { CopyButton } from "../../ui/controls";
 import { Ago } from "../../ui/layout";
 import { Dialog } from "../../ui/overlays";
+import { WorkerCommand } from "../../ui/worker-command";
 import { type EditProps, Resources } from "./resources";
 import { Rotated } from "./secrets";
 
@@ -23,7 +24,7 @@ export function Tokens() {
     <>
       <Resources<Token>
         title="Tokens"
-        about="Create a token for each user and program. The audit shows its name with each change."
+        about="Create a separate token for each user, worker and application. The audit log shows its name with each change."
         unit="token"
         path="/v1/tokens"
         needs="admin"
@@ -32,7 +33,7 @@ export function Tokens() {
         Dialog={TokenDialog}
         removal={({ name }) => ({
           path: `/v1/tokens/${name}`,
-          effect: "All nodes refuse requests with this token from now on.",
+          effect: "All nodes will reject requests with this token.",
         })}
         columns={[
           {
@@ -58,16 +59,23 @@ export function Tokens() {
           { title: "Expires", cell: ({ expires_at: at }) => (at ? <Ago at={at} /> : "Never") },
         ]}
       />
-      {shown?.token && (
-        <Dialog title={`Token ${shown.name}`} onClose={() => (created.value = undefined)}>
-          <p>Copy the value now. It is not shown again.</p>
-          <div class="one-time">
-            <code>{shown.token}</code>
-            <CopyButton text={shown.token} />
-          </div>
-        </Dialog>
-      )}
+      {shown && <TokenValue of={shown} onClose={() => (created.value = undefined)} />}
     </>
+  );
+}
+
+/** Shows the value of a new or rotated token. The token of a worker comes with the command that uses it. */
+export function TokenValue({ of: { name, token, scopes }, onClose }: { of: Token; onClose: () => void }) {
+  const queues = scopes.flatMap((scope) => /^worker:(.+)/.exec(scope)?.[1] ?? []);
+  return (
+    <Dialog title={`Token ${name}`} onClose={onClose}>
+      <p>Copy the value now. It is not shown again.</p>
+      <div class="one-time">
+        <code>{token}</code>
+        <CopyButton text={token ?? ""} />
+      </div>
+      {(queues.length > 0 || scopes.includes("worker")) && <WorkerCommand queues={queues} needsToken />}
+    </Dialog>
   );
 }
 
@@ -86,50 +94,58 @@ const EXPIRY = { "": "Never", "30d": "In 30 days", "90d": "In 90 days", "365d": 
 const isWide = (scopes: string[]) => scopes.includes("admin") || scopes.includes("backup");
 
 function TokenDialog({ item, onSaved, onClose }: EditProps<Token>) {
-  const post = async (path: string, body: object) => {
-    created.value = await send<Token>("POST", path, { body });
-    await onSaved();
+  const show = (token: Token) => {
+    created.value = token;
+    return onSaved();
   };
-  if (item) {
-    return (
-      <FormDialog
-        title={`Rotate ${item.name}`}
-        initial={{ keep_previous: "1h" }}
-        confirm="Rotate"
-        action={(body) => post(`/v1/tokens/${item.name}/rotate`, body)}
-        onClose={onClose}
-      >
-        <p>The token gets a new value. Its name, scopes and expiry stay.</p>
-        <Choice at="/keep_previous" label="The previous value" options={KEEP} />
-      </FormDialog>
-    );
-  }
-  const create = ({
-    scopes,
-    queues = [],
-    namespaces = [],
-    ...rest
-  }: {
-    scopes: string[];
-    queues?: string[];
-    namespaces?: string[];
-    expires_in?: string;
-  }) =>
-    post("/v1/tokens", {
-      ...rest,
-      scopes: scopes.flatMap((scope) =>
-        scope === "worker" && queues.length > 0 ? queues.map((queue) => `worker:${queue}`) : [scope],
-      ),
-      namespaces: isWide(scopes) ? [] : namespaces,
-    });
+  if (!item) return <NewTokenDialog onCreated={show} onClose={onClose} />;
   return (
     <FormDialog
-      title="New token"
-      initial={{ scopes: ["read"], expires_in: "90d" }}
-      confirm="Create"
-      action={create}
+      title={`Rotate ${item.name}`}
+      initial={{ keep_previous: "1h" }}
+      confirm="Rotate"
+      action={async (body) => show(await send<Token>("POST", `/v1/tokens/${item.name}/rotate`, { body }))}
       onClose={onClose}
     >
+      <p>The token gets a new value. Its name, scopes and expiry stay the same.</p>
+      <Choice at="/keep_previous" label="Previous value" options={KEEP} />
+    </FormDialog>
+  );
+}
+
+interface Draft {
+  name?: string;
+  scopes: string[];
+  queues?: string[];
+  namespaces?: string[];
+  expires_in?: string;
+}
+
+interface NewTokenProps {
+  /** Fills in the form for a worker of this queue. */
+  queue?: string;
+  onCreated: (token: Token) => unknown;
+  onClose: () => void;
+}
+
+export function NewTokenDialog({ queue, onCreated, onClose }: NewTokenProps) {
+  // No scope is preselected, so that a token gets only what the user has chosen. A worker would stop at an expiry.
+  const initial: Draft = queue
+    ? { name: `${queue}-worker`, scopes: ["worker"], queues: [queue] }
+    : { scopes: [], expires_in: "90d" };
+  const create = async ({ scopes, queues = [], namespaces = [], ...rest }: Draft) => {
+    if (scopes.length === 0) throw invalid("/scopes", "select at least one scope");
+    const body = {
+      ...rest,
+      scopes: scopes.flatMap((scope) =>
+        scope === "worker" && queues.length > 0 ? queues.map((name) => `worker:${name}`) : [scope],
+      ),
+      namespaces: isWide(scopes) ? [] : namespaces,
+    };
+    await onCreated(await send<Token>("POST", "/v1/tokens", { body }));
+  };
+  return (
+    <FormDialog title="New token" initial={initial} confirm="Create" action={create} onClose={onClose}>
       <TokenFields />
     </FormDialog>
   );
@@ -139,7 +155,7 @@ function TokenFields() {
   const scopes = useForm().get<string[]>("/scopes") ?? [];
   return (
     <>
-      <Text at="/name" label="Name" hint="The user or program that gets the token." />
+      <Text at="/name" label="Name" hint="The user, worker or application that gets the token." />
       <Checks at="/scopes" label="Scopes" options={SCOPES} />
       {scopes.includes("worker") && <Words at="/queues" label="Queues" placeholder="All queues" />}
       <Row>
