@@ -1,5 +1,9 @@
-//! The pages `docs/reference/{http-api,cli,configuration,metrics}.md` are generated from the program. These tests fail when a
-//! committed page is not current; `DOCS_UPDATE=1 cargo test -p campanile --test node_tests reference::` writes them again.
+//! Most pages in `docs/reference/` are generated from the code. These tests fail when a committed page is not current, and so
+//! when a field, a flag or a variable is on no page. `DOCS_UPDATE=1 cargo test -p campanile --test node_tests reference::`
+//! writes them again.
+
+mod command_line;
+mod schedule_file;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -14,16 +18,18 @@ use crate::serve_support::{Running, tls_config};
 /// Compares a page with the committed one, or writes it.
 #[track_caller]
 fn check(name: &str, title: &str, introduction: &str, body: &str) {
-    let page = format!(
-        "# {title}\n\n{introduction}\n\nThis page is generated from the program; do not edit it.\n\n{}\n",
-        body.trim()
-    );
+    let notice = "<!-- Generated from the code; do not edit. -->";
+    check_file(name, &format!("# {title}\n\n{notice}\n\n{introduction}\n\n{}\n", body.trim()));
+}
+
+#[track_caller]
+fn check_file(name: &str, content: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference").join(name);
     if std::env::var_os("DOCS_UPDATE").is_some() {
-        std::fs::write(&path, &page).unwrap();
+        std::fs::write(&path, content).unwrap();
     }
     assert!(
-        std::fs::read_to_string(&path).unwrap_or_default() == page,
+        std::fs::read_to_string(&path).unwrap_or_default() == content,
         "docs/reference/{name} is not current; run DOCS_UPDATE=1 cargo test -p campanile --test node_tests reference::"
     );
 }
@@ -42,9 +48,9 @@ fn the_configuration_page_is_current() {
     check(
         "configuration.md",
         "Configuration reference",
-        "A node reads its configuration from a TOML file (`campanile serve --config FILE`). A variable of the environment \
-         overrides a key of the file: `CAMPANILE_API__LISTEN` sets `api.listen`. Options of `serve` override both. \
-         `campanile config check FILE` prints the configuration that results, or every error in it.",
+        "A node reads its configuration from a TOML file (`campanile serve --config FILE`). An environment variable \
+         overrides a key of the file: `CAMPANILE_API__LISTEN` sets `api.listen`. The flags of `serve` override both. \
+         `campanile config check FILE` prints the effective configuration, or every error in it.",
         &configuration_tables(&defaults),
     );
 }
@@ -94,29 +100,22 @@ fn a_comment_describes_only_the_key_below_it() {
 }
 
 #[test]
-fn the_command_line_page_is_current() {
-    let mut body = String::from("| command | what it does |\n|---|---|\n");
-    let mut open = vec![(String::new(), campanile_cli::command())];
-    while let Some((name, command)) = open.pop() {
-        // `campanile worker` runs without a subcommand too.
-        let runs = !command.has_subcommands() || command.is_args_conflicts_with_subcommands_set();
-        if runs && !name.is_empty() {
-            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-            writeln!(body, "| `{}` | {} |", name.trim(), cell(&about)).unwrap();
-        }
-        let children: Vec<_> = command.get_subcommands().cloned().collect();
-        for child in children.into_iter().rev() {
-            if !child.is_hide_set() && child.get_name() != "help" {
-                let path = format!("{name} {}", child.get_name());
-                open.push((path, child));
-            }
-        }
+fn the_page_of_the_environment_variables_is_current() {
+    let mut body = String::from("| variable | value |\n|---|---|\n");
+    for variable in campanile_cli::VARIABLES {
+        writeln!(body, "| `{}` | {} |", variable.name, cell(variable.description)).unwrap();
     }
+    body += "\nThe command also inherits the environment of the worker. Of the worker's own `CAMPANILE_` variables, it gets \
+             only `CAMPANILE_ENDPOINT` and `CAMPANILE_CA_FILE`, so that it can reach the cluster but never sees the \
+             worker's credentials.\n\n\
+             A command with `user` inherits only these two, `PATH`, `LANG` and `TZ`, because the others can contain secrets. \
+             As in cron, it gets `HOME`, `LOGNAME`, `USER` and `SHELL` for that user.\n\n\
+             To add variables of your own, set `env` or `env_file` in the [command](schedule-fields.md#targetcommand).";
     check(
-        "cli.md",
-        "Command line reference",
-        "`campanile COMMAND --help` has the arguments and flags of each command. The [exit codes](errors.md#exit-codes) \
-         are the same for all commands.",
+        "environment.md",
+        "Environment variables of a job",
+        "A [worker](../guides/workers.md) passes these environment variables to each command or script that it runs. The \
+         payload arrives on standard input.",
         &body,
     );
 }
@@ -152,7 +151,7 @@ fn the_page_of_the_http_api_is_current() {
     );
 }
 
-/// The OpenAPI document is the only reference for fields and parameters.
+/// The reference for fields and parameters is generated from these descriptions.
 #[test]
 fn every_field_and_parameter_has_a_description() {
     let document = campanile_server::http::openapi_document();

@@ -99,7 +99,12 @@ const FENCES: &[CrateUsage] = &[
     CrateUsage { krate: "libmimalloc_sys", inside: &["node/src/allocator.rs"] },
     CrateUsage {
         krate: "clap",
-        inside: &["node/cli/src/", "node/server/src/config/args.rs", "node/src/main.rs"],
+        inside: &[
+            "node/cli/src/",
+            "node/server/src/config/args.rs",
+            "node/src/main.rs",
+            "node/tests/reference/",
+        ],
     },
     CrateUsage {
         krate: "prometheus_client",

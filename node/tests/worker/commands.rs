@@ -49,6 +49,12 @@ fn a_command_gets_its_payload_arguments_and_environment_but_no_credentials() {
             "TRACEPARENT=00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
         ]
     );
+    let reference = include_str!("../../../docs/reference/environment.md");
+    for (name, _) in
+        output.lines().filter_map(|line| line.split_once('=')).filter(|(name, _)| *name != "KEPT")
+    {
+        assert!(reference.contains(&format!("`{name}`")), "{name} is not in the reference");
+    }
     let poll = queue.change(|state| state.polls[0].clone());
     assert_eq!(poll, json!({"worker": "host-1/7", "max": 1, "ttl": "1m", "wait": "20s"}));
     let ended = process.stopped();

@@ -100,7 +100,8 @@ pub struct ExcludedBy {
 /// A range of skipped scheduled times.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SkipDetail {
-    /// `paused_gap`, `overlap`, `too_late`, `coalesced`, `superseded`, `limit`, `backlog` or `no_worker`.
+    /// `paused_gap`, `overlap`, `too_late`, `coalesced`, `superseded`, `limit`, `backlog`, `no_worker`, `frozen` or
+    /// `namespace_limit`.
     pub reason: String,
     /// The first skipped time.
     pub from: Rfc3339,

@@ -20,7 +20,7 @@ const MAX_DEPTH: usize = 16;
 const FILES_PER_STEP: usize = 100;
 
 /// Fields that only responses have. They are removed, so that the output of `schedule get` can be put again.
-const RESPONSE_ONLY_FIELDS: [&str; 8] =
+pub(crate) const RESPONSE_ONLY_FIELDS: [&str; 8] =
     ["uid", "revision", "created_at", "updated_at", "updated_by", "status", "as_of", "exists_now"];
 
 /// A definition from a file.

@@ -56,6 +56,11 @@ fn a_crontab_is_imported_as_committed() {
 }
 
 #[test]
+fn timers_of_systemd_are_imported_as_committed() {
+    compare("systemd", "systemd.units", &["--tz", "Europe/Vienna"]);
+}
+
+#[test]
 fn a_machine_is_imported_as_committed() {
     let machine = Machine::debian("web-1");
     machine.write("etc/machine-id", "0123456789abcdef0123456789abcdef\n");

@@ -49,7 +49,7 @@ pub(super) fn summarize(nodes: &[Node], progress: &Progress) -> (u64, String) {
         ),
         _ if recoverable < majority => Some(
             "no jobs run, because most nodes have lost their data; restore the cluster from a backup of this node: see \
-             \"Recover after the loss of a majority\""
+             \"Recover after the loss of a quorum\""
                 .into(),
         ),
         _ if up.len() < majority => {
