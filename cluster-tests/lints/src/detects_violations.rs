@@ -113,10 +113,16 @@ fn each_violation_of_the_file_rules_is_found() {
 fn a_document_with_a_broken_reference_is_found() {
     let checked = |text: &str| {
         let here = ("core/src/a.rs", "//! A.\nfn kept() {}\n");
-        doc_links::findings(&tree(&[here, ("docs/decisions/page.md", text), ("docs/page.md", "")])).len()
+        doc_links::findings(&tree(&[
+            here,
+            ("docs/decisions/page.md", text),
+            ("docs/page.md", "## A `part`, or two"),
+        ]))
+        .len()
     };
     for sound in [
-        "`core/src/a.rs`, `core/src/`, `core/src/a.rs::kept`, [up](../page.md), [part](../page.md#part)",
+        "`core/src/a.rs`, `core/src/`, `core/src/a.rs::kept`, [up](../page.md), [part](../page.md#a-part-or-two)",
+        "# Here\n[here](#here)",
         "[away](https://example.org/x.md), `core/src/a` and `cargo test core/` are no pointers",
         "```sh\ncat `core/src/in_a_block.rs`\n```",
     ] {
@@ -127,6 +133,8 @@ fn a_document_with_a_broken_reference_is_found() {
         "`core/tests/`",
         "`core/src/a.rs::lost`",
         "[page](page2.md)",
+        "[part](../page.md#part)",
+        "[here](#here)",
         "[up](../../page.md)",
     ] {
         assert_eq!(checked(lost), 1, "{lost}");

@@ -1,4 +1,4 @@
-//! Checks that files, directories and tests that the documentation mentions exist.
+//! Checks that files, headings, directories and tests that the documentation mentions exist.
 //!
 //! The check reads links and code spans in Markdown. A code span counts if it is a path into one of the crates with a
 //! file extension or a slash at the end. `file.rs::name` requires a test with that name in the file.
@@ -14,8 +14,11 @@ pub(crate) fn findings(tree: &Tree) -> Vec<String> {
     for file in tree.texts.iter().filter(|file| file.path.ends_with(".md")) {
         let folder = file.path.rsplit_once('/').map_or("", |(folder, _)| folder);
         let prose = without_code_blocks(&file.text);
-        let links = between(&prose, "](", ")").filter(|link| !link.contains("://") && !link.starts_with('#'));
-        let links = links.map(|link| resolve(folder, link.split('#').next().unwrap_or(link)));
+        let links = between(&prose, "](", ")").filter(|link| !link.contains("://"));
+        let links = links.map(|link| match link.starts_with('#') {
+            true => format!("{}{link}", file.path),
+            false => resolve(folder, link),
+        });
         let spans = between(&prose, "`", "`").filter(|span| is_path(span)).map(str::to_owned);
         let lost = links.chain(spans).filter(|pointer| !leads_somewhere(tree, pointer));
         findings.extend(lost.map(|pointer| format!("{}: {pointer} does not exist", file.path)));
@@ -24,6 +27,9 @@ pub(crate) fn findings(tree: &Tree) -> Vec<String> {
 }
 
 fn leads_somewhere(tree: &Tree, pointer: &str) -> bool {
+    if let Some((path, anchor)) = pointer.split_once('#') {
+        return tree.text(path).is_some_and(|page| anchors(page).iter().any(|known| known == anchor));
+    }
     let (path, test) = pointer.split_once("::").map_or((pointer, None), |(path, test)| (path, Some(test)));
     let mut files = tree.rust.iter().chain(&tree.texts);
     match test {
@@ -31,6 +37,22 @@ fn leads_somewhere(tree: &Tree, pointer: &str) -> bool {
         Some(test) => files.any(|file| file.path == path && file.text.contains(&format!("fn {test}("))),
         None => files.any(|file| file.path == path) || tree.images.iter().any(|image| image == path),
     }
+}
+
+/// Returns the anchors that GitHub gives the headings of a page.
+fn anchors(page: &str) -> Vec<String> {
+    let is_kept = |letter: &char| letter.is_alphanumeric() || "-_".contains(*letter);
+    let anchor = |heading: &str| {
+        heading
+            .trim_start_matches('#')
+            .trim()
+            .to_lowercase()
+            .replace(' ', "-")
+            .chars()
+            .filter(is_kept)
+            .collect()
+    };
+    without_code_blocks(page).lines().filter(|line| line.starts_with('#')).map(anchor).collect()
 }
 
 fn is_path(span: &str) -> bool {

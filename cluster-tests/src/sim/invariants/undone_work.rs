@@ -1,4 +1,4 @@
-//! Works out from the ledger alone which schedules must be unhealthy, by the rules in `docs/guides/health.md`.
+//! Works out from the ledger alone which schedules must be unhealthy, by the rules in `docs/reference/alerts.md`.
 //!
 //! The model is conservative, and expects nothing where the ledger is ambiguous: an edit, a pause or a freeze resets
 //! what it knows about a schedule.
