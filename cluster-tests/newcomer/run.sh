@@ -144,10 +144,10 @@ start worker.log $suggested
 exits 0 campanile schedule trigger shop/cat --wait
 lines 1 'second line' output
 # Cron runs 2,112 commands of this crontab on that day.
-campanile agenda -n shop --after 2027-01-01 --for 24h --utc &> agenda
+campanile agenda -n shop --from 2027-01-01 --for 24h --utc &> agenda
 lines 1 '^2,112 runs of 25 schedules' agenda
 campanile import crontab "$here/crontab" --tz UTC -n shop > crontab.yaml 2> notes
-exits 0 campanile agenda --from crontab.yaml --after 2027-01-01 --for 24h --utc
+exits 0 campanile agenda -f crontab.yaml --from 2027-01-01 --for 24h --utc
 diff agenda output || fail "the agenda of the file is another one"
 # The same crontab as a part of a machine. Its schedules wait for the switch from cron.
 mkdir -p machine/var/spool/cron/crontabs
@@ -371,7 +371,7 @@ see '12 rows' logs legacy
 see 'both are done' logs summary
 see 'default/summary' agenda --for 48h
 exits 0 campanile schedule create pay/salaries --cron '0 9 L * *' --exclude-weekends --if-excluded previous_day --command true
-see '2027-01-29' agenda -n pay --after 2027-01-20 --for 14d --utc
+see '2027-01-29' agenda -n pay --from 2027-01-20 --for 14d --utc
 exits 0 campanile verify --wait
 
 task "end"

@@ -177,7 +177,7 @@ class Cluster:
 
     def verify(self):
         """Fails if a ledger has a missing or a duplicate run."""
-        lines = self.run("verify", "--wait", "--timeout", "120s").splitlines()
+        lines = self.run("verify", "-o", "wide", "--wait", "--timeout", "120s").splitlines()
         print("\n".join(line for line in lines if "missing" in line or line.startswith("node ")), flush=True)
 
     def stop(self):

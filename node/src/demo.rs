@@ -122,19 +122,12 @@ async fn prepare(args: &DemoArgs, dir: &Dir) -> Result<DemoRunner> {
 
 fn print_nodes(dir: &Dir, nodes: &[Node], receiver: &str) {
     output::print_line(&format!("Dashboard: {}    (every node serves it)", nodes[0].api));
-    output::print_line(&format!("Three nodes on this machine. Data and logs are in {}", dir.path.display()));
+    output::print_line(&format!("Data and logs are in {}", dir.path.display()));
     for node in nodes {
         let pid = node.pid().unwrap_or_default();
-        output::print_line(&format!(
-            "  node {}    pid {pid:<8} {}    {}",
-            node.number,
-            node.api,
-            node.data.display()
-        ));
+        output::print_line(&format!("  node {}    pid {pid:<8} {}", node.number, node.api));
     }
-    output::print_line(&format!(
-        "  receiver                http://{receiver}    receives and prints the requests"
-    ));
+    output::print_line(&format!("  receiver               http://{receiver}    prints each webhook below"));
 }
 
 async fn wait_for_leader(
@@ -146,7 +139,7 @@ async fn wait_for_leader(
         for node in nodes.iter_mut() {
             if let Some((_, status)) = node.ended() {
                 bail!(
-                    "node {} exited at once ({status}). The end of its log:\n{}",
+                    "node {} exited immediately ({status}). The end of its log:\n{}",
                     node.number,
                     node.log_tail()
                 );
@@ -170,11 +163,11 @@ async fn put(client: &Client, import: &Import) -> Result<()> {
         client.send(&call).await.with_context(|| format!("line {}: {}", found.line, found.source))?;
     }
     output::print_line(&format!(
-        "{} schedules imported from a crontab. Notes of the import:",
+        "{} schedules imported from a crontab. Notes from the importer:",
         import.schedules.len()
     ));
     for remark in import.diagnostics.iter().filter(|remark| remark.severity != Severity::Info) {
-        output::print_line(&format!("  line {}: {}", remark.line, remark.detail));
+        output::print_wrapped(&format!("line {}: {}", remark.line, remark.detail));
     }
     Ok(())
 }

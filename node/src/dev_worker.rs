@@ -45,5 +45,5 @@ fn start_worker(config: &Config) -> Result<DevWorker> {
     let (ca_file, cert_file, key_file) = (tls.ca_file.clone(), tls.cert_file.clone(), tls.key_file.clone());
     let tls = ClientTls { ca_file, cert_file, key_file };
     let client = Client::new(Options { endpoints, token, timeout: TIMEOUT, tls })?;
-    DevWorker::start(client).context("cannot start the thread of the worker")
+    DevWorker::start(client, config.log.clone()).context("cannot start the thread of the worker")
 }

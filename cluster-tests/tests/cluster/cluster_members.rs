@@ -73,7 +73,7 @@ async fn cluster_status_without_a_majority_shows_no_leader_and_the_missing_nodes
     let status = || run_to_end(cluster.command(&["cluster", "status"]));
     let notices = async || Some(status()).filter(|output| output.code == Some(6));
     let message = wait_for("the leader to notice", Duration::from_secs(30), notices).await.stderr;
-    assert!(message.contains("no leader: no majority responds (missing: "), "{message}");
+    assert!(message.contains("no leader: there is no quorum (missing: "), "{message}");
     assert!(missing.iter().all(|node| message.contains(&cluster.peer_address(*node))), "{message}");
     wait_for("the metrics to say so", Duration::from_secs(30), async || {
         let metrics = cluster.api(leader).get("/metrics").await.unwrap().body.to_string();

@@ -31,6 +31,9 @@ fn demo_survives_a_leader_kill() {
     {
         assert!(page.to_lowercase().contains(words), "the demo does not say {words:?}: {page}");
     }
+    let is_too_wide = |line: &&str| line.chars().count() > 80 && !line.contains(&directory);
+    assert_eq!(page.lines().find(is_too_wide), None);
+    assert!(page.contains(" s (dashboard: http://"), "the totals do not repeat the address: {page}");
     assert!(failure.stdout.contains("No space left on device"), "{failure}");
     assert!(!Path::new("/proc").join(worker).exists(), "the worker still runs: {page}");
     assert!(directory.starts_with('/') && !Path::new(&directory).exists(), "the data is left: {page}");

@@ -21,6 +21,7 @@ mod context;
 mod dead_letter;
 mod explain;
 mod firing;
+mod guess;
 mod health;
 mod help;
 mod import;
@@ -64,10 +65,10 @@ use crate::worker::{self, WorkerArgs};
 #[command(
     name = "campanile",
     version,
-    about = "A highly available cron: a majority of nodes stores each run before it starts"
+    about = "A highly available cron: each run is replicated to a quorum before it starts"
 )]
 struct Cli {
-    /// Read and print times in UTC instead of the local time zone. A TIME is 08:07, -1h, +30m, now, tomorrow,
+    /// Read and print times in UTC instead of the local time zone. A TIME can be 08:07, -1h, +30m, now, tomorrow,
     /// 2026-12-24, '2026-12-24 08:07' or RFC 3339
     #[arg(long, global = true)]
     utc: bool,
@@ -79,9 +80,9 @@ struct Cli {
 /// The commands of `campanile`.
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Start three nodes with sample schedules on this machine; Ctrl-C stops and removes them
+    /// Try a three-node cluster with sample jobs on this machine; Ctrl-C stops it and removes its data
     Demo(DemoArgs),
-    /// Write all files of a new cluster; these are certificates, configurations and the first token
+    /// Generate the files for a new cluster; these are TLS certificates, node configurations and the first admin token
     Init(init::InitArgs),
     /// Run a node
     Serve(ServeArgs),
@@ -91,49 +92,51 @@ enum Command {
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// Sign in to a cluster with OpenID Connect
+    /// Sign in to a cluster with single sign-on (SSO, OpenID Connect)
     Login(login::LoginArgs),
-    /// End the sign-in of a context
+    /// Sign out of a cluster
     Logout(login::LogoutArgs),
-    /// Show as which user commands run, and what it can do
+    /// Show the current user and its permissions
     Whoami(login::WhoamiArgs),
-    /// Manage contexts: names for clusters and their credentials
+    /// Manage contexts: named clusters with their credentials
     Context {
         /// The selected command.
         #[command(subcommand)]
         command: context::ContextCommand,
     },
-    /// Show whether jobs run and what needs attention; exit code 6 if none run, 9 if something needs attention
+    /// Show whether jobs are running and what needs attention; exit code 6 if the cluster cannot run jobs, 9 if
+    /// something needs attention
     Status(status::StatusArgs),
-    /// Manage schedules: list, show, create, pause, trigger
+    /// Manage schedules: list, create, edit, pause, trigger
     Schedule(RemoteArgs<schedule::ScheduleCommand>),
-    /// Manage timers: delayed triggers of a schedule, each with a key
+    /// Manage timers: delayed one-off runs, each with a key
     Timer(RemoteArgs<timer::TimerCommand>),
-    /// Show what runs when, over all schedules
+    /// Show the upcoming runs of all schedules
     Agenda(agenda::AgendaArgs),
-    /// Manage calendars: named dates on which schedules do not run
+    /// Manage calendars: holidays and other dates to exclude
     Calendar(RemoteArgs<calendar::CalendarCommand>),
-    /// Manage backfills: runs of a past time range; `schedule backfill` starts one
+    /// Manage backfills: runs for a past time range; `schedule backfill` starts one
     Backfill(RemoteArgs<backfill::BackfillCommand>),
-    /// Inspect firings: the runs of schedules and their results
+    /// Manage firings (runs): list, inspect, rerun, cancel
     Firing(RemoteArgs<firing::FiringCommand>),
-    /// Print the output of a job, and follow it while the job runs
+    /// Print the output of a run, or follow it live
     Logs(logs::LogsArgs),
-    /// Manage dead letters: firings that failed for good
+    /// Manage dead letters: runs that failed permanently
     DeadLetter(RemoteArgs<dead_letter::DeadLetterCommand>),
-    /// Manage queues: waiting firings, limits, pauses
+    /// Manage queues: backlog, concurrency and rate limits, pauses
     Queue(RemoteArgs<queue::QueueCommand>),
-    /// Manage freezes: times in which schedules do not run
+    /// Manage freezes: maintenance windows that stop scheduled runs
     Freeze(RemoteArgs<maintenance::MaintenanceCommand>),
-    /// Manage silences: times without messages about schedules
+    /// Manage silences: mute alerts for a while
+    #[command(mut_subcommands(maintenance::describe_for_silences))]
     Silence(RemoteArgs<maintenance::MaintenanceCommand>),
-    /// Show namespaces, and limit their schedules, timers and firings
+    /// List namespaces and set their quotas
     Namespace(RemoteArgs<namespace::NamespaceCommand>),
-    /// Manage secrets: passwords, keys and URLs for jobs and recipients
+    /// Manage secrets: passwords, keys and URLs for jobs and alerts
     Secret(RemoteArgs<secret::SecretCommand>),
-    /// Manage API tokens: what programs and people can do
+    /// Manage API tokens and their permissions
     Token(RemoteArgs<token::TokenCommand>),
-    /// Show who changed what
+    /// Show the audit log: who changed what, and when
     Audit(RemoteArgs<audit::AuditCommand>),
     /// Create, renew and show TLS certificates
     Cert {
@@ -141,33 +144,41 @@ enum Command {
         #[command(subcommand)]
         command: cert::CertCommand,
     },
-    /// Set who gets messages about failed runs, and test them
+    /// Manage and test the notification channels for alerts
     Notify(RemoteArgs<notify::NotifyCommand>),
-    /// Run the commands of schedules on this machine
+    /// Start a worker, which runs job commands on this machine
     Worker(WorkerArgs),
-    /// Read or export the ledger, the record of every decision
+    /// Read or export the ledger, the append-only history of all events
+    #[command(hide = true)]
     Ledger(ledger::LedgerArgs),
-    /// Check the ledger for missing or duplicate firings; reads each node, or an export
+    /// Check that no run is missing or duplicated; reads the ledger of each node, or an export. `-o wide` shows the
+    /// counts
     Verify(Box<verify::VerifyArgs>),
     /// Back up the state and the ledger of the cluster to one file
     Backup(backup::BackupArgs),
-    /// Start a new cluster from a backup, or inspect a backup offline
+    /// Restore a backup as a new cluster, or inspect it offline
     Restore(restore::RestoreArgs),
-    /// Explain why a schedule ran or not, or what a pattern means; a pattern is cron or a recurrence rule
+    /// Explain why a job did or did not run, or a cron expression; recurrence rules (RRULE) work too. `-o wide` adds
+    /// the decision and the timing of each step
     Explain(explain::ExplainArgs),
-    /// Show outages: times in which no job could start; each has the firings that were late or skipped
+    /// Show outages: periods in which no job could start, with the runs that were late or skipped
+    #[command(hide = true)]
     Outage(RemoteArgs<outage::OutageCommand>),
     /// Convert crontabs and other schedulers' jobs to schedules
     Import(import::ImportArgs),
     /// Show and manage the nodes of the cluster
     Cluster(RemoteArgs<cluster::ClusterCommand>),
-    /// Check whether each endpoint is alive and ready; exit code 6 if one is not
+    /// Check the liveness and readiness of each endpoint; exit code 6 if one fails
+    #[command(hide = true)]
     Health(health::HealthArgs),
     /// Print a shell completion script
     Completions {
-        /// The shell
+        /// Shell to generate the script for
         shell: clap_complete::Shell,
     },
+    /// Print the version, like --version
+    #[command(hide = true)]
+    Version,
 }
 
 /// The commands of `campanile config`.
@@ -221,7 +232,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>, io: &mut Io<'_>) -> CliResu
         Err(error) => return CliResult::Exit(usage(&with_help(error, &args), io)),
     };
     if args::is_wide(&matches) {
-        io.columns = None;
+        (io.wide, io.columns) = (true, None);
     }
     let done = match command {
         Command::Serve(args) => return CliResult::Local(ServerCommand::Serve(args)),
@@ -257,12 +268,15 @@ fn parse(args: &[OsString], io: &mut Io<'_>) -> Result<(Command, ArgMatches), cl
     Ok((cli.command, matches))
 }
 
-/// Replaces the default help of clap with ours. It is built only on demand, so that other commands do not pay for it.
+/// Replaces the default help and suggestions of clap with ours. They are built only on demand, so that other commands do
+/// not pay for them.
 fn with_help(error: clap::Error, args: &[OsString]) -> clap::Error {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            help::add_to(Cli::command()).try_get_matches_from(args).err().unwrap_or(error)
+            let is_short = args.iter().any(|arg| arg == "-h");
+            help::add_to(Cli::command(), is_short).try_get_matches_from(args).err().unwrap_or(error)
         }
+        ErrorKind::InvalidSubcommand => guess::add_hint(error, args),
         _ => error,
     }
 }
@@ -311,6 +325,9 @@ fn client_command(command: Command, matches: &ArgMatches, io: &mut Io<'_>) -> Re
         },
         Command::Outage(args) => runtime.block_on(outage::run(args, io)),
         Command::Completions { shell } => completions(shell, io),
+        Command::Version => {
+            io.out.write_all(Cli::command().render_version().as_bytes()).map_err(CliError::Io)
+        }
         Command::Serve(_) | Command::Demo(_) | Command::Worker(_) | Command::Config { .. } => {
             unreachable!("returned to the caller above")
         }

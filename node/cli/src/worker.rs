@@ -63,19 +63,20 @@ use shutdown::ShutdownSignals;
 use users::AllowedUsers;
 
 pub use dev::DevWorker;
+pub use env::{VARIABLES, Variable};
 
 /// Maximum number of commands of schedules at the same time, by default.
 const PARALLEL_COMMANDS: usize = 20;
 
 const HELP: &str = "\
 Without CMD, the worker runs the command of each schedule in a shell. Standard input is the `stdin` of the
-command, or the payload (JSON). A command with a user runs in the home directory of that user. Other users than
-that of the worker need --allow-user.
+command, or the payload (JSON). A command with a user runs in the home directory of that user. To run commands as
+another user than the worker's own, add --allow-user.
 
 With CMD, the worker runs CMD for each firing, without a shell and with the payload on standard input.
 
 Both get the environment variables CAMPANILE_FIRING (the same in each attempt), _SCHEDULE, _SCHEDULED_AT,
-_ATTEMPT, _FENCING_TOKEN (only grows; reject writes with an older one), _QUEUE, _KIND, _RUN, _LEASE, _DEADLINE,
+_ATTEMPT, _FENCING_TOKEN (increases monotonically; reject writes with an older one), _QUEUE, _KIND, _RUN, _LEASE, _DEADLINE,
 _SUPERVISOR and TRACEPARENT. If the firing has them, they also get CAMPANILE_CAUSE, CAMPANILE_TIMER (the key),
 CAMPANILE_PERIOD_FROM and CAMPANILE_PERIOD_UNTIL.
 
@@ -84,10 +85,10 @@ Exit codes of a command: 0 succeeded, others failed. The schedule says which fai
 its timeout, all its processes receive SIGTERM, and SIGKILL after --grace.
 
 Each command has its own supervisor process, so it continues if the worker is killed. It also continues while
-the cluster cannot be reached, unless it could then run twice at once against its overlap or concurrency key.
+the cluster cannot be reached, unless a second run could then violate its overlap policy or concurrency key.
 
 After SIGTERM, SIGINT or SIGHUP, the worker leases no more firings and exits when its commands have ended. A second
-signal kills the commands, and other workers retry their firings. A third signal exits at once.";
+signal kills the commands, and other workers retry their firings. A third signal exits immediately.";
 
 /// Maximum delay of the exit while files are still being written.
 const LAST_OUTPUT: Duration = Duration::from_secs(1);
@@ -101,50 +102,50 @@ pub struct WorkerArgs {
     pub(crate) action: Option<WorkerCommand>,
     #[command(flatten)]
     pub(crate) connect: Connect,
-    /// Queue to take firings from; repeat it for several
+    /// Queue to take jobs from (repeatable)
     #[arg(short, long = "queue", value_name = "QUEUE", default_value = DEFAULT_QUEUE)]
     queues: Vec<String>,
-    /// Maximum number of commands at the same time, for each queue [default: 20, or 1 with CMD]
+    /// Maximum number of concurrent commands per queue [default: 20, or 1 with CMD]
     #[arg(short, long, value_name = "N", value_parser = concurrency)]
     concurrency: Option<usize>,
-    /// User that commands can run as; repeat it for several. '*' allows all except root. Needs root
+    /// User that commands may run as (repeatable); '*' allows everyone except root. The worker must run as root
     #[arg(long = "allow-user", value_name = "NAME", conflicts_with = "command")]
     allowed_users: Vec<String>,
-    /// Take only firings of this namespace; repeat it for several [default: all that the token allows]
+    /// Take only jobs of this namespace (repeatable) [default: all namespaces that the token allows]
     #[arg(long = "namespace", value_name = "NAME", value_parser = args::segment)]
     namespaces: Vec<String>,
-    /// Lease duration: if this machine is lost, its firings wait this long for another one
+    /// Lease duration: if this machine is lost, its jobs are retried elsewhere after this long
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = args::span)]
     ttl: Span,
     /// Time between SIGTERM and SIGKILL when a command is stopped
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = args::span)]
     grace: Span,
-    /// Name of this worker, shown with each attempt. With `deliver: every_worker`, each name gets its own firing
-    /// [default: name of the host]
+    /// Name of this worker, shown with each attempt. With `deliver: every_worker`, each name gets its own run [default:
+    /// the host name]
     #[arg(long, value_name = "TEXT")]
     pub(crate) name: Option<String>,
-    /// Label of this worker, such as gpu=yes; repeat it for several. Schedules can ask for it
+    /// Label of this worker, such as gpu=yes, which schedules can require with --worker-label (repeatable)
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = args::pair)]
     labels: Vec<(String, String)>,
     /// Maximum time to wait for running commands after SIGTERM; then they are stopped and other workers
     /// retry them [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = args::span)]
     drain_within: Option<Span>,
-    /// After a signal, exit at once and leave the running commands to their supervisors
+    /// On a signal, exit immediately and let running commands finish under their supervisors
     #[arg(long, conflicts_with = "drain_within")]
     detach: bool,
-    /// This worker comes and goes, as a container does: do not report it when it is away
+    /// Do not alert when this worker goes offline, for example because it runs in an autoscaled container
     #[arg(long)]
     ephemeral: bool,
-    /// Directory that keeps results until the cluster has them [default: spool in $STATE_DIRECTORY, or
+    /// Directory that buffers results until the cluster has received them [default: spool in $STATE_DIRECTORY, or
     /// ~/.local/state/campanile/spool]
     #[arg(long, value_name = "DIR")]
     spool: Option<PathBuf>,
-    /// Do not print the output of the commands; `campanile logs` shows it in any case
+    /// Do not print the output of the commands; `campanile logs` still shows it
     #[arg(long)]
     quiet: bool,
-    /// Directory or bucket that keeps the whole output of each attempt. The cluster keeps the first and the last
-    /// 64 KiB
+    /// Directory or S3 bucket for the complete output of each attempt; the cluster keeps only the first and the last 64
+    /// KiB
     #[arg(long, value_name = "DIR|s3://BUCKET/PREFIX")]
     output_archive: Option<String>,
     /// Log level (error, warn, info, debug, trace), or a filter such as info,campanile=debug
@@ -161,7 +162,7 @@ pub struct WorkerArgs {
 /// Subcommands of `campanile worker`.
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum WorkerCommand {
-    /// List the workers that asked for work in the last 10 minutes, and those that are away
+    /// List the workers that were active in the last 10 minutes, and expected workers that are offline (away)
     #[command(visible_alias = "list")]
     Ls {
         #[command(flatten)]
@@ -173,12 +174,12 @@ pub(crate) enum WorkerCommand {
         #[arg(long, value_name = "N")]
         limit: Option<u64>,
     },
-    /// Forget a worker that is away and does not return
+    /// Forget an offline worker that will not return
     Forget {
         /// Name of the worker
         #[arg(value_name = "NAME")]
         name: String,
-        /// Only in this queue [default: all its queues]
+        /// Forget the worker only in this queue [default: all its queues]
         #[arg(short, long, value_name = "QUEUE", value_parser = args::segment)]
         queue: Option<String>,
     },

@@ -13,7 +13,6 @@ use campanile_server::egress::EgressRules;
 pub(super) struct Node {
     pub(super) number: usize,
     pub(super) api: String,
-    pub(super) data: PathBuf,
     config: PathBuf,
     log: PathBuf,
     process: Option<Child>,
@@ -32,7 +31,6 @@ impl Node {
         let node = Self {
             number,
             api: format!("http://127.0.0.1:{}", ports.api),
-            data: dir.join(format!("node-{number}")),
             config: dir.join(format!("node-{number}.toml")),
             log: dir.join(format!("node-{number}.log")),
             process: None,
@@ -50,7 +48,7 @@ impl Node {
                 ports.peer,
                 peers.join(", "),
                 allow.join(", "),
-                data = node.data.display().to_string(),
+                data = dir.join(format!("node-{number}")).display().to_string(),
             ),
         )?;
         Ok(node)

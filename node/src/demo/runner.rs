@@ -140,9 +140,9 @@ impl DemoRunner {
             let failover = self
                 .leaderless_since
                 .take()
-                .map(|since| format!(", elected {} after the last leader died", to_span(since.elapsed())));
+                .map(|since| format!(", after a failover of {}", to_span(since.elapsed())));
             output::headline(&format!(
-                "node {} (pid {pid}) is the leader{}. To test a failover: kill -9 {pid}",
+                "node {} (pid {pid}) is the leader{}\nto test a failover: kill -9 {pid}",
                 leader.node,
                 failover.unwrap_or_default()
             ));
@@ -184,7 +184,13 @@ impl DemoRunner {
     }
 
     fn count(&self, until: Timestamp) {
-        output::scores(self.started.elapsed().as_secs(), self.scoreboard.scores(until, self.clock.now()));
+        // The leader is up, unless it has just been killed.
+        let dashboard = &self.nodes[self.leader.map_or(0, |leader| leader.index)].api;
+        output::scores(
+            self.started.elapsed().as_secs(),
+            dashboard,
+            self.scoreboard.scores(until, self.clock.now()),
+        );
     }
 
     /// Returns true if the time limit is reached and every run up to then has arrived or is missing.

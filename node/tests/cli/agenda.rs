@@ -60,7 +60,7 @@ fn the_agenda_has_one_line_a_minute_in_local_time() {
         lines,
         [
             ["TIME (Europe/Berlin)", "SCHEDULE", "WHEN"],
-            ["2026-12-01 09:00", "ops/ping", "1,440 times: Every minute, Berlin time"],
+            ["2026-12-01 09:00", "ops/ping", "1,440 runs: Every minute, Berlin time"],
             ["2026-12-01 10:00", "ops/limited", "At 10:00 and 12:00 every day, Berlin time"],
             ["2026-12-02 02:30", "ops/backup, ops/report", "At 02:30 every day, Berlin time"],
         ]

@@ -133,11 +133,7 @@ fn a_terminal_shows_what_a_slow_read_can_wait_for() {
     let url = format!("http://{}", silent.local_addr().unwrap());
     let ran = cli_at_terminal(&["schedule", "ls", "--timeout", "6s", "--endpoint", &url], 80, "");
     assert_eq!(ran.exit, ExitStatus::TimedOut);
-    assert!(
-        ran.err.contains("without a majority, use `schedule ls --stale`\r\x1b[2Kerror:"),
-        "{:?}",
-        ran.err
-    );
+    assert!(ran.err.contains("without a quorum, use `schedule ls --stale`\r\x1b[2Kerror:"), "{:?}", ran.err);
 }
 
 #[test]

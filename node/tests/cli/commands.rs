@@ -176,7 +176,7 @@ fn cluster_status_shows_the_view_of_the_leader() {
     let headless = Node::start(move |_| json_response(200, cluster(1, Value::Null, json!(false))));
     let ran = cli(&["cluster", "status", "--endpoint", &headless.url()]);
     assert_eq!((ran.exit, ran.out.contains("none")), (ExitStatus::Unreachable, true), "{}", ran.out);
-    assert!(ran.err.contains("no leader: no majority responds (missing: node 2 (n2:1))"), "{}", ran.err);
+    assert!(ran.err.contains("no leader: there is no quorum (missing: node 2 (n2:1))"), "{}", ran.err);
 }
 
 #[test]

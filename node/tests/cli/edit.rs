@@ -1,10 +1,13 @@
-//! Tests `campanile schedule edit` with the real process and scripts as editors.
+//! Tests `campanile schedule edit` with flags, and with the real process and scripts as editors.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use crate::cli_support::{Node, complete, json_response};
+use super::real_node::RealNode;
+use crate::cli_support::{Node, cli, complete, json_response};
+use crate::serve_support;
+use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -80,7 +83,7 @@ fn an_edited_schedule_is_checked_shown_and_stored_with_its_version() {
     let ran = edit(&node, dir.path(), script, "y\n");
     let err = String::from_utf8(ran.stderr).unwrap();
     assert!(ran.status.success(), "{err}");
-    assert_eq!(String::from_utf8(ran.stdout).unwrap(), "put shop/x\n");
+    assert_eq!(String::from_utf8(ran.stdout).unwrap(), "updated shop/x\n");
     assert!(err.contains("~ shop/x changed") && err.contains("continue? [y/N]"), "{err}");
     let second = std::fs::read_to_string(dir.path().join("second.txt")).unwrap();
     assert!(
@@ -137,4 +140,102 @@ fn an_error_that_is_not_corrected_ends_the_edit() {
     assert!(err.contains("the text still has the error"), "{err}");
     let lines: Vec<Value> = node.requests().iter().map(|request| request.method.as_str().into()).collect();
     assert_eq!(lines, ["GET"]);
+}
+
+/// Runs `schedule` with the words of `line`, in which `_` stands for a space. Returns the only schedule afterwards.
+fn after(node: &RealNode, line: &str) -> Value {
+    let words: Vec<String> = line.split(' ').map(|word| word.replace('_', " ")).collect();
+    // The endpoint comes first, because everything after `--` belongs to the command of the schedule.
+    let start = ["schedule", "--endpoint", &node.url];
+    let ran = cli(&start.into_iter().chain(words.iter().map(String::as_str)).collect::<Vec<_>>());
+    assert_eq!(ran.exit, ExitStatus::Done, "{line}: {}", ran.err);
+    let mut schedule = node.schedules().remove(0);
+    for field in ["status", "revision", "updated_at"] {
+        schedule.as_object_mut().unwrap().remove(field);
+    }
+    schedule
+}
+
+#[test]
+fn flags_change_what_they_name_and_keep_the_rest() {
+    let node = RealNode::start();
+    let create = "create a --cron 0_3_*_*_* --tz Europe/Berlin --exclude-weekends --command x --env A=1 \
+        --queue night --priority 5 -l team=db --payload {\"a\":1} --on-failure http://127.0.0.1:9/ --paused";
+    let mut expected = after(&node, create);
+    for (flags, changes) in [
+        ("--cron 0_4_*_*_*", json!({"/specs/0/cron": "0 4 * * *"})),
+        (
+            "--timezone Asia/Tokyo",
+            json!({"/specs/0/time_zone": "Asia/Tokyo", "/exclude/0/time_zone": "Asia/Tokyo"}),
+        ),
+        ("--exclude-weekends", json!({})),
+        (
+            "--env B=2 --priority 0",
+            json!({"/target/command/env": {"A": "1", "B": "2"}, "/target/command/priority": 0}),
+        ),
+        ("-- y z", json!({"/target/command/run": "y z", "/target/command/shell": false})),
+        ("--attempt-timeout 1h", json!({"/target/command/timeout": "1h"})),
+        ("-l tier=1", json!({"/labels": {"team": "db", "tier": "1"}})),
+        ("--payload {\"b\":null}", json!({"/payload": {"b": null}})),
+        ("--retry 3", json!({"/retry/max_attempts": 3, "/retry_on": "any"})),
+        ("--retry-on 2", json!({"/retry_on": [2]})),
+        ("--retry 4", json!({"/retry/max_attempts": 4})),
+        ("--catch-up latest", json!({"/catch_up": {"mode": "latest", "window": "unlimited"}})),
+        ("--catch-up none", json!({"/catch_up": {"mode": "none", "window": "1m"}})),
+        ("--on-failure other", json!({"/on_failure": {"schedule": "default/other"}})),
+        ("--every 1m", json!({"/specs": [{"every": "1m", "anchor": "1970-01-01T00:00:00Z"}]})),
+        ("--manual", json!({"/specs": []})),
+    ] {
+        for (pointer, value) in changes.as_object().unwrap() {
+            *expected.pointer_mut(pointer).unwrap() = value.clone();
+        }
+        assert_eq!(after(&node, &format!("edit a {flags}")), expected, "{flags}");
+    }
+    let ran = node.run(&["schedule", "edit", "a", "--every", "5m"]);
+    assert!(ran.out == "updated default/a\n" && ran.err.starts_with("Every 5 minutes"), "{ran:?}");
+    assert_eq!(node.run(&["schedule", "edit", "a", "--every", "5m"]).out, "unchanged default/a\n");
+}
+
+#[test]
+fn flags_can_replace_the_kind_of_the_target_and_of_the_times() {
+    let node = RealNode::start();
+    after(&node, "create a --every 1h --command x --queue night --worker-label gpu=yes");
+    let queue = &after(&node, "edit a --handler send")["target"]["queue"];
+    assert_eq!((&queue["name"], &queue["worker_labels"]), (&json!("night"), &json!({"gpu": "yes"})));
+    let called = after(&node, "edit a --url http://127.0.0.1:9/ --header x:y");
+    assert_eq!(called["target"]["webhook"]["headers"], json!({"x": "y"}));
+    let command = after(&node, "edit a --command y");
+    assert_eq!((&command["target"]["command"]["run"], &command["retry_on"]), (&json!("y"), &json!([75])));
+    let dependent = after(&node, "edit a --after other --period 1h");
+    assert_eq!((&dependent["specs"], &dependent["after"]), (&json!([]), &json!(["default/other"])));
+    let timed = after(&node, "edit a --cron @daily");
+    assert_eq!((&timed["specs"][0]["time_zone"], &timed["after"]), (&json!("UTC"), &Value::Null));
+}
+
+#[test]
+fn a_flag_that_does_not_fit_the_schedule_changes_nothing() {
+    let node = RealNode::start();
+    node.run(&["schedule", "create", "a", "--every", "1h", "--url", "http://127.0.0.1:9/"]);
+    for (flags, expected) in [
+        ("--env A=1", "--env does not apply to a schedule whose target is a webhook"),
+        ("--tz Asia/Tokyo", "--tz needs a schedule with a cron expression"),
+        ("--every 1m --timeout 5m", "--timeout does not limit the job"),
+    ] {
+        let line = format!("schedule edit a {flags} --endpoint {}", node.url);
+        let ran = cli(&line.split(' ').collect::<Vec<_>>());
+        assert!(ran.exit == ExitStatus::Usage && ran.err.contains(expected), "{flags}: {}", ran.err);
+    }
+    assert_eq!(node.schedules()[0]["revision"], 1);
+}
+
+#[test]
+fn flags_keep_the_text_of_the_payload() {
+    const PAYLOAD: &str = r#"{"z":12345678901234567890123,"a":1.10}"#;
+    let node = RealNode::start();
+    let port = node.url.rsplit(':').next().unwrap().parse().unwrap();
+    let body = format!(r#"{{"specs": [], "target": {{"queue": {{"name": "q"}}}}, "payload": {PAYLOAD}}}"#);
+    serve_support::send(port, "PUT", "/v1/schedules/default/a", &body);
+    node.run(&["schedule", "edit", "a", "--every", "1h"]);
+    let stored = serve_support::get(port, "/v1/schedules/default/a");
+    assert!(stored.contains(PAYLOAD) && stored.contains("Every hour"), "{stored}");
 }

@@ -11,7 +11,7 @@ use crate::ports::free_address;
 fn commands() -> Vec<Vec<String>> {
     let (mut all, mut open) = (Vec::new(), vec![(Vec::new(), campanile_cli::command())]);
     while let Some((words, command)) = open.pop() {
-        let children = command.get_subcommands().filter(|child| !child.is_hide_set());
+        let children = command.get_subcommands();
         open.extend(
             children
                 .map(|child| ([words.clone(), vec![child.get_name().to_owned()]].concat(), child.clone())),
@@ -47,7 +47,9 @@ fn the_first_help_has_each_command_in_one_short_group_and_one_line() {
     let lines: Vec<&str> = groups.iter().flat_map(|group| group.lines().skip(1)).collect();
     assert!(lines.iter().all(|line| line.len() <= 80), "{help}");
     let mut listed: Vec<&str> = lines.iter().filter_map(|line| line.split_whitespace().next()).collect();
-    let mut all: Vec<String> = commands().into_iter().filter(|words| words.len() == 1).flatten().collect();
+    let root = campanile_cli::command();
+    let mut all: Vec<&str> =
+        root.get_subcommands().filter(|it| !it.is_hide_set()).map(|it| it.get_name()).collect();
     listed.sort_unstable();
     all.sort_unstable();
     assert_eq!(listed, all);
@@ -135,16 +137,47 @@ fn a_test_node_names_its_dashboard_and_the_next_command() {
     let mut node = std::process::Command::new(env!("CARGO_BIN_EXE_campanile"));
     node.env_clear().current_dir(folder.path()).args(["serve", "--dev", "--listen", &address]);
     let mut node = node.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    let lines = BufReader::new(node.stderr.take().unwrap()).lines().map_while(Result::ok);
-    let (send, greeting) = std::sync::mpsc::sync_channel(1);
-    std::thread::spawn(move || {
-        send.send(lines.skip_while(|line| !line.starts_with("Dashboard")).take(6).collect::<Vec<_>>())
-    });
-    let greeting = greeting.recv_timeout(std::time::Duration::from_secs(120));
+    let mut lines = BufReader::new(node.stderr.take().unwrap()).lines().map_while(Result::ok);
+    let (send, received) = std::sync::mpsc::sync_channel(1);
+    std::thread::spawn(move || lines.try_for_each(|line| send.send(line)));
+    let next_line = || received.recv_timeout(std::time::Duration::from_secs(120)).ok();
+    let log: Vec<String> =
+        std::iter::from_fn(next_line).take_while(|line| !line.starts_with("  campanile worker")).collect();
     node.kill().unwrap();
     node.wait().unwrap();
-    let greeting = greeting.unwrap();
-    assert_eq!(greeting[0], format!("Dashboard: http://{address}"));
-    assert_eq!(greeting[3], format!("  export CAMPANILE_ENDPOINT=http://{address}"));
-    assert!(campanile_cli::command().try_get_matches_from(shell_words(&greeting[4])).is_ok(), "{greeting:?}");
+    assert!(log.iter().all(|line| !line.contains(" INFO ")), "{log:?}");
+    let is_greeting = |line: &&String| !line.is_empty() && !line.contains(" WARN ");
+    let greeting: Vec<&String> = log.iter().filter(is_greeting).collect();
+    assert_eq!(*greeting[0], format!("Dashboard: http://{address}"));
+    assert_eq!(*greeting[1], format!("Process id: {}", node.id()));
+    assert_eq!(*greeting[3], format!("  export CAMPANILE_ENDPOINT=http://{address}"));
+    assert!(campanile_cli::command().try_get_matches_from(shell_words(greeting[4])).is_ok(), "{greeting:?}");
+}
+
+#[test]
+fn the_short_help_of_create_and_edit_has_ten_flags_and_names_the_long_one() {
+    let flags = |help: &str| help.lines().filter(|line| line.starts_with("      --")).count();
+    for command in ["create", "edit"] {
+        let [short, long] = ["-h", "--help"].map(|flag| cli(&["schedule", command, flag]).out);
+        assert!(flags(&short) == 10 && short.contains(&format!("schedule {command} --help`")), "{short}");
+        assert!(flags(&long) > 45 && long.contains("--exclude-weekends"), "{long}");
+    }
+}
+
+#[test]
+fn rare_commands_are_hidden_but_have_their_help() {
+    for words in
+        [["health"].as_slice(), &["ledger"], &["outage"], &["schedule", "put"], &["schedule", "watermark"]]
+    {
+        let (name, parent) = words.split_last().unwrap();
+        assert!(!cli(&[parent, &["--help"]].concat()).out.contains(&format!("\n  {name} ")), "{name}");
+        assert!(cli(&[words, &["--help"]].concat()).out.contains(&format!("campanile {}", words.join(" "))));
+    }
+}
+
+#[test]
+fn freezes_and_silences_each_have_their_own_help() {
+    assert!(cli(&["freeze", "ls", "--help"]).out.starts_with("List freezes"));
+    let silence = cli(&["silence", "put", "--help"]).out;
+    assert!(silence.starts_with("Create or update a silence") && !silence.contains("freeze"), "{silence}");
 }

@@ -52,6 +52,7 @@ fn at_a_terminal(args: &[&str], input: &str) -> CommandOutput {
         input: &mut input.as_bytes(),
         terminal: true,
         columns: None,
+        wide: false,
         color: false,
         now,
         zone: "UTC".into(),

@@ -135,7 +135,7 @@ fn get_prints_a_readable_summary_of_a_schedule() {
         response.headers.push(("etag", "\"41\"".into()));
         response
     });
-    let out = cli(&["schedule", "get", "shop/alpha", "--endpoint", &node.url()]).out;
+    let out = cli(&["schedule", "get", "shop/alpha", "-o", "wide", "--endpoint", &node.url()]).out;
     for text in [
         "shop/alpha",
         "Every 5 minutes",

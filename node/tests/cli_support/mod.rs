@@ -233,6 +233,7 @@ pub(crate) fn cli_at_terminal(args: &[&str], columns: usize, input: &str) -> Com
         input: &mut input.as_bytes(),
         terminal: true,
         columns: Some(columns),
+        wide: false,
         color: false,
         now: parse_timestamp("2026-12-01T08:00:00Z").unwrap(),
         zone: "Europe/Berlin".into(),
@@ -264,7 +265,17 @@ fn exit_in_zone(
     let now = parse_timestamp("2026-12-01T08:00:00Z").unwrap();
     match run(
         args,
-        &mut Io { out, err, input, terminal: false, columns: None, color: false, now, zone: zone.into() },
+        &mut Io {
+            out,
+            err,
+            input,
+            terminal: false,
+            columns: None,
+            wide: false,
+            color: false,
+            now,
+            zone: zone.into(),
+        },
     ) {
         CliResult::Exit(exit) => exit,
         CliResult::Local(command) => panic!("not a client command: {command:?}"),

@@ -123,7 +123,20 @@ async fn the_command_line_shows_outages_and_explanations() {
     assert_eq!(served.cli(&["outage", "get", "x"], "").await.exit, ExitStatus::Usage);
     assert_eq!(served.cli(&["outage", "get", "1.0"], "").await.exit, ExitStatus::NotFound);
 
-    let explanation = served.cli(&["explain", "a/minutely", "--at", "2026-12-01T00:01:00Z"], "").await;
+    let late = served.cli(&["explain", "a/minutely", "--at", "2026-12-01T00:01:00Z"], "").await.out;
+    assert!(
+        late.contains("Its start was delayed by ") && late.contains("there was no working leader"),
+        "{late}"
+    );
+    assert!(late.contains("  $ campanile outage get ") && !late.contains("(term"), "{late}");
+    let skipped = served.cli(&["explain", "a/minutely", "--at", "2026-12-01T00:30:00Z"], "").await.out;
+    assert!(
+        skipped.contains("$ campanile schedule trigger a/minutely --scheduled-at 2026-12-01T00:30:00Z"),
+        "{skipped}"
+    );
+    assert!(skipped.contains("it was skipped") && !skipped.contains("of the log"), "{skipped}");
+    let explanation =
+        served.cli(&["explain", "a/minutely", "--at", "2026-12-01T00:01:00Z", "-o", "wide"], "").await;
     assert_eq!(explanation.exit, ExitStatus::Done, "{}", explanation.err);
     assert!(explanation.out.contains("It was scheduled: node 2 (term 2)"), "{}", explanation.out);
     assert!(

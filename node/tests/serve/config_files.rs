@@ -245,6 +245,20 @@ fn the_dev_option_needs_no_configuration_file() {
 }
 
 #[test]
+fn a_development_node_logs_only_warnings_unless_a_level_or_json_is_chosen() {
+    for (variable, level) in [
+        (None, "warn"),
+        (Some(("CAMPANILE_LOG__LEVEL", "info")), "info"),
+        (Some(("CAMPANILE_LOG__FORMAT", "json")), "info"),
+    ] {
+        let environment =
+            variable.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let args = ServeArgs { dev: true, ..ServeArgs::default() };
+        assert_eq!(load_from(environment, &args).unwrap().config.log.level, level, "{variable:?}");
+    }
+}
+
+#[test]
 fn webhooks_can_call_private_addresses_only_if_they_are_listed() {
     let dir = TestDir::new();
     assert_eq!(dir.load(&with("")).egress, EgressRules::default());

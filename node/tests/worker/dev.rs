@@ -26,6 +26,7 @@ fn a_test_node_with_a_worker_runs_commands_and_stops_them_when_it_ends() {
     assert!(is_running(&pid));
     let ended = node.stopped();
     assert_eq!(ended.code, Some(0), "{}", ended.err);
+    assert!(!ended.err.contains(" INFO "), "{}", ended.err);
     assert!(!is_running(&pid), "the command still runs");
 }
 

@@ -38,7 +38,7 @@ use crate::connection::response::has_code;
 use crate::connection::{connect, path_of};
 use crate::input::args::{self, Connect, Output};
 use crate::input::manifest::read_all;
-use crate::input::time_args;
+use crate::input::time_args::{self, TimeText};
 use crate::terminal::error::CliError;
 use crate::terminal::format::{self, escape_control, shown};
 use crate::terminal::io::Io;
@@ -48,21 +48,31 @@ use crate::terminal::table::{Column, TablePrinter, TableSpec};
 /// Arguments of `campanile agenda`.
 #[derive(Debug, Args)]
 pub(super) struct AgendaArgs {
+    /// Start of the time range, such as tomorrow or -1h. HH:MM means its next occurrence. The path of an existing file
+    /// or directory is read as with --file [default: now]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    from: Vec<PathBuf>,
+    /// More files in the older form `--from FILE FILE`
+    #[arg(value_name = "FILE", requires = "from", hide = true)]
+    more_files: Vec<PathBuf>,
+    /// Older form of --from
+    #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true, hide = true)]
+    after: Option<Timestamp>,
+    /// End of the time range (exclusive). HH:MM means its first occurrence after the start
+    #[arg(long, value_name = "TIME", value_parser = TimeText::parse, allow_hyphen_values = true)]
+    #[arg(conflicts_with = "length")]
+    until: Option<TimeText>,
     /// Length of the time range, at most 366d
     #[arg(long = "for", value_name = "DURATION", value_parser = length, default_value = "24h")]
     length: Span,
-    /// Start of the time range, such as tomorrow or -1h. 08:07 is the next one [default: now]
-    #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
-    after: Option<Timestamp>,
     /// Only schedules of this namespace
     #[arg(short, long, value_name = "NAMESPACE", value_parser = args::segment)]
     namespace: Option<String>,
-    /// Only schedules with this label; repeat it to require several
+    /// Only schedules with this label (repeatable; all must match)
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = args::pair)]
     label: Vec<(String, String)>,
-    /// Show the schedules of these files or directories instead, without applying them; `-` reads standard
-    /// input
-    #[arg(long = "from", value_name = "FILE|DIR", num_args = 1..)]
+    /// Preview the schedules in these files or directories instead, without applying them; `-` reads standard input
+    #[arg(short, long = "file", value_name = "FILE|DIR", num_args = 1..)]
     files: Vec<PathBuf>,
     #[command(flatten)]
     connect: Connect,
@@ -85,6 +95,39 @@ fn length(text: &str) -> Result<Span, String> {
     }
 }
 
+impl AgendaArgs {
+    /// Sorts the values of `--from` into the start and the files. Releases up to 0.0.6 took only files there, so an
+    /// existing path stays a file, even if its name is a time.
+    fn resolve_from(&mut self) -> Result<(), CliError> {
+        let may_be_file = self.files.is_empty();
+        for value in std::mem::take(&mut self.from) {
+            let text = value.to_string_lossy();
+            match time_args::timestamp(&text) {
+                _ if may_be_file && (text == "-" || value.exists()) => self.files.push(value),
+                Ok(at) if self.after.is_none() => self.after = Some(at),
+                Ok(_) => return Err(CliError::usage("the time range has two starts", "use --from once")),
+                Err(hint) => {
+                    let detail = format!("--from {text} is neither a time nor an existing file");
+                    return Err(CliError::usage(detail, format!("{hint}; -f reads files")));
+                }
+            }
+        }
+        self.files.append(&mut self.more_files);
+        Ok(())
+    }
+
+    fn range(&self, now: Timestamp) -> Result<Range<Timestamp>, CliError> {
+        let from = self.after.unwrap_or(now);
+        let until =
+            self.until.as_ref().map_or(from + self.length, |until| until.next_from(from.next_millis()));
+        if until <= from || until > from + MAX_LENGTH {
+            let hint = "it must be after the start, by at most 366d";
+            return Err(CliError::usage("--until is out of range", hint));
+        }
+        Ok(from..until)
+    }
+}
+
 /// A line of the table. `-o name` reads it from an [`Entry`], which has no `time`.
 #[derive(Deserialize)]
 struct Line {
@@ -104,9 +147,10 @@ static AGENDA: TableSpec<Line> = TableSpec {
     name: |entry| shown(&entry.schedule),
 };
 
-pub(super) async fn run(args: AgendaArgs, io: &mut Io<'_>) -> Result<(), CliError> {
-    let (client, from) = (connect(&args.connect)?, args.after.unwrap_or(io.now));
-    let mut agenda = Agenda::new(&client, io.now, from..from + args.length);
+pub(super) async fn run(mut args: AgendaArgs, io: &mut Io<'_>) -> Result<(), CliError> {
+    args.resolve_from()?;
+    let client = connect(&args.connect)?;
+    let mut agenda = Agenda::new(&client, io.now, args.range(io.now)?);
     // Files need no cluster, and an older one has no freezes.
     if args.files.is_empty() {
         agenda.freezes = maintenance::read_all(&client, "/v1/freezes").await.unwrap_or_default();
@@ -436,7 +480,7 @@ impl Entry {
 fn line(runs: &[Entry], io: &Io<'_>) -> Line {
     let first = &runs[0];
     let at = if runs.len() == 1 { first.at } else { Timestamp::from_millis(first.minute() * 60_000) };
-    let times = if first.count > 1 { format!("{} times: ", grouped(first.count)) } else { String::new() };
+    let times = if first.count > 1 { format!("{} runs: ", grouped(first.count)) } else { String::new() };
     let part = if first.count > 1 { "partly " } else { "" };
     let held = first.freeze.as_ref().map_or_else(String::new, |(name, times)| match times {
         Times::Skipped => format!("{part}skipped by the freeze {name}: "),

@@ -1,5 +1,7 @@
 //! `campanile audit`: shows who changed the cluster, when, from where, and what.
 
+use std::collections::BTreeMap;
+
 use campanile_api::time::Rfc3339;
 use campanile_client::ApiRequest;
 use campanile_core::cron::timestamp_text;
@@ -19,7 +21,7 @@ use crate::terminal::table::{Column, TableSpec};
 /// Subcommands of `campanile audit`.
 #[derive(Debug, Subcommand)]
 pub(super) enum AuditCommand {
-    /// List the changes of users, the newest first
+    /// List the changes that users made, newest first
     #[command(visible_alias = "list")]
     Ls(AuditListArgs),
 }
@@ -27,7 +29,7 @@ pub(super) enum AuditCommand {
 /// Arguments of `campanile audit ls`.
 #[derive(Debug, Args)]
 pub(super) struct AuditListArgs {
-    /// Only changes by this user: the name of a token, or a name of the OIDC issuer
+    /// Only changes by this user: the name of a token, or an SSO user name
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     /// Only changes in this namespace
@@ -36,9 +38,10 @@ pub(super) struct AuditListArgs {
     /// Only this operation, such as put_schedule
     #[arg(long, value_name = "OPERATION")]
     operation: Option<String>,
-    /// Only changes at or after this time
+    /// Only changes at or after this time, such as -1d or yesterday
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-    since: Option<Timestamp>,
+    #[arg(alias = "since")]
+    from: Option<Timestamp>,
     /// Only changes before this time
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
     until: Option<Timestamp>,
@@ -64,6 +67,9 @@ struct Entry {
     operation: String,
     changes: Vec<Value>,
     more_changes: u64,
+    /// The names of the schedules in `changes`, by uid.
+    #[serde(default)]
+    schedules: BTreeMap<String, String>,
 }
 
 static ENTRIES: TableSpec<Entry> = TableSpec {
@@ -86,7 +92,7 @@ pub(super) async fn run(args: RemoteArgs<AuditCommand>, io: &mut Io<'_>) -> Resu
         .query_if("user", filter.user)
         .query_if("namespace", filter.namespace)
         .query_if("operation", filter.operation)
-        .query_if("since", filter.since.map(timestamp_text))
+        .query_if("since", filter.from.map(timestamp_text))
         .query_if("until", filter.until.map(timestamp_text));
     print_list(&client, request, Some(filter.limit), &ENTRIES, args.output.format, io).await
 }
@@ -95,7 +101,8 @@ pub(super) async fn run(args: RemoteArgs<AuditCommand>, io: &mut Io<'_>) -> Resu
 fn changed(entry: &Entry) -> String {
     let mut names: Vec<String> = Vec::new();
     for change in &entry.changes {
-        let name = SUBJECTS.iter().find_map(|subject| change.get(subject)).map(text);
+        let schedule = change["uid"].as_str().and_then(|uid| entry.schedules.get(uid)).map(shown);
+        let name = schedule.or_else(|| SUBJECTS.iter().find_map(|subject| change.get(subject)).map(text));
         names.extend(name.filter(|name| !names.contains(name)));
     }
     let hidden = names.len().saturating_sub(MAX_SHOWN) as u64 + entry.more_changes;

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use campanile_api::backfill::{Backfill, BackfillDryRun};
+use campanile_api::time::Rfc3339;
 use campanile_client::{ApiRequest, Client};
 use campanile_core::cron::timestamp_text;
 use campanile_core::definition::{Overlap, ScheduleName};
@@ -27,31 +28,38 @@ pub(super) struct CreateBackfillArgs {
     /// Name of the schedule
     #[arg(value_name = "NAME", value_parser = args::name)]
     pub(super) name: ScheduleName,
-    /// Start of the range (exclusive), such as -1d or yesterday. 08:07 is the last one
+    /// Start of the range (inclusive), such as -1d or yesterday. HH:MM means its most recent occurrence
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-    after: Timestamp,
-    /// End of the range (inclusive). 08:07 is the last one [default: the schedule's watermark]
+    #[arg(required_unless_present = "after")]
+    from: Option<Timestamp>,
+    /// Older form of --from that excludes the time itself
+    #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+    #[arg(hide = true, conflicts_with = "from")]
+    after: Option<Timestamp>,
+    /// End of the range (inclusive). HH:MM means its most recent occurrence [default: the last scheduled time that has
+    /// been handled]
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
     pub(super) until: Option<Timestamp>,
-    /// Also run what has already run
+    /// Also repeat the scheduled times that have already run
     #[arg(long)]
     refire: bool,
-    /// What to do if another firing is running [default: allow if the schedule allows it, otherwise queue_all]
+    /// Overlap policy for the runs of the backfill [default: allow if the schedule allows overlaps, otherwise
+    /// queue_all]
     #[arg(long, value_name = "MODE", value_parser = Overlap::NAMES)]
     pub(super) overlap: Option<String>,
-    /// Minimum time between two firings
+    /// Minimum time between the starts of two runs
     #[arg(long, value_name = "DURATION", value_parser = args::span)]
     pace: Option<Span>,
-    /// Maximum number of unfinished firings [default: 10]
+    /// Maximum number of runs that are queued or running at a time [default: 10]
     #[arg(long, value_name = "N")]
     max_in_flight: Option<u32>,
-    /// Count the firings and change nothing
+    /// Count the runs without starting them
     #[arg(long)]
     dry_run: bool,
-    /// Wait for all firings, at most --timeout; exit code 7 on timeout, 8 if a firing failed
+    /// Wait for all runs, up to --timeout; exit code 7 on timeout, 8 if a run failed
     #[arg(long, conflicts_with = "dry_run")]
     pub(super) wait: bool,
-    /// Key that makes retries safe: within 24 hours, the same key returns the same backfill
+    /// Idempotency key, which makes the command safe to retry: for 24 hours, the same key returns the same backfill
     /// [default: random]
     #[arg(long, value_name = "TEXT")]
     pub(super) idempotency_key: Option<String>,
@@ -74,14 +82,15 @@ pub(super) enum BackfillCommand {
         limit: u64,
     },
     /// Show a backfill and its progress
+    #[command(aliases = ["show", "describe"])]
     Get {
-        /// Id of the backfill, bkf_…
+        /// ID of the backfill, bkf_…
         #[arg(value_name = "ID")]
         id: String,
     },
     /// Cancel a backfill; firings that have started continue
     Cancel {
-        /// Id of the backfill, bkf_…
+        /// ID of the backfill, bkf_…
         #[arg(value_name = "ID")]
         id: String,
     },
@@ -163,8 +172,9 @@ pub(super) async fn create(
 }
 
 fn body_of(args: &CreateBackfillArgs) -> Value {
+    let after = time_args::exclusive_start(args.from, args.after);
     without_nulls(json!({
-        "schedule": args.name.as_str(), "after": timestamp_text(args.after), "until": args.until.map(timestamp_text),
+        "schedule": args.name.as_str(), "after": after.map(timestamp_text), "until": args.until.map(timestamp_text),
         "refire": args.refire.then_some(true), "overlap": args.overlap, "pace": args.pace.map(|it| it.to_string()),
         "max_in_flight": args.max_in_flight,
     }))
@@ -173,8 +183,16 @@ fn body_of(args: &CreateBackfillArgs) -> Value {
 fn describe_counts(
     BackfillDryRun { instants, after, until, would_fire, already_fired, .. }: &BackfillDryRun,
 ) -> String {
-    let range = format!("{instants} scheduled times after {after} up to {until}");
-    format!("{range}: {would_fire} would run, {already_fired} have already run")
+    let range = describe_range(*after, *until);
+    format!("{instants} scheduled times {range}: {would_fire} would run, {already_fired} have already run")
+}
+
+/// Describes a range with an exclusive start. If `--from` has set it, names the time that the user gave.
+fn describe_range(after: Rfc3339, until: Rfc3339) -> String {
+    match after.0.next_millis() {
+        from if from.as_millis() % 1_000 == 0 => format!("from {} up to {until}", Rfc3339(from)),
+        _ => format!("after {after} up to {until}"),
+    }
 }
 
 /// Polls the backfill, at growing intervals, until it and its firings have ended.
@@ -247,7 +265,7 @@ fn overview(backfill: &Backfill) -> Vec<(&'static str, String)> {
         ("Schedule", shown(&backfill.schedule)),
         ("State", shown(&backfill.state)),
         ("Reason", optional(backfill.reason.as_ref())),
-        ("Range", format!("after {after} up to {until}")),
+        ("Range", describe_range(*after, *until)),
         ("Done", format!("{} of {instants} scheduled times, up to {position}", percent(backfill))),
         ("Fired", shown(&backfill.fired)),
         ("Already run", shown(&backfill.already_fired)),

@@ -30,10 +30,11 @@ pub(super) struct BackupArgs {
     /// Output flags for the summary of the backup; only with FILE.
     #[command(flatten)]
     output: Output,
-    /// Fail if no quorum confirms that the data is current, instead of writing it with a warning
+    /// Fail if no quorum confirms that the data is current, instead of writing the backup with a warning
     #[arg(long)]
     require_current: bool,
-    /// File to write [default: standard output]. Without secrets.key_file, it contains secrets in plain text
+    /// File to write. Unless the nodes have secrets.key_file, it contains secrets in plain text [default: standard
+    /// output]
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 }

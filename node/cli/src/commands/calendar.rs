@@ -34,6 +34,7 @@ pub(super) enum CalendarCommand {
         limit: Option<u64>,
     },
     /// Show calendars; `put` accepts the output of `-o yaml`
+    #[command(aliases = ["show", "describe"])]
     Get {
         /// Names of the calendars
         #[arg(required = true, value_name = "NAME", value_parser = name)]
@@ -59,10 +60,10 @@ pub(super) struct CalendarPutArgs {
     /// File with the calendar; `-` reads standard input
     #[arg(short, long, value_name = "FILE")]
     file: PathBuf,
-    /// Show which scheduled times would change, and change nothing
+    /// Show which scheduled times would change, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Replace only this version (the ETag of a response)
+    /// Replace the calendar only if it still has this ETag
     #[arg(long, value_name = "ETAG")]
     if_match: Option<String>,
 }

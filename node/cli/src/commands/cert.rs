@@ -39,7 +39,7 @@ const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 pub(super) enum CertCommand {
     /// Create a CA: ca.pem, which nodes and clients trust, and ca-key.pem, which signs their certificates
     Init {
-        /// Name in the certificate
+        /// Common name of the CA
         #[arg(long, value_name = "TEXT", default_value = "Campanile CA", value_parser = ca_name)]
         name: String,
         #[command(flatten)]
@@ -47,7 +47,7 @@ pub(super) enum CertCommand {
     },
     /// Create or renew the certificate of a node: HOST.pem and HOST-key.pem, or HOST/node.pem in a directory of `init`
     Node {
-        /// All names and IP addresses under which other nodes and clients reach the node
+        /// All host names and IP addresses at which other nodes and clients reach the node
         #[arg(required = true, value_name = "HOST", value_parser = host)]
         hosts: Vec<String>,
         /// Name of the files, without .pem [default: the first HOST]
@@ -59,10 +59,10 @@ pub(super) enum CertCommand {
         #[command(flatten)]
         files: CertFileArgs,
     },
-    /// Create the certificate of a user or program: NAME.pem and NAME-key.pem. Only clusters with
-    /// api.client_ca_file need it
+    /// Create a client certificate for mutual TLS: NAME.pem and NAME-key.pem; only clusters with api.client_ca_file
+    /// need one
     Client {
-        /// Name in the certificate, and of the files
+        /// Common name of the certificate, and name of its files
         #[arg(value_name = "NAME", value_parser = args::segment)]
         name: String,
         #[command(flatten)]
@@ -81,10 +81,10 @@ pub(super) enum CertCommand {
 /// Arguments of the commands that write certificates.
 #[derive(Debug, Args)]
 pub(super) struct CertFileArgs {
-    /// Directory for the new files, and of ca.pem and ca-key.pem
+    /// Directory that contains ca.pem and ca-key.pem, and receives the new files
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
-    /// Days for which the certificate is valid [default: 730, or 3650 for a CA]
+    /// Validity of the certificate in days [default: 730, or 3650 for a CA]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: Option<u32>,
     /// Replace existing files, for example to renew a certificate

@@ -21,24 +21,26 @@ use crate::terminal::table::{Column, TableSpec, pairs};
 /// Subcommands of `campanile cluster`.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show whether jobs run, and each node's role, state, lag and addresses; exit code 6 if no firings are committed
+    /// List the nodes with their role, state, replication lag and addresses; exit code 6 if the cluster cannot start
+    /// runs
+    #[command(aliases = ["nodes", "ls"])]
     Status,
-    /// Show the hosts that the responding node sends webhooks to, including unresponsive ones
+    /// List the hosts that the responding node sends webhooks to, including unresponsive hosts
     Hosts,
     /// Transfer leadership to another node
     Transfer {
-        /// Id of the new leader [default: chosen by the cluster]
+        /// ID of the new leader [default: chosen by the cluster]
         #[arg(long, value_name = "ID")]
         to: Option<u64>,
     },
-    /// Accept a leader clock that is ahead by more than cluster.max_clock_jump. Check it first: log time
-    /// never goes back
+    /// Accept a leader's clock that jumped ahead by more than cluster.max_clock_jump; check the clock first, because
+    /// the cluster's time never goes back
     AcceptClock,
-    /// List the work that waits after `restore --hold`; with --run or --skip, start jobs again
+    /// List the in-doubt work after `restore --hold`; with --run or --skip, let jobs start again
     Release(release::ReleaseArgs),
-    /// Remove a node for good; its id cannot be used again
+    /// Remove a node permanently; its ID cannot be reused
     Remove {
-        /// Id of the node
+        /// ID of the node
         #[arg(value_name = "ID")]
         id: u64,
     },
@@ -143,7 +145,7 @@ fn not_committing(Cluster { leader, summary, nodes, .. }: &Cluster) -> CliError 
             ("the leader commits no firings".into(), summary)
         }
         [] => ("no leader: all nodes respond, but none is elected yet".into(), "try again in a moment"),
-        missing => (format!("no leader: no majority responds (missing: {})", missing.join(", ")), summary),
+        missing => (format!("no leader: there is no quorum (missing: {})", missing.join(", ")), summary),
     };
     CliError::Input { exit: ExitStatus::Unreachable, detail, hint: hint.into() }
 }

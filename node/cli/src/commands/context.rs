@@ -33,11 +33,11 @@ pub(super) enum ContextCommand {
         #[arg(value_name = "NAME", value_parser = args::segment)]
         name: String,
     },
-    /// Select no context: commands then use the node on this machine
+    /// Clear the current context, so that commands use the node on this machine
     Unset,
-    /// Create or replace a context; a new endpoint ends its sign-in
+    /// Create or replace a context; changing its endpoints signs you out
     Put(ContextPutArgs),
-    /// Delete a context, and end its sign-in
+    /// Delete a context and sign out of it
     #[command(visible_alias = "delete")]
     Rm {
         /// Name of the context
@@ -52,19 +52,19 @@ pub(super) struct ContextPutArgs {
     /// Name of the context
     #[arg(value_name = "NAME", value_parser = args::segment)]
     name: String,
-    /// Address of a node; repeat it or separate with commas to try several
+    /// Address of a node (repeatable, or comma-separated); the client fails over between them
     #[arg(long = "endpoint", value_name = "URL", required = true, value_delimiter = ',')]
     nodes: Vec<String>,
     /// File with the bearer token [default: sign in with `campanile login`]
     #[arg(long = "token-file", value_name = "FILE")]
     token: Option<PathBuf>,
-    /// File with CA certificates to trust for https, in addition to those of the system
+    /// File with CA certificates to trust for HTTPS, in addition to the system's
     #[arg(long = "ca-file", value_name = "FILE")]
     ca: Option<PathBuf>,
     /// File with the client certificate, if the cluster requires one
     #[arg(long = "cert-file", value_name = "FILE")]
     cert: Option<PathBuf>,
-    /// File with the key of the client certificate
+    /// File with the private key of the client certificate
     #[arg(long = "key-file", value_name = "FILE")]
     key: Option<PathBuf>,
 }

@@ -26,12 +26,12 @@ use crate::terminal::table::{Column, TableSpec};
 /// States of a dead letter.
 const STATES: [&str; 3] = ["failed", "timed_out", "unknown"];
 /// Flags of [`DeadLetterFilterArgs`]. They are listed because a clap group cannot contain another group.
-const FILTER: [&str; 7] = ["schedule", "namespace", "queue", "state", "after", "before", "failing"];
+const FILTER: [&str; 8] = ["schedule", "namespace", "queue", "state", "from", "after", "until", "failing"];
 
 /// Subcommands of `campanile dead-letter`.
 #[derive(Debug, Subcommand)]
 pub(super) enum DeadLetterCommand {
-    /// List firings that failed for good, most recent first
+    /// List dead letters (runs that failed permanently), newest first
     #[command(visible_alias = "list")]
     Ls {
         #[command(flatten)]
@@ -40,28 +40,28 @@ pub(super) enum DeadLetterCommand {
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: u64,
     },
-    /// Run failed firings again with the current definition of their schedule, oldest first; preview with
-    /// `ls`
+    /// Rerun dead letters with the current definition of their schedule, oldest first; `ls` previews the selection
     #[command(override_usage = "campanile dead-letter rerun [OPTIONS] FIRING...\n       \
-        campanile dead-letter rerun [OPTIONS] <--schedule|--namespace|--queue|--state|--after|--before>... [--max N]\n       \
+        campanile dead-letter rerun [OPTIONS] <--schedule|--namespace|--queue|--state|--from|--until>... [--max N]\n       \
         campanile dead-letter rerun [OPTIONS] <--failing|--all> [--max N]")]
+    #[command(alias = "retry")]
     Rerun {
         #[command(flatten)]
         chosen: DeadLetterSelection,
-        /// Maximum number of firings to run; the command reports how many remain
+        /// Maximum number of dead letters to rerun; the command reports how many remain
         #[arg(long, value_name = "N", default_value_t = 100, conflicts_with = "firings")]
         #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000))]
         max: u32,
-        /// Overlap mode, instead of that of the schedules
+        /// Overlap policy for these runs, overriding that of the schedules
         #[arg(long, value_name = "MODE", value_parser = Overlap::NAMES)]
         overlap: Option<String>,
-        /// Do not ask before running failures of schedules that have succeeded since
+        /// Do not ask before rerunning failures of schedules that have succeeded since
         #[arg(short, long)]
         yes: bool,
     },
-    /// Remove dead letters from the list without running them; preview with `ls`. The ledger keeps their history
+    /// Discard dead letters without rerunning them; the ledger keeps their history, and `ls` previews the selection
     #[command(override_usage = "campanile dead-letter discard [OPTIONS] FIRING...\n       \
-        campanile dead-letter discard [OPTIONS] <--schedule|--namespace|--queue|--state|--after|--before>...\n       \
+        campanile dead-letter discard [OPTIONS] <--schedule|--namespace|--queue|--state|--from|--until>...\n       \
         campanile dead-letter discard [OPTIONS] --all")]
     Discard {
         #[command(flatten)]
@@ -73,12 +73,12 @@ pub(super) enum DeadLetterCommand {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("chosen").args(FILTER).required(true).multiple(true))]
 pub(super) struct DeadLetterSelection {
-    /// Ids of the firings, frg_…
+    /// IDs of the firings, frg_…
     #[arg(value_name = "FIRING", value_parser = firing, group = "chosen", conflicts_with = "filter")]
     firings: Vec<String>,
     #[command(flatten)]
     filter: DeadLetterFilterArgs,
-    /// All dead letters
+    /// Select all dead letters
     #[arg(long, group = "chosen", conflicts_with_all = ["filter", "firings"])]
     all: bool,
 }
@@ -99,13 +99,19 @@ pub(super) struct DeadLetterFilterArgs {
     /// Only dead letters in this state
     #[arg(long, value_name = "STATE", value_parser = STATES)]
     state: Option<String>,
-    /// Only dead letters that ended after this time, such as -1h or yesterday. 08:07 is the last one
+    /// Only dead letters that ended at or after this time, such as -1h or yesterday. HH:MM means its most recent
+    /// occurrence
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+    from: Option<Timestamp>,
+    /// Older form of --from that excludes the time itself
+    #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+    #[arg(hide = true, conflicts_with = "from")]
     after: Option<Timestamp>,
-    /// Only dead letters that ended before this time. 08:07 is the last one
+    /// Only dead letters that ended before this time. HH:MM means its most recent occurrence
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-    before: Option<Timestamp>,
-    /// Only the latest failure of each schedule that still fails
+    #[arg(alias = "before")]
+    until: Option<Timestamp>,
+    /// Only the latest failure of each schedule that is still failing
     #[arg(long)]
     failing: bool,
 }
@@ -180,8 +186,8 @@ fn fields(filter: &DeadLetterFilterArgs) -> [(&'static str, Option<String>); 6] 
         ("namespace", filter.namespace.clone()),
         ("queue", filter.queue.clone()),
         ("state", filter.state.clone()),
-        ("after", filter.after.map(timestamp_text)),
-        ("before", filter.before.map(timestamp_text)),
+        ("after", time_args::exclusive_start(filter.from, filter.after).map(timestamp_text)),
+        ("before", filter.until.map(timestamp_text)),
     ]
 }
 

@@ -1,5 +1,7 @@
-//! `campanile explain`: explains a cron pattern or a recurrence rule offline, or asks the cluster why a schedule ran or
-//! did not run.
+//! `campanile explain`: explains a cron expression or a recurrence rule offline, or asks the cluster why a schedule
+//! ran or did not run.
+
+mod summary;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -37,41 +39,45 @@ use crate::terminal::table::{Column, TableSpec, pairs};
 /// Arguments of `campanile explain`.
 #[derive(Debug, Args)]
 pub(super) struct ExplainArgs {
-    /// Cron pattern (five fields, six with seconds first, or a nickname such as @daily), recurrence rule
-    /// (RRULE:FREQ=…), or name of a schedule to explain its firings
+    /// Name of a schedule, to explain one of its runs; or a cron expression (five fields, six with seconds first, or a
+    /// nickname such as @daily) or recurrence rule (RRULE:FREQ=…), to list its next times
     #[arg(value_name = "CRON|RRULE|NAMESPACE/NAME")]
     cron: String,
-    /// Scheduled time to explain, such as '2026-12-24 08:07'. 08:07 is the last one [default: the most
+    /// Scheduled time to explain, such as '2026-12-24 08:07'. HH:MM means its most recent occurrence [default: the most
     /// recent scheduled time]
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-    #[arg(conflicts_with_all = ["start", "exclude", "after"])]
+    #[arg(conflicts_with_all = ["start", "exclude", "from", "after"])]
     pub(super) at: Option<Timestamp>,
-    /// Explain what became of the timer with this key
+    /// Explain what happened to the timer with this key
     #[arg(long, value_name = "KEY", value_parser = timer::key_in_path)]
-    #[arg(conflicts_with_all = ["at", "start", "exclude", "after"])]
+    #[arg(conflicts_with_all = ["at", "start", "exclude", "from", "after"])]
     pub(super) timer: Option<String>,
     /// Local start time of a recurrence rule, such as 2026-01-30T09:00:00
     #[arg(long, value_name = "LOCAL")]
     start: Option<String>,
-    /// Exclude times: a pattern, dates (2026-12-25,2026-12-26) or a file FILE.ics; repeat it for several
-    #[arg(long, value_name = "PATTERN|DATES|FILE.ics")]
+    /// Times to exclude: a cron expression, dates (2026-12-25,2026-12-26) or an iCalendar file (repeatable)
+    #[arg(long, value_name = "CRON|DATES|FILE.ics")]
     exclude: Vec<String>,
-    /// Time zone, such as Europe/Berlin
-    #[arg(long, value_name = "ZONE", default_value = "UTC")]
+    /// IANA time zone of the expression, such as Europe/Berlin
+    #[arg(long, alias = "timezone", value_name = "ZONE", default_value = "UTC")]
     tz: String,
     /// Number of scheduled times to show
     #[arg(short, long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=1000))]
     count: u16,
-    /// Show scheduled times after this time. 08:07 is the next one [default: now]
+    /// Show the scheduled times of an expression from this time on. HH:MM means its next occurrence [default: now]
     #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
+    from: Option<Timestamp>,
+    /// Older form of --from that excludes the time itself
+    #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
+    #[arg(hide = true, conflicts_with = "from")]
     after: Option<Timestamp>,
-    /// If both day fields are restricted, match days that fit either (any) or both (all)
+    /// If both day of month and day of week are restricted, match days that fit either field (any) or both (all)
     #[arg(long, value_name = "MODE", value_parser = ["any", "all"], default_value = "any")]
     day_match: String,
-    /// What to do with a fixed local time that is skipped by daylight saving
+    /// What to do with a local time that does not exist because of daylight saving time (DST)
     #[arg(long, value_name = "MODE", value_parser = ["run_after", "skip"], default_value = "run_after")]
     dst_gap: String,
-    /// Which pass to use for a fixed local time that occurs twice
+    /// Which occurrence to use for a local time that DST repeats
     #[arg(long, value_name = "MODE", value_parser = ["first", "second", "both"], default_value = "first")]
     dst_overlap: String,
     #[command(flatten)]
@@ -129,7 +135,7 @@ fn spec(args: &ExplainArgs) -> Result<Spec, CliError> {
             "add --start 2026-01-30T09:00:00",
         )),
         (Some(_), false) => Err(CliError::usage(
-            "--start is only for recurrence rules, not for cron patterns",
+            "--start is only for recurrence rules, not for cron expressions",
             "remove --start",
         )),
         (None, false) => Ok(Spec::Cron(Box::new(CronSpec {
@@ -201,7 +207,7 @@ fn preview_json(
     texts: &mut ParseCache,
     io: &Io<'_>,
 ) -> Value {
-    let after = args.after.unwrap_or(io.now);
+    let after = time_args::exclusive_start(args.from, args.after).unwrap_or(io.now);
     let all = std::iter::successors(series.next(after), |last| series.next(last.at));
     let next: Vec<Value> = all
         .take(usize::from(args.count))
@@ -262,7 +268,7 @@ pub(super) fn schedule_name(args: &ExplainArgs) -> Result<Option<ScheduleName>, 
         (Ok(name), _) => Ok(Some(name)),
         (Err(bad), Some(flag)) => Err(CliError::usage(
             format!("{flag} needs a schedule, but {text:?} is not a name: the {} {}", bad.segment, bad.why),
-            format!("use a name such as billing/invoice-run, or remove {flag} to explain a pattern"),
+            format!("use a name such as billing/invoice-run, or remove {flag} to explain a cron expression"),
         )),
         (Err(_), None) => Ok(None),
     }
@@ -293,11 +299,12 @@ pub(super) async fn explain_schedule(
         }
     }
     print_typed(io, args.output.format, &explanation, &verdict, |io, explanation| {
-        print_explanation(io, &explanation)
+        if io.wide { print_details(io, &explanation) } else { Ok(summary::print(io, &explanation)?) }
     })
 }
 
-fn print_explanation(io: &mut Io<'_>, explanation: &Explanation) -> Result<(), CliError> {
+/// Prints the whole explanation, for `-o wide`.
+fn print_details(io: &mut Io<'_>, explanation: &Explanation) -> Result<(), CliError> {
     let text = io.wrapped(&io.local_times(&escape_control(&explanation.text)));
     writeln!(io.out, "{text}\n")?;
     let rows = [

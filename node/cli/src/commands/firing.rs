@@ -38,28 +38,32 @@ const SLOWEST_POLL: Duration = Duration::from_secs(2);
 /// Maximum wait for the output of a stopped job. The output arrives after the firing has ended.
 const LATE_OUTPUT: Duration = Duration::from_secs(3);
 
+/// Lateness from which it is shown by default, in milliseconds.
+pub(super) const NOTABLY_LATE_MS: u64 = 1_000;
+
 /// The states of firings that have not ended.
 const UNFINISHED: [&str; 3] = ["queued", "waiting", "running"];
 
 /// Arguments of `campanile firing rerun`.
 #[derive(Debug, Args)]
 pub(super) struct RerunArgs {
-    /// Id of the firing (frg_…), or name of a schedule, for its latest firing
+    /// ID of the firing (frg_…), or the name of a schedule to select its latest firing
     #[arg(value_name = "ID|NAME")]
     id: String,
-    /// Payload to send: JSON, or @FILE [default: that of the firing's trigger, or else of the schedule]
+    /// Payload to send: JSON, or @FILE [default: the payload of the original trigger, or else of the schedule]
     #[arg(long, value_name = "JSON")]
     payload: Option<String>,
-    /// Overlap mode, instead of that of the schedule
+    /// Overlap policy for this run, overriding that of the schedule
     #[arg(long, value_name = "MODE", value_parser = Overlap::NAMES)]
     overlap: Option<String>,
-    /// Run it although a schedule that it runs after has not succeeded [default: run that one again first]
+    /// Rerun even if an upstream schedule has not succeeded [default: rerun the upstream schedule first]
     #[arg(long)]
     ignore_upstream: bool,
-    /// Wait for the result, at most --timeout; exit code 7 on timeout, 8 if the new firing failed
+    /// Wait for the result, up to --timeout; exit code 7 on timeout, 8 if the new firing failed
     #[arg(long)]
     wait: bool,
-    /// Key that makes retries safe: within 24 hours, the same key returns the same firing [default: random]
+    /// Idempotency key, which makes the command safe to retry: for 24 hours, the same key returns the same firing
+    /// [default: random]
     #[arg(long, value_name = "TEXT")]
     idempotency_key: Option<String>,
 }
@@ -67,7 +71,7 @@ pub(super) struct RerunArgs {
 /// Subcommands of `campanile firing`.
 #[derive(Debug, Subcommand)]
 pub(super) enum FiringCommand {
-    /// List firings
+    /// List firings (runs), newest first
     #[command(visible_alias = "list")]
     Ls {
         /// Only firings of this schedule, including skipped scheduled times
@@ -80,29 +84,37 @@ pub(super) enum FiringCommand {
         /// unknown, skipped
         #[arg(long, value_name = "STATE")]
         state: Option<String>,
-        /// Only firings scheduled after this time, such as -1h or yesterday. 08:07 is the last one
+        /// Only firings scheduled at or after this time, such as -1h or yesterday. HH:MM means its most recent
+        /// occurrence
         #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+        from: Option<Timestamp>,
+        /// Older form of --from that excludes the time itself
+        #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+        #[arg(hide = true, conflicts_with = "from")]
         after: Option<Timestamp>,
-        /// Only firings scheduled before this time. 08:07 is the last one
+        /// Only firings scheduled before this time. HH:MM means its most recent occurrence
         #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-        before: Option<Timestamp>,
+        #[arg(alias = "before")]
+        until: Option<Timestamp>,
         /// Maximum number of results
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: u64,
         #[command(flatten)]
         stale: Stale,
     },
-    /// Show a firing with its decision, attempts and results
+    /// Show a firing with its attempts, results and output; `-o wide` adds which leader started it
+    #[command(aliases = ["show", "describe"])]
     Get {
-        /// Id of the firing (frg_…), or name of a schedule, for its latest firing
+        /// ID of the firing (frg_…), or the name of a schedule to select its latest firing
         #[arg(value_name = "ID|NAME")]
         id: String,
         #[command(flatten)]
         stale: Stale,
     },
     /// Run a firing again with the current definition of its schedule
+    #[command(alias = "retry")]
     Rerun(RerunArgs),
-    /// Cancel firings that have not ended, by id or by filter; later results of their attempts are rejected
+    /// Cancel queued or running firings, by ID or by filter; results that arrive later are rejected
     Cancel(CancelArgs),
 }
 
@@ -110,25 +122,26 @@ pub(super) enum FiringCommand {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("selection").required(true).multiple(true))]
 pub(super) struct CancelArgs {
-    /// Ids of the firings, frg_…
-    #[arg(value_name = "ID", group = "selection", conflicts_with_all = ["schedule", "namespace", "queue", "state", "before"])]
+    /// IDs of the firings, frg_…
+    #[arg(value_name = "ID", group = "selection", conflicts_with_all = ["schedule", "namespace", "queue", "state", "until"])]
     ids: Vec<String>,
-    /// The firings of this schedule
+    /// Cancel the firings of this schedule
     #[arg(short, long, value_name = "NAME", value_parser = args::name, group = "selection")]
     schedule: Option<ScheduleName>,
-    /// The firings of this namespace
+    /// Cancel the firings of this namespace
     #[arg(short, long, value_parser = args::segment, group = "selection", conflicts_with = "schedule")]
     namespace: Option<String>,
-    /// The firings of the schedules that use this queue
+    /// Cancel the firings of all schedules that use this queue
     #[arg(short, long, value_parser = args::segment, group = "selection")]
     queue: Option<String>,
-    /// Only firings in this state; repeat it for several [default: queued and waiting]
+    /// Only firings in this state (repeatable) [default: queued and waiting]
     #[arg(long, value_name = "STATE", value_parser = UNFINISHED)]
     state: Vec<String>,
     /// Only firings scheduled before this time, such as -1h
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-    before: Option<Timestamp>,
-    /// Show the firings, and cancel nothing
+    #[arg(alias = "before")]
+    until: Option<Timestamp>,
+    /// List the matching firings without cancelling them
     #[arg(long)]
     dry_run: bool,
 }
@@ -137,8 +150,9 @@ pub(super) async fn run(args: RemoteArgs<FiringCommand>, io: &mut Io<'_>) -> Res
     let client = connect(&args.connect)?;
     let format = args.output.format;
     match args.command {
-        FiringCommand::Ls { schedule, namespace, state, after, before, limit, stale } => {
-            let unfiltered = schedule.clone().filter(|_| state.is_none() && after.or(before).is_none());
+        FiringCommand::Ls { schedule, namespace, state, from, after, until, limit, stale } => {
+            let after = time_args::exclusive_start(from, after);
+            let unfiltered = schedule.clone().filter(|_| state.is_none() && after.or(until).is_none());
             let path = schedule
                 .map_or_else(|| "/v1/firings".to_owned(), |name| format!("{}/firings", path_of(&name)));
             let request = stale
@@ -146,7 +160,7 @@ pub(super) async fn run(args: RemoteArgs<FiringCommand>, io: &mut Io<'_>) -> Res
                 .query_if("namespace", namespace)
                 .query_if("state", state)
                 .query_if("after", after.map(timestamp_text))
-                .query_if("before", before.map(timestamp_text));
+                .query_if("before", until.map(timestamp_text));
             match (print_list(&client, request, Some(limit), &FIRINGS, format, io).await, unfiltered) {
                 (Err(CliError::Api(error)), Some(name)) => {
                     let mut firings = find_after_deletion(&client, &name, error).await?;
@@ -275,7 +289,13 @@ pub(super) async fn fire(
     let mut body = client.send(request).await?.body;
     let id = id_of(&body)?;
     if !wait {
-        return print_one(io, format, &body, &id, |io, _| Ok(writeln!(io.out, "{}", escape_control(&id))?));
+        return print_one(io, format, &body, &id, |io, _| {
+            // Scripts read the id, so standard output has nothing else.
+            let id = escape_control(&id);
+            writeln!(io.out, "{id}")?;
+            io.message(&format!("{done}; follow it with `campanile logs {id} --follow`"));
+            Ok(())
+        });
     }
     io.message(&format!("{done}, waiting for {}", escape_control(&id)));
     let (limit, started) = (client.timeout(), Instant::now());
@@ -412,7 +432,7 @@ impl CancelArgs {
             [] => firing.state != "running",
             states => states.contains(&firing.state),
         };
-        has_state && self.before.is_none_or(|before| firing.scheduled_at.0 < before)
+        has_state && self.until.is_none_or(|until| firing.scheduled_at.0 < until)
     }
 }
 
@@ -423,7 +443,7 @@ pub(super) static FIRINGS: TableSpec<Firing> = TableSpec {
         Column::new("SCHEDULE", |firing: &Firing| optional(firing.schedule.as_ref())),
         Column::new("STATE", state).prose(),
         Column::new("KIND {text}", kind).minor(1),
-        Column::new("LATE", lateness).minor(3),
+        Column::new("LATE", lateness).minor(3).keep_if(|firing| late_by(firing) >= NOTABLY_LATE_MS),
         Column::new("ATTEMPTS", |firing: &Firing| shown(&firing.attempts.len())).minor(2),
         Column::new("FIRING", |firing: &Firing| shown(&firing.id)).minor(4),
         Column::new("REASON", reason).prose(),
@@ -433,7 +453,7 @@ pub(super) static FIRINGS: TableSpec<Firing> = TableSpec {
 
 /// Prints a firing and the output of each attempt.
 fn print_firing(io: &mut Io<'_>, firing: &Firing) -> Result<(), CliError> {
-    pairs(io, overview(firing))?;
+    pairs(io, overview(firing, io.wide))?;
     for Attempt { number, output, .. } in &firing.attempts {
         let Some(output) = non_empty(output.as_deref()) else { continue };
         writeln!(io.out, "\nOutput of attempt {number}:")?;
@@ -514,7 +534,7 @@ fn non_empty(text: Option<&str>) -> Option<&str> {
     text.filter(|text| !text.is_empty())
 }
 
-fn is_by_worker(attempt: &Attempt) -> bool {
+pub(super) fn is_by_worker(attempt: &Attempt) -> bool {
     matches!(attempt.holder, LeaseHolder::Worker(_))
 }
 
@@ -523,12 +543,12 @@ fn between(from: Rfc3339, to: Rfc3339) -> String {
 }
 
 /// Returns the rows of a firing's table view, without the output of its attempts.
-fn overview(firing: &Firing) -> Vec<(&'static str, String)> {
+fn overview(firing: &Firing, is_wide: bool) -> Vec<(&'static str, String)> {
     let mut rows = vec![
         ("Firing", shown(&firing.id)),
         ("Schedule", optional(firing.schedule.as_ref())),
         ("Scheduled time", shown(&firing.scheduled_at)),
-        ("Run", shown(&firing.run)),
+        ("Run", optional(Some(firing.run).filter(|run| is_wide || *run > 0))),
         ("State", state(firing)),
         ("Reason", optional(firing.reason.as_ref())),
         ("Error", optional(firing.error.as_ref().filter(|error| firing.reason.as_ref() != Some(error)))),
@@ -538,7 +558,7 @@ fn overview(firing: &Firing) -> Vec<(&'static str, String)> {
         ("Payload {text}", format::payload(firing.payload.as_ref())),
         ("Backfill", optional(firing.backfill.as_ref())),
         ("Cause", optional(firing.cause.as_ref())),
-        ("Decided", decision(&firing.decided)),
+        ("Decided", optional(is_wide.then(|| decision(&firing.decided)))),
         ("Late", lateness(firing)),
         ("Waits until", optional(firing.waits_until)),
         ("Cancel requested", optional(firing.cancel_requested_at)),
@@ -599,6 +619,10 @@ fn kind(firing: &Firing) -> String {
 }
 
 /// Returns the time until the first attempt. Without an attempt, and from older nodes, it is the time until the decision.
+fn late_by(firing: &Firing) -> u64 {
+    firing.start_delay_ms.unwrap_or(firing.lateness_ms)
+}
+
 fn lateness(firing: &Firing) -> String {
-    milliseconds(firing.start_delay_ms.unwrap_or(firing.lateness_ms))
+    milliseconds(late_by(firing))
 }

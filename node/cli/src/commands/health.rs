@@ -22,10 +22,10 @@ pub(super) struct HealthArgs {
     connect: Connect,
     #[command(flatten)]
     output: Output,
-    /// Check only whether the process is alive, not whether it is ready
+    /// Check only liveness, not readiness
     #[arg(long)]
     live: bool,
-    /// Repeat the check until every endpoint passes, for at most this time
+    /// Retry for up to this long, until every endpoint passes
     #[arg(long, value_name = "DURATION", value_parser = args::span)]
     wait: Option<Span>,
 }

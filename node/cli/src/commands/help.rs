@@ -11,18 +11,21 @@ use crate::terminal::wrap::{indentation, width, wrap, wrap_command};
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Get started", &["demo", "serve", "worker", "import"]),
     ("Define jobs", &["schedule", "timer", "calendar", "secret", "notify"]),
-    ("See what happens", &["status", "agenda", "firing", "logs", "explain", "outage"]),
-    ("Hold and repeat jobs", &["freeze", "silence", "queue", "dead-letter", "backfill"]),
-    ("Sign in and share", &["login", "logout", "whoami", "context", "token", "namespace", "audit"]),
-    (
-        "Operate a cluster",
-        &["init", "config", "cert", "cluster", "health", "backup", "restore", "ledger", "verify"],
-    ),
+    ("Monitor jobs", &["status", "agenda", "firing", "logs", "explain"]),
+    ("Pause and rerun jobs", &["freeze", "silence", "queue", "dead-letter", "backfill"]),
+    ("Access and teams", &["login", "logout", "whoami", "context", "token", "namespace", "audit"]),
+    ("Operate a cluster", &["init", "config", "cert", "cluster", "backup", "restore", "verify"]),
     ("Other", &["completions"]),
 ];
 
-const EXIT_CODES: &str = "0 success, 1 failed, 2 usage, 3 not found, 4 conflict, 5 not allowed, 6 no node or no majority \
-    reachable, 7 timed out, 8 a run failed (with --wait), 9 something needs attention (status)";
+const EXIT_CODES: &str = "0 success, 1 failed, 2 usage, 3 not found, 4 conflict, 5 not allowed, 6 no node reachable or \
+    no quorum, 7 timed out, 8 a run failed (with --wait), 9 something needs attention (status)";
+
+/// The commands whose `-h` has only [`USUAL_FLAGS`].
+const SHORTENED: [&str; 2] = ["schedule create ", "schedule edit "];
+/// The flags that most schedules need.
+const USUAL_FLAGS: [&str; 10] =
+    ["cron", "every", "at", "tz", "command", "url", "queue", "attempt-timeout", "retry", "overlap"];
 
 const HEADING: Style = Style::new().bold().underline();
 const LITERAL: Style = Style::new().bold();
@@ -32,10 +35,13 @@ const MAX_GROUP_EXAMPLES: usize = 4;
 /// Indentation of a description that moves below its flag, because the terminal is too narrow for both.
 const DESCRIPTION_INDENT: usize = 10;
 
-/// Returns the command line with its help. Only for printing help: it hides the global options.
-pub(super) fn add_to(root: Command) -> Command {
+/// Returns the command line with its help. Only for printing help: it hides the global options, and with
+/// `is_short` (`-h`) also rare flags.
+pub(super) fn add_to(root: Command, is_short: bool) -> Command {
     let first = main_help(&root);
-    root.override_help(first).mut_args(hide_global).mut_subcommands(|command| with_examples(command, ""))
+    root.override_help(first)
+        .mut_args(hide_global)
+        .mut_subcommands(|command| with_examples(command, "", is_short))
 }
 
 fn main_help(root: &Command) -> StyledStr {
@@ -72,8 +78,16 @@ fn hide_global(option: Arg) -> Arg {
     if option.is_global_set() { option.hide(true) } else { option }
 }
 
+fn hide_rare(option: Arg) -> Arg {
+    if option.get_long().is_some_and(|long| !USUAL_FLAGS.contains(&long)) {
+        option.hide(true)
+    } else {
+        option
+    }
+}
+
 /// Adds the examples to a command and its subcommands. `parent` has the words before its name, each with a space.
-fn with_examples(command: Command, parent: &str) -> Command {
+fn with_examples(command: Command, parent: &str, is_short: bool) -> Command {
     let path = format!("{parent}{} ", command.get_name());
     let mut examples: Vec<&str> =
         EXAMPLES.iter().copied().filter(|example| format!("{example} ").starts_with(&path)).collect();
@@ -81,13 +95,19 @@ fn with_examples(command: Command, parent: &str) -> Command {
         examples.dedup_by_key(|example| example[path.len()..].split(' ').next().map(str::to_owned));
         examples.truncate(MAX_GROUP_EXAMPLES);
     }
+    let is_shortened = is_short && SHORTENED.contains(&path.as_str());
+    let command = if is_shortened { command.mut_args(hide_rare) } else { command };
     let parts = [
         (!examples.is_empty()).then(|| listed(&examples)),
         command.get_after_help().map(ToString::to_string),
+        is_shortened.then(|| format!("All flags: `campanile {path}--help`")),
         Some("Global options and exit codes: `campanile --help`".to_owned()),
     ];
     let after = parts.into_iter().flatten().collect::<Vec<_>>().join("\n\n");
-    command.after_help(after).mut_args(hide_global).mut_subcommands(|child| with_examples(child, &path))
+    command
+        .after_help(after)
+        .mut_args(hide_global)
+        .mut_subcommands(|child| with_examples(child, &path, is_short))
 }
 
 fn listed(examples: &[&str]) -> String {
@@ -149,31 +169,34 @@ const EXAMPLES: &[&str] = &[
     "status --namespace shop",
     "schedule ls",
     "schedule ls --status unhealthy -o wide",
-    "schedule create backup --cron '0 3 * * *' --command /opt/backup.sh",
+    "schedule create backup --cron '0 3 * * *' --tz Europe/Berlin --command /opt/backup.sh",
     "schedule create sync --every 15m --retry 3 -- /opt/sync --full",
     "schedule create report --cron '0 8 * * 1-5' --tz Europe/Berlin --url https://example.com/report",
     "schedule trigger shop/report --wait",
     "schedule apply -f schedules/",
     "schedule apply -f schedules/ --prune --label source=git",
     "schedule diff -f schedules/",
-    "schedule put -f report.yaml",
     "schedule get shop/report",
     "schedule get shop/report --as-of -1h -o yaml | campanile schedule apply -f -",
+    "schedule edit shop/report --cron '0 9 * * 1-5'",
     "schedule edit shop/report",
     "schedule rm shop/report",
     "schedule rm --state finished --dry-run",
     "schedule pause shop/report --until tomorrow --note 'database upgrade'",
     "schedule resume shop/report --catch-up",
-    "schedule backfill shop/report --after -7d --dry-run",
+    "schedule backfill shop/report --from -7d --dry-run",
     "schedule next shop/report --count 3",
+    "schedule put -f report.yaml",
     "timer set shop/remind order-777 --in 20m --payload '{\"order\": 777}'",
     "timer ls shop/remind --prefix order-",
     "timer get shop/remind order-777",
+    "timer get order-777",
     "timer cancel shop/remind order-777",
     "agenda",
-    "agenda --after 22:00 --for 8h --namespace shop",
+    "agenda --from 22:00 --until 06:00 --namespace shop",
+    "agenda -f schedules/",
     "calendar put holidays -f holidays.ics",
-    "firing ls --state failed --after -1d",
+    "firing ls --state failed --from -1d",
     "firing ls --schedule shop/report -o wide",
     "firing get shop/report",
     "firing rerun shop/report --wait",
@@ -183,7 +206,7 @@ const EXAMPLES: &[&str] = &[
     "explain shop/report --at 02:30",
     "explain '0 8 * * 1-5' --tz Europe/Berlin",
     "dead-letter ls --namespace shop",
-    "dead-letter rerun --schedule shop/report --after -1d",
+    "dead-letter rerun --schedule shop/report --from -1d",
     "dead-letter discard --schedule shop/report",
     "freeze put upgrade --namespace shop --from 22:00 --for 4h",
     "freeze rm upgrade",
@@ -196,7 +219,7 @@ const EXAMPLES: &[&str] = &[
     "import crontab /etc/crontab --system > schedules.yaml",
     "secret put shop.password --from-file password.txt",
     "token create ci --scope write --namespace shop --expires 90d > ci.token",
-    "audit ls --since -1d",
+    "audit ls --from -1d",
     "login --context production --endpoint https://cron.example.com",
     "context use production",
     "init node1.example node2.example node3.example --dir prod",

@@ -85,28 +85,28 @@ struct ImportFrom {
 /// Arguments that all imports share.
 #[derive(Debug, Args)]
 struct SharedArgs {
-    /// Namespace of the schedules [default: that of the file, or `default`]
+    /// Namespace of the schedules [default: the namespace in the file, or `default`]
     #[arg(short, long)]
     namespace: Option<String>,
-    /// Time zone of jobs without one; use the zone of the old machine [default: UTC]
-    #[arg(long, value_name = "ZONE")]
+    /// Time zone for jobs that name none; use the zone of the machine that ran them [default: UTC]
+    #[arg(long, alias = "timezone", value_name = "ZONE")]
     tz: Option<String>,
-    /// Label to add to each schedule; repeat it for several
+    /// Label to add to each schedule (repeatable)
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = args::pair)]
     label: Vec<(String, String)>,
-    /// Time limit for one attempt, if the file has none
+    /// Timeout of each attempt, for jobs that have none
     #[arg(long, value_name = "DURATION", value_parser = args::span)]
     attempt_timeout: Option<Span>,
-    /// Replace passwords, tokens and keys in variables and headers by secrets; --apply stores their values
+    /// Move passwords, tokens and keys from variables and headers into secrets; --apply stores their values
     #[arg(long)]
     secrets: bool,
-    /// Create or replace the schedules instead of printing them; one that exists is neither paused nor resumed
+    /// Create or replace the schedules instead of printing them; existing schedules are neither paused nor resumed
     #[arg(long)]
     apply: bool,
     /// Also replace schedules of the same name that belong to another queue or machine
     #[arg(long, requires = "apply")]
     replace: bool,
-    /// Exit with code 1 if a job cannot be converted; with --apply, nothing is applied then
+    /// Exit with code 1, and apply nothing, if a job cannot be converted
     #[arg(long)]
     strict: bool,
 }
@@ -335,10 +335,10 @@ As in cron, a command is never started again (`delivery: at_most_once`), and mis
 that runs hourly or less often catches up its latest missed time. `campanile import machine` imports all crontabs
 of a machine.
 
-MAILTO gets the output of each run, and an alert if one fails. Unlike cron, Campanile judges a run by its exit
-code, so the import adapts lines such as `test … && job` and `flock -n`, and says how.
+MAILTO gets the output of each run, and an alert if one fails. Unlike cron, Campanile treats a non-zero exit
+code as a failure, so the import adapts lines such as `test … && job` and `flock -n`, and reports each change.
 
-Comments with a meaning:
+Special comments:
   # name: nightly-backup     name of the schedule on the next line
   # campanile: seconds       the next line has six time fields, with seconds first
   # campanile: every 15m     the next line has no time fields and runs at this interval";
@@ -388,7 +388,7 @@ fn next_step_for_crontab(import: &Import, is_applied: bool) -> Option<String> {
 const K8S_HELP: &str = "\
 Reads YAML or JSON manifests, also lists: `kubectl get cronjobs -A -o yaml | campanile import k8s -`.
 
-Each CronJob becomes a schedule. At its times, a worker in Kubernetes starts a Job from the CronJob, prints
+Each CronJob becomes a schedule. On each run, a worker in Kubernetes starts a Job from the CronJob, prints
 its logs and waits for it. The CronJob stays there as the template, with its containers, volumes and secrets.
 Import the CronJobs before you suspend them: a suspended CronJob becomes a paused schedule. A later --apply
 neither pauses nor resumes the schedules that exist.

@@ -34,23 +34,23 @@ const CONFIG_FILE: &str = "campanile.toml";
 /// Arguments of `campanile init`.
 #[derive(Debug, Args)]
 pub(super) struct InitArgs {
-    /// Names or IP addresses of the nodes, under which the other nodes and users reach them
+    /// Host names or IP addresses at which other nodes and users reach the nodes
     #[arg(value_name = "HOST", value_parser = host, required_unless_present = "add")]
     hosts: Vec<String>,
-    /// Add the files of one more node to those in --dir, to extend the cluster or to replace a node
+    /// Generate the files of one more node in an existing --dir, to grow the cluster or to replace a node
     #[arg(long, value_name = "HOST", value_parser = host)]
     #[arg(conflicts_with_all = ["hosts", "cluster", "install_dir", "data_dir"])]
     add: Option<String>,
-    /// Directory for the files
+    /// Directory to write the files to
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
-    /// Name of the cluster. It cannot change
+    /// Name of the cluster, which cannot be changed later
     #[arg(long, value_name = "NAME", default_value = "campanile", value_parser = cluster_name)]
     cluster: String,
-    /// Directory for the files on the machine of a node
+    /// Directory in which the files will be installed on each node
     #[arg(long, value_name = "DIR", default_value = "/etc/campanile")]
     install_dir: PathBuf,
-    /// Data directory on the machine of a node
+    /// Data directory on each node
     #[arg(long, value_name = "DIR", default_value = "/var/lib/campanile/data")]
     data_dir: PathBuf,
 }
@@ -225,13 +225,13 @@ fn cluster_name(text: &str) -> Result<String, String> {
 /// Settings that are the same on all nodes of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct ClusterSettings {
-    /// Name of the cluster.
+    /// Name of the cluster, which cannot be changed later
     name: String,
     /// `host:port` of each node.
     peers: Vec<String>,
     /// Directory with the files on the machine of a node.
     install_dir: String,
-    /// Data directory on the machine of a node.
+    /// Data directory on each node
     data_dir: String,
 }
 

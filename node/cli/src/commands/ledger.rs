@@ -41,10 +41,10 @@ pub(super) struct LedgerArgs {
 enum LedgerCommand {
     /// Print the newest events; with --follow, also new ones as they arrive
     Tail {
-        /// Number of events to start with
+        /// Number of past events to print first
         #[arg(short = 'n', long, value_name = "N", default_value_t = 20, conflicts_with = "after")]
         lines: usize,
-        /// Start after this position (index.n) instead
+        /// Start after this ledger position (INDEX.N), instead of with the newest events
         #[arg(long, value_name = "POSITION")]
         after: Option<String>,
         #[command(flatten)]
@@ -72,7 +72,7 @@ enum LedgerCommand {
 /// Selects events that match every given flag.
 #[derive(Debug, Clone, Default, Args)]
 struct EventFilterArgs {
-    /// Only events of these types, such as fired or skipped; repeat it or separate with commas
+    /// Only events of these types, such as fired or skipped (repeatable, or comma-separated)
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',', value_parser = event_type)]
     types: Vec<String>,
     /// Only events of this schedule, including deleted schedules of the same name

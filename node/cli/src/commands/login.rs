@@ -28,7 +28,8 @@ const SLOW_DOWN: Duration = Duration::from_secs(5);
 const MAX_WAIT: u64 = 3_600;
 
 const HELP: &str = "\
-The sign-in belongs to a context. If it does not exist, it is created from the options, and named after the host.";
+The session is stored in a context. If that context does not exist, it is created from the options and named after
+the host.";
 
 /// Arguments of `campanile login`.
 #[derive(Debug, Args)]

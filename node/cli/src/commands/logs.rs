@@ -31,16 +31,17 @@ const MAX_RUNS: u64 = 100;
 pub(super) struct LogsArgs {
     #[command(flatten)]
     connect: Connect,
-    /// Name of a schedule, for its latest firing, or id of a firing (frg_…)
+    /// Name of a schedule, to select its latest run, or ID of a firing (frg_…)
     #[arg(value_name = "NAME|FIRING", value_parser = source)]
     source: Source,
-    /// Number of the attempt to start with [default: the last one]
+    /// Attempt to start with [default: the last attempt]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     attempt: Option<u32>,
-    /// Keep printing while the job runs, then its next attempts and, for a NAME, its next firings until Ctrl-C
+    /// Stream the output while the job runs, then that of its retries and, for a schedule name, of later runs until
+    /// Ctrl-C
     #[arg(short, long)]
     follow: bool,
-    /// Start with the last lines instead of the whole output
+    /// Print only this many of the last lines, instead of the whole output
     #[arg(long, value_name = "LINES")]
     tail: Option<usize>,
 }

@@ -1,4 +1,4 @@
-//! `campanile freeze` and `campanile silence`: hold schedules, or mute the messages about them, for a time.
+//! `campanile freeze` and `campanile silence`: maintenance windows that hold schedules, or mute their alerts.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use campanile_client::{ApiRequest, Client};
 use campanile_core::cron::parse_timestamp;
 use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::time::{Span, Timestamp};
-use clap::{ArgGroup, Args, Subcommand};
+use clap::{Arg, ArgGroup, Args, Command, Subcommand};
 use serde_json::{Value, json};
 
 use crate::connection::response::typed;
@@ -27,18 +27,25 @@ use crate::terminal::table::{Column, TableSpec};
 /// Subcommands of `campanile freeze` and `campanile silence`.
 #[derive(Debug, Subcommand)]
 pub(super) enum MaintenanceCommand {
-    /// List those that are planned or active, and some that have ended
+    /// List freezes that are planned, active or recently ended
     #[command(visible_alias = "list")]
     Ls,
-    /// Create one, or change it; what you leave out stays
+    /// Create or update a freeze; flags that you leave out keep their values
     Put(Box<MaintenancePutArgs>),
-    /// End and delete them
+    /// End and delete freezes
     #[command(visible_alias = "delete")]
     Rm {
-        /// Their names
+        /// Names of the windows to delete
         #[arg(required = true, value_name = "NAME", value_parser = args::segment)]
         names: Vec<String>,
     },
+}
+
+/// Adapts the help of a subcommand, which is written for freezes, to silences.
+pub(super) fn describe_for_silences(command: Command) -> Command {
+    let about = command.get_about().map(|about| about.to_string().replace("freeze", "silence"));
+    let hide_times = |arg: Arg| if arg.get_id() == "times" { arg.hide(true) } else { arg };
+    command.about(about.unwrap_or_default()).mut_args(hide_times)
 }
 
 const COLUMNS: &[Column<Maintenance>] = &[
@@ -62,35 +69,36 @@ static SILENCES: TableSpec<Maintenance> =
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("end").args(["until", "length", "file"]))]
 pub(super) struct MaintenancePutArgs {
-    /// Its name. With a token for some namespaces, begin it with one of them, such as shop.migration
+    /// Name of the window. If your token is limited to namespaces, prefix it with one of them, such as shop.migration
     #[arg(value_name = "NAME", value_parser = args::segment)]
     name: String,
     /// Select the schedules of this namespace
     #[arg(short, long, value_parser = args::segment)]
     namespace: Option<String>,
-    /// Select the schedules with this label; repeat it to require several
+    /// Select the schedules with this label (repeatable; all must match)
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = args::pair)]
     label: Vec<(String, String)>,
     /// Select all schedules
     #[arg(long, conflicts_with_all = ["namespace", "label"])]
     all: bool,
-    /// Start. 22:00 is the next one, or the last one if it is active [default: now]
+    /// Start of the window. HH:MM means its next occurrence, or its most recent one if the window is already active
+    /// [default: now]
     #[arg(long, value_name = "TIME", value_parser = TimeText::parse)]
     from: Option<TimeText>,
-    /// End. 02:00 is the next one after the start
+    /// End of the window. HH:MM means its first occurrence after the start
     #[arg(long, value_name = "TIME", value_parser = TimeText::parse)]
     until: Option<TimeText>,
-    /// Length from the start, such as 2h; from now if it is active and --from is left out
+    /// Length of the window, such as 2h; counted from now if the window is active and --from is left out
     #[arg(long = "for", value_name = "DURATION", value_parser = args::span)]
     length: Option<Span>,
-    /// Let an active one stop now, and begin again at its new start
+    /// Allow a later --from for an active window, which ends it now and reopens it then
     #[arg(long)]
     postpone: bool,
-    /// What a freeze does with its scheduled times: skip them, run each schedule once at the end, or let the catch-up rule
-    /// of each schedule decide then [default: skip]
+    /// What happens to the runs that are due during a freeze: skip them, run each schedule once at the end, or apply
+    /// the catch-up policy of each schedule [default: skip]
     #[arg(long, value_name = "CHOICE", value_parser = ["skip", "once", "catch-up"])]
     times: Option<String>,
-    /// The reason
+    /// Reason for the window, shown in lists
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
     /// YAML or JSON file with namespace, labels, from, until and note; `-` reads standard input

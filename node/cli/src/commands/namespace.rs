@@ -19,10 +19,10 @@ use crate::terminal::table::{Column, TableSpec};
 /// Subcommands of `campanile namespace`.
 #[derive(Debug, Subcommand)]
 pub(super) enum NamespaceCommand {
-    /// List namespaces with what they have, and their limits
+    /// List namespaces with their usage and quotas
     #[command(visible_alias = "list")]
     Ls,
-    /// Replace all limits of a namespace
+    /// Set the quotas of a namespace; a quota that you leave out is removed
     Limit(LimitArgs),
 }
 
@@ -31,22 +31,22 @@ pub(super) enum NamespaceCommand {
 #[command(group = ArgGroup::new("limits").multiple(true).args(["schedules", "timers", "firings"]))]
 #[command(group = ArgGroup::new("given").required(true).multiple(true).args(["schedules", "timers", "firings", "none", "file"]))]
 pub(super) struct LimitArgs {
-    /// The namespace
+    /// Name of the namespace
     #[arg(value_name = "NAMESPACE", value_parser = args::segment)]
     name: String,
     /// Maximum number of schedules [default: no limit]
     #[arg(long, value_name = "N")]
     schedules: Option<u64>,
-    /// Maximum number of timers that wait [default: no limit]
+    /// Maximum number of pending timers [default: no limit]
     #[arg(long, value_name = "N")]
     timers: Option<u64>,
-    /// Maximum number of firings that wait or run [default: no limit]
+    /// Maximum number of queued and running firings [default: no limit]
     #[arg(long, value_name = "N")]
     firings: Option<u64>,
-    /// Remove all limits
+    /// Remove all quotas
     #[arg(long, conflicts_with_all = ["limits", "file"])]
     none: bool,
-    /// YAML or JSON file with schedules, timers and firings; `-` reads standard input
+    /// YAML or JSON file with the fields `schedules`, `timers` and `firings`; `-` reads standard input
     #[arg(short, long, value_name = "FILE", conflicts_with = "limits")]
     file: Option<PathBuf>,
 }
@@ -74,8 +74,8 @@ pub(super) async fn run(args: RemoteArgs<NamespaceCommand>, io: &mut Io<'_>) -> 
     };
     let response = client.send(&ApiRequest::put(format!("/v1/namespaces/{name}/limits"), body)).await?;
     print_one(io, format, &response.body, &name, |io, limits| match format::fields(limits, &[]).as_str() {
-        "" => Ok(writeln!(io.out, "{name} has no limits")?),
-        limits => Ok(writeln!(io.out, "limits of {name}: {limits}")?),
+        "" => Ok(writeln!(io.out, "{name} has no quotas")?),
+        limits => Ok(writeln!(io.out, "quotas of {name}: {limits}")?),
     })
 }
 

@@ -21,17 +21,17 @@ use crate::terminal::table::{Column, TableSpec};
 /// Subcommands of `campanile notify`.
 #[derive(Debug, Subcommand)]
 pub(super) enum NotifyCommand {
-    /// Send a test message to the recipients of a schedule, a namespace or the cluster
+    /// Send a test alert to the notification channels of a schedule, a namespace or the cluster
     Test(NotifyTestArgs),
-    /// List the recipients of namespaces and the cluster
+    /// List the notification channels of the namespaces and the cluster
     #[command(visible_alias = "list")]
     Ls,
-    /// Replace the recipients of a namespace or the cluster; those in the configuration of the nodes stay
+    /// Replace the notification channels of a namespace or the cluster; channels in the node configuration stay
     Put(NotifyPutArgs),
-    /// Remove the recipients that `put` has set
+    /// Remove the notification channels that `put` has set
     #[command(visible_alias = "delete")]
     Rm {
-        /// The namespace [default: the recipients of the cluster]
+        /// Namespace whose channels to change [default: the channels of the whole cluster]
         #[arg(short, long, value_parser = args::segment)]
         namespace: Option<String>,
     },
@@ -41,10 +41,10 @@ pub(super) enum NotifyCommand {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("to").required(true).multiple(true).args(["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "file"]))]
 pub(super) struct NotifyPutArgs {
-    /// The namespace [default: the recipients of the cluster]
+    /// Namespace whose channels to change [default: the channels of the whole cluster]
     #[arg(short, long, value_parser = args::segment)]
     namespace: Option<String>,
-    /// E-mail address; repeat it for several
+    /// Email address to alert (repeatable)
     #[arg(long, value_name = "ADDRESS")]
     email: Vec<String>,
     /// Secret with the URL of a Slack incoming webhook
@@ -53,16 +53,16 @@ pub(super) struct NotifyPutArgs {
     /// Secret with the routing key of a PagerDuty service
     #[arg(long, value_name = "SECRET", value_parser = args::segment)]
     pagerduty_secret: Option<String>,
-    /// URL that receives each message as JSON
+    /// URL that receives each alert as JSON
     #[arg(long, value_name = "URL")]
     webhook: Option<String>,
-    /// Secret with such a URL
+    /// Secret with a URL that receives each alert as JSON
     #[arg(long, value_name = "SECRET", value_parser = args::segment, conflicts_with = "webhook")]
     webhook_secret: Option<String>,
-    /// Events to report [default: failed,recovered,missing]
+    /// Events to alert on [default: failed,recovered,missing]
     #[arg(long, value_name = "EVENTS", value_delimiter = ',')]
     on: Option<Vec<String>>,
-    /// Report failures only from this number in a row on
+    /// Alert only after this many consecutive failures
     #[arg(long, value_name = "N")]
     after_failures: Option<u32>,
     /// YAML or JSON file with the fields of `notify`; `-` reads standard input
@@ -74,16 +74,16 @@ pub(super) struct NotifyPutArgs {
 /// Arguments of `campanile notify test`.
 #[derive(Debug, Args)]
 pub(super) struct NotifyTestArgs {
-    /// Name of a schedule [default: test the recipients of the cluster]
+    /// Schedule whose channels to test [default: the channels of the cluster]
     #[arg(value_name = "NAME", value_parser = args::name)]
     name: Option<ScheduleName>,
-    /// Test the recipients of this namespace
+    /// Test the channels of this namespace
     #[arg(short, long, value_name = "NAMESPACE", value_parser = args::segment, conflicts_with = "name")]
     namespace: Option<String>,
 }
 
 static RECIPIENTS: TableSpec<Recipients> = TableSpec {
-    plural: "recipients",
+    plural: "notification channels",
     columns: &[
         Column::new("NAMESPACE", |it: &Recipients| whose(it.namespace.as_deref())),
         Column::new("SOURCE", |it: &Recipients| shown(&it.source)).minor(1),
@@ -96,7 +96,7 @@ static RECIPIENTS: TableSpec<Recipients> = TableSpec {
 };
 
 static RESULTS: TableSpec<NotifyTestResult> = TableSpec {
-    plural: "recipients",
+    plural: "notification channels",
     columns: &[
         Column::new("CHANNEL", |result: &NotifyTestResult| shown(&result.channel)),
         Column::new("RECIPIENT", |result: &NotifyTestResult| shown(&result.recipient)),
@@ -121,7 +121,7 @@ pub(super) async fn run(args: RemoteArgs<NotifyCommand>, io: &mut Io<'_>) -> Res
                 client.send(&ApiRequest::put(path_of(put.namespace.as_deref()), body(&put, io)?)).await?;
             let name = whose(put.namespace.as_deref());
             print_typed(io, format, &response.body, &name, |io, now| {
-                Ok(writeln!(io.out, "recipients of {name}: {}", channels(&now))?)
+                Ok(writeln!(io.out, "notification channels of {name}: {}", channels(&now))?)
             })
         }
         NotifyCommand::Rm { namespace } => {
@@ -129,7 +129,7 @@ pub(super) async fn run(args: RemoteArgs<NotifyCommand>, io: &mut Io<'_>) -> Res
             let done = json!({ "namespace": namespace, "deleted": true });
             let name = whose(namespace.as_deref());
             print_one(io, format, &done, &name, |io, _| {
-                Ok(writeln!(io.out, "removed the recipients of {name}")?)
+                Ok(writeln!(io.out, "removed the notification channels of {name}")?)
             })
         }
     }
@@ -183,7 +183,7 @@ async fn test(
     }
     if results.is_empty() {
         let hint = "set notify in the schedule, or run `campanile notify put`";
-        return Err(CliError::failed("there are no recipients", hint));
+        return Err(CliError::failed("there are no notification channels", hint));
     }
     match results.iter().all(|result| result.error.is_none()) {
         true => Ok(()),

@@ -18,22 +18,29 @@ use crate::terminal::table::{Column, TableSpec, pairs};
 /// Subcommands of `campanile outage`.
 #[derive(Debug, Subcommand)]
 pub(super) enum OutageCommand {
-    /// List times in which no job could start, newest first
+    /// List outages (periods in which no job could start), newest first
     #[command(visible_alias = "list")]
     Ls {
-        /// Only outages that ended after this time, such as -1h or yesterday. 08:07 is the last one
+        /// Only outages that ended at or after this time, such as -1h or yesterday. HH:MM means its most recent
+        /// occurrence
         #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+        from: Option<Timestamp>,
+        /// Older form of --from that excludes the time itself
+        #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+        #[arg(hide = true, conflicts_with = "from")]
         after: Option<Timestamp>,
-        /// Only outages that ended before this time. 08:07 is the last one
+        /// Only outages that ended before this time. HH:MM means its most recent occurrence
         #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-        before: Option<Timestamp>,
+        #[arg(alias = "before")]
+        until: Option<Timestamp>,
         /// Maximum number of results
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: u64,
     },
     /// Show an outage and the schedules that were late or skipped
+    #[command(aliases = ["show", "describe"])]
     Get {
-        /// Id of the outage: its ledger position, INDEX.N
+        /// ID of the outage: its ledger position, INDEX.N
         #[arg(value_name = "ID")]
         id: String,
     },
@@ -70,9 +77,9 @@ pub(super) async fn run(args: RemoteArgs<OutageCommand>, io: &mut Io<'_>) -> Res
     let client = connect(&args.connect)?;
     let format = args.output.format;
     match args.command {
-        OutageCommand::Ls { after, before, limit } => {
+        OutageCommand::Ls { from, after, until, limit } => {
             let mut request = ApiRequest::get("/v1/outages");
-            for (name, instant) in [("after", after), ("before", before)] {
+            for (name, instant) in [("after", time_args::exclusive_start(from, after)), ("before", until)] {
                 if let Some(instant) = instant {
                     request = request.query(name, &timestamp_text(instant));
                 }

@@ -17,7 +17,7 @@ use crate::terminal::table::{Column, TableSpec, pairs};
 /// Subcommands of `campanile queue`.
 #[derive(Debug, Subcommand)]
 pub(super) enum QueueCommand {
-    /// List queues with waiting and leased firings and limits
+    /// List queues with their backlog, running firings and limits
     #[command(visible_alias = "list")]
     Ls {
         /// Maximum number of results [default: all]
@@ -25,21 +25,22 @@ pub(super) enum QueueCommand {
         limit: Option<u64>,
     },
     /// Show queues
+    #[command(aliases = ["show", "describe"])]
     Get {
         /// Names of the queues
         #[arg(required = true, value_name = "NAME", value_parser = args::segment)]
         names: Vec<String>,
     },
-    /// Set the limits or the namespaces of a queue; if a limit is given, the others are reset
+    /// Set the limits or the allowed namespaces of a queue; setting one limit resets the other limits
     Put(QueuePutArgs),
-    /// Reset the limits and namespaces of queues and resume them; their firings stay
+    /// Reset the limits and namespaces of queues, and resume them; their firings are kept
     #[command(visible_alias = "delete")]
     Rm {
         /// Names of the queues
         #[arg(required = true, value_name = "NAME", value_parser = args::segment)]
         names: Vec<String>,
     },
-    /// Pause a queue; leased firings continue
+    /// Pause a queue; firings that are already running continue
     Pause {
         /// Name of the queue
         #[arg(value_name = "NAME", value_parser = args::segment)]
@@ -64,22 +65,22 @@ pub(super) struct QueuePutArgs {
     /// Name of the queue
     #[arg(value_name = "NAME", value_parser = args::segment)]
     name: String,
-    /// Maximum number of leased firings [default: no limit]
+    /// Concurrency limit: maximum number of running (leased) firings [default: no limit]
     #[arg(long, value_name = "N", group = "limits")]
     max_in_flight: Option<u32>,
-    /// Maximum number of leased firings with the same concurrency key [default: 1]
+    /// Maximum number of running firings with the same concurrency key [default: 1]
     #[arg(long = "per-key", value_name = "N", group = "limits")]
     max_in_flight_per_key: Option<u32>,
-    /// Maximum lease rate, such as 10/1s or 600/1h [default: no limit]
+    /// Rate limit for starting firings, such as 10/1s or 600/1h [default: no limit]
     #[arg(long, value_name = "N/DURATION", value_parser = parse_rate, group = "limits")]
     rate: Option<Rate>,
-    /// Namespace whose schedules can use the queue; repeat it or separate with commas [default: as before]
+    /// Namespace whose schedules may use the queue (repeatable, or comma-separated) [default: unchanged]
     #[arg(long = "namespace", short, value_name = "NAMESPACE", value_delimiter = ',', value_parser = args::segment, group = "limits")]
     namespaces: Vec<String>,
     /// Let the schedules of all namespaces use the queue
     #[arg(long, group = "limits", conflicts_with = "namespaces")]
     all_namespaces: bool,
-    /// Replace only this version (the ETag that `get` shows)
+    /// Change the queue only if it still has this ETag, which `get` shows
     #[arg(long, value_name = "ETAG")]
     if_match: Option<String>,
 }

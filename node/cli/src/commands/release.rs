@@ -15,10 +15,10 @@ use crate::terminal::table::{Column, TableSpec};
 /// Arguments of `campanile cluster release`.
 #[derive(Debug, Args)]
 pub(super) struct ReleaseArgs {
-    /// Start jobs, and run the listed work
+    /// Let jobs start again, and run the in-doubt work
     #[arg(long, conflicts_with = "skip")]
     run: bool,
-    /// Start jobs, and run none of the listed work
+    /// Let jobs start again, and skip the in-doubt work
     #[arg(long)]
     skip: bool,
 }

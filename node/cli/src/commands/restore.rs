@@ -19,18 +19,19 @@ use crate::terminal::table::pairs;
 /// Arguments of `campanile restore`.
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
-    /// The backup file
+    /// Backup file to restore
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Data directory for the first node of the new cluster; must be empty or not exist. Start this node
     /// first, then the others with empty directories
     #[arg(long, value_name = "DIR", required_unless_present = "verify_only")]
     data: Option<PathBuf>,
-    /// Restore only schedules, calendars, queues and secrets, as new ones. Use it if the backup's clock was
-    /// wrong and its time is in the future
+    /// Restore only schedules, calendars, queues and secrets, as if they were new. Use it if a wrong clock has dated
+    /// the backup in the future
     #[arg(long, requires = "data")]
     definitions_only: bool,
-    /// Start no job until `campanile cluster release` says what becomes of the work since the backup
+    /// Start no job until you decide with `campanile cluster release` whether to run or skip the work that was due
+    /// since the backup
     #[arg(long, requires = "data", conflicts_with = "definitions_only")]
     hold: bool,
     /// Read the whole backup and show its contents, without restoring it

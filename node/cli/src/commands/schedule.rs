@@ -1,10 +1,12 @@
 //! `campanile schedule`: calls the subcommands, and implements the short ones.
 
 pub(super) mod apply;
-pub(super) mod create;
+mod create;
 mod edit;
+pub(super) mod flags;
 mod put;
 mod remove;
+mod schema;
 mod view;
 mod watermark;
 
@@ -44,19 +46,20 @@ use watermark::SetWatermarkArgs;
 /// `default`.
 #[derive(Debug, Subcommand)]
 pub(super) enum ScheduleCommand {
-    /// List schedules with their state and next firing
+    /// List schedules with their state and next run
     #[command(visible_alias = "list")]
     Ls {
         /// Only schedules of this namespace
         #[arg(short, long, value_parser = segment)]
         namespace: Option<String>,
-        /// Only schedules with this label; repeat it to require several
+        /// Only schedules with this label (repeatable; all must match)
         #[arg(short, long, value_name = "KEY=VALUE", value_parser = pair)]
         label: Vec<(String, String)>,
         /// Only schedules in this state
         #[arg(long, value_enum)]
         state: Option<ScheduleState>,
-        /// Only schedules with this condition. `unhealthy`: its work does not get done. `waiting`: no worker takes its firings, or one of its workers is away
+        /// Only schedules with this condition: `unhealthy` if its runs fail or do not happen, `waiting` if no worker
+        /// picks up its runs or one of its workers is offline
         #[arg(long, value_name = "CONDITION", value_parser = CONDITIONS.map(|(name, _)| name), conflicts_with = "as_of")]
         status: Option<String>,
         /// Only schedules whose name contains this text
@@ -75,12 +78,13 @@ pub(super) enum ScheduleCommand {
         #[command(flatten)]
         stale: Stale,
     },
-    /// Show schedules; `apply` and `put` accept the output of `-o yaml`, also with --as-of
+    /// Show schedules; `-o wide` adds the cron expression, uid and ETag, and `-o yaml` prints a file for `apply`
+    #[command(aliases = ["show", "describe"])]
     Get {
         /// Names of the schedules
         #[arg(required = true, value_name = "NAME", value_parser = name)]
         names: Vec<ScheduleName>,
-        /// Show them as they were at a past time (such as -1h) or log index, including schedules deleted
+        /// Show the schedules as they were at a past time (such as -1h) or log index, even if they have been deleted
         /// since
         #[arg(long, value_name = "TIME|INDEX", value_parser = as_of, allow_hyphen_values = true)]
         as_of: Option<String>,
@@ -88,22 +92,23 @@ pub(super) enum ScheduleCommand {
         stale: Stale,
     },
     /// Create or replace schedules from YAML or JSON files, one request per document
+    #[command(hide = true)]
     Put {
         /// File or directory; `-` reads standard input
         #[arg(short, long = "file", value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
-        /// Replace only this revision (the ETag of a response); for a single document
+        /// Replace the schedule only if it still has this ETag, which `get -o wide` shows; needs a single document
         #[arg(long, value_name = "ETAG")]
         if_match: Option<String>,
-        /// Show changed fields and scheduled times, and change nothing
+        /// Show changed fields and scheduled times, without changing anything
         #[arg(long)]
         dry_run: bool,
     },
-    /// Create or replace schedules from files and directories, all or nothing
+    /// Create or replace schedules from files and directories, atomically
     Apply {
         #[command(flatten)]
         set: ApplyArgs,
-        /// Show changed fields and scheduled times, and change nothing
+        /// Show changed fields and scheduled times, without changing anything
         #[arg(long)]
         dry_run: bool,
         /// Do not ask before --prune deletes more than 10 % of the schedules with the label
@@ -115,12 +120,14 @@ pub(super) enum ScheduleCommand {
         #[command(flatten)]
         set: ApplyArgs,
     },
+    /// Print the JSON Schema of schedule files, with which editors complete and check them
+    Schema,
     /// Create a schedule from flags; fails if it exists
     Create(Box<CreateArgs>),
-    /// Change a schedule in an editor (VISUAL or EDITOR), and show the changes before they are stored
-    Edit(EditArgs),
-    /// Delete schedules with their timers, by name or by filter. A filter keeps schedules with timers, finished ones
-    /// whose last firing has not ended, and those that change meanwhile (exit code 4)
+    /// Change a schedule with the flags of `create`, or without flags in an editor (VISUAL or EDITOR)
+    Edit(Box<EditArgs>),
+    /// Delete schedules and their timers, by name or by filter; a filter skips schedules that have timers, finished
+    /// schedules whose last run has not ended, and schedules that change meanwhile (exit code 4)
     #[command(visible_alias = "delete")]
     Rm(RemoveArgs),
     /// Pause a schedule
@@ -131,13 +138,14 @@ pub(super) enum ScheduleCommand {
         /// Reason for the pause, shown with the schedule
         #[arg(long, value_name = "TEXT")]
         note: Option<String>,
-        /// Resume automatically at this time, such as tomorrow or +2h. 08:07 is the next one
+        /// Resume automatically at this time, such as tomorrow or +2h. HH:MM means its next occurrence
         #[arg(long, value_name = "TIME", value_parser = timestamp)]
         until: Option<Timestamp>,
-        /// Replace a pause that is open or ends later; without this, that pause stays
+        /// Shorten an existing pause that has no end or ends later; otherwise the longer pause stays
         #[arg(long, requires = "until")]
         replace: bool,
-        /// What happens to firings that wait: they run, are held until the resume, or are cancelled [default: run]
+        /// What happens to runs that are already queued: let them run, hold them until the resume, or cancel them
+        /// [default: run]
         #[arg(long, value_name = "CHOICE", value_parser = ["run", "hold", "cancel"])]
         waiting: Option<String>,
     },
@@ -146,12 +154,12 @@ pub(super) enum ScheduleCommand {
         /// Name of the schedule
         #[arg(value_name = "NAME", value_parser = name)]
         name: ScheduleName,
-        /// Run what was missed during the pause, following the catch-up policy [default: only with
+        /// Start the runs that were missed during the pause, as the catch-up policy allows [default: only with
         /// automatic_backfill]
         #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
         catch_up: Option<bool>,
     },
-    /// Dismiss the failure of schedules whose work was done in another way; their next failure alerts again
+    /// Resolve the alert of a failed schedule without running it again; its next failure alerts again
     Dismiss {
         /// Names of the schedules
         #[arg(required = true, value_name = "NAME", value_parser = name)]
@@ -160,25 +168,30 @@ pub(super) enum ScheduleCommand {
     /// Run a schedule once, now or for a past scheduled time
     #[command(visible_alias = "run")]
     Trigger(TriggerArgs),
-    /// Run a past time range: only what has not run, or everything with --refire
+    /// Run a schedule for a past time range; scheduled times that already ran are skipped unless you add --refire
     Backfill(CreateBackfillArgs),
-    /// Move the watermark of a schedule to run past times again or to skip ahead
+    /// Move the watermark (the last scheduled time that was handled) to rerun the past or to skip ahead
+    #[command(hide = true)]
     Watermark(SetWatermarkArgs),
     /// List the revisions of a schedule's definition, newest first
     Revisions(RevisionsArgs),
-    /// Show the next scheduled times, with local time and daylight-saving changes
+    /// Show the next runs, with local times and daylight saving time (DST) changes
     Next {
         /// Name of the schedule
         #[arg(value_name = "NAME", value_parser = name)]
         name: ScheduleName,
-        /// Number of times to show
+        /// Number of runs to show
         #[arg(short, long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=1000))]
         count: u16,
-        /// Start after this time. 08:07 is the next one [default: now]
+        /// Start at this time. HH:MM means its next occurrence [default: now]
         #[arg(long, value_name = "TIME", value_parser = timestamp, allow_hyphen_values = true)]
+        from: Option<Timestamp>,
+        /// Older form of --from that excludes the time itself
+        #[arg(long, value_name = "TIME", value_parser = timestamp, allow_hyphen_values = true)]
+        #[arg(hide = true, conflicts_with = "from")]
         after: Option<Timestamp>,
     },
-    /// Print the secret URL that the job of a schedule with the target `ping` requests
+    /// Print the secret ping URL of a heartbeat monitor (a schedule created with --ping)
     PingUrl {
         /// Name of the schedule
         #[arg(value_name = "NAME", value_parser = name)]
@@ -191,9 +204,9 @@ pub(super) enum ScheduleCommand {
 pub(super) enum ScheduleState {
     /// Runs at its scheduled times
     Active,
-    /// Stopped by a user or a rule
+    /// Paused by a user, or automatically after repeated failures
     Paused,
-    /// Cannot be evaluated
+    /// Its scheduled times cannot be computed
     Errored,
     /// Has no more scheduled times
     Finished,
@@ -218,16 +231,17 @@ pub(super) struct TriggerArgs {
     /// Payload to send instead of the schedule's own: JSON, or @FILE
     #[arg(long, value_name = "JSON")]
     payload: Option<String>,
-    /// Overlap mode, instead of that of the schedule
+    /// Overlap policy for this run, overriding that of the schedule
     #[arg(long, value_name = "MODE", value_parser = Overlap::NAMES)]
     overlap: Option<String>,
-    /// Run for this past scheduled time, even if it has already run. 08:07 is the last one
+    /// Run for this past scheduled time, even if it has already run. HH:MM means its most recent occurrence
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
     scheduled_at: Option<Timestamp>,
-    /// Wait for the result, at most --timeout; exit code 7 on timeout, 8 if the firing failed
+    /// Wait for the result, up to --timeout; exit code 7 on timeout, 8 if the firing failed
     #[arg(long)]
     wait: bool,
-    /// Key that makes retries safe: within 24 hours, the same key returns the same firing [default: random]
+    /// Idempotency key, which makes the command safe to retry: for 24 hours, the same key returns the same firing
+    /// [default: random]
     #[arg(long, value_name = "TEXT")]
     idempotency_key: Option<String>,
 }
@@ -244,8 +258,14 @@ pub(super) struct RevisionsArgs {
 }
 
 pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) -> Result<(), CliError> {
-    if let ScheduleCommand::Create(create) = &args.command {
-        args.connect.timeout = create::request_timeout(create, &args.connect)?;
+    let defining = match &args.command {
+        ScheduleCommand::Create(create) => Some((&create.flags, create.request_timeout)),
+        ScheduleCommand::Edit(edit) => Some((&edit.flags, edit.request_timeout)),
+        _ => None,
+    };
+    if let Some((flags, request_timeout)) = defining {
+        flags::check_timeout(flags, &args.connect)?;
+        args.connect.timeout = request_timeout.unwrap_or(args.connect.timeout);
     }
     let client = connect(&args.connect)?;
     let format = args.output.format;
@@ -270,6 +290,7 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
             apply::apply(&client, &set.files, set.label, mode, format, io).await
         }
         ScheduleCommand::Diff { set } => apply::diff(&client, &set.files, set.label, format, io).await,
+        ScheduleCommand::Schema => schema::print(io),
         ScheduleCommand::Create(args) => create::run(&client, &args, format, io).await,
         ScheduleCommand::Edit(args) => edit::run(&client, &args, format, io).await,
         ScheduleCommand::Rm(args) => remove::run(&client, &args, format, io).await,
@@ -315,7 +336,8 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
             let url = shown(&url.unwrap_or_else(|| format!("{}{path}", first.trim_end_matches('/'))));
             print_one(io, format, &ping, &url, |io, _| Ok(writeln!(io.out, "{url}")?))
         }
-        ScheduleCommand::Next { name, count, after } => {
+        ScheduleCommand::Next { name, count, from, after } => {
+            let after = time_args::exclusive_start(from, after);
             let request = ApiRequest::get(format!("{}/next", path_of(&name))).query("count", &count);
             let response = client.send(&request.query_if("after", after.map(timestamp_text))).await?;
             preview::print(io, format, &response.body)

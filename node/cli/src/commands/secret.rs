@@ -30,7 +30,7 @@ pub(super) enum SecretCommand {
         #[arg(long, value_name = "N")]
         limit: Option<u64>,
     },
-    /// Create a secret or replace its value; signed requests carry signatures with both values for a while
+    /// Create a secret or rotate its value; for a while, webhooks are signed with both the old and the new value
     Put(SecretPutArgs),
     /// Delete secrets that no schedule uses
     #[command(visible_alias = "delete")]
@@ -52,10 +52,12 @@ pub(super) struct SecretPutArgs {
     /// Name of the secret
     #[arg(value_name = "NAME", value_parser = args::segment)]
     name: String,
-    /// File with the value, at most 8 KiB. A single line loses its newline, several are stored exactly; `-` reads standard input
+    /// File with the value, at most 8 KiB; `-` reads standard input. The trailing newline of a single line is removed,
+    /// and multi-line values are stored exactly
     #[arg(short, long, value_name = "FILE")]
     from_file: PathBuf,
-    /// How long the previous value also signs, so that receivers can switch; 0s disables it [default: 24h]
+    /// How long webhooks are also signed with the previous value, so that receivers can switch; 0s disables this
+    /// [default: 24h]
     #[arg(long, value_name = "DURATION", value_parser = args::span)]
     keep_previous: Option<Span>,
 }

@@ -244,7 +244,7 @@ fn print(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
         Some(true) if status.attention.iter().any(|item| item.reason == RESTORED) => "No jobs start.",
         Some(true) => "Jobs run.",
         Some(false) => "No jobs run.",
-        None => "The cluster has a majority.",
+        None => "The cluster has a quorum.",
     };
     let first = io.wrapped(&format!("{verdict} {}", escape_control(&status.summary)));
     writeln!(io.out, "{first}")?;

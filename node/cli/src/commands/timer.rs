@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use campanile_api::problem::Code;
-use campanile_api::timer::{Timer, TimerBatchResult, TimerExplanation, key_error};
+use campanile_api::timer::{FoundTimers, Timer, TimerBatchResult, TimerExplanation, key_error};
 use campanile_client::{ApiRequest, Client, Precondition};
 use campanile_core::cron::timestamp_text;
 use campanile_core::definition::ScheduleName;
@@ -29,30 +29,36 @@ use crate::terminal::table::{Column, TablePrinter, TableSpec, pairs};
 pub(super) enum TimerCommand {
     /// Set a timer, which triggers a schedule once; a timer with the same key is replaced
     Set(SetArgs),
-    /// Show a timer that waits; for others, use `campanile explain NAME --timer KEY`
+    /// Show a pending timer; with only a key, search all schedules, including timers that have fired or were cancelled
+    #[command(aliases = ["show", "describe"])]
     Get {
-        /// Name of the schedule
-        #[arg(value_name = "NAME", value_parser = args::name)]
-        name: ScheduleName,
+        /// Name of the schedule, or only a key, to search all schedules for it
+        #[arg(value_name = "NAME|KEY")]
+        name: String,
         /// Key of the timer
         #[arg(value_name = "KEY", value_parser = key_in_path)]
-        key: String,
+        key: Option<String>,
     },
-    /// List the timers that wait, the next one first
+    /// List the pending timers of a schedule, soonest first
     #[command(visible_alias = "list")]
     Ls {
         /// Name of the schedule
         #[arg(value_name = "NAME", value_parser = args::name)]
         name: ScheduleName,
-        /// Only keys that start with this text, in the order of the keys
-        #[arg(long, value_name = "TEXT", conflicts_with_all = ["after", "before"])]
+        /// Only timers whose key starts with this text, sorted by key
+        #[arg(long, value_name = "TEXT", conflicts_with_all = ["from", "after", "until"])]
         prefix: Option<String>,
-        /// Only timers after this time, such as +1h or tomorrow. 08:07 is the next one
+        /// Only timers that are due at or after this time, such as +1h or tomorrow. HH:MM means its next occurrence
         #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
+        from: Option<Timestamp>,
+        /// Older form of --from that excludes the time itself
+        #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
+        #[arg(hide = true, conflicts_with = "from")]
         after: Option<Timestamp>,
-        /// Only timers before this time. 08:07 is the next one
+        /// Only timers that are due before this time. HH:MM means its next occurrence
         #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
-        before: Option<Timestamp>,
+        #[arg(alias = "before")]
+        until: Option<Timestamp>,
         /// Maximum number of results
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: u64,
@@ -78,19 +84,20 @@ pub(super) struct SetArgs {
     /// Key of the timer: any text of 1 to 256 bytes
     #[arg(value_name = "KEY", value_parser = key_in_path)]
     key: String,
-    /// Fire after this time, such as 20m
+    /// Fire after this delay, such as 20m
     #[arg(long = "in", value_name = "DURATION", value_parser = args::span)]
     delay: Option<Span>,
-    /// Fire at this time, such as '2026-12-24 18:00'. 08:07 is the next one, and a past time means now
+    /// Fire at this time, such as '2026-12-24 18:00'; a past time fires immediately. HH:MM means its next occurrence
     #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
     at: Option<Timestamp>,
     /// Payload to send instead of the schedule's own: JSON, or @FILE
     #[arg(long, value_name = "JSON")]
     payload: Option<String>,
-    /// Keep a timer that already waits under this key
+    /// Do nothing if a timer with this key is already pending
     #[arg(long)]
     if_absent: bool,
-    /// Key that makes retries safe: within 24 hours, the same key does not set the timer again [default: random]
+    /// Idempotency key, which makes the command safe to retry: for 24 hours, the same key does not set the timer again
+    /// [default: random]
     #[arg(long, value_name = "TEXT")]
     idempotency_key: Option<String>,
 }
@@ -110,15 +117,21 @@ pub(super) async fn run(args: RemoteArgs<TimerCommand>, io: &mut Io<'_>) -> Resu
     let format = args.output.format;
     match args.command {
         TimerCommand::Set(args) => set(&client, args, format, io).await,
-        TimerCommand::Get { name, key } => {
+        TimerCommand::Get { name: key, key: None } => find(&client, &key, format, io).await,
+        TimerCommand::Get { name, key: Some(key) } => {
+            let name = args::name(&name).map_err(|why| {
+                CliError::usage(format!("{name:?} is not the name of a schedule: {why}"), "")
+            })?;
             let timer = client.send(&ApiRequest::get(timer_path(&path_of(&name), &key))).await?.body;
-            print_one(io, format, &timer, &key, |io, timer| Ok(pairs(io, overview(&name, &read_as(timer)?))?))
+            print_one(io, format, &timer, &key, |io, timer| {
+                Ok(pairs(io, overview(name.as_str(), &read_as(timer)?))?)
+            })
         }
-        TimerCommand::Ls { name, prefix, after, before, limit } => {
+        TimerCommand::Ls { name, prefix, from, after, until, limit } => {
             let request = ApiRequest::get(format!("{}/timers", path_of(&name)))
                 .query_if("prefix", prefix)
-                .query_if("after", after.map(timestamp_text))
-                .query_if("before", before.map(timestamp_text));
+                .query_if("after", time_args::exclusive_start(from, after).map(timestamp_text))
+                .query_if("before", until.map(timestamp_text));
             print_list(&client, request, Some(limit), &TIMERS, format, io).await
         }
         TimerCommand::Cancel { name, keys } => cancel(&client, &name, keys, format, io).await,
@@ -135,19 +148,48 @@ pub(super) async fn explain(
     let request = ApiRequest::get(timer_path(&format!("/v1/explain/{name}"), key));
     let explanation = connect(&args.connect)?.send(&request).await?.body;
     let Verdict { verdict, .. } = read_as(&explanation)?;
-    print_typed(io, args.output.format, &explanation, &verdict, |io, explanation: TimerExplanation| {
-        let text = io.wrapped(&io.local_times(&shown(&explanation.text)));
-        writeln!(io.out, "{text}")?;
-        if let Some(timer) = &explanation.timer {
-            writeln!(io.out)?;
-            pairs(io, overview(name, timer))?;
-        }
-        if !explanation.firings.is_empty() {
-            writeln!(io.out)?;
-            TablePrinter::new(&firing::FIRINGS, Format::Table).rows(io, &explanation.firings)?;
-        }
-        Ok(())
+    print_typed(io, args.output.format, &explanation, &verdict, |io, explanation| {
+        print_explanation(io, &explanation)
     })
+}
+
+/// Explains the timer with this key in each schedule that has or had one.
+async fn find(client: &Client, given: &str, format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
+    let key = key(given).map_err(|why| CliError::usage(why, ""))?;
+    let body = client.send(&ApiRequest::get("/v1/timers").query("key", &key)).await?.body;
+    let FoundTimers { items, complete } = read_as(&body)?;
+    if !complete {
+        io.message("not all schedules were searched for past timers; `campanile explain NAME --timer KEY` checks one");
+    }
+    if items.is_empty() {
+        return Err(CliError::Input {
+            exit: ExitStatus::NotFound,
+            detail: format!("no timer has the key {key:?}"),
+            hint: "`campanile timer ls NAME` lists the timers of a schedule".into(),
+        });
+    }
+    print_one(io, format, &body, &key, |io, _| {
+        items.iter().enumerate().try_for_each(|(index, explanation)| {
+            if index > 0 {
+                writeln!(io.out)?;
+            }
+            print_explanation(io, explanation)
+        })
+    })
+}
+
+fn print_explanation(io: &mut Io<'_>, explanation: &TimerExplanation) -> Result<(), CliError> {
+    let text = io.wrapped(&io.local_times(&shown(&explanation.text)));
+    writeln!(io.out, "{text}")?;
+    if let Some(timer) = &explanation.timer {
+        writeln!(io.out)?;
+        pairs(io, overview(&explanation.schedule, timer))?;
+    }
+    if !explanation.firings.is_empty() {
+        writeln!(io.out)?;
+        TablePrinter::new(&firing::FIRINGS, Format::Table).rows(io, &explanation.firings)?;
+    }
+    Ok(())
 }
 
 /// Parses a key that becomes part of a URL path.
@@ -222,14 +264,14 @@ async fn cancel(
     })
 }
 
-fn overview(name: &ScheduleName, timer: &Timer) -> [(&'static str, String); 4] {
+fn overview(name: &str, timer: &Timer) -> [(&'static str, String); 4] {
     let payload = if timer.payload.0.is_empty() {
         "that of the schedule".into()
     } else {
         format::payload(Some(&timer.payload))
     };
     [
-        ("Schedule", name.to_string()),
+        ("Schedule", shown(&name)),
         ("Key {text}", shown(&timer.key)),
         ("At", shown(&timer.at)),
         ("Payload {text}", payload),

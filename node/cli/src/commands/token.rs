@@ -23,25 +23,25 @@ use crate::terminal::table::{Column, TableSpec};
 /// Subcommands of `campanile token`.
 #[derive(Debug, Subcommand)]
 pub(super) enum TokenCommand {
-    /// List tokens, without their text
+    /// List tokens, without their values
     #[command(visible_alias = "list")]
     Ls {
         /// Maximum number of results [default: all]
         #[arg(long, value_name = "N")]
         limit: Option<u64>,
     },
-    /// Create a token and print its text, which cannot be read again
+    /// Create a token and print its value, which cannot be retrieved later
     Create(TokenCreateArgs),
-    /// Replace the text of a token and print the new one; the scopes and the expiry stay
+    /// Replace the value of a token and print the new one; its scopes and expiry are kept
     Rotate {
         /// Name of the token
         #[arg(value_name = "NAME", value_parser = args::segment)]
         name: String,
-        /// How long the previous text is also accepted, so that its users can switch
+        /// How long the previous value stays valid, so that its users can switch
         #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = args::span)]
         keep_previous: Span,
     },
-    /// Delete tokens; requests with them are rejected at once
+    /// Revoke tokens immediately
     #[command(visible_alias = "delete")]
     Rm {
         /// Names of the tokens
@@ -64,13 +64,13 @@ Scopes:
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(super) struct TokenCreateArgs {
-    /// Name of the token. The audit shows it as the user
+    /// Name of the token, which the audit log shows as the user
     #[arg(value_name = "NAME", value_parser = args::segment)]
     name: String,
-    /// What the token allows; repeat it or separate with commas
+    /// Permission to grant; see the scopes below (repeatable, or comma-separated)
     #[arg(long = "scope", value_name = "SCOPE", required = true, value_delimiter = ',', value_parser = scope)]
     scopes: Vec<String>,
-    /// Namespace that the token can see and change; repeat it or separate with commas [default: all]
+    /// Namespace that the token can see and change (repeatable, or comma-separated) [default: all]
     #[arg(long = "namespace", short, value_name = "NAMESPACE", value_delimiter = ',')]
     #[arg(value_parser = args::segment)]
     namespaces: Vec<String>,
@@ -125,7 +125,7 @@ pub(super) async fn run(args: RemoteArgs<TokenCommand>, io: &mut Io<'_>) -> Resu
             let body = json!({ "keep_previous": keep_previous.to_string() });
             let request = ApiRequest::post(format!("{}/rotate", path_of(&name)), body);
             let token = client.send(&request).await?.body;
-            let done = format!("rotated {name}; the previous text is accepted for {keep_previous}");
+            let done = format!("rotated {name}; the previous value is accepted for {keep_previous}");
             print_text(&token, &name, &done, format, io)
         }
         TokenCommand::Rm { names } => {
@@ -169,7 +169,7 @@ fn print_text(
 ) -> Result<(), CliError> {
     print_typed(io, format, token, name, |io, token: Token| {
         writeln!(io.out, "{}", optional(token.token.as_ref().map(|text| text.expose())))?;
-        io.message(&format!("{done}. Its text is shown only now"));
+        io.message(&format!("{done}. Its value is shown only now"));
         Ok(())
     })
 }

@@ -40,24 +40,29 @@ pub(super) struct VerifyArgs {
     /// Only schedules of this namespace
     #[arg(short, long, value_name = "NAMESPACE", value_parser = args::segment)]
     namespace: Option<String>,
-    /// Only scheduled times after this time, such as -1h or yesterday. 08:07 is the last one
+    /// Check only runs scheduled at or after this time, such as -1h or yesterday. HH:MM means its most recent
+    /// occurrence
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+    from: Option<Timestamp>,
+    /// Older form of --from that excludes the time itself
+    #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+    #[arg(hide = true, conflicts_with = "from")]
     after: Option<Timestamp>,
-    /// Only scheduled times up to this time [default: now, or the end of FILE]. If it is later than the
-    /// last row of FILE, missing rows at the end are reported
+    /// Check only runs scheduled up to and including this time. If it is later than the last row of FILE, the rows
+    /// missing at the end are reported [default: now, or the end of FILE]
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
     until: Option<Timestamp>,
-    /// Wait until all scheduled times up to now are decided, at most --timeout; exit code 7 on timeout
+    /// Wait until the leader has handled all scheduled times up to now, up to --timeout; exit code 7 on timeout
     #[arg(long, conflicts_with = "file")]
     wait: bool,
-    /// Ledger position and hash that you have stored (`cluster status` shows it). The ledger must contain
-    /// it; repeat it for several
+    /// Ledger position and hash that you saved earlier from `cluster status`, and that the ledger must contain
+    /// (repeatable)
     #[arg(long = "head", value_name = "INDEX.N:HASH", value_delimiter = ',')]
     heads: Vec<TrustedHead>,
     /// Check only the nodes at the given endpoints, instead of all nodes
     #[arg(long, conflicts_with = "file")]
     only: bool,
-    /// Old form of `--only --endpoint URL`.
+    /// Older form of `--only --endpoint URL`
     #[arg(long, value_name = "URL", conflicts_with_all = ["file", "only"], hide = true)]
     server: Option<String>,
     #[command(flatten)]
@@ -94,7 +99,10 @@ pub(super) async fn run(args: VerifyArgs, io: &mut Io<'_>) -> Result<(), CliErro
     if let Some(file) = &args.file {
         let report = verify_file(file, build_request(&args), io)?;
         print_one(io, format, &json!(report), word(Some(&report)), |io, _| {
-            print_report(io, &escape_control(&file.display().to_string()), &report)
+            match !io.wide && is_all_well(&report) {
+                true => print_summary(io, &report, 1),
+                false => print_report(io, &escape_control(&file.display().to_string()), &report),
+            }
         })?;
         return exit_status(&[Some(report)], args.wait);
     }
@@ -104,36 +112,68 @@ pub(super) async fn run(args: VerifyArgs, io: &mut Io<'_>) -> Result<(), CliErro
         None if args.only => (0..client.endpoints().len()).map(|index| client.with_endpoint(index)).collect(),
         None => each_node(&client).await?,
     };
-    let (mut bodies, mut reports) = (Vec::new(), Vec::new());
+    let mut checked = Vec::new();
     for node in nodes {
-        let at = node.endpoints()[0].to_string();
-        let (report, body) = match verify_node(&node, &args, &at, io).await {
+        let address = node.endpoints()[0].to_string();
+        let (report, body) = match verify_node(&node, &args, &address, io).await {
             Ok(body) => (Ok(read_as(&body)?), body),
             Err(error) if error.is_retryable() => {
-                (Err(error.to_string()), json!({ "address": at, "error": error.to_string() }))
+                (Err(error.to_string()), json!({ "address": address, "error": error.to_string() }))
             }
             Err(error) => return Err(error.into()),
         };
-        if !matches!(format, Format::Json | Format::Yaml) {
-            print_one(io, format, &body, word(report.as_ref().ok()), |io, _| match &report {
-                Ok(report) => print_report(io, &at, report),
-                Err(why) => {
-                    io.message(&format!(
-                        "{} {at}: {}",
-                        io.paint("1;31", "not verified:"),
-                        escape_control(why)
-                    ));
-                    Ok(())
-                }
-            })?;
-        }
-        reports.push(report.ok());
-        bodies.push(body);
+        checked.push(CheckedNode { address, report, body });
     }
-    if matches!(format, Format::Json | Format::Yaml) {
-        print_one(io, format, &bodies.into(), "", |_, _| Ok(()))?;
+    let reports: Vec<_> = checked.iter().map(|node| node.report.clone().ok()).collect();
+    match format {
+        Format::Json | Format::Yaml => {
+            print_one(io, format, &checked.into_iter().map(|node| node.body).collect(), "", |_, _| Ok(()))?;
+        }
+        Format::Table
+            if !io.wide && reports.iter().all(|report| report.as_ref().is_some_and(is_all_well)) =>
+        {
+            // The node that is furthest behind limits what holds for all of them.
+            if let Some(report) = reports.iter().flatten().min_by_key(|report| report.until) {
+                print_summary(io, report, reports.len())?;
+            }
+        }
+        _ => checked.iter().try_for_each(|node| print_node(io, format, node))?,
     }
     exit_status(&reports, args.wait)
+}
+
+/// The report of a node, or why it has given none.
+struct CheckedNode {
+    address: String,
+    report: Result<VerifyReport, String>,
+    body: Value,
+}
+
+fn print_node(io: &mut Io<'_>, format: Format, node: &CheckedNode) -> Result<(), CliError> {
+    let CheckedNode { address, report, body } = node;
+    print_one(io, format, body, word(report.as_ref().ok()), |io, _| match report {
+        Ok(report) => print_report(io, address, report),
+        Err(why) => {
+            io.message(&format!("{} {address}: {}", io.paint("1;31", "not verified:"), escape_control(why)));
+            Ok(())
+        }
+    })
+}
+
+/// Returns true if a report has neither violations nor reservations, so that one line can stand for it.
+fn is_all_well(report: &VerifyReport) -> bool {
+    report.clean
+        && report.chain.rows > 0
+        && report.unverified == 0
+        && report.up_to_date != Some(false)
+        && report.zones_differ.is_none()
+}
+
+fn print_summary(io: &mut Io<'_>, report: &VerifyReport, nodes: usize) -> Result<(), CliError> {
+    let until = report.until.map(|until| format!(", up to {}", io.short_time(until.0))).unwrap_or_default();
+    let nodes = if nodes > 1 { format!(" ({nodes} nodes)") } else { String::new() };
+    writeln!(io.out, "ok: every scheduled time is accounted for{until}{nodes}")?;
+    print_open_end(io, report)
 }
 
 /// Returns an error if any ledger has violations or is empty, then if a node did not respond, then if times
@@ -154,7 +194,8 @@ fn exit_status(reports: &[Option<VerifyReport>], waited: bool) -> Result<(), Cli
 
 fn build_request(args: &VerifyArgs) -> VerifyRequest {
     let namespaces = args.namespace.as_deref().into_iter().map(Into::into).collect();
-    let scope = Scope { namespaces, after: args.after, until: args.until, ..Scope::default() };
+    let after = time_args::exclusive_start(args.from, args.after);
+    let scope = Scope { namespaces, after, until: args.until, ..Scope::default() };
     VerifyRequest { scope, heads: args.heads.clone() }
 }
 
@@ -201,7 +242,7 @@ async fn verify_node(client: &Client, args: &VerifyArgs, at: &str, io: &mut Io<'
     let heads = args.heads.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let call = ApiRequest::get("/v1/verify")
         .query_if("namespace", args.namespace.as_ref())
-        .query_if("after", args.after.map(timestamp_text))
+        .query_if("after", time_args::exclusive_start(args.from, args.after).map(timestamp_text))
         .query_if("until", args.until.map(timestamp_text))
         .query_if("head", (!heads.is_empty()).then_some(heads))
         .query_if("wait", args.wait.then(|| args.connect.timeout.min(MAX_WAIT)))

@@ -36,12 +36,12 @@ use line::{Entry, FieldCount, Line, TimeFields};
 
 /// The difference between the mails of cron and Campanile.
 const MAIL: &str = "MAILTO gets the output of commands, and a mail if a job fails, recovers or does not start; \
-    the recipients of the cluster get nothing about these jobs";
+    the cluster's notification channels get no alerts for these jobs";
 /// The events that `MAILTO` gets, besides the output of commands.
 const EVENTS: [&str; 3] = ["failed", "recovered", "missing"];
 /// The effect of an empty `MAILTO`.
 const NO_MAIL: &str =
-    "MAILTO is empty: nobody gets the output, and the recipients of the cluster hear of failures";
+    "MAILTO is empty: nobody gets the output, and failures go to the cluster's notification channels";
 
 const POSIX_SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "ksh", "zsh"];
 
@@ -297,11 +297,10 @@ impl Reader<'_> {
             self.report(Severity::Warning, None, detail, hint);
         }
         if !addresses.is_empty() {
-            let hint =
-                "the nodes need a mail server in [smtp]; remove MAILTO to use the recipients of the cluster";
+            let hint = "the nodes need a mail server in [smtp]; remove MAILTO to use the cluster's notification channels";
             self.note_once(MAIL, hint);
         } else if users.is_empty() {
-            self.note_once(NO_MAIL, "for no messages at all, set `notify: {}` in the schedules");
+            self.note_once(NO_MAIL, "to disable all alerts, set `notify: {}` in the schedules");
         }
         self.notify = (!addresses.is_empty()).then(|| Notify {
             on: Some(EVENTS.map(str::to_owned).to_vec()),

@@ -33,11 +33,11 @@ pub(crate) struct Connect {
     /// Where the values come from. It must be first, because each field removes its value from the matches.
     #[command(flatten)]
     pub(crate) given: Given,
-    /// Context with the nodes and the credentials of a cluster [default: the current one]
+    /// Context that supplies the endpoints and credentials [default: the current context]
     #[arg(long, value_name = "NAME", env = "CAMPANILE_CONTEXT", global = true)]
     #[arg(value_parser = |text: &str| if text.is_empty() { Ok(String::new()) } else { segment(text) })]
     context: Option<String>,
-    /// Address of a node; repeat it or separate with commas to try several
+    /// API address of a node (repeatable, or comma-separated); the client fails over between them
     #[arg(
         long = "endpoint",
         value_name = "URL",
@@ -50,16 +50,16 @@ pub(crate) struct Connect {
     /// File with the bearer token
     #[arg(long, value_name = "FILE", env = "CAMPANILE_TOKEN_FILE", global = true)]
     pub(crate) token_file: Option<PathBuf>,
-    /// File with CA certificates to trust for https, in addition to those of the system
+    /// File with CA certificates to trust for HTTPS, in addition to the system's
     #[arg(long, value_name = "FILE", env = "CAMPANILE_CA_FILE", global = true)]
     pub(crate) ca_file: Option<PathBuf>,
     /// File with the client certificate, if the cluster requires one
     #[arg(long, value_name = "FILE", env = "CAMPANILE_CERT_FILE", global = true)]
     pub(crate) cert_file: Option<PathBuf>,
-    /// File with the key of the client certificate
+    /// File with the private key of the client certificate
     #[arg(long, value_name = "FILE", env = "CAMPANILE_KEY_FILE", global = true)]
     pub(crate) key_file: Option<PathBuf>,
-    /// Time limit for a request with its retries; with --wait, for the whole wait
+    /// Timeout of a request, including its retries; with --wait, of the whole wait
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = span, global = true)]
     pub(crate) timeout: Span,
 }
@@ -109,7 +109,7 @@ impl Args for Given {
 /// Flags that select the output format.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct Output {
-    /// Output format. A table fits the terminal, and wide has all of it
+    /// Output format. `table` fits the terminal, and `wide` adds all columns and details
     #[arg(short = 'o', long = "output", value_name = "FORMAT", default_value = "table", global = true)]
     #[arg(value_parser = PossibleValuesParser::new(FORMATS).map(|name| Format::from_str(&name, false).unwrap_or_default()))]
     pub(crate) format: Format,
@@ -124,10 +124,10 @@ pub(crate) fn is_wide(matches: &ArgMatches) -> bool {
     matches.try_get_raw("format").ok().flatten().is_some_and(|mut names| names.any(|name| name == WIDE))
 }
 
-/// The flag of reads that also work without a majority.
+/// The flag of reads that also work without a quorum.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(crate) struct Stale {
-    /// Read what one node has, also without a majority; it can be out of date
+    /// Read from a single node, which works without a quorum but can be out of date
     #[arg(long)]
     stale: bool,
 }
@@ -142,7 +142,7 @@ impl Stale {
 /// Arguments of `campanile demo`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct DemoArgs {
-    /// First port of the nodes [default: free ports]
+    /// First of six consecutive ports for the nodes [default: free ports]
     #[arg(long, value_name = "PORT")]
     pub port: Option<u16>,
     /// Import this crontab instead of the sample schedules

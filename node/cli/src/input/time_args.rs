@@ -39,6 +39,11 @@ pub(crate) fn past_time(text: &str) -> Result<Timestamp, String> {
     parse_with_clock(text, Nearest::Past)
 }
 
+/// Returns the exclusive start of a range, as the API expects it. `--from` includes its time; the older `--after` does not.
+pub(crate) fn exclusive_start(from: Option<Timestamp>, after: Option<Timestamp>) -> Option<Timestamp> {
+    from.map(|from| from - Span::from_millis(1)).or(after)
+}
+
 /// A valid time whose day depends on other arguments if it has no date.
 #[derive(Debug, Clone)]
 pub(crate) struct TimeText {

@@ -24,7 +24,7 @@ pub enum ExitStatus {
     Conflict = 4,
     /// Not authenticated or not allowed.
     Auth = 5,
-    /// No node is reachable, or no majority of the nodes is.
+    /// No node is reachable, or the cluster has no quorum.
     Unreachable = 6,
     /// No response in time. The change may have been made.
     TimedOut = 7,
@@ -179,14 +179,18 @@ fn hint_for(code: &str) -> &'static str {
         "unauthenticated" => {
             "set a token with --token-file or CAMPANILE_TOKEN_FILE, or run `campanile login`"
         }
-        "already_exists" => "`campanile schedule put` replaces a schedule",
-        "version_conflict" => "it was changed in the meantime: get it again, then put it with the new ETag",
+        "already_exists" => {
+            "`campanile schedule edit` changes a schedule, and `campanile schedule apply` replaces it"
+        }
+        "version_conflict" => {
+            "it was changed in the meantime: try again, with the new ETag if you use --if-match"
+        }
         "unknown_outcome" => HINT_UNKNOWN,
         "watch_expired" => {
             "retention has deleted these rows: without --after, the output starts with the oldest row"
         }
         "no_quorum" => {
-            "a majority of the nodes must be up: `campanile cluster status`. Until then, \
+            "a quorum (more than half of the nodes) must be up: see `campanile cluster status`. Until then, \
              `campanile schedule ls --stale` and `campanile firing ls --stale` read from one node"
         }
         "overlap" => "to run it anyway, add --overlap allow",

@@ -20,6 +20,8 @@ pub struct Io<'a> {
     pub terminal: bool,
     /// The width that help, tables and messages must fit. `None` for a pipe, and with `-o wide`.
     pub columns: Option<usize>,
+    /// True with `-o wide`, which adds internal details such as uids and log indexes.
+    pub wide: bool,
     /// True if `err` supports colours and `NO_COLOR` is not set.
     pub color: bool,
     /// The wall clock at the start of the command, or after its last wait.
@@ -42,6 +44,7 @@ impl Io<'_> {
             input: &mut io::stdin().lock(),
             terminal,
             columns: terminal.then(terminal_columns).flatten(),
+            wide: false,
             color,
             now: Clock::system().now(),
             zone: terminal_zone(),

@@ -147,6 +147,7 @@ mod tests {
             input: &mut std::io::empty(),
             terminal: false,
             columns: None,
+            wide: false,
             color: false,
             now: parse_timestamp("2026-12-01T08:00:00Z").expect("a time"),
             zone: "Europe/Berlin".into(),

@@ -23,7 +23,7 @@ pub(crate) enum Format {
     Table,
     /// A single JSON document
     Json,
-    /// YAML; `schedule put` accepts what `schedule get` prints
+    /// YAML; `schedule apply` accepts what `schedule get` prints
     Yaml,
     /// One JSON value per line
     Jsonl,

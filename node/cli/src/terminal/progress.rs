@@ -34,7 +34,7 @@ pub(crate) async fn with_status_line<T>(
 /// have no `--stale`, so the line names a command that has it.
 pub(crate) fn slow_read(seconds: u64) -> Option<String> {
     (seconds >= SLOW_READ)
-        .then(|| format!("no response for {seconds} s; without a majority, use `schedule ls --stale`"))
+        .then(|| format!("no response for {seconds} s; without a quorum, use `schedule ls --stale`"))
 }
 
 /// A progress bar that redraws itself in place.

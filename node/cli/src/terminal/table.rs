@@ -34,17 +34,25 @@ pub(crate) struct Column<T> {
     title: &'static str,
     format: fn(&T) -> String,
     fit: Fit,
+    /// Returns true for a row that makes a minor column worth its space.
+    is_notable: fn(&T) -> bool,
 }
 
 impl<T> Column<T> {
     /// Returns a column that is always shown whole.
     pub(crate) const fn new(title: &'static str, format: fn(&T) -> String) -> Self {
-        Self { title, format, fit: Fit { rank: None, is_prose: false } }
+        Self { title, format, fit: Fit { rank: None, is_prose: false }, is_notable: |_| false }
     }
 
     /// Lets a narrow terminal leave the column out. The lowest rank goes first.
     pub(crate) const fn minor(mut self, rank: u8) -> Self {
         self.fit.rank = Some(rank);
+        self
+    }
+
+    /// Keeps a minor column if `is_notable` is true for a row of the first page.
+    pub(crate) const fn keep_if(mut self, is_notable: fn(&T) -> bool) -> Self {
+        self.is_notable = is_notable;
         self
     }
 
@@ -186,7 +194,7 @@ impl<T: DeserializeOwned> TablePrinter<T> {
             table.add_row(cells);
         }
         if let Some(available) = io.columns {
-            self.fit(&mut table, available);
+            self.fit(&mut table, items, available);
         }
         self.printed += items.len();
         write_table(io, &table)?;
@@ -194,11 +202,15 @@ impl<T: DeserializeOwned> TablePrinter<T> {
     }
 
     /// Fits a page into `available` characters by dropping first the time zone in the header, then minor columns.
-    fn fit(&mut self, table: &mut Table, available: usize) {
+    fn fit(&mut self, table: &mut Table, items: &[T], available: usize) {
         let columns = self.kind.columns;
+        let fit = |column: &Column<T>| match items.iter().any(column.is_notable) {
+            true => Fit { rank: None, ..column.fit },
+            false => column.fit,
+        };
         let measure = |table: &Table| -> Vec<(Fit, usize)> {
             let widths = table.column_max_content_widths().into_iter().map(usize::from);
-            columns.iter().map(|column| column.fit).zip(widths).collect()
+            columns.iter().map(fit).zip(widths).collect()
         };
         if self.printed == 0 {
             if measure(table).iter().map(|(_, width)| width + GAP).sum::<usize>() > available + GAP {

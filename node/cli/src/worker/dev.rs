@@ -7,7 +7,7 @@ use std::time::Duration;
 use campanile_api::command::DEFAULT_QUEUE;
 use campanile_client::worker::Options;
 use campanile_client::{ApiRequest, Client};
-use campanile_server::telemetry::{Log, LogFormat};
+use campanile_server::telemetry::Log;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -36,12 +36,12 @@ pub struct DevWorker {
 
 impl DevWorker {
     /// Starts a thread that waits until the node is ready, and then runs commands. A signal that stops the node
-    /// also stops the commands.
-    pub fn start(client: Client) -> io::Result<Self> {
+    /// also stops the commands. Their supervisors log as `log` says.
+    pub fn start(client: Client, log: Log) -> io::Result<Self> {
         let node_ended = CancellationToken::new();
         let ended = node_ended.clone();
         let thread = thread::Builder::new().name("worker".into()).spawn(move || {
-            if let Err(error) = run(client, &ended) {
+            if let Err(error) = run(client, log, &ended) {
                 Io::with_process(|io| error.print(io));
             }
         })?;
@@ -56,14 +56,14 @@ impl DevWorker {
     }
 }
 
-fn run(client: Client, node_ended: &CancellationToken) -> Result<(), CliError> {
+fn run(client: Client, log: Log, node_ended: &CancellationToken) -> Result<(), CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let done = runtime.block_on(run_commands(client, node_ended));
+    let done = runtime.block_on(run_commands(client, log, node_ended));
     runtime.shutdown_timeout(LAST_OUTPUT);
     done
 }
 
-async fn run_commands(client: Client, node_ended: &CancellationToken) -> Result<(), CliError> {
+async fn run_commands(client: Client, log: Log, node_ended: &CancellationToken) -> Result<(), CliError> {
     tokio::select! {
         biased;
         () = node_ended.cancelled() => return Ok(()),
@@ -79,7 +79,7 @@ async fn run_commands(client: Client, node_ended: &CancellationToken) -> Result<
         prints: true,
         archive: None,
         spool: None,
-        log: Log { level: "info".into(), format: LogFormat::Text },
+        log,
         ends_with_worker: true,
     };
     let plan = Plan {

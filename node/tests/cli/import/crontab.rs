@@ -207,7 +207,7 @@ fn variables_that_do_not_work_as_in_cron_are_reported() {
     assert_eq!(
         notes(&import, Severity::Info),
         [
-            "2 MAILTO is empty: nobody gets the output, and the recipients of the cluster hear of failures",
+            "2 MAILTO is empty: nobody gets the output, and failures go to the cluster's notification channels",
             "7 TZ applies to the commands, not to their times",
         ]
     );
@@ -394,7 +394,7 @@ fn mailto_receives_output_and_failures_and_an_empty_one_keeps_the_recipients_of_
         |email: Value| json!({ "on": ["failed", "recovered", "missing", "output"], "email": email });
     let both = json!(["ops@example.com", "dba@example.com"]);
     assert_eq!(notify, [Value::Null, notifying(both), notifying(json!(["a@example.com"])), Value::Null]);
-    for note in ["the recipients of the cluster get nothing", "nobody gets the output"] {
+    for note in ["the cluster's notification channels get no alerts", "nobody gets the output"] {
         assert_eq!(ran.err.matches(note).count(), 1, "{}", ran.err);
     }
 }

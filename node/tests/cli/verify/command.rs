@@ -16,8 +16,11 @@ pub(crate) fn run(bytes: &[u8], args: &[&str]) -> crate::cli_support::CommandOut
 }
 
 #[test]
-fn a_correct_export_exits_with_code_0_and_prints_its_number_of_rows() {
-    let ran = run(&export(&SampleLedger::get().rows), &[]);
+fn a_correct_export_exits_with_code_0_and_prints_one_line_or_all_counts() {
+    let short = run(&export(&SampleLedger::get().rows), &[]);
+    assert_eq!((short.exit, short.out.lines().count()), (ExitStatus::Done, 1), "{short:?}");
+    assert!(short.out.starts_with("ok: every scheduled time is accounted for, up to "), "{}", short.out);
+    let ran = run(&export(&SampleLedger::get().rows), &["-o", "wide"]);
     assert_eq!(ran.exit, ExitStatus::Done, "{}{}", ran.out, ran.err);
     assert!(ran.out.contains("every scheduled time is accounted for"), "{}", ran.out);
     assert!(ran.out.contains("overlap="), "{}", ran.out);
@@ -98,6 +101,8 @@ fn every_node_is_verified_and_an_unreachable_one_is_reported() {
     let head = head(SampleLedger::get().rows.last().unwrap()).to_string();
     cli(&["verify", "--only", "--endpoint", &url, "--head", &head]);
     assert_eq!(node.lines().last().unwrap(), &format!("GET /v1/verify?head={}", head.replace(':', "%3A")));
+    let both = cli(&["verify", "--only", "--endpoint", &format!("{url},{url}")]).out;
+    assert!(both.ends_with(" (2 nodes)\n") && both.lines().count() == 1 && both.len() <= 81, "{both}");
     let two = cli(&["verify", "--only", "--endpoint", &format!("{url},{}", dead_url())]);
     assert_eq!(two.exit, ExitStatus::Unreachable, "each endpoint is verified: {}{}", two.out, two.err);
 }

@@ -82,7 +82,7 @@ fn a_trusted_head_before_the_first_row_is_reported_as_too_old() {
 fn the_head_option_accepts_the_format_of_cluster_status() {
     let rows = &SampleLedger::get().rows;
     let [newest, older, _] = heads().map(|head| head.to_string());
-    let whole = run(&export(rows), &["--head", &newest, "--head", &older]);
+    let whole = run(&export(rows), &["--head", &newest, "--head", &older, "-o", "wide"]);
     assert_eq!(whole.exit, ExitStatus::Done, "{}{}", whole.out, whole.err);
     assert!(whole.out.contains("given heads found: 2"), "{}", whole.out);
     let cut = run(&export(&rows[..rows.len() - 3]), &["--head", &newest, "-o", "json"]);

@@ -15,7 +15,7 @@ use clap::Args;
 use super::stored::{self, Stored, refuse};
 use super::worker_options::WorkerOptions;
 use super::{SharedArgs, earlier_names, secrets};
-use crate::commands::schedule::create::quote;
+use crate::commands::schedule::flags::quote;
 use crate::connection::response::Summary;
 use crate::connection::{connect, with_context};
 use crate::importers::crontab::{CrontabOptions, read_machine};
@@ -33,8 +33,8 @@ line is converted as by `campanile import crontab`. Its schedule has a name such
 label cron-machine=web-1.
 
 The first --apply creates the schedules paused, because cron still runs their commands. It prints the commands
-that start a worker and switch from cron, and those of the way back. A later --apply updates the schedules, and
-deletes those whose line is gone.";
+that start a worker and switch from cron, and those to roll back. A later --apply updates the schedules, and
+deletes those whose crontab line was removed.";
 
 /// The label with the name of the machine.
 const NAME_LABEL: &str = "cron-machine";
@@ -48,18 +48,18 @@ const MAX_NAME: usize = 64;
 #[command(mut_arg("namespace", |arg| arg.help("Namespace of the schedules [default: `default`]")))]
 #[command(mut_arg("tz", |arg| arg.help("Time zone of lines without CRON_TZ [default: that of the machine]")))]
 pub(super) struct ImportMachineArgs {
-    /// Name of the machine, which starts the name of each schedule [default: the host name]
+    /// Name of the machine, used as the prefix of each schedule name [default: the host name]
     #[arg(long, value_name = "NAME", value_parser = machine_name)]
     name: Option<String>,
     /// Queue of the worker that runs the commands [default: the name of the machine]
     #[arg(long, value_name = "QUEUE", value_parser = args::segment)]
     queue: Option<String>,
-    /// Directory with the files of the machine, such as a mounted disk or a copy [default: /]
+    /// Root directory of the machine, such as a mounted disk or a copy [default: /]
     #[arg(long, value_name = "DIR")]
     root: Option<PathBuf>,
     #[command(flatten)]
     shared: SharedArgs,
-    /// Delete the schedules of lines that are gone, even if they are more than 10 % of those of the machine
+    /// Delete the schedules of removed crontab lines, even if that is more than 10 % of the machine's schedules
     #[arg(short, long, requires = "apply")]
     yes: bool,
 }
@@ -340,7 +340,7 @@ impl Steps<'_> {
 3. Switch cron off and the schedules on, early in a minute. Keep the crontabs.{left}
   sudo systemctl disable --now {cron}
   {activate}
-The way back:
+To roll back:
   {pause}
   sudo systemctl enable --now {cron}
   sudo systemctl disable --now campanile-cron@{queue}

@@ -13,7 +13,7 @@ use clap::Args;
 use super::stored::format_version;
 use super::worker_options::WorkerOptions;
 use super::{ImportFrom, Source, unreadable};
-use crate::commands::schedule::create::quote;
+use crate::commands::schedule::flags::quote;
 use crate::connection::connect;
 use crate::importers::systemd::files::{Location, UnitFile, Units, split};
 use crate::importers::systemd::name::Owner;
@@ -44,10 +44,10 @@ pub(super) struct ImportSystemdArgs {
     /// Queue of the workers that run the commands
     #[arg(long, value_name = "QUEUE", default_value = DEFAULT_QUEUE, value_parser = args::segment)]
     queue: String,
-    /// Instance of the timers that are templates, besides those that are enabled; repeat it for several
+    /// Instance name for template timers, in addition to the enabled instances (repeatable)
     #[arg(long, value_name = "NAME")]
     instance: Vec<String>,
-    /// Read the units as those of `systemctl --user` of this user [default: their directory tells]
+    /// Treat the units as user units (`systemctl --user`) of this user [default: derived from their directory]
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
 }

@@ -28,11 +28,11 @@ use crate::terminal::progress::with_status_line;
 /// Arguments that select a set of schedules.
 #[derive(Debug, Args)]
 pub(crate) struct ApplyArgs {
-    /// File, or directory of .yaml, .yml, .json and .jsonl files, read in order of their names; `-` reads
-    /// standard input; repeat it for several
+    /// File, or directory whose .yaml, .yml, .json and .jsonl files are read in name order; `-` reads standard input
+    /// (repeatable)
     #[arg(short, long = "file", value_name = "FILE|DIR", required = true)]
     pub(super) files: Vec<PathBuf>,
-    /// Delete schedules that have the label and are not in the files
+    /// Delete schedules that have the label of --label but are not in the files
     #[arg(long, requires = "label")]
     prune: bool,
     /// Label to prune by; every schedule in the files must have it

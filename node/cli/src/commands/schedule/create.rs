@@ -1,285 +1,49 @@
 //! `campanile schedule create`: creates a schedule from flags.
 
-use campanile_api::action::Action;
-use campanile_api::backup::Backup;
-use campanile_api::command::{Command, DEFAULT_QUEUE};
-use campanile_api::definition::ScheduleDefinition;
-use campanile_api::exclusion::Exclusion;
-use campanile_api::payload::Payload;
-use campanile_api::ping::Ping;
-use campanile_api::policy::{AnyCode, CatchUpFields, RetryFields, RetryOnCodes};
-use campanile_api::size::ByteSize;
-use campanile_api::spec::Spec;
-use campanile_api::target::{QueueTarget, Target};
-use campanile_api::time::DurationText;
-use campanile_api::webhook::Webhook;
+use campanile_api::spec::CronFields;
 use campanile_client::draft::NewSchedule;
 use campanile_client::{ApiRequest, Client, Error, Precondition};
-use campanile_core::definition::{DeliverTo, Overlap, ScheduleName};
+use campanile_core::definition::ScheduleName;
 use campanile_core::time::{Span, Timestamp};
 use clap::{ArgGroup, Args};
-use serde_json::json;
+use serde_json::Value;
 
-use crate::connection::response::{Summary, typed};
-use crate::input::args::{Connect, name, pair, segment, span};
-use crate::input::files::payload;
-use crate::input::time_args::timestamp;
+use super::flags::{self, DefinitionFlags};
+use crate::connection::response::{Summary, list_in, read_as};
+use crate::input::args::{name, span};
 use crate::terminal::error::{CliError, ExitStatus};
+use crate::terminal::format::shown;
 use crate::terminal::io::Io;
+use crate::terminal::local_time::{DAY, UTC, wall_clock};
 use crate::terminal::ordered;
-use crate::terminal::print::{Format, print_one, print_typed, print_warnings};
+use crate::terminal::print::{Format, print_one, print_warnings};
 
-const HELP: &str = "A worker (`campanile worker`) must be running to run commands.";
+const HELP: &str = "Commands run on workers, so start at least one with `campanile worker`.";
+
+/// Flags of which at least one says when the job runs.
+const TIMES: [&str; 5] = ["cron", "every", "at", "manual", "after"];
+/// Flags of which at least one says what runs.
+const TARGETS: [&str; 6] = ["command", "words", "url", "queue", "ping", "backup_to"];
 
 /// Arguments of `campanile schedule create`.
 #[derive(Debug, Args)]
-#[command(after_help = HELP)]
-#[command(group = ArgGroup::new("when").required(true).multiple(true).args(["cron", "every", "at", "manual", "after"]))]
-#[command(group = ArgGroup::new("patterns").multiple(true).args(["cron", "period"]))]
+#[command(override_usage = "campanile schedule create <NAME> <--cron|--every|--at|--manual|--after> \
+    <--command|--url|--queue|--ping|--backup-to|-- CMD...> [OPTIONS]")]
+#[command(after_help = HELP, mut_arg("tz", |arg| arg.default_value(UTC)))]
+#[command(group = ArgGroup::new("when").required(true).multiple(true).args(TIMES))]
+#[command(group = ArgGroup::new("where").required(true).multiple(true).args(TARGETS))]
 pub(crate) struct CreateArgs {
     /// Name of the schedule
     #[arg(value_name = "NAME", value_parser = name)]
-    pub(super) name: ScheduleName,
-    /// Time limit for this request; the job has --attempt-timeout [default: 30s]
+    name: ScheduleName,
+    /// Timeout of the API request; to limit the job, use --attempt-timeout [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = span, display_order = 100)]
-    request_timeout: Option<Span>,
-    /// Cron pattern with five fields, or six with seconds first; repeat it for several
-    #[arg(long, value_name = "PATTERN")]
-    cron: Vec<String>,
-    /// Time zone of the patterns, such as Europe/Berlin
-    #[arg(long, value_name = "ZONE", default_value = "UTC", requires = "patterns")]
-    tz: String,
-    /// Interval between runs, aligned to the Unix epoch
-    #[arg(long, value_name = "DURATION", value_parser = span)]
-    every: Vec<Span>,
-    /// A single time, such as '2026-12-24 18:00' or +2h
-    #[arg(long, value_name = "TIME", value_parser = timestamp)]
-    at: Vec<Timestamp>,
-    /// Run only when triggered, by timers, or after another schedule
-    #[arg(long, conflicts_with_all = ["cron", "every", "at"])]
-    manual: bool,
-    /// Run once a day, when these schedules have all succeeded
-    #[arg(long, value_name = "SCHEDULES", value_delimiter = ',', conflicts_with_all = ["cron", "every", "at", "manual"])]
-    after: Vec<String>,
-    /// Period of --after in place of the day: a duration, or a cron pattern for its start
-    #[arg(long, value_name = "DURATION|PATTERN", requires = "after")]
-    period: Option<String>,
-    /// Wait for the first success of each schedule of --after in the period, or for its last time [default: first]
-    #[arg(long, value_name = "WHICH", value_parser = ["first", "last"], requires = "after")]
-    wait_for: Option<String>,
-    /// Calendar on whose days the schedule does not run; repeat it for several
-    #[arg(long, value_name = "CALENDAR", value_parser = segment)]
-    exclude_calendar: Vec<String>,
-    /// Do not run on Saturdays and Sundays
-    #[arg(long)]
-    exclude_weekends: bool,
-    /// What happens to an excluded time [default: drop]
-    #[arg(long, value_name = "RULE", value_parser = ["drop", "next_day", "previous_day"])]
-    if_excluded: Option<String>,
-    /// Payload of each firing: JSON, or @FILE. Commands get it on standard input
-    #[arg(long, value_name = "JSON")]
-    pub(super) payload: Option<String>,
-    /// Label of the schedule; repeat it for several
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = pair)]
-    pub(super) label: Vec<(String, String)>,
-    /// Description of the schedule
-    #[arg(long, value_name = "TEXT")]
-    description: Option<String>,
-    /// Create the schedule paused; `schedule resume` starts it
-    #[arg(long)]
-    paused: bool,
-    /// What happens after the last scheduled time. A schedule is not deleted while it has a dead letter [default: keep]
-    #[arg(long, value_name = "CHOICE", value_parser = ["keep", "delete"])]
-    after_completion: Option<String>,
-    /// Print the definition instead of sending it
-    #[arg(long)]
+    pub(super) request_timeout: Option<Span>,
+    /// Print the definition as YAML instead of creating the schedule
+    #[arg(long, display_order = 100)]
     print: bool,
-    #[command(flatten, next_help_heading = "What to run")]
-    target: TargetArgs,
-    #[command(flatten, next_help_heading = "Failures, delays and overlaps")]
-    policy: PolicyArgs,
-}
-
-/// Flags of which at least one is required.
-const TARGETS: [&str; 6] = ["command", "words", "url", "queue", "ping", "backup_to"];
-/// Flags that have no effect on a ping or a backup.
-const NO_JOB: [&str; 11] = [
-    "command",
-    "words",
-    "url",
-    "queue",
-    "handler",
-    "priority",
-    "worker_label",
-    "every_worker",
-    "method",
-    "header",
-    "content_type",
-];
-/// Flags that have no effect on a webhook.
-const NO_WEBHOOK: [&str; 3] = ["command", "words", "queue"];
-
-/// Flags that set the target of a schedule.
-#[derive(Debug, Args)]
-#[command(group = ArgGroup::new("where").required(true).multiple(true).args(TARGETS))]
-#[command(group = ArgGroup::new("program").args(["command", "words"]))]
-#[command(group = ArgGroup::new("timed").multiple(true).args(["command", "words", "url", "backup_to"]))]
-struct TargetArgs {
-    /// Command line that a worker runs in a shell
-    #[arg(long, value_name = "LINE")]
-    command: Option<String>,
-    /// Command that a worker runs without a shell
-    #[arg(last = true, value_name = "CMD")]
-    words: Vec<String>,
-    /// URL of the webhook to call
-    #[arg(long, value_name = "URL", conflicts_with_all = NO_WEBHOOK)]
-    url: Option<String>,
-    /// Queue of the workers that run the command [default: `default`]. Without a command, the workers of the
-    /// queue decide what to run
-    #[arg(long, value_name = "QUEUE", value_parser = segment)]
-    queue: Option<String>,
-    /// Run nothing, and expect a request at the URL of `schedule ping-url` within this time, such as 15m
-    #[arg(long, value_name = "GRACE", value_parser = span, conflicts_with_all = NO_JOB, conflicts_with = "backup_to")]
-    ping: Option<Span>,
-    /// Write a backup of the cluster to this directory of a node, or to s3://bucket/prefix
-    #[arg(long, value_name = "PLACE", conflicts_with_all = NO_JOB)]
-    backup_to: Option<String>,
-    /// Number of backups that stay [default: 7]
-    #[arg(long, value_name = "N", requires = "backup_to")]
-    keep: Option<u32>,
-    /// Function of the queue's workers that runs the firings [default: the name of the schedule selects it]
-    #[arg(long, value_name = "NAME", value_parser = segment, conflicts_with_all = ["command", "words", "url"])]
-    handler: Option<String>,
-    /// Priority in the queue, -100 to 100; higher priorities are leased first
-    #[arg(long, value_name = "N", conflicts_with = "url", allow_hyphen_values = true)]
-    priority: Option<i8>,
-    /// Label that a worker must have, such as gpu=yes; repeat it for several
-    #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with = "url")]
-    worker_label: Vec<(String, String)>,
-    /// Run on each worker of the queue, instead of one of them
-    #[arg(long, conflicts_with = "url")]
-    every_worker: bool,
-    /// User that runs the command; the worker must allow it [default: the user of the worker]
-    #[arg(long, value_name = "NAME", requires = "program")]
-    user: Option<String>,
-    /// Directory in which the command runs [default: home directory of --user, or directory of the worker]
-    #[arg(long, value_name = "DIR", requires = "program")]
-    working_dir: Option<String>,
-    /// Environment variable of the command; repeat it for several
-    #[arg(long, value_name = "NAME=VALUE", value_parser = pair, requires = "program")]
-    env: Vec<(String, String)>,
-    /// Environment variable that gets the value of a secret; repeat it for several
-    #[arg(long, value_name = "NAME=SECRET", value_parser = pair, requires = "program")]
-    secret_env: Vec<(String, String)>,
-    /// File on the machine of the worker with further variables, read as by systemd; `-` before it makes it
-    /// optional; repeat it for several
-    #[arg(long, value_name = "PATH", requires = "program", allow_hyphen_values = true)]
-    env_file: Vec<String>,
-    /// Standard input of the command [default: the payload]
-    #[arg(long, value_name = "TEXT", requires = "program")]
-    stdin: Option<String>,
-    /// Time limit for one attempt [default: 30s for webhooks, 15m for backups, none for commands]
-    #[arg(long, value_name = "DURATION", value_parser = span, requires = "timed")]
-    attempt_timeout: Option<Span>,
-    /// Memory limit for all processes of an attempt together, such as 512MiB [default: no limit]
-    #[arg(long, value_name = "SIZE", requires = "program")]
-    max_memory: Option<ByteSize>,
-    /// Limit for the processor time of all processes of an attempt together [default: no limit]
-    #[arg(long, value_name = "DURATION", value_parser = span, requires = "program")]
-    max_cpu_time: Option<Span>,
-    /// Exit codes that count as a success besides 0, such as 1,24
-    #[arg(long, value_name = "CODES", value_delimiter = ',', requires = "program")]
-    success_codes: Vec<u8>,
-    /// HTTP method of the webhook [default: POST]
-    #[arg(long, value_name = "METHOD", conflicts_with_all = NO_WEBHOOK)]
-    method: Option<String>,
-    /// HTTP header of the webhook, as `name: value`
-    #[arg(long, value_name = "HEADER", value_parser = header, conflicts_with_all = NO_WEBHOOK)]
-    header: Vec<(String, String)>,
-    /// HTTP header that gets the value of a secret; repeat it for several
-    #[arg(long, value_name = "NAME=SECRET", value_parser = pair, requires = "url")]
-    secret_header: Vec<(String, String)>,
-    /// Media type of the body of the webhook; a payload that is a JSON string is then sent without its quotes
-    #[arg(long, value_name = "TYPE", conflicts_with_all = NO_WEBHOOK)]
-    content_type: Option<String>,
-}
-
-/// Flags that set the policies of a schedule.
-#[derive(Debug, Args)]
-struct PolicyArgs {
-    /// With at_most_once, a firing never starts again, not after a failure and not if its worker is lost
-    /// [default: at_least_once]
-    #[arg(long, value_name = "MODE", value_parser = ["at_least_once", "at_most_once"])]
-    delivery: Option<String>,
-    /// Maximum number of attempts. It also retries every failure of a command, unless --retry-on is set
-    /// [default: 5]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
-    retry: Option<u32>,
-    /// Exit codes after which a command is retried: `any`, or a list such as 1,75 [default: 75, or any with
-    /// --retry]
-    #[arg(long, value_name = "any|CODES", value_parser = retry_on, conflicts_with = "url")]
-    retry_on: Option<RetryOnCodes>,
-    /// Time after which an unfinished firing ends, with its waits and retries: a duration or `unlimited`
-    #[arg(long, value_name = "DURATION", value_parser = deadline)]
-    deadline: Option<String>,
-    /// Missed times to run after an outage, however old they are [default: all of the last minute]
-    #[arg(long, value_name = "MODE", value_parser = ["all", "latest", "none"])]
-    catch_up: Option<String>,
-    /// Maximum random delay of each firing: a duration or `auto`
-    #[arg(long, value_name = "DURATION", value_parser = jitter)]
-    jitter: Option<String>,
-    /// What to do if the previous firing is still running
-    #[arg(long, value_name = "MODE", value_parser = Overlap::NAMES)]
-    overlap: Option<String>,
-    /// Schedules with the same key count as one for --overlap
-    #[arg(long, value_name = "KEY")]
-    concurrency_key: Option<String>,
-    /// Schedule to trigger, or URL to call, after a firing has failed; repeat it for several
-    #[arg(long, value_name = "SCHEDULE|URL")]
-    on_failure: Vec<String>,
-    /// Schedule to trigger, or URL to call, after a firing has succeeded; repeat it for several
-    #[arg(long, value_name = "SCHEDULE|URL")]
-    on_success: Vec<String>,
-    /// Report an attempt that takes longer, without stopping it
-    #[arg(long, value_name = "DURATION", value_parser = span)]
-    expect_duration: Option<Span>,
-}
-
-/// Parses `name: value`.
-fn header(text: &str) -> Result<(String, String), String> {
-    match text.split_once(':') {
-        Some((name, value)) if !name.trim().is_empty() => {
-            Ok((name.trim().to_owned(), value.trim().to_owned()))
-        }
-        _ => Err("use a header such as 'x-env: prod'".to_owned()),
-    }
-}
-
-/// Parses `any`, or exit codes with commas between them.
-fn retry_on(text: &str) -> Result<RetryOnCodes, String> {
-    if text == "any" {
-        return Ok(RetryOnCodes::Any(AnyCode::Any));
-    }
-    let codes: Option<Vec<u8>> =
-        text.split(',').map(|code| code.trim().parse::<u8>().ok().filter(|code| *code > 0)).collect();
-    let codes = codes.map(RetryOnCodes::Codes);
-    codes.ok_or_else(|| "use `any`, or exit codes between 1 and 255 such as 1,75".to_owned())
-}
-
-fn deadline(text: &str) -> Result<String, String> {
-    span_or("unlimited", text)
-}
-
-fn jitter(text: &str) -> Result<String, String> {
-    span_or("auto", text)
-}
-
-/// Parses a duration or the given word.
-fn span_or(word: &str, text: &str) -> Result<String, String> {
-    if text == word {
-        return Ok(text.to_owned());
-    }
-    span(text).map(|span| span.to_string()).map_err(|hint| format!("{hint}, or `{word}`"))
+    #[command(flatten)]
+    pub(super) flags: DefinitionFlags,
 }
 
 pub(super) async fn run(
@@ -288,21 +52,48 @@ pub(super) async fn run(
     format: Format,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
-    let draft = draft(args, io)?;
+    let draft = NewSchedule { name: args.name.clone(), definition: flags::definition(&args.flags, io)? };
     if args.print {
         return print(io, format, &draft);
     }
     let request = ApiRequest::put(draft.path(), draft.to_json()).precondition(Precondition::Absent);
     let response = client.send(&request).await.map_err(|error| explain_conflict(&args.name, error))?;
-    print_typed(io, format, &response.body, args.name.as_str(), |io, schedule: Summary| {
-        writeln!(io.out, "created {}", args.name)?;
-        if let Some(next) = schedule.status.next.first() {
+    print_stored(io, format, &response.body, "created", &args.name)
+}
+
+/// Prints what was `done` to a schedule, when it runs, and its warnings.
+pub(super) fn print_stored(
+    io: &mut Io<'_>,
+    format: Format,
+    body: &Value,
+    done: &str,
+    name: &ScheduleName,
+) -> Result<(), CliError> {
+    print_one(io, format, body, name.as_str(), |io, body| {
+        let Summary { status, .. }: Summary = read_as(body)?;
+        writeln!(io.out, "{done} {name}")?;
+        let next: Vec<Timestamp> = status.next.iter().map(|at| at.0).collect();
+        let local = in_local_time(list_in(body, "specs"), &next, &io.zone);
+        io.message(&format!("{}{}", shown(&status.text), local.unwrap_or_default()));
+        if let Some(next) = status.next.first() {
             io.message(&format!("next run {next}"));
         }
         Ok(())
     })?;
-    print_warnings(io, args.name.as_str(), &typed::<Summary>(response.body)?.into_warnings());
+    print_warnings(io, name.as_str(), &read_as::<Summary>(body)?.into_warnings());
     Ok(())
+}
+
+/// Returns a text such as ` (12:00 your time)` if the clocks of a cron expression and of the user differ.
+fn in_local_time(specs: &[Value], next: &[Timestamp], own_zone: &str) -> Option<String> {
+    let first = *next.first()?;
+    let own = wall_clock(first, own_zone)?;
+    let mut zones = specs.iter().filter_map(|spec| read_as::<CronFields>(spec).ok()?.time_zone);
+    let zone = zones.find(|zone| wall_clock(first, zone) != Some(own))?;
+    let time_of_day = |at: Timestamp| wall_clock(at, &zone).map(|wall| wall.rem_euclid(DAY));
+    let which = if next.iter().all(|at| time_of_day(*at) == time_of_day(first)) { "" } else { "next at " };
+    let minutes = own.rem_euclid(DAY) / 60_000;
+    Some(format!(" ({which}{:02}:{:02} your time)", minutes / 60, minutes % 60))
 }
 
 fn explain_conflict(name: &ScheduleName, error: Error) -> CliError {
@@ -310,167 +101,18 @@ fn explain_conflict(name: &ScheduleName, error: Error) -> CliError {
         Error::Problem(problem) if problem.code == "already_exists" => CliError::Input {
             exit: ExitStatus::Conflict,
             detail: format!("{name} already exists"),
-            hint: "`campanile schedule put -f FILE` replaces it".into(),
+            hint: format!("`campanile schedule edit {name}` changes it, and takes the same flags"),
         },
         other => other.into(),
     }
 }
 
 fn print(io: &mut Io<'_>, format: Format, draft: &NewSchedule) -> Result<(), CliError> {
-    // A definition has no table view. Print YAML, which `schedule put` accepts.
+    // A definition has no table view. Print YAML, which `schedule apply` accepts.
     let format = if format == Format::Table { Format::Yaml } else { format };
     print_one(io, format, &draft.to_json(), draft.name.name(), |io, value| {
         Ok(write!(io.out, "{}", ordered::yaml(value)?)?)
     })
-}
-
-fn draft(args: &CreateArgs, io: &mut Io<'_>) -> Result<NewSchedule, CliError> {
-    let crons = args.cron.iter().map(|pattern| Spec::cron(pattern, &args.tz));
-    let everies = args.every.iter().map(|every| Spec::every(*every));
-    let ats = args.at.iter().map(|at| Spec::at(*at));
-    let payload = args.payload.as_deref().map(|text| payload(io, text)).transpose()?;
-    let policy = &args.policy;
-    let definition = ScheduleDefinition {
-        description: args.description.clone().unwrap_or_default(),
-        labels: args.label.iter().cloned().collect(),
-        paused: args.paused,
-        after_completion: args.after_completion.clone(),
-        specs: crons.chain(everies).chain(ats).collect(),
-        target: target(&args.target),
-        payload: payload.map(Payload::from).unwrap_or_default(),
-        overlap: policy.overlap.clone(),
-        concurrency_key: policy.concurrency_key.clone(),
-        catch_up: policy.catch_up.as_deref().map(catch_up),
-        delivery: policy.delivery.clone(),
-        jitter: policy.jitter.clone(),
-        deadline: policy.deadline.clone(),
-        retry: policy.retry.map(|max_attempts| RetryFields { max_attempts, ..RetryFields::default() }),
-        retry_on: policy.retry_on.clone(),
-        on_failure: follow_ups(&policy.on_failure),
-        on_success: follow_ups(&policy.on_success),
-        expect_duration: policy.expect_duration.map(DurationText),
-        after: args.after.clone(),
-        wait_for: args.wait_for.clone(),
-        period: args
-            .period
-            .as_deref()
-            .map(|text| text.parse().map_or_else(|_| Spec::cron(text, &args.tz), Spec::every)),
-        exclude: exclusions(args),
-        if_excluded: args.if_excluded.clone(),
-        ..ScheduleDefinition::default()
-    };
-    Ok(NewSchedule { name: args.name.clone(), definition })
-}
-
-/// Returns the timeout of the request. Rejects `--timeout` without `--attempt-timeout`, because it looks like a limit
-/// for the job, and is not.
-pub(super) fn request_timeout(args: &CreateArgs, connect: &Connect) -> Result<Span, CliError> {
-    let limit = connect.timeout;
-    if connect.given.timeout && args.target.attempt_timeout.is_none() {
-        let Target { queue, ping, .. } = target(&args.target);
-        let flag = if queue.is_some() || ping.is_some() { "--deadline" } else { "--attempt-timeout" };
-        let hint =
-            format!("limit the job with {flag} {limit}, or this request with --request-timeout {limit}");
-        return Err(CliError::usage("--timeout does not limit the job", hint));
-    }
-    Ok(args.request_timeout.unwrap_or(limit))
-}
-
-fn target(args: &TargetArgs) -> Target {
-    let timeout = args.attempt_timeout.map(DurationText);
-    let priority = args.priority.unwrap_or_default();
-    if let Some(grace) = args.ping {
-        return Target { ping: Some(Ping { grace: Some(DurationText(grace)) }), ..Target::default() };
-    }
-    if let Some(to) = args.backup_to.clone() {
-        return Target { backup: Some(Backup { to, keep: args.keep, timeout }), ..Target::default() };
-    }
-    if let Some(url) = &args.url {
-        let secret_headers = args.secret_header.iter().cloned().collect();
-        let headers = args.header.iter().cloned().collect();
-        let (method, content_type) = (args.method.clone(), args.content_type.clone());
-        return Webhook { method, headers, secret_headers, timeout, content_type, ..Webhook::new(url) }
-            .into();
-    }
-    let queue = args.queue.clone().unwrap_or_else(|| DEFAULT_QUEUE.to_owned());
-    let worker_labels = args.worker_label.iter().cloned().collect();
-    let deliver = if args.every_worker { DeliverTo::EveryWorker } else { DeliverTo::OneWorker };
-    let (run, shell) = match &args.command {
-        Some(line) => (line.clone(), true),
-        None if args.words.is_empty() => {
-            let handler = args.handler.clone();
-            return QueueTarget {
-                name: queue,
-                priority,
-                worker_labels,
-                deliver,
-                handler,
-                ..QueueTarget::default()
-            }
-            .into();
-        }
-        None => (command_line(&args.words), false),
-    };
-    let command = Command {
-        run,
-        shell,
-        systemd: false,
-        stdin: args.stdin.clone().unwrap_or_default(),
-        env: args.env.iter().cloned().collect(),
-        secret_env: args.secret_env.iter().cloned().collect(),
-        env_file: args.env_file.clone(),
-        user: args.user.clone(),
-        working_dir: args.working_dir.clone(),
-        timeout,
-        max_memory: args.max_memory,
-        max_cpu_time: args.max_cpu_time.map(DurationText),
-        success_codes: args.success_codes.clone(),
-        queue,
-        priority,
-        worker_labels,
-        deliver,
-    };
-    command.into()
-}
-
-/// Returns the rule for missed times. It has no time limit, unlike the default of the API.
-fn catch_up(mode: &str) -> CatchUpFields {
-    let window = if mode == "none" { "" } else { "unlimited" };
-    CatchUpFields { mode: mode.to_owned(), window: window.to_owned(), in_queue: false }
-}
-
-fn exclusions(args: &CreateArgs) -> Vec<Exclusion> {
-    let calendars = args.exclude_calendar.iter().map(|name| json!({ "calendar": name }));
-    let weekends = args.exclude_weekends.then(|| json!({ "cron": "* * * * SAT,SUN", "time_zone": args.tz }));
-    calendars.chain(weekends).filter_map(|exclusion| serde_json::from_value(exclusion).ok()).collect()
-}
-
-fn follow_ups(texts: &[String]) -> Option<Action> {
-    let mut all: Vec<Action> = texts.iter().map(|text| follow_up(text)).collect();
-    if all.len() > 1 { Some(Action { all: Some(all), ..Action::default() }) } else { all.pop() }
-}
-
-/// Returns the follow-up for a URL or the name of a schedule.
-fn follow_up(text: &str) -> Action {
-    if text.contains("://") {
-        Action { webhook: Some(Webhook::new(text)), ..Action::default() }
-    } else {
-        Action { schedule: Some(text.to_owned()), ..Action::default() }
-    }
-}
-
-/// Returns a command line that is split into the same words again.
-fn command_line(words: &[String]) -> String {
-    words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ")
-}
-
-/// Returns a text that a shell reads as this one word.
-pub(crate) fn quote(word: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"%+,-./:=@_".contains(&byte);
-    match !word.is_empty() && word.bytes().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }
 
 #[cfg(test)]
@@ -480,7 +122,7 @@ mod tests {
     use std::ffi::OsString;
 
     use campanile_api::command::split_words;
-    use serde_json::Value;
+    use serde_json::json;
 
     use super::*;
     use crate::commands;
@@ -495,6 +137,7 @@ mod tests {
             input: &mut std::io::empty(),
             terminal: false,
             columns: None,
+            wide: false,
             color: false,
             now: Timestamp::EPOCH,
             zone: "UTC".into(),

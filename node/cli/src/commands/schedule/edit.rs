@@ -1,4 +1,5 @@
-//! `campanile schedule edit`: opens a schedule in an editor, shows the changes, asks, and stores them.
+//! `campanile schedule edit`: changes a schedule with flags. Without flags, it opens the schedule in an editor, shows
+//! the changes, asks, and stores them.
 //!
 //! ```text
 //! get ─▶ editor ─▶ dry run ─▶ changes, question ─▶ put with If-Match
@@ -7,36 +8,54 @@
 //! ```
 //! If the changes are not stored, the file stays, and its path is printed.
 
+use std::io::Write;
 use std::path::Path;
 
 use campanile_api::diff::ScheduleDryRun;
+use campanile_api::payload::{JsonBody, Payload};
 use campanile_client::{ApiRequest, Client, Error, Precondition};
 use campanile_core::definition::ScheduleName;
-use clap::Args;
+use campanile_core::time::Span;
+use clap::builder::Resettable;
+use clap::{Args, Id};
+use serde::Serialize;
 use serde_json::Value;
 use tokio::process::Command;
 
 use super::apply;
-use super::put::{PutMode, put_each};
-use crate::connection::path_of;
-use crate::connection::response::typed;
+use super::create::print_stored;
+use super::flags::{DefinitionFlags, change};
+use crate::connection::response::{Summary, typed};
+use crate::connection::{path_of, without_nulls};
 use crate::input::args;
-use crate::input::files::confirm;
+use crate::input::files::{confirm, payload};
 use crate::input::manifest::{ScheduleManifest, read_text};
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::io::Io;
 use crate::terminal::ordered;
-use crate::terminal::print::{Format, print_warnings};
+use crate::terminal::print::{Format, print_one, print_warnings};
 
-/// Arguments of `campanile schedule edit`.
+const FLAGS_HELP: &str = "\
+A flag that you leave out keeps its current value; the defaults above apply only to new schedules. --cron, --every and
+--at replace all times of the schedule. Labels, variables, headers and exclusions are added to the existing ones; use
+the editor to remove one.";
+
+/// Arguments of `campanile schedule edit`. A flag such as `--env` needs no `--command` here, because the schedule can
+/// already have one.
 #[derive(Debug, Args)]
+#[command(after_help = FLAGS_HELP, mut_args(|arg| arg.requires(Resettable::<Id>::Reset)))]
 pub(crate) struct EditArgs {
     /// Name of the schedule
     #[arg(value_name = "NAME", value_parser = args::name)]
-    pub(super) name: ScheduleName,
-    /// Store the changes without asking
-    #[arg(short, long)]
+    name: ScheduleName,
+    /// Save the changes from the editor without asking for confirmation
+    #[arg(short, long, display_order = 100)]
     yes: bool,
+    /// Timeout of each API request; to limit the job, use --attempt-timeout [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = args::span, display_order = 100)]
+    pub(super) request_timeout: Option<Span>,
+    #[command(flatten)]
+    pub(super) flags: DefinitionFlags,
 }
 
 /// Name of the edited file in errors.
@@ -54,6 +73,9 @@ pub(super) async fn run(
     let name = &args.name;
     let response = client.send(&ApiRequest::get(path_of(name))).await?;
     let condition = response.etag.map_or(Precondition::None, Precondition::Unchanged);
+    if !args.flags.is_empty() {
+        return edit_with_flags(client, args, &response.body, condition, format, io).await;
+    }
     let prefix = format!("campanile-{}-", name.name());
     let file = tempfile::Builder::new().prefix(&prefix).suffix(".yaml").tempfile()?;
     let edit = Edit { client, name, condition, path: file.path() };
@@ -70,6 +92,44 @@ pub(super) async fn run(
     let (_, path) = file.keep().map_err(std::io::Error::from)?;
     io.message(&format!("nothing was stored; your text is in {}", path.display()));
     Err(CliError::AlreadyReported(failure.exit()))
+}
+
+async fn edit_with_flags(
+    client: &Client,
+    args: &EditArgs,
+    schedule: &Value,
+    condition: Precondition,
+    format: Format,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    #[derive(Serialize)]
+    struct Body {
+        #[serde(flatten)]
+        fields: Value,
+        payload: Payload,
+    }
+
+    let (mut old, path) = (definition(schedule)?, path_of(&args.name));
+    let had_payload = old.as_object_mut().and_then(|fields| fields.remove("payload")).is_some();
+    let fields = without_nulls(change::apply(&args.flags, old)?);
+    let payload = match &args.flags.payload {
+        Some(text) => payload(io, text)?.into(),
+        None if had_payload => exact_payload(client, &path).await?,
+        None => Payload::default(),
+    };
+    let body = serde_json::to_string(&Body { fields, payload }).map_err(std::io::Error::from)?;
+    let request = ApiRequest::put_text(path, body, "application/json").precondition(condition);
+    let stored = client.send(&request).await?.body;
+    let is_same = ["revision", "paused"].iter().all(|field| stored[field] == schedule[field]);
+    print_stored(io, format, &stored, if is_same { "unchanged" } else { "updated" }, &args.name)
+}
+
+/// Reads the payload of a schedule as text, because a parsed response has lost the digits of long numbers.
+async fn exact_payload(client: &Client, path: &str) -> Result<Payload, CliError> {
+    let mut bytes = Vec::new();
+    client.download_into(path, |chunk| bytes.write_all(chunk)).await?;
+    let body = JsonBody::parse(&bytes).map_err(|problem| CliError::failed(problem.detail, ""))?;
+    Ok(Payload(body.payload))
 }
 
 struct Edit<'a> {
@@ -93,7 +153,7 @@ impl Edit<'_> {
         schedule: &Value,
         io: &mut Io<'_>,
     ) -> Result<Option<ChangedSchedule>, CliError> {
-        let original = yaml(schedule)?;
+        let original = ordered::yaml(&definition(schedule)?)?;
         let (mut last, mut shown) = (original.clone(), with_notes(HELP, &original));
         loop {
             std::fs::write(self.path, &shown)?;
@@ -124,7 +184,7 @@ impl Edit<'_> {
             (Some(document), 0) if document.name == *self.name => document,
             (Some(document), 0) => {
                 let detail = format!("the name is {} instead of {}", document.name, self.name);
-                return Err(CliError::usage(detail, "`campanile schedule put` creates another schedule"));
+                return Err(CliError::usage(detail, "`campanile schedule apply` creates another schedule"));
             }
             _ => return Err(CliError::usage("the file must have one schedule", "")),
         };
@@ -152,6 +212,7 @@ impl Edit<'_> {
                 input: &mut std::io::empty(),
                 terminal: io.terminal,
                 columns: io.columns,
+                wide: io.wide,
                 color: io.color,
                 now: io.now,
                 zone: io.zone.clone(),
@@ -163,18 +224,20 @@ impl Edit<'_> {
         if !yes && !confirm(io)? {
             return Err(CliError::AlreadyReported(ExitStatus::Failed));
         }
-        put_each(self.client, &[document], &self.condition, PutMode::Real, format, io).await
+        let request = ApiRequest::put(path_of(self.name), document.body).precondition(self.condition.clone());
+        let stored = self.client.send(&request).await?.body;
+        print_one(io, format, &stored, self.name.as_str(), |io, _| {
+            Ok(writeln!(io.out, "updated {}", self.name)?)
+        })?;
+        print_warnings(io, self.name.as_str(), &typed::<Summary>(stored)?.into_warnings());
+        Ok(())
     }
 }
 
-/// Returns the definition of a schedule as YAML, without unset fields and those that only responses have.
-fn yaml(schedule: &Value) -> Result<String, CliError> {
+/// Returns the definition of a schedule, without unset fields and those that only responses have.
+fn definition(schedule: &Value) -> Result<Value, CliError> {
     let document = read_text(FILE, &schedule.to_string())?.pop();
-    let mut body = document.map(|document| document.body).unwrap_or_default();
-    if let Value::Object(fields) = &mut body {
-        fields.retain(|_, value| !value.is_null());
-    }
-    Ok(ordered::yaml(&body)?)
+    Ok(without_nulls(document.map(|document| document.body).unwrap_or_default()))
 }
 
 /// Runs the editor of the user and waits for its end.
@@ -224,6 +287,7 @@ fn message_of(failure: &CliError, io: &Io<'_>) -> String {
         input: &mut std::io::empty(),
         terminal: false,
         columns: None,
+        wide: false,
         color: false,
         now: io.now,
         zone: io.zone.clone(),

@@ -37,7 +37,7 @@ pub(super) async fn run(
 }
 
 /// Puts each document and continues after a rejection. Returns the exit code of the first failure.
-pub(super) async fn put_each(
+async fn put_each(
     client: &Client,
     documents: &[ScheduleManifest],
     condition: &Precondition,

@@ -24,19 +24,19 @@ pub(crate) struct RemoveArgs {
     #[arg(value_name = "NAME", value_parser = name, group = "selection")]
     #[arg(conflicts_with_all = ["namespace", "label", "state"])]
     names: Vec<ScheduleName>,
-    /// The schedules of this namespace
+    /// Delete the schedules of this namespace
     #[arg(short, long, value_parser = segment, group = "selection")]
     namespace: Option<String>,
-    /// The schedules with this label; repeat it to require several
+    /// Delete the schedules with this label (repeatable; all must match)
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = pair, group = "selection")]
     label: Vec<(String, String)>,
-    /// The schedules in this state
+    /// Delete the schedules in this state
     #[arg(long, value_enum, group = "selection")]
     state: Option<ScheduleState>,
-    /// Show the schedules, and delete nothing
+    /// List the matching schedules without deleting them
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before the schedules of a filter are deleted
+    /// Do not ask for confirmation when deleting by filter
     #[arg(short, long)]
     yes: bool,
 }
@@ -72,7 +72,7 @@ fn print_undo(io: &mut Io<'_>, names: &[ScheduleName], index: u64) {
     let names = names.iter().map(ScheduleName::as_str).collect::<Vec<_>>().join(" ");
     let undo =
         format!("  campanile schedule get {names} --as-of {index} -o yaml | campanile schedule apply -f -");
-    io.message("to get the definitions back, without their timers and with new ping URLs:");
+    io.message("to restore the definitions, without their timers and with new ping URLs:");
     let _ = writeln!(io.err, "{}", wrap_command(&undo, io.columns.unwrap_or(usize::MAX)));
 }
 

@@ -137,6 +137,7 @@ pub(super) fn print(io: &mut Io<'_>, body: &Value, etag: Option<&str>) -> Result
     let health = current.and_then(|current| current.health.as_deref());
     let holds = current.map(|current| current.holds.as_slice()).unwrap_or_default();
     let deleted = if details.exists_now { "" } else { "; deleted since then" };
+    let if_wide = |text: String| if io.wide { text } else { String::new() };
     let rows = [
         ("Name", schedule.full_name()),
         ("State", shown(&status.state)),
@@ -148,7 +149,7 @@ pub(super) fn print(io: &mut Io<'_>, body: &Value, etag: Option<&str>) -> Result
         ("Freeze", now(|it| optional(it.freeze.as_deref().map(describe)))),
         ("Silence", now(|it| optional(it.silence.as_deref().map(describe)))),
         ("When", shown(&status.text)),
-        ("Specs", details.specs()),
+        ("Specs", if_wide(details.specs())),
         ("Next", status.next.iter().map(|at| with_hold(*at, holds)).collect::<Vec<_>>().join("\n")),
         ("Waits for", now(|it| optional(it.period.as_ref().map(|period| period.missing.join(","))))),
         ("Timers", now(|it| optional(it.timers))),
@@ -175,13 +176,13 @@ pub(super) fn print(io: &mut Io<'_>, body: &Value, etag: Option<&str>) -> Result
         ("Labels", key_values(&schedule.labels)),
         ("Description", shown(&details.description)),
         ("Revision", shown(&schedule.revision)),
-        ("Uid", shown(&schedule.uid)),
+        ("Uid", if_wide(shown(&schedule.uid))),
         (
             "Updated",
             format!("{} by {}", optional(schedule.updated_at), optional(details.updated_by.as_ref())),
         ),
         ("As of", optional(details.as_of.map(|it| format!("entry {}, {}{deleted}", it.index, it.at)))),
-        ("ETag", etag.unwrap_or_default().to_owned()),
+        ("ETag", if_wide(etag.unwrap_or_default().to_owned())),
     ];
     pairs(io, rows.into_iter().filter(|(_, text)| !matches!(text.as_str(), "" | NOTHING | "- to -")))?;
     print_warnings(

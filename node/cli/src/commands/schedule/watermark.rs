@@ -23,11 +23,11 @@ pub(crate) struct SetWatermarkArgs {
     /// Name of the schedule
     #[arg(value_name = "NAME", value_parser = args::name)]
     pub(super) name: ScheduleName,
-    /// New watermark. In the past, the times since then run again; in the future, the times until then are
-    /// skipped. 08:07 is the next one
+    /// New watermark. A past time reruns everything since then, and a future time skips all runs until then. HH:MM
+    /// means its next occurrence
     #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
     to: Timestamp,
-    /// Count the affected scheduled times and change nothing
+    /// Count the affected scheduled times, without changing anything
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation

@@ -236,5 +236,5 @@ fn resolve(root: &Path, path: &str) -> io::Result<PathBuf> {
             Err(_) => file.with_file_name(target),
         };
     }
-    Err(io::Error::other("its symbolic links form a circle"))
+    Err(io::Error::other("its symbolic links form a loop"))
 }

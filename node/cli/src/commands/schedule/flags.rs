@@ -1,0 +1,427 @@
+//! The flags that define a schedule. `schedule create` builds a definition from them, and `schedule edit` changes one.
+
+pub(super) mod change;
+
+use campanile_api::action::Action;
+use campanile_api::backup::Backup;
+use campanile_api::command::{Command, DEFAULT_QUEUE};
+use campanile_api::definition::ScheduleDefinition;
+use campanile_api::exclusion::Exclusion;
+use campanile_api::payload::Payload;
+use campanile_api::ping::Ping;
+use campanile_api::policy::{AnyCode, CatchUpFields, RetryFields, RetryOnCodes};
+use campanile_api::size::ByteSize;
+use campanile_api::spec::Spec;
+use campanile_api::target::{QueueTarget, Target};
+use campanile_api::time::DurationText;
+use campanile_api::webhook::Webhook;
+use campanile_core::definition::{DeliverTo, Overlap};
+use campanile_core::time::{Span, Timestamp};
+use clap::{ArgGroup, Args};
+use serde_json::json;
+
+use crate::input::args::{Connect, pair, segment, span};
+use crate::input::files::payload;
+use crate::input::time_args::timestamp;
+use crate::terminal::error::CliError;
+use crate::terminal::io::Io;
+use crate::terminal::local_time::UTC;
+
+/// Flags that set the fields of a schedule. The default value means that no flag was given.
+#[derive(Debug, Default, PartialEq, Args)]
+#[command(group = ArgGroup::new("patterns").multiple(true).args(["cron", "period"]))]
+pub(super) struct DefinitionFlags {
+    /// Cron expression with five fields, or six with seconds first (repeatable)
+    #[arg(long, value_name = "EXPRESSION")]
+    cron: Vec<String>,
+    /// IANA time zone of the cron expression, such as Europe/Berlin
+    #[arg(long, alias = "timezone", value_name = "ZONE", requires = "patterns")]
+    tz: Option<String>,
+    /// Run at this interval, such as 15m, aligned to the Unix epoch (repeatable)
+    #[arg(long, value_name = "DURATION", value_parser = span)]
+    every: Vec<Span>,
+    /// Run once at this time, such as '2026-12-24 18:00' or +2h (repeatable)
+    #[arg(long, value_name = "TIME", value_parser = timestamp)]
+    at: Vec<Timestamp>,
+    /// Run only when triggered: by hand, by a timer, or as a follow-up of another schedule
+    #[arg(long, conflicts_with_all = ["cron", "every", "at"])]
+    manual: bool,
+    /// Run once a day, as soon as all of these upstream schedules have succeeded (comma-separated)
+    #[arg(long, value_name = "SCHEDULES", value_delimiter = ',', conflicts_with_all = ["cron", "every", "at", "manual"])]
+    after: Vec<String>,
+    /// Run once per this period instead of once a day, with --after: a duration, or a cron expression for the start of
+    /// each period
+    #[arg(long, value_name = "DURATION|CRON", requires = "after")]
+    period: Option<String>,
+    /// With --after, wait for the first successful run of each upstream schedule in the period, or for its last
+    /// scheduled run [default: first]
+    #[arg(long, value_name = "WHICH", value_parser = ["first", "last"], requires = "after")]
+    wait_for: Option<String>,
+    /// Do not run on the days of this calendar (repeatable)
+    #[arg(long, value_name = "CALENDAR", value_parser = segment)]
+    exclude_calendar: Vec<String>,
+    /// Do not run on Saturdays and Sundays
+    #[arg(long)]
+    exclude_weekends: bool,
+    /// Drop a run that falls on an excluded day, or move it to the next or previous allowed day [default: drop]
+    #[arg(long, value_name = "RULE", value_parser = ["drop", "next_day", "previous_day"])]
+    if_excluded: Option<String>,
+    /// Payload of each run: JSON, or @FILE. A command receives it on standard input
+    #[arg(long, value_name = "JSON")]
+    pub(super) payload: Option<String>,
+    /// Label of the schedule (repeatable)
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = pair)]
+    label: Vec<(String, String)>,
+    /// Description of the schedule
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    /// Pause the schedule; `schedule resume` starts it
+    #[arg(long)]
+    paused: bool,
+    /// Keep or delete the schedule after its last run; it is not deleted while it has a dead letter [default: keep]
+    #[arg(long, value_name = "CHOICE", value_parser = ["keep", "delete"])]
+    after_completion: Option<String>,
+    #[command(flatten, next_help_heading = "What to run")]
+    target: TargetArgs,
+    #[command(flatten, next_help_heading = "Failures, delays and overlaps")]
+    policy: PolicyArgs,
+}
+
+impl DefinitionFlags {
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Flags that have no effect on a ping or a backup.
+const NO_JOB: [&str; 11] = [
+    "command",
+    "words",
+    "url",
+    "queue",
+    "handler",
+    "priority",
+    "worker_label",
+    "every_worker",
+    "method",
+    "header",
+    "content_type",
+];
+/// Flags that have no effect on a webhook.
+const NO_WEBHOOK: [&str; 3] = ["command", "words", "queue"];
+
+/// Flags that set the target of a schedule.
+#[derive(Debug, Default, PartialEq, Args)]
+#[command(group = ArgGroup::new("program").args(["command", "words"]))]
+#[command(group = ArgGroup::new("timed").multiple(true).args(["command", "words", "url", "backup_to"]))]
+struct TargetArgs {
+    /// Command line that a worker runs in a shell
+    #[arg(long, value_name = "LINE")]
+    command: Option<String>,
+    /// Command and arguments that a worker runs without a shell
+    #[arg(last = true, value_name = "CMD")]
+    words: Vec<String>,
+    /// URL of the webhook to call
+    #[arg(long, value_name = "URL", conflicts_with_all = NO_WEBHOOK)]
+    url: Option<String>,
+    /// Queue whose workers run the job; without a command, their own handlers run it [default: `default`]
+    #[arg(long, value_name = "QUEUE", value_parser = segment)]
+    queue: Option<String>,
+    /// Create a heartbeat monitor (dead man's switch): run nothing, and alert unless the URL from `schedule ping-url`
+    /// is requested within this grace period, such as 15m
+    #[arg(long, value_name = "GRACE", value_parser = span, conflicts_with_all = NO_JOB, conflicts_with = "backup_to")]
+    ping: Option<Span>,
+    /// Back up the cluster on each run, to this directory on a node or to s3://bucket/prefix
+    #[arg(long, value_name = "DIR|URL", conflicts_with_all = NO_JOB)]
+    backup_to: Option<String>,
+    /// Number of backups to keep [default: 7]
+    #[arg(long, value_name = "N", requires = "backup_to")]
+    keep: Option<u32>,
+    /// Name of the SDK handler that runs the job [default: chosen by the name of the schedule]
+    #[arg(long, value_name = "NAME", value_parser = segment, conflicts_with_all = ["command", "words", "url"])]
+    handler: Option<String>,
+    /// Priority in the queue, from -100 to 100; higher priorities run first [default: 0]
+    #[arg(long, value_name = "N", conflicts_with = "url", allow_hyphen_values = true)]
+    priority: Option<i8>,
+    /// Label that a worker must have, such as gpu=yes (repeatable)
+    #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with = "url")]
+    worker_label: Vec<(String, String)>,
+    /// Run on every worker of the queue, instead of on one
+    #[arg(long, conflicts_with = "url")]
+    every_worker: bool,
+    /// User that runs the command; the worker must allow it [default: the user of the worker]
+    #[arg(long, value_name = "NAME", requires = "program")]
+    user: Option<String>,
+    /// Working directory of the command [default: the home directory of --user, or the worker's directory]
+    #[arg(long, value_name = "DIR", requires = "program")]
+    working_dir: Option<String>,
+    /// Environment variable of the command (repeatable)
+    #[arg(long, value_name = "NAME=VALUE", value_parser = pair, requires = "program")]
+    env: Vec<(String, String)>,
+    /// Environment variable that gets the value of a secret (repeatable)
+    #[arg(long, value_name = "NAME=SECRET", value_parser = pair, requires = "program")]
+    secret_env: Vec<(String, String)>,
+    /// File on the worker's machine with more variables, like systemd's EnvironmentFile; a leading `-` makes it
+    /// optional (repeatable)
+    #[arg(long, value_name = "PATH", requires = "program", allow_hyphen_values = true)]
+    env_file: Vec<String>,
+    /// Standard input of the command [default: the payload]
+    #[arg(long, value_name = "TEXT", requires = "program")]
+    stdin: Option<String>,
+    /// Timeout of each attempt [default: 30s for webhooks, 15m for backups, none for commands]
+    #[arg(long, value_name = "DURATION", value_parser = span, requires = "timed")]
+    attempt_timeout: Option<Span>,
+    /// Memory limit for all processes of an attempt together, such as 512MiB [default: no limit]
+    #[arg(long, value_name = "SIZE", requires = "program")]
+    max_memory: Option<ByteSize>,
+    /// CPU time limit for all processes of an attempt together [default: no limit]
+    #[arg(long, value_name = "DURATION", value_parser = span, requires = "program")]
+    max_cpu_time: Option<Span>,
+    /// Exit codes that count as a success besides 0, such as 1,24
+    #[arg(long, value_name = "CODES", value_delimiter = ',', requires = "program")]
+    success_codes: Vec<u8>,
+    /// HTTP method of the webhook [default: POST]
+    #[arg(long, value_name = "METHOD", conflicts_with_all = NO_WEBHOOK)]
+    method: Option<String>,
+    /// HTTP header of the webhook, as `name: value` (repeatable)
+    #[arg(long, value_name = "HEADER", value_parser = header, conflicts_with_all = NO_WEBHOOK)]
+    header: Vec<(String, String)>,
+    /// HTTP header that gets the value of a secret (repeatable)
+    #[arg(long, value_name = "NAME=SECRET", value_parser = pair, requires = "url")]
+    secret_header: Vec<(String, String)>,
+    /// Content type of the webhook request; a payload that is a JSON string is then sent without its quotes
+    #[arg(long, value_name = "TYPE", conflicts_with_all = NO_WEBHOOK)]
+    content_type: Option<String>,
+}
+
+/// Flags that set the policies of a schedule.
+#[derive(Debug, Default, PartialEq, Args)]
+struct PolicyArgs {
+    /// Delivery guarantee. With at_most_once, a run is never retried, even if it fails or its worker is lost [default:
+    /// at_least_once]
+    #[arg(long, value_name = "MODE", value_parser = ["at_least_once", "at_most_once"])]
+    delivery: Option<String>,
+    /// Maximum number of attempts, with exponential backoff between them. Setting it retries every failure of a
+    /// command, unless --retry-on says otherwise [default: 5]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    retry: Option<u32>,
+    /// Exit codes after which a command is retried: `any`, or a list such as 1,75 [default: 75, or any with
+    /// --retry]
+    #[arg(long, value_name = "any|CODES", value_parser = retry_on, conflicts_with = "url")]
+    retry_on: Option<RetryOnCodes>,
+    /// Time limit for a whole run, including queueing and retries: a duration or `unlimited`
+    #[arg(long, value_name = "DURATION", value_parser = deadline)]
+    deadline: Option<String>,
+    /// Which missed runs to start after an outage, however old they are [default: all runs that were missed by at most
+    /// a minute]
+    #[arg(long, value_name = "MODE", value_parser = ["all", "latest", "none"])]
+    catch_up: Option<String>,
+    /// Maximum random delay of each run: a duration or `auto`
+    #[arg(long, value_name = "DURATION", value_parser = jitter)]
+    jitter: Option<String>,
+    /// What to do if the previous run is still active (concurrency policy) [default: allow]
+    #[arg(long, value_name = "MODE", value_parser = Overlap::NAMES)]
+    overlap: Option<String>,
+    /// Apply --overlap across all schedules that have this key
+    #[arg(long, value_name = "KEY")]
+    concurrency_key: Option<String>,
+    /// Schedule to trigger, or URL to call, after a run has failed (repeatable)
+    #[arg(long, value_name = "SCHEDULE|URL")]
+    on_failure: Vec<String>,
+    /// Schedule to trigger, or URL to call, after a run has succeeded (repeatable)
+    #[arg(long, value_name = "SCHEDULE|URL")]
+    on_success: Vec<String>,
+    /// Alert if an attempt takes longer than this, without stopping it
+    #[arg(long, value_name = "DURATION", value_parser = span)]
+    expect_duration: Option<Span>,
+}
+
+/// Parses `name: value`.
+fn header(text: &str) -> Result<(String, String), String> {
+    match text.split_once(':') {
+        Some((name, value)) if !name.trim().is_empty() => {
+            Ok((name.trim().to_owned(), value.trim().to_owned()))
+        }
+        _ => Err("use a header such as 'x-env: prod'".to_owned()),
+    }
+}
+
+/// Parses `any`, or exit codes with commas between them.
+fn retry_on(text: &str) -> Result<RetryOnCodes, String> {
+    if text == "any" {
+        return Ok(RetryOnCodes::Any(AnyCode::Any));
+    }
+    let codes: Option<Vec<u8>> =
+        text.split(',').map(|code| code.trim().parse::<u8>().ok().filter(|code| *code > 0)).collect();
+    let codes = codes.map(RetryOnCodes::Codes);
+    codes.ok_or_else(|| "use `any`, or exit codes between 1 and 255 such as 1,75".to_owned())
+}
+
+fn deadline(text: &str) -> Result<String, String> {
+    span_or("unlimited", text)
+}
+
+fn jitter(text: &str) -> Result<String, String> {
+    span_or("auto", text)
+}
+
+/// Parses a duration or the given word.
+fn span_or(word: &str, text: &str) -> Result<String, String> {
+    if text == word {
+        return Ok(text.to_owned());
+    }
+    span(text).map(|span| span.to_string()).map_err(|hint| format!("{hint}, or `{word}`"))
+}
+
+/// Returns the definition of a new schedule.
+pub(super) fn definition(args: &DefinitionFlags, io: &mut Io<'_>) -> Result<ScheduleDefinition, CliError> {
+    let zone = args.tz.as_deref().unwrap_or(UTC);
+    let payload = args.payload.as_deref().map(|text| payload(io, text)).transpose()?;
+    let policy = &args.policy;
+    Ok(ScheduleDefinition {
+        description: args.description.clone().unwrap_or_default(),
+        labels: args.label.iter().cloned().collect(),
+        paused: args.paused,
+        after_completion: args.after_completion.clone(),
+        specs: specs(args, zone),
+        target: target(&args.target),
+        payload: payload.map(Payload::from).unwrap_or_default(),
+        overlap: policy.overlap.clone(),
+        concurrency_key: policy.concurrency_key.clone(),
+        catch_up: policy.catch_up.as_deref().map(catch_up),
+        delivery: policy.delivery.clone(),
+        jitter: policy.jitter.clone(),
+        deadline: policy.deadline.clone(),
+        retry: policy.retry.map(|max_attempts| RetryFields { max_attempts, ..RetryFields::default() }),
+        retry_on: policy.retry_on.clone(),
+        on_failure: follow_ups(&policy.on_failure),
+        on_success: follow_ups(&policy.on_success),
+        expect_duration: policy.expect_duration.map(DurationText),
+        after: args.after.clone(),
+        wait_for: args.wait_for.clone(),
+        period: period(args, zone),
+        exclude: exclusions(args, zone),
+        if_excluded: args.if_excluded.clone(),
+        ..ScheduleDefinition::default()
+    })
+}
+
+fn specs(args: &DefinitionFlags, zone: &str) -> Vec<Spec> {
+    let crons = args.cron.iter().map(|expression| Spec::cron(expression, zone));
+    let everies = args.every.iter().map(|every| Spec::every(*every));
+    crons.chain(everies).chain(args.at.iter().map(|at| Spec::at(*at))).collect()
+}
+
+fn period(args: &DefinitionFlags, zone: &str) -> Option<Spec> {
+    args.period.as_deref().map(|text| text.parse().map_or_else(|_| Spec::cron(text, zone), Spec::every))
+}
+
+/// Rejects `--timeout` without `--attempt-timeout`, because it looks like a limit for the job, and is not.
+pub(super) fn check_timeout(args: &DefinitionFlags, connect: &Connect) -> Result<(), CliError> {
+    let limit = connect.timeout;
+    if connect.given.timeout && !args.is_empty() && args.target.attempt_timeout.is_none() {
+        let Target { queue, ping, .. } = target(&args.target);
+        let flag = if queue.is_some() || ping.is_some() { "--deadline" } else { "--attempt-timeout" };
+        let hint =
+            format!("limit the job with {flag} {limit}, or this request with --request-timeout {limit}");
+        return Err(CliError::usage("--timeout does not limit the job", hint));
+    }
+    Ok(())
+}
+
+fn target(args: &TargetArgs) -> Target {
+    let timeout = args.attempt_timeout.map(DurationText);
+    let priority = args.priority.unwrap_or_default();
+    if let Some(grace) = args.ping {
+        return Target { ping: Some(Ping { grace: Some(DurationText(grace)) }), ..Target::default() };
+    }
+    if let Some(to) = args.backup_to.clone() {
+        return Target { backup: Some(Backup { to, keep: args.keep, timeout }), ..Target::default() };
+    }
+    if let Some(url) = &args.url {
+        let secret_headers = args.secret_header.iter().cloned().collect();
+        let headers = args.header.iter().cloned().collect();
+        let (method, content_type) = (args.method.clone(), args.content_type.clone());
+        return Webhook { method, headers, secret_headers, timeout, content_type, ..Webhook::new(url) }
+            .into();
+    }
+    let queue = args.queue.clone().unwrap_or_else(|| DEFAULT_QUEUE.to_owned());
+    let worker_labels = args.worker_label.iter().cloned().collect();
+    let deliver = if args.every_worker { DeliverTo::EveryWorker } else { DeliverTo::OneWorker };
+    let (run, shell) = match &args.command {
+        Some(line) => (line.clone(), true),
+        None if args.words.is_empty() => {
+            let handler = args.handler.clone();
+            return QueueTarget {
+                name: queue,
+                priority,
+                worker_labels,
+                deliver,
+                handler,
+                ..QueueTarget::default()
+            }
+            .into();
+        }
+        None => (command_line(&args.words), false),
+    };
+    let command = Command {
+        run,
+        shell,
+        systemd: false,
+        stdin: args.stdin.clone().unwrap_or_default(),
+        env: args.env.iter().cloned().collect(),
+        secret_env: args.secret_env.iter().cloned().collect(),
+        env_file: args.env_file.clone(),
+        user: args.user.clone(),
+        working_dir: args.working_dir.clone(),
+        timeout,
+        max_memory: args.max_memory,
+        max_cpu_time: args.max_cpu_time.map(DurationText),
+        success_codes: args.success_codes.clone(),
+        queue,
+        priority,
+        worker_labels,
+        deliver,
+    };
+    command.into()
+}
+
+/// Returns the rule for missed times. It has no time limit, unlike the default of the API.
+fn catch_up(mode: &str) -> CatchUpFields {
+    let window = if mode == "none" { "" } else { "unlimited" };
+    CatchUpFields { mode: mode.to_owned(), window: window.to_owned(), in_queue: false }
+}
+
+fn exclusions(args: &DefinitionFlags, zone: &str) -> Vec<Exclusion> {
+    let calendars = args.exclude_calendar.iter().map(|name| json!({ "calendar": name }));
+    let weekends = args.exclude_weekends.then(|| json!({ "cron": "* * * * SAT,SUN", "time_zone": zone }));
+    calendars.chain(weekends).filter_map(|exclusion| serde_json::from_value(exclusion).ok()).collect()
+}
+
+fn follow_ups(texts: &[String]) -> Option<Action> {
+    let mut all: Vec<Action> = texts.iter().map(|text| follow_up(text)).collect();
+    if all.len() > 1 { Some(Action { all: Some(all), ..Action::default() }) } else { all.pop() }
+}
+
+/// Returns the follow-up for a URL or the name of a schedule.
+fn follow_up(text: &str) -> Action {
+    if text.contains("://") {
+        Action { webhook: Some(Webhook::new(text)), ..Action::default() }
+    } else {
+        Action { schedule: Some(text.to_owned()), ..Action::default() }
+    }
+}
+
+/// Returns a command line that is split into the same words again.
+fn command_line(words: &[String]) -> String {
+    words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns a text that a shell reads as this one word.
+pub(crate) fn quote(word: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"%+,-./:=@_".contains(&byte);
+    match !word.is_empty() && word.bytes().all(is_plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}

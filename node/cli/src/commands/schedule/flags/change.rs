@@ -1,0 +1,226 @@
+//! Applies the flags of `schedule edit` to a stored definition. Whatever no flag names keeps its value.
+
+use campanile_api::command::DEFAULT_QUEUE;
+use campanile_api::merge_patch::merge;
+use campanile_api::policy::RetryOnCodes;
+use campanile_api::time::DurationText;
+use campanile_core::definition::RetryOn;
+use serde_json::{Map, Value, json};
+
+use super::{DefinitionFlags, TargetArgs, catch_up, command_line, exclusions, follow_ups, period, specs};
+use crate::connection::response::list_in;
+use crate::terminal::error::CliError;
+use crate::terminal::local_time::UTC;
+
+const COMMAND: &str = "command";
+const QUEUE: &str = "queue";
+const WEBHOOK: &str = "webhook";
+const PING: &str = "ping";
+const BACKUP: &str = "backup";
+
+/// Returns the definition with the changes of all flags except `--payload`.
+pub(crate) fn apply(flags: &DefinitionFlags, mut definition: Value) -> Result<Value, CliError> {
+    set_times(flags, &mut definition)?;
+    definition["target"] = target(&flags.target, &definition["target"])?;
+    set_policies(flags, &mut definition);
+    Ok(definition)
+}
+
+fn set_times(flags: &DefinitionFlags, definition: &mut Value) -> Result<(), CliError> {
+    let old_zone = zone_of(definition).unwrap_or(UTC).to_owned();
+    let zone = flags.tz.as_deref().unwrap_or(&old_zone);
+    if flags.tz.is_some() {
+        move_to_zone(definition, &old_zone, zone);
+    }
+    let specs = specs(flags, zone);
+    if !specs.is_empty() || flags.manual || !flags.after.is_empty() {
+        // A new cron expression keeps the options of the old one, such as its rules for daylight saving.
+        let old = list_in(definition, "specs").iter().find(|spec| spec["cron"].is_string()).cloned();
+        let specs = specs.iter().map(|spec| match (given_fields(json!(spec)), &old) {
+            (spec, Some(old)) if spec["cron"].is_string() => merge(old.clone(), &spec),
+            (spec, _) => spec,
+        });
+        definition["specs"] = specs.collect();
+        if flags.after.is_empty() {
+            ["after", "period", "wait_for"].into_iter().for_each(|field| definition[field] = Value::Null);
+        }
+    }
+    let fields = json!({
+        "after": flags.after, "period": period(flags, zone), "wait_for": flags.wait_for,
+        "if_excluded": flags.if_excluded,
+    });
+    replace_fields(definition, fields);
+    for exclusion in exclusions(flags, zone) {
+        let (exclusion, old) = (given_fields(json!(exclusion)), list_in(definition, "exclude"));
+        if old.iter().all(|old| merge(old.clone(), &exclusion) != *old) {
+            definition["exclude"] = old.iter().cloned().chain([exclusion]).collect();
+        }
+    }
+    if flags.tz.is_some() && zone_of(definition).is_none() && !flags.exclude_weekends {
+        let hint = "add --cron; intervals and single times have no time zone";
+        return Err(CliError::usage("--tz needs a schedule with a cron expression", hint));
+    }
+    Ok(())
+}
+
+/// Returns the time zone of the first spec that has one, or else that of the period.
+fn zone_of(definition: &Value) -> Option<&str> {
+    let mut specs = list_in(definition, "specs").iter().chain([&definition["period"]]);
+    specs.find_map(|spec| spec["time_zone"].as_str())
+}
+
+/// Sets the time zone of all specs, and of the exclusions that had the zone of the schedule.
+fn move_to_zone(definition: &mut Value, old_zone: &str, zone: &str) {
+    for (field, value) in definition.as_object_mut().into_iter().flatten() {
+        let items = match (field.as_str(), value) {
+            ("specs" | "exclude", Value::Array(items)) => items.as_mut_slice(),
+            ("period", period) => std::slice::from_mut(period),
+            _ => continue,
+        };
+        for item in items {
+            if item["time_zone"].as_str().is_some_and(|own| field != "exclude" || own == old_zone) {
+                item["time_zone"] = zone.into();
+            }
+        }
+    }
+}
+
+fn set_policies(flags: &DefinitionFlags, definition: &mut Value) {
+    let policy = &flags.policy;
+    let fields = json!({
+        "description": flags.description, "paused": flags.paused.then_some(true),
+        "after_completion": flags.after_completion, "delivery": policy.delivery, "retry_on": policy.retry_on,
+        "deadline": policy.deadline, "jitter": policy.jitter, "overlap": policy.overlap,
+        "concurrency_key": policy.concurrency_key, "on_failure": follow_ups(&policy.on_failure),
+        "on_success": follow_ups(&policy.on_success), "expect_duration": policy.expect_duration.map(DurationText),
+    });
+    replace_fields(definition, fields);
+    flags.label.iter().for_each(|(key, value)| definition["labels"][key] = value.as_str().into());
+    if let Some(rule) = policy.catch_up.as_deref().map(catch_up) {
+        definition["catch_up"]["mode"] = rule.mode.into();
+        definition["catch_up"]["window"] = Some(rule.window).filter(|window| !window.is_empty()).into();
+    }
+    if let Some(attempts) = policy.retry {
+        definition["retry"]["max_attempts"] = attempts.into();
+    }
+    // As in `schedule create`, --retry covers every failure of a command, unless the user has chosen exit codes.
+    let usual = json!(RetryOnCodes::from(&RetryOn::default()));
+    let is_chosen = policy.retry_on.is_some() || ![&usual, &Value::Null].contains(&&definition["retry_on"]);
+    if !is_chosen && [COMMAND, QUEUE].iter().any(|kind| definition["target"][kind].is_object()) {
+        definition["retry_on"] = if policy.retry.is_some() { "any".into() } else { usual };
+    }
+}
+
+/// Returns the changed target. A flag such as `--url` can replace it with one of another kind.
+fn target(flags: &TargetArgs, old: &Value) -> Result<Value, CliError> {
+    let (old_kind, old_fields) = old
+        .as_object()
+        .and_then(|kinds| kinds.iter().find(|(_, fields)| fields.is_object()))
+        .ok_or_else(|| CliError::failed("the schedule has no target", ""))?;
+    let kind = kind_of(flags).unwrap_or(match old_kind.as_str() {
+        WEBHOOK | PING | BACKUP if flags.queue.is_some() => QUEUE,
+        old_kind => old_kind,
+    });
+    let mut fields = if kind == old_kind { old_fields.clone() } else { carried_over(old, kind) };
+    for (flag, kinds, field, value) in target_fields(flags, kind) {
+        match (is_given(&value), kinds.contains(&kind)) {
+            (false, _) => {}
+            (true, true) => fields = merge(fields, &json!({ field: value })),
+            (true, false) => {
+                let detail = format!("--{flag} does not apply to a schedule whose target is a {kind}");
+                return Err(CliError::usage(detail, ""));
+            }
+        }
+    }
+    if flags.command.is_some() || !flags.words.is_empty() {
+        fields = merge(fields, &json!({ "shell": flags.command.is_some(), "systemd": null }));
+    }
+    Ok(json!({ kind: fields }))
+}
+
+/// Returns the kind of target that the flags ask for, if any.
+fn kind_of(flags: &TargetArgs) -> Option<&'static str> {
+    let kinds = [
+        (PING, flags.ping.is_some()),
+        (BACKUP, flags.backup_to.is_some()),
+        (WEBHOOK, flags.url.is_some()),
+        (COMMAND, flags.command.is_some() || !flags.words.is_empty()),
+        (QUEUE, flags.handler.is_some()),
+    ];
+    kinds.into_iter().find_map(|(kind, is_asked)| is_asked.then_some(kind))
+}
+
+/// Returns the fields that a new kind of target takes from the old one: commands and handlers stay on their workers.
+fn carried_over(old: &Value, kind: &str) -> Value {
+    let (old, queue) = match kind {
+        COMMAND => (&old[QUEUE], &old[QUEUE]["name"]),
+        QUEUE => (&old[COMMAND], &old[COMMAND]["queue"]),
+        _ => return json!({}),
+    };
+    given_fields(json!({
+        queue_field(kind): queue.as_str().unwrap_or(DEFAULT_QUEUE), "priority": old["priority"],
+        "worker_labels": old["worker_labels"], "deliver": old["deliver"],
+    }))
+}
+
+fn queue_field(kind: &str) -> &'static str {
+    if kind == QUEUE { "name" } else { "queue" }
+}
+
+/// A flag, the kinds of target that have it, its field, and its value.
+type TargetField = (&'static str, &'static [&'static str], &'static str, Value);
+
+fn target_fields(flags: &TargetArgs, kind: &str) -> Vec<TargetField> {
+    const ON_WORKERS: &[&str] = &[COMMAND, QUEUE];
+    let map = |pairs: &[(String, String)]| pairs.iter().cloned().collect::<Value>();
+    let words = (!flags.words.is_empty()).then(|| command_line(&flags.words));
+    vec![
+        ("command", &[COMMAND], "run", json!(flags.command.clone().or(words))),
+        ("url", &[WEBHOOK], "url", json!(flags.url)),
+        ("queue", ON_WORKERS, queue_field(kind), json!(flags.queue)),
+        ("ping", &[PING], "grace", json!(flags.ping.map(DurationText))),
+        ("backup-to", &[BACKUP], "to", json!(flags.backup_to)),
+        ("keep", &[BACKUP], "keep", json!(flags.keep)),
+        ("handler", &[QUEUE], "handler", json!(flags.handler)),
+        ("priority", ON_WORKERS, "priority", json!(flags.priority)),
+        ("worker-label", ON_WORKERS, "worker_labels", map(&flags.worker_label)),
+        ("every-worker", ON_WORKERS, "deliver", json!(flags.every_worker.then_some("every_worker"))),
+        ("user", &[COMMAND], "user", json!(flags.user)),
+        ("working-dir", &[COMMAND], "working_dir", json!(flags.working_dir)),
+        ("env", &[COMMAND], "env", map(&flags.env)),
+        ("secret-env", &[COMMAND], "secret_env", map(&flags.secret_env)),
+        ("env-file", &[COMMAND], "env_file", json!(flags.env_file)),
+        ("stdin", &[COMMAND], "stdin", json!(flags.stdin)),
+        (
+            "attempt-timeout",
+            &[COMMAND, WEBHOOK, BACKUP],
+            "timeout",
+            json!(flags.attempt_timeout.map(DurationText)),
+        ),
+        ("max-memory", &[COMMAND], "max_memory", json!(flags.max_memory)),
+        ("max-cpu-time", &[COMMAND], "max_cpu_time", json!(flags.max_cpu_time.map(DurationText))),
+        ("success-codes", &[COMMAND], "success_codes", json!(flags.success_codes)),
+        ("method", &[WEBHOOK], "method", json!(flags.method)),
+        ("header", &[WEBHOOK], "headers", map(&flags.header)),
+        ("secret-header", &[WEBHOOK], "secret_headers", map(&flags.secret_header)),
+        ("content-type", &[WEBHOOK], "content_type", json!(flags.content_type)),
+    ]
+}
+
+/// Returns false for the value of a flag that was left out.
+fn is_given(value: &Value) -> bool {
+    !(value.is_null()
+        || value.as_array().is_some_and(Vec::is_empty)
+        || value.as_object().is_some_and(Map::is_empty))
+}
+
+fn given_fields(mut object: Value) -> Value {
+    object.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| is_given(value)));
+    object
+}
+
+fn replace_fields(definition: &mut Value, fields: Value) {
+    for (field, value) in given_fields(fields).as_object().into_iter().flatten() {
+        definition[field] = value.clone();
+    }
+}
