@@ -207,7 +207,7 @@ exits 0 campanile health --wait 60s
 start cluster-worker.log worker
 exits 0 campanile schedule create tick --every 1s --command true
 exits 0 campanile schedule create count --manual --command 'for i in $(seq 50); do echo "line $i."; sleep 0.2; done'
-firing=$(campanile schedule trigger count)
+firing=$(campanile schedule trigger count 2> output)
 campanile logs "$firing" --follow > followed 2> follow.log &
 follower=$!
 see 'line 3.' logs "$firing"
@@ -315,20 +315,20 @@ exits 0 campanile schedule create transfer --manual --on-failure clean-up --comm
 exits 8 campanile schedule trigger transfer --wait
 see 'cleaned' logs clean-up
 see 'on web-2*on web-1' firing ls --schedule rotate --state succeeded
-eventually grep -q 'report failed: exit code 1.*no such table' messages
+eventually grep -q 'report failed: .no such table (exit code 1)' messages
 
 task "workers: stop, crash, 5 MB of output, cancel, retries"
 start a.log worker --queue batch --name a --ttl 5s
 worker=$!
 exits 0 campanile schedule create slow --manual --queue batch --command 'echo begun; sleep 3; echo finished'
-firing=$(campanile schedule trigger slow)
+firing=$(campanile schedule trigger slow 2> output)
 see 'begun' logs "$firing"
 kill $worker
 wait $worker
 see 'finished' logs "$firing"
 start a.log worker --queue batch --name a --ttl 5s
 worker=$!
-firing=$(campanile schedule trigger slow)
+firing=$(campanile schedule trigger slow 2> output)
 see 'begun' logs "$firing"
 crash $worker
 start b.log worker --queue batch --name b --ttl 5s
@@ -340,7 +340,7 @@ exits 0 campanile logs big
 lines 3 '^1$\|bytes left out\|^800000$' output
 exits 0 campanile schedule create endless --manual --queue batch \
     --command 'trap "echo stopped; exit" TERM; echo begun; for i in $(seq 300); do sleep 0.2; done'
-firing=$(campanile schedule trigger endless)
+firing=$(campanile schedule trigger endless 2> output)
 see 'begun' logs "$firing"
 exits 0 campanile firing cancel "$firing"
 see 'stopped' logs "$firing"
