@@ -68,11 +68,7 @@ async fn a_directory_is_compared_applied_and_pruned() {
     let lines: Vec<&str> = differs.out.lines().collect();
     assert_eq!(
         lines[..3],
-        [
-            "~ a/one changed",
-            "    /specs/0/every: \"1m\" -> \"1m30s\"",
-            "    Every 90 seconds"
-        ]
+        ["~ a/one changed", "    /specs/0/every: \"1m\" -> \"1m30s\"", "    Every 90 seconds"]
     );
     assert_eq!(lines[3], "    scheduled times until 2026-12-01T00:50:00Z: 34 removed, 17 added, 16 kept");
     assert!(

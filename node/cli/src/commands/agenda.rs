@@ -40,7 +40,7 @@ use crate::input::args::{self, Connect, Output};
 use crate::input::manifest::read_all;
 use crate::input::time_args::{self, TimeText};
 use crate::terminal::error::CliError;
-use crate::terminal::format::{self, escape_control, shown};
+use crate::terminal::format::{self, escape_control, plural, shown};
 use crate::terminal::io::Io;
 use crate::terminal::print::Format;
 use crate::terminal::table::{Column, TablePrinter, TableSpec};
@@ -431,14 +431,15 @@ impl<'a> Agenda<'a> {
             false => minutes.map(|runs| line(runs, io)).collect(),
         };
         list.rows(io, &lines)?;
-        let runs = grouped(self.entries.iter().map(|entry| entry.count).sum());
+        let runs = plural(self.entries.iter().map(|entry| entry.count).sum(), "run");
         let schedules: BTreeSet<&str> = self.entries.iter().map(|entry| &*entry.schedule).collect();
-        let (schedules, end) = (schedules.len(), timestamp_text(self.until.next_millis()));
+        let (schedules, end) =
+            (plural(schedules.len() as u64, "schedule"), timestamp_text(self.until.next_millis()));
         let inactive = match self.inactive {
             0 => String::new(),
             count => format!("; not shown: {count} paused, finished or errored"),
         };
-        io.message(&format!("{runs} runs of {schedules} schedules until {end}{inactive}"));
+        io.message(&format!("{runs} of {schedules} until {end}{inactive}"));
         Ok(())
     }
 }

@@ -215,10 +215,11 @@ fn print_dry_run(io: &mut Io<'_>, name: &str, would: &CalendarDryRun) -> Result<
     let CalendarDryRun { change, date_count, span_count, users, checked, .. } = would;
     writeln!(io.out, "{name}: {}, {date_count} dates, {span_count} spans", shown(change))?;
     let moved = would.changed_schedules.len();
-    writeln!(io.out, "{users} schedules use it, {checked} checked, scheduled times of {moved} change")?;
+    writeln!(io.out, "schedules that use it: {users}; checked: {checked}; with other run times: {moved}")?;
     for changed in &would.changed_schedules {
         writeln!(io.out, "~ {}", shown(&changed.schedule))?;
         apply::print_time_changes(io, Some(&changed.times))?;
     }
+    io.message("dry run: nothing was changed");
     Ok(())
 }

@@ -479,7 +479,10 @@ pub(super) fn describe_failure(firing: &Firing) -> String {
     let stopped_at = last.filter(|last| is_by_worker(last)).and_then(|last| last.settled_at);
     match (firing.state.as_str(), stopped_at) {
         ("timed_out", Some(at)) => {
-            format!("{schedule} was stopped at its deadline after {}", between(firing.decided.at, at))
+            format!(
+                "{schedule} was stopped by its timeout or deadline after {}",
+                between(firing.decided.at, at)
+            )
         }
         ("timed_out", None) => format!("{schedule} timed out{reason}"),
         ("cancelled", _) => format!("{schedule} was cancelled{reason}"),

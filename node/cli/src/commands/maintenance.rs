@@ -19,7 +19,7 @@ use crate::input::args::{self, RemoteArgs};
 use crate::input::manifest::read_object;
 use crate::input::time_args::TimeText;
 use crate::terminal::error::{CliError, ExitStatus};
-use crate::terminal::format::{key_values, optional, shown};
+use crate::terminal::format::{key_values, optional, plural, shown};
 use crate::terminal::io::Io;
 use crate::terminal::print::{Format, print_typed};
 use crate::terminal::table::{Column, TableSpec};
@@ -305,10 +305,6 @@ fn print_outcome<'a>(io: &mut Io<'_>, outcome: &str, all: impl Iterator<Item = (
     if !lines.is_empty() {
         io.message(&format!("{outcome}:\n{}", lines.join("\n")));
     }
-}
-
-fn plural(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

@@ -273,8 +273,8 @@ fn print_group(io: &mut Io<'_>, group: &[&Item]) -> std::io::Result<()> {
     let since = since.map(|since| format!(", since {}", io.short_time(since))).unwrap_or_default();
     let holds_up = match group.iter().flat_map(|item| &item.holds_up).collect::<Vec<_>>().as_slice() {
         [] => String::new(),
-        [one] => format!(", holds up {one}"),
-        all => format!(", holds up {} schedules", all.len()),
+        [one] => format!(", blocks {one}"),
+        all => format!(", blocks {} schedules", all.len()),
     };
     let (subject, lines) = match (group, &first.error) {
         ([_], None) => (first.subject.clone(), vec![first.detail.clone()]),

@@ -3,11 +3,17 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
+use campanile_api::output::grouped;
 use campanile_api::payload::Payload;
 use serde_json::Value;
 
 /// Placeholder for an unknown or empty value.
 pub(crate) const NOTHING: &str = "-";
+
+/// Returns a text such as `1 run` or `1,440 runs`.
+pub(crate) fn plural(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
+}
 
 /// Escapes control characters, so that a text cannot move the cursor or change the terminal title.
 pub(crate) fn escape_control(text: &str) -> String {

@@ -79,7 +79,7 @@ pub const VARIABLES: [Variable; 16] = [
     },
     Variable {
         name: "CAMPANILE_DEADLINE",
-        description: "The latest possible end of the attempt, in RFC 3339.",
+        description: "The latest possible end of the attempt, in RFC 3339. It is in the year 9999 if there is no limit.",
         value: |leased| Some(leased.deadline.to_string()),
     },
     Variable {

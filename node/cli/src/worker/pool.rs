@@ -145,6 +145,11 @@ impl Pool {
         }
     }
 
+    /// Returns true if a command is running.
+    pub(super) fn is_busy(&self) -> bool {
+        self.demand().running > 0
+    }
+
     /// Ends the idle supervisors.
     pub(super) fn close(&self) {
         self.idle().clear();

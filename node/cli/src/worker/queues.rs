@@ -167,7 +167,9 @@ async fn prepare_and_drain(
     }
     if let Some(limit) = drain_within {
         sleep(limit).await;
-        tracing::warn!("drain timeout reached: stopping the commands, other workers retry them");
+        if pool.is_busy() {
+            tracing::warn!("drain timeout reached: stopping the commands, other workers retry them");
+        }
         shutdown.orders.terminate.cancel();
     }
     std::future::pending().await

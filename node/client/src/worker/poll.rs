@@ -159,14 +159,14 @@ impl Poller {
             if !error.is_retryable() && !self.awaits_token(&error, &mut rejected_at) {
                 return Err(self.explain(error));
             }
-            // Log only the first failure of a series.
-            if !backoff.has_waited() {
-                let error = describe(&error);
-                tracing::warn!(queue = self.options.queue, error, "lease request failed, retrying");
-            }
+            let first_failure = (!backoff.has_waited()).then(|| describe(&error));
             unanswered = Some(request);
             if until_stopped(stop, sleep(backoff.next())).await.is_none() {
                 return Ok(None);
+            }
+            // Logged after the wait, because a worker that stops together with its node does not retry.
+            if let Some(error) = first_failure {
+                tracing::warn!(queue = self.options.queue, error, "lease request failed, retrying");
             }
         }
     }

@@ -19,7 +19,8 @@ pub(super) fn body(url: &str, message: &NotifyMessage) -> Value {
         sections.push(format!("*{}*", escape(&message.subject)));
     }
     if message.events.is_empty() {
-        sections.push(escape(&message.text));
+        // A test message. Its footer is added below.
+        sections.push(escape(message.text.trim_end_matches(&layout::footer(message)).trim_end()));
     }
     for part in parts.iter().take(DETAILED) {
         sections.extend(blocks(details(part)));
@@ -102,7 +103,17 @@ fn shortened(text: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::notify::ClusterInfo;
+    use crate::notify::message::test_message;
     use crate::notify::message::tests::sample;
+
+    #[test]
+    fn a_test_message_has_one_footer() {
+        let cluster = ClusterInfo { name: "c".into(), url: None };
+        let message = test_message(&cluster, "a/b", campanile_core::time::Timestamp::EPOCH);
+        let expected = "*Test message for a/b*\nFailed runs are reported here.\nCampanile cluster c";
+        assert_eq!(body("https://chat.example.com", &message)["text"], expected);
+    }
 
     #[test]
     fn a_schedule_name_cannot_mention_people_or_exceed_a_block() {

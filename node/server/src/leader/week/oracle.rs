@@ -1,4 +1,4 @@
-//! Judges the messages of a week by the promises in `docs/guides/health.md`. It uses none of the code that sends them.
+//! Judges the messages of a week by the promises in `docs/reference/alerts.md`. It uses none of the code that sends them.
 
 use std::collections::BTreeMap;
 
