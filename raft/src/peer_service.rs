@@ -5,7 +5,8 @@
 //! directory has been read. An earlier response could let an empty peer bootstrap a second cluster.
 //!
 //! Every response reports the identity of this node in its headers. The service also stops this node if a request shows
-//! that its log contradicts that of its leader.
+//! that its log contradicts that of its leader, that it has lost an entry that it acknowledged, or that it has created a
+//! second cluster by mistake.
 
 use std::future::Future;
 use std::io;
@@ -54,7 +55,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The minimum time between two log lines about requests from non-members.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-/// The time in which a second leader of one term must show that a majority follows it. Its next request asks again.
+/// How long this node waits for a second leader of the same term to confirm its quorum. After a timeout, it checks again
+/// at the next request of that leader.
 const RIVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Handles the forwarded requests of other nodes.

@@ -88,7 +88,7 @@ pub enum AuthError {
     Wrong,
     #[error("the token {name} expired on {at}: create a new one")]
     Expired { name: String, at: Rfc3339 },
-    /// The text of the token was replaced, and the old one is no longer accepted.
+    /// The token was rotated, and its old value is no longer accepted.
     #[error(
         "the text of the token {name} was replaced, and the old one was accepted until {until}: use the new one"
     )]

@@ -44,7 +44,7 @@ pub(super) async fn run(inner: Weak<Inner>, origin: Origin) {
         reported = missing;
         stop_if_duplicate(&inner, &membership).await;
         let silence = inner.peer_service.time_since_leader().unwrap_or_else(|| started.elapsed());
-        // This is longer than an election: 2.4 s with the default settings.
+        // The threshold, 2.4 s with the default settings, is longer than an election takes.
         let is_silent = silence >= 2 * inner.quorum_timeout();
         let next = state.next(inner.node.0, &inner.raft.metrics().borrow_watched(), is_silent);
         let is_removed = match next {

@@ -1,5 +1,5 @@
-//! Reads a segment from front to back, by record or by row. Does not check that records continue each other;
-//! the callers do.
+//! Reads a segment from front to back, by record or by row. The callers, not the cursor, check that the position and
+//! the running hash of each record follow from the previous one.
 
 use std::ops::Deref;
 

@@ -1,8 +1,9 @@
 //! Finds and counts scheduled times, from matching local times and across time changes.
 //!
 //! The search walks through offset periods, in which the offset of the zone is constant. Inside a period, each matching
-//! local time is a scheduled time. Between two periods, the [`DstClass`] of the pattern decides. Only this module and
-//! the two lints look for local times inside a gap or twice in an overlap.
+//! local time is a scheduled time. Between two periods, the [`DstClass`] of the pattern decides. A time change either
+//! skips a range of local times (a gap), or repeats one (an overlap, with a first and a second pass). Only this module and
+//! the warnings about daylight saving time look at local times in these ranges.
 //!
 //! [`count`] does not visit each time, but must agree exactly with the search, because the check that each scheduled
 //! time is decided once relies on it.

@@ -55,7 +55,7 @@ struct ExplainContext<'a> {
     watermark_now: Option<Timestamp>,
     /// What the first run waits for, if it has not ended.
     pending: Option<String>,
-    /// What holds the time, as far as that is still known, with its effect and its description.
+    /// The hold that applies to this time, if it is still known, with its effect on scheduled times and its description.
     hold: Option<(Hold<'a>, Times, String)>,
     /// Whether the time will run at the end of a freeze that leaves it to the catch-up rule.
     runs_after_freeze: Option<bool>,

@@ -1,4 +1,7 @@
-//! Renames tasks before their set is applied. Each rename is a log entry of its own, after which both names work.
+//! Renames the tasks of an application before an apply request stores its set of schedules, so that they keep their timers.
+//!
+//! Each rename is a log entry of its own. Afterwards both names work, because replicas of the application with the old
+//! code can still be running.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -30,7 +33,8 @@ pub(super) struct Renames {
     pub(super) warnings: Vec<Warning>,
 }
 
-/// Finds the tasks of a set that exist under another name: one in `formerly`, or after a rollback the newer one. Slow.
+/// Finds the tasks of a set that are stored under another name: one that the request lists in `formerly`, or the newer name
+/// if the application was rolled back to code from before a rename. It can read all schedules, so it is slow.
 pub(super) fn plan(before: &Arc<Machine>, params: &ApplyParams, now: Timestamp) -> Result<Renames, Problem> {
     let mut renames = Renames { names: Vec::new(), machine: before.clone(), warnings: Vec::new() };
     let wanted: BTreeSet<&ScheduleName> = params.schedules.iter().map(|(name, _)| name).collect();
@@ -106,13 +110,13 @@ fn operation(from: &ScheduleName, to: &ScheduleName, request: RequestMeta) -> Op
 }
 
 impl Service {
-    /// Commits one rename. It is no error if another replica was faster.
+    /// Commits one rename. It is no error if another replica of the application has already made it.
     pub(super) async fn rename_task(
         self: &Arc<Self>,
         caller: &Caller,
         (from, to): &(ScheduleName, ScheduleName),
     ) -> Result<(), WriteError> {
-        // The key of the request belongs to the set.
+        // The idempotency key of the request is for the write of the whole set, so the rename does not use it.
         let body = operation(from, to, caller.request_without_key());
         let plan: PlanWrite = Arc::new(move |_, _, _| PlanOutcome::Propose(Box::new(body.clone())));
         let refused = |why| match why {
