@@ -102,7 +102,7 @@ fn a_comment_describes_only_the_key_below_it() {
 #[test]
 fn the_page_of_the_environment_variables_is_current() {
     let mut body = String::from("| variable | value |\n|---|---|\n");
-    for variable in campanile_cli::VARIABLES {
+    for variable in campanile_cli::ENV_VARIABLES {
         writeln!(body, "| `{}` | {} |", variable.name, cell(variable.description)).unwrap();
     }
     body += "\nThe command also inherits the environment of the worker. Of the worker's own `CAMPANILE_` variables, it gets \

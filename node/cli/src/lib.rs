@@ -19,7 +19,7 @@ pub mod importers;
 
 // Runs the commands of schedules, each under its own supervisor process.
 mod worker;
-pub use worker::{DevWorker, VARIABLES, Variable, WorkerArgs, main as worker, supervise_if_asked};
+pub use worker::{DevWorker, ENV_VARIABLES, EnvVariable, WorkerArgs, main as worker, supervise_if_asked};
 
 // One file for each command.
 mod commands;

@@ -63,7 +63,7 @@ use shutdown::ShutdownSignals;
 use users::AllowedUsers;
 
 pub use dev::DevWorker;
-pub use env::{VARIABLES, Variable};
+pub use env::{ENV_VARIABLES, EnvVariable};
 
 /// Maximum number of commands of schedules at the same time, by default.
 const PARALLEL_COMMANDS: usize = 20;

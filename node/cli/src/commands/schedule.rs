@@ -31,7 +31,7 @@ use crate::input::args::{RemoteArgs, Stale, as_of, name, pair, segment};
 use crate::input::files::payload;
 use crate::input::time_args::{self, timestamp};
 use crate::terminal::error::CliError;
-use crate::terminal::format::shown;
+use crate::terminal::format::{plural, shown};
 use crate::terminal::io::Io;
 use crate::terminal::print::{Format, print_one, print_separator, print_typed};
 use crate::terminal::progress::{slow_read, with_status_line};
@@ -390,7 +390,7 @@ async fn get(
 /// Describes the firings that wait although a schedule is paused.
 fn left_by_pause(schedule: &Summary) -> String {
     let held = u64::from(schedule.status.held.unwrap_or_default());
-    let firings = |count: u64| format!("{count} waiting firing{}", if count == 1 { "" } else { "s" });
+    let firings = |count: u64| plural(count, "waiting firing");
     match (schedule.waiting().saturating_sub(held), held) {
         (0, 0) => String::new(),
         (0, held) => format!("; it holds {} until it is resumed", firings(held)),

@@ -22,94 +22,94 @@ const SESSION: [&str; 6] =
 
 /// An environment variable that tells a command about its firing. The reference is generated from these.
 #[derive(Debug, Clone, Copy)]
-pub struct Variable {
+pub struct EnvVariable {
     pub name: &'static str,
     pub description: &'static str,
     value: fn(&LeasedFiring) -> Option<String>,
 }
 
-pub const VARIABLES: [Variable; 16] = [
-    Variable {
+pub const ENV_VARIABLES: [EnvVariable; 16] = [
+    EnvVariable {
         name: "CAMPANILE_FIRING",
         description: "The id of the firing. It is the same in each attempt, so use it as an idempotency key.",
         value: |leased| Some(leased.firing.clone()),
     },
-    Variable {
+    EnvVariable {
         name: "CAMPANILE_SCHEDULE",
         description: "The schedule, as `namespace/name`.",
         value: |leased| Some(leased.schedule.clone()),
     },
-    Variable {
+    EnvVariable {
         name: "CAMPANILE_SCHEDULED_AT",
         description: "The scheduled time in RFC 3339 and UTC, such as `2026-12-01T01:30:00Z`. A late run or a backfill \
                       gets the time that it runs for, not the present.",
         value: |leased| Some(leased.scheduled_at.to_string()),
     },
-    Variable {
+    EnvVariable {
         name: "CAMPANILE_ATTEMPT",
         description: "The number of the attempt, starting at 1.",
         value: |leased| Some(leased.attempt.to_string()),
     },
-    Variable {
+    EnvVariable {
         name: "CAMPANILE_FENCING_TOKEN",
         description: "A number that only grows for each schedule name. A system that the command writes to can reject \
                       writes with an older token, which come from a stale attempt.",
         value: |leased| Some(leased.fencing_token.to_string()),
     },
-    Variable {
+    EnvVariable {
         name: "CAMPANILE_QUEUE",
         description: "The queue from which the worker has leased the firing.",
         value: |leased| Some(leased.queue.clone()),
     },
-    Variable {
+    EnvVariable {
         name: "CAMPANILE_KIND",
         description: "Why the firing was created: `scheduled`, `catch_up`, `manual`, `backfill`, `rerun`, `follow_up` \
                       or `timer`.",
         value: |leased| Some(leased.kind.clone()),
     },
-    Variable {
+    EnvVariable {
         name: "CAMPANILE_RUN",
         description: "0 for the first run of a scheduled time. Each requested rerun adds one.",
         value: |leased| Some(leased.run.to_string()),
     },
-    Variable {
+    EnvVariable {
         name: "CAMPANILE_LEASE",
         description: "The id of the attempt's lease. The worker extends the lease and reports the result.",
         value: |leased| Some(leased.lease.clone()),
     },
-    Variable {
+    EnvVariable {
         name: "CAMPANILE_DEADLINE",
         description: "The latest possible end of the attempt, in RFC 3339. It is in the year 9999 if there is no limit.",
         value: |leased| Some(leased.deadline.to_string()),
     },
-    Variable {
+    EnvVariable {
         name: "CAMPANILE_CAUSE",
         description: "The id of the firing whose end has caused this one. Only set if there is one, as for a follow-up.",
         value: |leased| leased.cause.clone(),
     },
-    Variable {
+    EnvVariable {
         name: "CAMPANILE_PERIOD_FROM",
         description: "The start of the period that the firing runs for, in RFC 3339. Only set if the schedule has \
                       `after`, or follows a schedule that has.",
         value: |leased| leased.period.map(|period| period.from.to_string()),
     },
-    Variable {
+    EnvVariable {
         name: "CAMPANILE_PERIOD_UNTIL",
         description: "The end of that period.",
         value: |leased| leased.period.map(|period| period.until.to_string()),
     },
-    Variable {
+    EnvVariable {
         name: "CAMPANILE_TIMER",
         description: "The key of the timer. Only set if a timer has caused the firing.",
         // A variable ends at a zero byte.
         value: |leased| leased.timer.as_ref().map(|key| key.replace('\0', "\u{fffd}")),
     },
-    Variable {
+    EnvVariable {
         name: "TRACEPARENT",
         description: "The W3C trace context of the attempt, for OpenTelemetry.",
         value: |leased| Some(leased.traceparent.clone()).filter(|context| !context.is_empty()),
     },
-    Variable {
+    EnvVariable {
         name: super::tree::MARK,
         description: "Identifies the supervisor process, which uses it to find the processes of the command. Leave it \
                       unchanged.",
@@ -148,7 +148,7 @@ pub(super) fn set_variables(command: &mut Command, leased: &LeasedFiring) {
     for (name, _) in std::env::vars_os().filter(|(name, _)| is_withheld(name)) {
         command.env_remove(name);
     }
-    for variable in &VARIABLES {
+    for variable in &ENV_VARIABLES {
         if let Some(value) = (variable.value)(leased) {
             command.env(variable.name, value);
         }

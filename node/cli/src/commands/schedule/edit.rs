@@ -103,7 +103,7 @@ async fn edit_with_flags(
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
     #[derive(Serialize)]
-    struct Body {
+    struct DefinitionWithPayload {
         #[serde(flatten)]
         fields: Value,
         payload: Payload,
@@ -117,7 +117,8 @@ async fn edit_with_flags(
         None if had_payload => exact_payload(client, &path).await?,
         None => Payload::default(),
     };
-    let body = serde_json::to_string(&Body { fields, payload }).map_err(std::io::Error::from)?;
+    let body =
+        serde_json::to_string(&DefinitionWithPayload { fields, payload }).map_err(std::io::Error::from)?;
     let request = ApiRequest::put_text(path, body, "application/json").precondition(condition);
     let stored = client.send(&request).await?.body;
     let is_same = ["revision", "paused"].iter().all(|field| stored[field] == schedule[field]);

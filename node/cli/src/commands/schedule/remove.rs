@@ -12,6 +12,7 @@ use crate::connection::response::{Summary, has_code, typed};
 use crate::input::args::{name, pair, segment};
 use crate::input::files::confirm_or_fail;
 use crate::terminal::error::{CliError, ExitStatus};
+use crate::terminal::format::plural;
 use crate::terminal::io::Io;
 use crate::terminal::print::{Format, print_one};
 use crate::terminal::wrap::wrap_command;
@@ -95,9 +96,8 @@ async fn by_filter(
     if listed.is_empty() {
         io.message("no schedule was deleted");
     } else if !args.dry_run && !args.yes {
-        let plural = if listed.len() == 1 { "" } else { "s" };
-        let question =
-            format!("this deletes {} schedule{plural}, and the dead letters of each", listed.len());
+        let schedules = plural(listed.len() as u64, "schedule");
+        let question = format!("this deletes {schedules}, and the dead letters of each");
         confirm_or_fail(io, question, "check them with --dry-run, then add --yes")?;
     }
     let (mut result, names) = (Ok(()), Vec::from_iter(listed.iter().map(|(name, _)| name.clone())));
