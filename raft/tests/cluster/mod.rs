@@ -118,6 +118,8 @@ impl Cluster {
         proxies
     }
 
+    /// Starts a new cluster, and waits until every node knows the members and the leader and has applied the first
+    /// entries. [`Cluster::leader`] is not enough for that, because a leader needs only a quorum.
     pub async fn start_all(&mut self) {
         let mut starts = Vec::new();
         for node in 0..self.addresses.len() {
@@ -127,6 +129,17 @@ impl Cluster {
         for (node, start) in starts.into_iter().enumerate() {
             self.nodes.insert(node, within(start).await.unwrap().unwrap());
         }
+        poll(|| async {
+            let (_, proposer) = self.leader().await;
+            let follows = |node: &Consensus| {
+                let status = node.status();
+                status.members.len() == self.nodes.len()
+                    && status.leader == Some(proposer.node())
+                    && status.applied.0 >= proposer.epoch().0
+            };
+            self.nodes.values().all(follows).then_some(())
+        })
+        .await;
     }
 
     pub fn data(&self, node: usize) -> PathBuf {
