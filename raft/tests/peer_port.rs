@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::cluster::proxy::Proxy;
-use crate::cluster::{Cluster, Disk, dialer, hello, poll, within};
+use crate::cluster::{Cluster, Disk, dialer, hello, poll, short_lease, within};
 use bytes::Bytes;
 use campanile_raft::transport::auth::ANY_NODE;
 use campanile_raft::transport::client::{CallError, Target};
@@ -82,7 +82,7 @@ async fn silent_connections_do_not_prevent_an_election() {
     // This process has both ends of all connections.
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
-    let mut cluster = Cluster::started(3, Disk::Memory).await;
+    let mut cluster = Cluster::started_with(3, Disk::Memory, short_lease).await;
     let (opened, mut attack): ([Arc<AtomicUsize>; 3], _) = (Default::default(), JoinSet::new());
     for (node, opened) in opened.iter().enumerate() {
         attack.spawn(flood(cluster.address(node).to_owned(), Arc::clone(opened)));

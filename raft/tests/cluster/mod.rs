@@ -13,10 +13,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use campanile_core::command::{Operation, Tick};
+use campanile_core::command::{AdmitNode, Operation, RequestMeta, Tick};
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
+use campanile_raft::identity::{Identity, Origin};
 use campanile_raft::tls::PeerTls;
 use campanile_raft::transport::auth::PeerAuth;
 use campanile_raft::transport::client::{CallError, PeerClient, Target};
@@ -24,7 +25,7 @@ use campanile_raft::transport::handshake::Credentials;
 use campanile_raft::transport::message::{self, Hello};
 use campanile_raft::transport::pool::HttpPool;
 use campanile_raft::transport::{Purpose, path};
-use campanile_raft::{ClusterSecret, Consensus, LogOpener, Options, Proposer, StartError};
+use campanile_raft::{ClusterSecret, Consensus, LogOpener, Options, ProposeError, Proposer, StartError};
 use campanile_storage::log::{MemoryDisk, MemoryLog};
 use proxy::Proxy;
 use tempfile::TempDir;
@@ -32,6 +33,16 @@ use tokio::net::{TcpListener, TcpSocket};
 
 /// Maximum duration of any wait. It is generous, because the machine is shared.
 pub const DEADLINE: Duration = Duration::from_secs(60);
+
+/// The lease of a leader. Most tests need the leader to stay, so the lease must outlast a stall of the machine: a
+/// leader whose lease has expired rejects proposals and stops its heartbeats, which causes an election.
+const LEASE: Duration = Duration::from_secs(3);
+
+/// Shortens the lease, and with it failovers and all other waits that are measured in leases. If most nodes have this
+/// lease, the test must tolerate an election at any moment.
+pub fn short_lease(options: &mut Options) {
+    options.election_max = Duration::from_secs(1);
+}
 
 /// Storage of a node's log.
 #[derive(Clone, Copy)]
@@ -118,12 +129,30 @@ impl Cluster {
         proxies
     }
 
+    pub async fn start_all(&mut self) {
+        self.start_all_with(|_, _| ()).await;
+    }
+
+    /// Like [`Cluster::bootstrap`], but several founders begin with their ids on disk. They then skip the wait of three
+    /// leases in which an empty node listens for an existing cluster.
+    pub async fn start_all_with(&mut self, tune_node: impl Fn(usize, &mut Options)) {
+        if self.addresses.len() > 1 {
+            for (node, address) in self.addresses.iter().enumerate() {
+                let id = 1 + self.addresses.iter().filter(|other| *other < address).count();
+                std::fs::create_dir(self.data(node)).unwrap();
+                Identity::new("test", id as u64, Origin::Founder).write(&self.data(node)).unwrap();
+            }
+        }
+        self.bootstrap(tune_node).await;
+    }
+
     /// Starts a new cluster, and waits until every node knows the members and the leader and has applied the first
     /// entries. [`Cluster::leader`] is not enough for that, because a leader needs only a quorum.
-    pub async fn start_all(&mut self) {
+    pub async fn bootstrap(&mut self, tune_node: impl Fn(usize, &mut Options)) {
         let mut starts = Vec::new();
         for node in 0..self.addresses.len() {
-            let (options, listener) = (self.options(node), self.listener(node).await);
+            let (mut options, listener) = (self.options(node), self.listener(node).await);
+            tune_node(node, &mut options);
             starts.push(tokio::spawn(Consensus::start(options, listener)));
         }
         for (node, start) in starts.into_iter().enumerate() {
@@ -162,7 +191,11 @@ impl Cluster {
         // Slower than the default: tests share a machine, and needless elections would make them flaky.
         options.heartbeat = Duration::from_millis(100);
         options.election_min = Duration::from_millis(500);
-        options.election_max = Duration::from_millis(1_000);
+        options.election_max = LEASE;
+        // A node without an id waits for three leases before it starts.
+        if !options.data.join("identity").exists() {
+            short_lease(&mut options);
+        }
         options.ledger.segment_bytes = 1 << 20;
         if let Disk::Memory = self.disk {
             let disk = self.logs.entry(node).or_default().clone();
@@ -233,6 +266,24 @@ impl Cluster {
         .await
     }
 
+    /// Waits for a leader that all running nodes have just answered. A transfer or a removal needs that, because it is
+    /// rejected if the last responses are a second old, as they are after a stall.
+    pub async fn leader_in_contact(&self) -> (usize, Proposer) {
+        poll(|| async {
+            let (leader, proposer) = self.leader().await;
+            let members = self.nodes[&leader].status().members;
+            let has_answered = |node: &Consensus| {
+                let age = members
+                    .iter()
+                    .find(|member| member.node == node.node())
+                    .and_then(|member| member.ack_age);
+                age.is_some_and(|age| age < Duration::from_millis(500))
+            };
+            self.nodes.values().all(has_answered).then_some((leader, proposer))
+        })
+        .await
+    }
+
     /// Waits for a leader of a later epoch than `after`. Returns it with its proposer.
     pub async fn next_leader(&self, after: &Proposer) -> (usize, Proposer) {
         poll(|| async {
@@ -245,29 +296,57 @@ impl Cluster {
         .await
     }
 
+    /// Commits a command through the current leader. Returns the reply and the last applied index.
+    pub async fn commit(&self, body: &Operation) -> (Reply, LogIndex) {
+        poll(|| async {
+            let (leader, proposer) = self.leader().await;
+            match within(proposer.propose(self.now(), |_, _| Some(body.clone()))).await {
+                // The command was not appended, so it can be proposed again.
+                Err(ProposeError::NotLeader) => None,
+                reply => Some((reply.unwrap().unwrap(), self.nodes[&leader].applied())),
+            }
+        })
+        .await
+    }
+
+    /// Commits `count` commands that each write one ledger row. Returns the last applied index.
+    pub async fn rows(&self, count: usize) -> LogIndex {
+        let request = RequestMeta { origin: None, by: "test".into(), key: None };
+        let admit = AdmitNode { peer_address: "nowhere:1".into(), api_address: "".into(), request };
+        let (admit, mut last) = (Operation::AdmitNode(admit), LogIndex(0));
+        for _ in 0..count {
+            let (reply, applied) = self.commit(&admit).await;
+            assert!(matches!(reply, Reply::Admitted(_)), "{reply:?}");
+            last = applied;
+        }
+        last
+    }
+
     /// Commits `count` empty ticks through the current leader. Returns the last applied index.
     pub async fn ticks(&self, count: usize) -> LogIndex {
-        let (leader, _) = self.leader().await;
-        let mut ticked = 0;
+        let (mut ticked, mut last) = (0, LogIndex(0));
         while ticked < count {
             self.advance_clock(1);
-            let (_, proposer) = self.leader().await;
+            let (leader, proposer) = self.leader().await;
             if let Ok(Some(Reply::TickResult(_))) = proposer.propose(self.now(), tick).await {
                 ticked += 1;
+                last = self.nodes[&leader].applied();
             }
         }
-        self.nodes[&leader].applied()
+        last
     }
 
     /// Waits until all running nodes have applied the same log, at least up to `least`.
     pub async fn agreed(&self, least: LogIndex) {
-        poll(|| async {
+        let applied = poll(|| async {
             let views: Vec<_> = self.nodes.values().map(Consensus::machine).collect();
             let same = views.iter().all(|view| **view == *views[0] && view.applied() >= least);
-            same.then_some(())
+            same.then(|| views[0].applied())
         })
         .await;
-        let heads: Vec<_> = self.nodes.values().map(|node| node.ledger().head()).collect();
+        // Some nodes may already have the rows of a later entry, such as that of a new leader.
+        let heads: Vec<_> =
+            self.nodes.values().map(|node| node.ledger().head_before(applied.0 + 1).unwrap()).collect();
         assert!(heads.iter().all(|head| *head == heads[0]), "ledgers differ: {heads:?}");
     }
 
@@ -285,11 +364,19 @@ pub fn dialer(cluster: &str, secret: &str) -> PeerClient {
     PeerClient::new(Arc::new(lanes), guard, Arc::default())
 }
 
-/// Sends `hello` to a node.
+/// Sends `hello` to a node. Connects again if the handshake times out, because it has less than a second.
 pub async fn hello(dialer: &PeerClient, address: &str, node: u64) -> Result<Hello, CallError> {
     let target = Target { address: address.into(), node };
-    let response =
-        dialer.request(&target, Purpose::Forward, path::HELLO, Bytes::new(), Duration::from_secs(10)).await;
+    let response = poll(|| async {
+        match dialer
+            .request(&target, Purpose::Forward, path::HELLO, Bytes::new(), Duration::from_secs(10))
+            .await
+        {
+            Err(CallError::Unreachable { why, .. }) if why.starts_with("no handshake in time") => None,
+            response => Some(response),
+        }
+    })
+    .await;
     response.map(|bytes| message::decode(&bytes).unwrap())
 }
 

@@ -7,33 +7,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::cluster::{Cluster, Disk, poll, within};
-use campanile_core::command::{AdmitNode, Operation, RequestMeta};
 use campanile_core::id::{LogIndex, NodeId};
-use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 use campanile_raft::restore::{self, BackupReader, RestoreError, StagedBackup};
 use campanile_raft::{Consensus, Options, StartError};
 
-/// Commits `count` commands. Each writes one ledger row.
-async fn rows(cluster: &Cluster, count: usize) {
-    let (_, proposer) = cluster.leader().await;
-    for _ in 0..count {
-        let request = RequestMeta { origin: None, by: "test".into(), key: None };
-        let admit = AdmitNode { peer_address: "nowhere:1".into(), api_address: "".into(), request };
-        let reply =
-            within(proposer.propose(cluster.now(), |_, _| Some(Operation::AdmitNode(admit)))).await.unwrap();
-        assert!(matches!(reply, Some(Reply::Admitted(_))), "{reply:?}");
-    }
-}
-
 /// Returns a backup of a single-node cluster, and its log index.
 async fn backup_of_one() -> (Vec<u8>, LogIndex) {
     let mut cluster = Cluster::started(1, Disk::Sled).await;
-    rows(&cluster, 100).await;
+    cluster.rows(100).await;
     let node = &cluster.nodes[&0];
     let (taken, applied) = (within(node.snapshot_now()).await.unwrap(), node.applied());
     assert_eq!(taken.index(), applied);
-    rows(&cluster, 5).await;
+    cluster.rows(5).await;
     let file = tokio::task::spawn_blocking(move || {
         let mut file = Vec::new();
         taken.write(b"a note", &mut file).unwrap();
@@ -74,7 +60,7 @@ async fn a_cluster_restored_from_a_backup_continues_its_log_and_accepts_new_node
         cluster.nodes.insert(node, within(start).await.unwrap().unwrap());
     }
     poll(|| async { (cluster.voters(1).len() == 3).then_some(()) }).await;
-    rows(&cluster, 3).await;
+    cluster.rows(3).await;
     let (_, proposer) = cluster.leader().await;
     cluster.agreed(LogIndex(proposer.epoch().0)).await;
 
@@ -130,7 +116,7 @@ async fn a_backup_is_not_restored_beside_a_running_cluster_nor_over_data() {
     let (file, _) = backup_of_one().await;
     let mut cluster = Cluster::started(3, Disk::Sled).await;
     // Each node knows that the cluster exists.
-    rows(&cluster, 1).await;
+    cluster.rows(1).await;
     let (leader, _) = cluster.leader().await;
     cluster.agreed(cluster.nodes[&leader].applied()).await;
     let error = StagedBackup::into_empty(&cluster.data(2)).unwrap_err();

@@ -14,7 +14,7 @@ use campanile_storage::ledger::Head;
 use futures_util::future::{BoxFuture, join_all};
 
 use crate::cluster::proxy::Proxy;
-use crate::cluster::{Cluster, Disk, poll, tick, within};
+use crate::cluster::{Cluster, Disk, poll, short_lease, tick, within};
 
 /// Half a megabit per second, in bytes.
 const SLOW: u32 = 65_000;
@@ -215,7 +215,8 @@ async fn the_log_is_held_only_up_to_its_limit() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn entries_that_take_longer_than_a_timeout_reach_a_follower_over_a_slow_link() {
-    let mut setup = Setup::new(|_| ()).await;
+    // The timeout of an append grows with the lease.
+    let mut setup = Setup::new(short_lease).await;
     setup.stop_follower().await;
     setup.write_rows(5 * ROW).await;
     setup.start_follower(SLOW).await;

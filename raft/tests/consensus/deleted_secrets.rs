@@ -11,28 +11,28 @@ use campanile_core::reply::Reply;
 use campanile_core::secret::SecretText;
 use campanile_core::time::Span;
 
-async fn commit(cluster: &Cluster, body: Operation) {
-    let (_, proposer) = cluster.leader().await;
-    let reply = within(proposer.propose(cluster.now(), |_, _| Some(body))).await.unwrap();
-    assert!(matches!(reply, Some(Reply::Secret(..) | Reply::Deleted(true))), "{reply:?}");
+async fn commit(cluster: &Cluster, body: &Operation) {
+    let (reply, _) = cluster.commit(body).await;
+    assert!(matches!(reply, Reply::Secret(..) | Reply::Deleted(true)), "{reply:?}");
 }
 
 async fn put(cluster: &Cluster, name: &str, text: &str, keep_previous: Span) {
     let (text, request) = (SecretText::new(text), RequestMeta { origin: None, by: "test".into(), key: None });
     let put = PutSecret { name: name.into(), text, keep_previous, condition: Precondition::None, request };
-    commit(cluster, Operation::PutSecret(put)).await;
+    commit(cluster, &Operation::PutSecret(put)).await;
 }
 
 async fn delete(cluster: &Cluster, name: &str) {
     let request = RequestMeta { origin: None, by: "test".into(), key: None };
     let delete = DeleteSecret { name: name.into(), condition: Precondition::None, request };
-    commit(cluster, Operation::DeleteSecret(delete)).await;
+    commit(cluster, &Operation::DeleteSecret(delete)).await;
 }
 
-/// Returns whether any file below `path` contains `text`. Skips files that are removed meanwhile.
+/// Returns whether any file below `path` contains `text`. Skips files and folders that are removed meanwhile.
 fn holds(path: &Path, text: &str) -> bool {
     if path.is_dir() {
-        return fs::read_dir(path).unwrap().any(|entry| holds(&entry.unwrap().path(), text));
+        return fs::read_dir(path)
+            .is_ok_and(|entries| entries.flatten().any(|entry| holds(&entry.path(), text)));
     }
     fs::read(path).is_ok_and(|bytes| bytes.windows(text.len()).any(|window| window == text.as_bytes()))
 }
@@ -46,11 +46,11 @@ async fn wait_until_erased(cluster: &Cluster, text: &str, from: &[usize]) {
     let is_erased =
         || async { nodes_with(cluster, text).iter().all(|node| !from.contains(node)).then_some(()) };
     poll(is_erased).await;
+    // A node purges its log after it has removed its old snapshots.
     for node in from {
-        let (removed, log) =
-            (cluster.nodes[node].machine().removed_secrets(), cluster.nodes[node].status().log);
-        let purged = poll(|| async { cluster.nodes[node].status().log.purged }).await;
-        assert!(purged >= removed.log_up_to(), "{log:?}");
+        let node = &cluster.nodes[node];
+        let needed = Some(node.machine().removed_secrets().log_up_to());
+        poll(|| async { (node.status().log.purged >= needed).then_some(()) }).await;
     }
 }
 
@@ -62,6 +62,8 @@ async fn a_removed_secret_is_erased_from_every_disk() {
     put(&cluster, "one", deleted, Span::ZERO).await;
     put(&cluster, "two", rotated, Span::ZERO).await;
     put(&cluster, "two", current, Span::from_secs(60)).await;
+    // A snapshot contains only what its node has applied.
+    cluster.agreed(cluster.ticks(1).await).await;
     for node in cluster.nodes.values() {
         within(node.snapshot_now()).await.unwrap();
     }

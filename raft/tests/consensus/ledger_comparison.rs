@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use crate::cluster::tamper::tamper;
-use crate::cluster::{Cluster, Disk, poll, within};
-use campanile_core::command::{AdmitNode, Operation, RequestMeta};
+use crate::cluster::{Cluster, Disk, poll, short_lease, within};
+use campanile_core::command::Operation;
 use campanile_core::event::LedgerDigest;
 use campanile_core::id::LogIndex;
 use campanile_core::reply::Reply;
@@ -12,19 +12,9 @@ use campanile_raft::quarantine;
 
 /// Commits `count` commands that each write a row. Returns the index of the first one.
 async fn rows(cluster: &Cluster, count: usize) -> LogIndex {
-    let mut first = None;
-    for _ in 0..count {
-        let body = Operation::AdmitNode(AdmitNode {
-            peer_address: "nowhere:1".into(),
-            api_address: "".into(),
-            request: RequestMeta { origin: None, by: "test".into(), key: None },
-        });
-        let (leader, proposer) = cluster.leader().await;
-        let reply = within(proposer.propose(cluster.now(), |_, _| Some(body))).await.unwrap();
-        assert!(matches!(reply, Some(Reply::Admitted(_))), "{reply:?}");
-        first = first.or(Some(cluster.nodes[&leader].applied()));
-    }
-    first.unwrap()
+    let first = cluster.rows(1).await;
+    cluster.rows(count - 1).await;
+    first
 }
 
 /// Commits the digest of the leader's ledger for comparison, if the leader has verified it.
@@ -92,6 +82,7 @@ async fn a_node_whose_ledger_differs_stops_reports_the_first_index_and_rejoins_e
     // The others continue. The node rejoins under a new id and copies their data.
     let latest = rows(&cluster, 5).await;
     cluster.agreed(latest).await;
+    cluster.tune = short_lease;
     cluster.start(victim).await;
     let new = cluster.nodes[&victim].node();
     assert_ne!(new, id);

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use crate::cluster::{Cluster, Disk, poll, within};
-use campanile_core::command::{AdmitNode, Operation, RequestMeta, TruncateLedger, WriteCheckpoint};
+use campanile_core::command::{Operation, TruncateLedger, WriteCheckpoint};
 use campanile_core::event::{Event, EventRow};
 use campanile_core::format::FormatVersion;
 use campanile_core::id::{LogIndex, NodeId};
@@ -31,29 +31,10 @@ fn outages(cluster: &Cluster, node: usize) -> Vec<(Timestamp, Timestamp)> {
     outages.collect()
 }
 
-async fn propose(cluster: &Cluster, body: Operation) -> Reply {
-    let (_, proposer) = cluster.leader().await;
-    within(proposer.propose(cluster.now(), |_, _| Some(body))).await.unwrap().unwrap()
-}
-
-async fn rows(cluster: &Cluster, count: usize) -> LogIndex {
-    for _ in 0..count {
-        let admit = AdmitNode {
-            peer_address: "nowhere:1".into(),
-            api_address: "".into(),
-            request: RequestMeta { origin: None, by: "test".into(), key: None },
-        };
-        let reply = propose(cluster, Operation::AdmitNode(admit)).await;
-        assert!(matches!(reply, Reply::Admitted(_)), "{reply:?}");
-    }
-    let (leader, _) = cluster.leader().await;
-    cluster.nodes[&leader].applied()
-}
-
 /// Writes a ledger checkpoint. Returns the index at which it starts.
 async fn write_checkpoint(cluster: &Cluster) -> LogIndex {
     assert_eq!(
-        propose(cluster, Operation::WriteCheckpoint(WriteCheckpoint { after: None, most: 10 })).await,
+        cluster.commit(&Operation::WriteCheckpoint(WriteCheckpoint { after: None, most: 10 })).await.0,
         Reply::Changed(true)
     );
     let (leader, _) = cluster.leader().await;
@@ -76,13 +57,13 @@ async fn oldest(cluster: &Cluster) -> Option<Position> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_membership_change_writes_the_same_row_on_all_nodes() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
-    rows(&cluster, 1).await;
-    let (leader, _) = cluster.leader().await;
+    cluster.rows(1).await;
+    let (leader, _) = cluster.leader_in_contact().await;
     let out = (0..3).find(|node| *node != leader).unwrap();
     let id = cluster.nodes[&out].node();
     within(cluster.nodes[&leader].remove_node(id)).await.unwrap();
     cluster.stop(out).await;
-    let now = rows(&cluster, 1).await;
+    let now = cluster.rows(1).await;
     cluster.agreed(now).await;
     let left: Vec<NodeId> = [1, 2, 3].map(NodeId).into_iter().filter(|node| *node != id).collect();
     let changes: Vec<_> = events(&cluster, leader)
@@ -99,13 +80,13 @@ async fn a_membership_change_writes_the_same_row_on_all_nodes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_outage_is_recorded_after_all_nodes_were_down_but_not_after_a_transfer() {
     let mut cluster = Cluster::started(3, Disk::Sled).await;
-    let (leader, proposer) = cluster.leader().await;
+    cluster.rows(3).await;
+    let (leader, proposer) = cluster.leader_in_contact().await;
     let successor = (0..3).find(|node| *node != leader).unwrap();
     let successor_id = cluster.nodes[&successor].node();
-    rows(&cluster, 3).await;
     within(cluster.nodes[&leader].transfer(successor_id)).await.unwrap();
     let (leader, _) = cluster.next_leader(&proposer).await;
-    let now = rows(&cluster, 3).await;
+    let now = cluster.rows(3).await;
     cluster.agreed(now).await;
     assert_eq!(outages(&cluster, leader), []);
     let down = cluster.now();
@@ -115,7 +96,7 @@ async fn an_outage_is_recorded_after_all_nodes_were_down_but_not_after_a_transfe
         cluster.start(node).await;
     }
     let (leader, _) = cluster.leader().await;
-    let now = rows(&cluster, 1).await;
+    let now = cluster.rows(1).await;
     cluster.agreed(now).await;
     assert_eq!(outages(&cluster, leader), [(down, cluster.now())]);
     cluster.stop_all().await;
@@ -124,25 +105,26 @@ async fn an_outage_is_recorded_after_all_nodes_were_down_but_not_after_a_transfe
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_deleted_by_retention_stay_deleted_on_every_node() {
     let mut cluster = Cluster::started_with(3, Disk::Sled, short_logs).await;
-    rows(&cluster, 120).await;
+    cluster.rows(120).await;
     let (leader, _) = cluster.leader().await;
     let away = (0..3).find(|node| *node != leader).unwrap();
     cluster.agreed(cluster.nodes[&leader].applied()).await;
     let last = cluster.nodes[&away].status().last_log;
     cluster.stop(away).await;
     // Its own rows end before those that retention keeps, so the transfer cannot continue them.
-    rows(&cluster, 1).await;
+    cluster.rows(1).await;
     let checkpoint = write_checkpoint(&cluster).await;
-    let dropped = propose(&cluster, Operation::TruncateLedger(TruncateLedger { before: checkpoint })).await;
+    let (dropped, _) =
+        cluster.commit(&Operation::TruncateLedger(TruncateLedger { before: checkpoint })).await;
     assert_eq!(dropped, Reply::Changed(true));
-    let now = rows(&cluster, 1).await;
+    let now = cluster.rows(1).await;
     cluster.agreed(now).await;
     let first = Some(Position::new(checkpoint.0, 0));
     assert_eq!(oldest(&cluster).await, first);
     // Files are removed only up to the newest snapshot. A slow machine may have removed all dropped rows already.
-    let after = rows(&cluster, 60).await;
+    let after = cluster.rows(60).await;
     poll(|| async {
-        rows(&cluster, 1).await;
+        cluster.rows(1).await;
         let node = &cluster.nodes[&leader];
         (node.status().log.snapshot >= Some(checkpoint) && node.ledger().base().rows > 60).then_some(())
     })
@@ -150,10 +132,10 @@ async fn rows_deleted_by_retention_stay_deleted_on_every_node() {
     assert!(cluster.nodes[&leader].ledger().base().rows < after.0);
     // A node that was down receives a snapshot, and ledger rows from the floor on.
     while cluster.nodes[&leader].status().log.purged.is_none_or(|purged| purged <= last) {
-        rows(&cluster, 60).await;
+        cluster.rows(60).await;
     }
     cluster.start(away).await;
-    let now = rows(&cluster, 1).await;
+    let now = cluster.rows(1).await;
     cluster.agreed(now).await;
     assert_eq!(oldest(&cluster).await, first);
     assert_eq!(
@@ -166,7 +148,7 @@ async fn rows_deleted_by_retention_stay_deleted_on_every_node() {
     for node in 0..3 {
         cluster.start(node).await;
     }
-    let now = rows(&cluster, 1).await;
+    let now = cluster.rows(1).await;
     cluster.agreed(now).await;
     assert_eq!(oldest(&cluster).await, first);
     cluster.stop_all().await;

@@ -1,31 +1,13 @@
 //! Bootstrap, joining and leaving; wiped and damaged disks; and snapshots for nodes that were down.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-use crate::cluster::{Cluster, Disk, dialer, hello, poll, within};
-use campanile_core::command::{AdmitNode, Operation, RequestMeta};
+use crate::cluster::{Cluster, Disk, dialer, hello, poll, short_lease, within};
 use campanile_core::id::{LogIndex, NodeId};
-use campanile_core::reply::Reply;
 use campanile_raft::transport::auth::ANY_NODE;
 use campanile_raft::transport::client::{CallError, PeerClient};
 use campanile_raft::{Consensus, MembershipError, Options, StartError};
 use campanile_storage::ledger::{Ledger, Options as LedgerOptions};
 use futures_util::FutureExt;
-
-/// Commits `count` commands. Each writes one ledger row.
-async fn rows(cluster: &Cluster, count: usize) -> LogIndex {
-    let (leader, proposer) = cluster.leader().await;
-    for _ in 0..count {
-        let admit = AdmitNode {
-            peer_address: "nowhere:1".into(),
-            api_address: "".into(),
-            request: RequestMeta { origin: None, by: "test".into(), key: None },
-        };
-        let reply =
-            within(proposer.propose(cluster.now(), |_, _| Some(Operation::AdmitNode(admit)))).await.unwrap();
-        assert!(matches!(reply, Some(Reply::Admitted(_))), "{reply:?}");
-    }
-    cluster.nodes[&leader].applied()
-}
 
 /// Sets frequent snapshots and a short log.
 fn short_logs(options: &mut Options) {
@@ -38,7 +20,7 @@ fn short_logs(options: &mut Options) {
 async fn purged_beyond(cluster: &Cluster, index: LogIndex) {
     let (leader, _) = cluster.leader().await;
     while cluster.nodes[&leader].status().log.purged.is_none_or(|purged| purged <= index) {
-        rows(cluster, 60).await;
+        cluster.rows(60).await;
     }
 }
 
@@ -97,7 +79,7 @@ async fn a_peer_must_know_the_cluster_secret_the_cluster_name_and_the_node_id() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_node_rejoins_with_a_new_id_and_replaces_its_old_one() {
     let mut cluster = Cluster::started(3, Disk::Sled).await;
-    let before = rows(&cluster, 10).await;
+    let before = cluster.rows(10).await;
     let (leader, _) = cluster.leader().await;
     let victim = (0..3).find(|node| *node != leader).unwrap();
     let old = cluster.nodes[&victim].node();
@@ -111,7 +93,7 @@ async fn a_wiped_node_rejoins_with_a_new_id_and_replaces_its_old_one() {
         (voters.len() == 3 && voters.contains(&new) && !voters.contains(&old)).then_some(())
     })
     .await;
-    let after = rows(&cluster, 10).await;
+    let after = cluster.rows(10).await;
     assert!(after > before);
     cluster.agreed(after).await;
     let to_old_id = hello(&dialer("test", "not told"), cluster.address(victim), old.0).await;
@@ -122,7 +104,7 @@ async fn a_wiped_node_rejoins_with_a_new_id_and_replaces_its_old_one() {
     cluster.stop(victim).await;
     cluster.start(victim).await;
     assert_eq!(cluster.nodes[&victim].node(), new);
-    rows(&cluster, 5).await;
+    cluster.rows(5).await;
     cluster.stop_all().await;
 }
 
@@ -130,14 +112,14 @@ async fn a_wiped_node_rejoins_with_a_new_id_and_replaces_its_old_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_down_for_long_receives_a_snapshot_with_its_ledger() {
     let mut cluster = Cluster::started_with(3, Disk::Sled, short_logs).await;
-    rows(&cluster, 20).await;
+    cluster.rows(20).await;
     let (leader, _) = cluster.leader().await;
     let away = (0..3).find(|node| *node != leader).unwrap();
     let last = cluster.nodes[&away].status().last_log;
     cluster.stop(away).await;
     purged_beyond(&cluster, last).await;
     cluster.start(away).await;
-    let now = rows(&cluster, 3).await;
+    let now = cluster.rows(3).await;
     cluster.agreed(now).await;
     // It has caught up by a snapshot, which the status shows a moment after the state has it.
     poll(|| std::future::ready((cluster.nodes[&away].status().log.snapshot > Some(last)).then_some(())))
@@ -153,7 +135,7 @@ async fn a_node_that_was_down_for_long_receives_a_snapshot_with_its_ledger() {
     assert_eq!(scan.head(), head);
     drop(ledger);
     cluster.start(away).await;
-    let now = rows(&cluster, 3).await;
+    let now = cluster.rows(3).await;
     cluster.agreed(now).await;
     cluster.stop_all().await;
 }
@@ -169,7 +151,7 @@ async fn a_wiped_node_receives_a_snapshot_if_the_log_was_purged() {
     cluster.start(victim).await;
     let new = cluster.nodes[&victim].node();
     poll(|| async { cluster.voters(victim).contains(&new).then_some(()) }).await;
-    let now = rows(&cluster, 3).await;
+    let now = cluster.rows(3).await;
     cluster.agreed(now).await;
     cluster.stop_all().await;
 }
@@ -177,17 +159,18 @@ async fn a_wiped_node_receives_a_snapshot_if_the_log_was_purged() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_directory_is_moved_aside_and_the_node_joins_again() {
     let mut cluster = Cluster::started(3, Disk::Sled).await;
-    rows(&cluster, 10).await;
+    cluster.rows(10).await;
     let (leader, _) = cluster.leader().await;
     let victim = (0..3).find(|node| *node != leader).unwrap();
     cluster.stop(victim).await;
     let data = cluster.data(victim);
     std::fs::remove_dir_all(data.join("log")).unwrap();
+    cluster.tune = short_lease;
     cluster.start(victim).await;
     assert!(cluster.nodes[&victim].node().0 >= 1_000);
     assert!(data.with_file_name(format!("node-{victim}.damaged-1")).join("identity").exists());
     poll(|| async { (cluster.voters(victim).len() == 3).then_some(()) }).await;
-    let now = rows(&cluster, 3).await;
+    let now = cluster.rows(3).await;
     cluster.agreed(now).await;
     cluster.stop_all().await;
 }
@@ -195,7 +178,7 @@ async fn a_damaged_directory_is_moved_aside_and_the_node_joins_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_does_not_start_if_its_log_is_missing() {
     let mut cluster = Cluster::started(1, Disk::Sled).await;
-    rows(&cluster, 5).await;
+    cluster.rows(5).await;
     cluster.stop(0).await;
     std::fs::remove_dir_all(cluster.data(0).join("log")).unwrap();
     let refused = cluster.try_start(0).await;
@@ -218,7 +201,7 @@ async fn a_directory_of_another_cluster_and_a_peer_list_without_this_node_are_re
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removal_is_rejected_by_followers_and_for_unknown_nodes() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
-    rows(&cluster, 3).await;
+    cluster.rows(3).await;
     let (leader, _) = cluster.leader().await;
     let on_follower = within(cluster.nodes[&((leader + 1) % 3)].remove_node(NodeId(1))).await;
     assert_eq!(on_follower, Err(MembershipError::NotLeader));
@@ -228,14 +211,15 @@ async fn a_removal_is_rejected_by_followers_and_for_unknown_nodes() {
 }
 
 /// An interrupted membership change must not keep the cluster from electing a leader.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_removal_completes_even_if_its_caller_disconnects() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
-    rows(&cluster, 3).await;
-    let (leader, _) = cluster.leader().await;
+    cluster.rows(3).await;
+    let (leader, _) = cluster.leader_in_contact().await;
     let out = (0..3).find(|node| *node != leader).unwrap();
     let id = cluster.nodes[&out].node();
-    // Start the request and drop it at once, like a user who disconnects.
+    // Start the request and drop it at once, like a user who disconnects. On a single thread, the removal cannot
+    // complete in between.
     assert_eq!(cluster.nodes[&leader].remove_node(id).now_or_never(), None);
     poll(|| async { (!cluster.voters(leader).contains(&id)).then_some(()) }).await;
     cluster.stop_all().await;
@@ -244,8 +228,8 @@ async fn a_removal_completes_even_if_its_caller_disconnects() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removal_that_leaves_no_majority_is_rejected() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
-    rows(&cluster, 3).await;
-    let (leader, _) = cluster.leader().await;
+    cluster.rows(3).await;
+    let (leader, _) = cluster.leader_in_contact().await;
     let [dead, out] = [1, 2].map(|step| (leader + step) % 3);
     let [dead_id, out_id] = [dead, out].map(|node| cluster.nodes[&node].node());
     cluster.stop(dead).await;
@@ -259,9 +243,10 @@ async fn a_removal_that_leaves_no_majority_is_rejected() {
         matches!(&refused, Err(MembershipError::Failed(why)) if why.contains("no majority")),
         "{refused:?}"
     );
-    rows(&cluster, 3).await;
+    cluster.rows(3).await;
     // The dead node can be removed, and the rest continues.
+    let (leader, _) = cluster.leader_in_contact().await;
     within(cluster.nodes[&leader].remove_node(dead_id)).await.unwrap();
-    rows(&cluster, 3).await;
+    cluster.rows(3).await;
     cluster.stop_all().await;
 }

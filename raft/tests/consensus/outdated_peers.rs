@@ -3,12 +3,12 @@
 
 use std::ops::Range;
 
-use crate::cluster::{Cluster, Disk, dialer, hello, poll, within};
+use crate::cluster::{Cluster, Disk, dialer, hello, poll, short_lease, within};
 use campanile_core::id::NodeId;
 use campanile_core::state::FIRST_JOINED_NODE;
 use campanile_raft::identity::{Identity, Origin};
 use campanile_raft::transport::auth::ANY_NODE;
-use campanile_raft::{Consensus, StartError};
+use campanile_raft::{Consensus, MembershipError, StartError};
 use tokio::task::JoinHandle;
 
 /// The nodes that create the cluster. Each lists only the founders.
@@ -54,6 +54,7 @@ async fn all_vote(cluster: &Cluster) {
 /// first founder is still a voter, and the others were removed.
 async fn cluster_without_founders() -> Cluster {
     let mut cluster = Cluster::new(ADDED.end, Disk::Memory).await;
+    cluster.tune = short_lease;
     start_founders(&mut cluster).await;
     for node in ADDED {
         cluster.start(node).await;
@@ -64,7 +65,12 @@ async fn cluster_without_founders() -> Cluster {
         cluster.stop(node).await;
         cluster.wipe(node);
         if node != FOUNDERS.start {
-            poll(|| async { cluster.nodes[&cluster.leader().await.0].remove_node(id).await.ok() }).await;
+            poll(|| async {
+                let removed = cluster.nodes[&cluster.leader().await.0].remove_node(id).await;
+                // After an election, the new leader may have completed an earlier attempt.
+                matches!(removed, Ok(()) | Err(MembershipError::NoSuchNode(_))).then_some(())
+            })
+            .await;
             all_vote(&cluster).await;
         }
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::cluster::{Cluster, Disk, dialer, poll, within};
+use crate::cluster::{Cluster, Disk, dialer, poll, short_lease, within};
 use campanile_core::id::NodeId;
 use campanile_raft::transport::auth::ANY_NODE;
 use campanile_raft::transport::client::Target;
@@ -21,7 +21,7 @@ fn short_logs(options: &mut Options) {
 
 /// Removes a node through the leader. Returns its id.
 async fn remove(cluster: &Cluster, node: NodeId) {
-    let (leader, _) = cluster.leader().await;
+    let (leader, _) = cluster.leader_in_contact().await;
     within(cluster.nodes[&leader].remove_node(node)).await.unwrap();
 }
 
@@ -40,7 +40,14 @@ async fn stops_for_good(cluster: &mut Cluster, node: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_follower_stops_and_rejoins_with_an_empty_disk() {
-    let mut cluster = Cluster::started(3, Disk::Memory).await;
+    let mut cluster = Cluster::new(3, Disk::Memory).await;
+    // The removed node may need eight leases to notice. It is the second node, because the first one leads.
+    let tune_node = |node: usize, options: &mut Options| {
+        if node == 1 {
+            short_lease(options);
+        }
+    };
+    cluster.start_all_with(tune_node).await;
     cluster.ticks(3).await;
     let (leader, _) = cluster.leader().await;
     let removed = (leader + 1) % 3;
@@ -67,6 +74,8 @@ async fn a_node_that_is_removed_while_it_is_down_stops_when_it_is_started() {
     while cluster.nodes[&leader].status().log.purged.is_none_or(|purged| purged <= last) {
         cluster.ticks(60).await;
     }
+    // It asks about its membership after eight leases without a leader.
+    cluster.tune = short_lease;
     cluster.start(removed).await;
     stops_for_good(&mut cluster, removed).await;
     cluster.ticks(3).await;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::{Cluster, Disk, poll, tick, within};
+use crate::cluster::{Cluster, Disk, poll, short_lease, tick, within};
 use bytes::Bytes;
 use campanile_core::command::{OnTime, Operation, Tick};
 use campanile_core::id::{LogIndex, NodeId, Revision, ScheduleUid};
@@ -14,7 +14,8 @@ use campanile_raft::{Consensus, ForwardError, MembershipError, ProposeError};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_bootstrap_a_cluster_and_elect_a_leader() {
-    let mut cluster = Cluster::started(3, Disk::Sled).await;
+    let mut cluster = Cluster::new(3, Disk::Sled).await;
+    cluster.bootstrap(|_, _| ()).await;
     let (leader, proposer) = cluster.leader().await;
     assert_eq!(cluster.nodes[&leader].machine().epoch(), proposer.epoch());
     assert_eq!(cluster.voters(leader), [1, 2, 3].map(NodeId));
@@ -162,9 +163,12 @@ async fn another_node_leads_with_a_later_epoch_after_the_leader_stops() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn proposals_of_the_old_leader_are_rejected_after_a_transfer() {
-    let mut cluster = Cluster::started(3, Disk::Memory).await;
+    // A transfer ends the lease, so only the election timeout keeps the third node from competing with the successor.
+    let mut cluster =
+        Cluster::started_with(3, Disk::Memory, |options| options.election_min = Duration::from_millis(2_500))
+            .await;
     cluster.ticks(10).await;
-    let (leader, proposer) = cluster.leader().await;
+    let (leader, proposer) = cluster.leader_in_contact().await;
     let successor = (0..3).find(|node| *node != leader).unwrap();
     let successor_id = cluster.nodes[&successor].node();
     within(cluster.nodes[&leader].transfer(successor_id)).await.unwrap();
@@ -199,7 +203,7 @@ async fn an_impossible_transfer_is_rejected_and_the_leader_continues() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_is_not_transferred_to_a_node_that_does_not_respond() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
-    let (leader, _) = cluster.leader().await;
+    let (leader, _) = cluster.leader_in_contact().await;
     let dead = cluster.nodes[&((leader + 1) % 3)].node();
     cluster.stop((leader + 1) % 3).await;
     let is_silent = |node: &&Consensus| {
@@ -218,7 +222,7 @@ async fn leadership_is_not_transferred_to_a_node_that_does_not_respond() {
 async fn another_node_leads_if_the_successor_stops_during_a_transfer() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     cluster.ticks(3).await;
-    let (leader, proposer) = cluster.leader().await;
+    let (leader, proposer) = cluster.leader_in_contact().await;
     let dying = cluster.nodes.remove(&((leader + 1) % 3)).unwrap();
     let (transferred, ()) = tokio::join!(cluster.nodes[&leader].transfer(dying.node()), within(dying.stop()));
     transferred.unwrap();
@@ -229,7 +233,7 @@ async fn another_node_leads_if_the_successor_stops_during_a_transfer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_quorum_nothing_is_committed_and_nothing_is_read() {
-    let mut cluster = Cluster::started(3, Disk::Memory).await;
+    let mut cluster = Cluster::started_with(3, Disk::Memory, short_lease).await;
     cluster.ticks(3).await;
     let (leader, proposer) = cluster.leader().await;
     for node in (0..3).filter(|node| *node != leader) {

@@ -8,8 +8,8 @@ use std::thread;
 use std::time::Duration;
 
 use crate::cluster::store::Hooked;
-use crate::cluster::{Cluster, Disk, poll, tick, within};
-use campanile_raft::Consensus;
+use crate::cluster::{Cluster, Disk, poll, tick};
+use campanile_raft::Options;
 use campanile_storage::StorageError;
 use campanile_storage::log::{Limits, Log, LogStore};
 
@@ -29,22 +29,16 @@ fn without_memory(store: Box<dyn LogStore>) -> Result<Log, StorageError> {
 async fn started(size: usize) -> (Cluster, Vec<Arc<AtomicBool>>) {
     let mut cluster = Cluster::new(size, Disk::Memory).await;
     let broken: Vec<Arc<AtomicBool>> = (0..size).map(|_| Arc::default()).collect();
-    let mut starts = Vec::new();
-    for (node, broken) in broken.iter().enumerate() {
-        let mut options = cluster.options(node);
-        let (open, broken) = (Arc::clone(&options.open_log), Arc::clone(broken));
+    let tune_node = |node: usize, options: &mut Options| {
+        let (open, broken) = (Arc::clone(&options.open_log), Arc::clone(&broken[node]));
         options.open_log = Arc::new(move |dir: &Path| {
             let broken = Arc::clone(&broken);
             let on_read = Arc::new(move || assert!(!broken.load(Ordering::Relaxed), "the store is broken"));
             Ok(Box::new(Hooked { store: open(dir)?, on_sync: Arc::new(|| ()), on_read }))
         });
         options.start_log = Arc::new(without_memory);
-        let listener = cluster.listener(node).await;
-        starts.push(tokio::spawn(Consensus::start(options, listener)));
-    }
-    for (node, start) in starts.into_iter().enumerate() {
-        cluster.nodes.insert(node, within(start).await.unwrap().unwrap());
-    }
+    };
+    cluster.start_all_with(tune_node).await;
     (cluster, broken)
 }
 

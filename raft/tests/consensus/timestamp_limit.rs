@@ -73,10 +73,14 @@ async fn a_leader_whose_clock_is_ahead_commits_with_the_time_of_the_other_nodes(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_exchange_their_tzdb_versions_and_clocks() {
     let mut cluster = Cluster::started_with(3, Disk::Memory, tune).await;
-    cluster.leader().await;
     for (node, consensus) in &cluster.nodes {
-        consensus.poll_peers(Duration::from_secs(5)).await;
-        let members = consensus.status().members;
+        // A probe fails if a stall makes the handshake of its connection time out.
+        let members = poll(|| async {
+            consensus.poll_peers(Duration::from_secs(5)).await;
+            Some(consensus.status().members)
+                .filter(|members| members.iter().all(|member| member.absence.is_none()))
+        })
+        .await;
         let tz: Vec<_> =
             members.iter().map(|member| member.tzdb_version.as_deref().unwrap_or_default()).collect();
         assert_eq!(tz, ["tz of http://api-0", "tz of http://api-1", "tz of http://api-2"], "node {node}");

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::cluster::proxy::Proxy;
 use crate::cluster::tls::{Authority, HOSTS};
-use crate::cluster::{Cluster, dialer, hello, poll, within};
+use crate::cluster::{Cluster, dialer, hello, poll, short_lease, within};
 use bytes::Bytes;
 use campanile_core::command::{AdmitNode, Operation, RequestMeta};
 use campanile_raft::tls::{CertificateFiles, CertificateStore, PeerTls};
@@ -92,7 +92,7 @@ async fn nodes_need_a_certificate_of_the_same_ca_for_their_own_host_in_both_dire
 async fn a_cluster_with_tls_refuses_clients_without_a_certificate_and_requests_in_the_name_of_other_nodes() {
     let authority = Authority::new("ca");
     let mut cluster = Cluster::with_tls(&authority).await;
-    cluster.start_all().await;
+    cluster.bootstrap(|_, _| ()).await;
     let ticked = cluster.ticks(20).await;
     cluster.agreed(ticked).await;
     let (leader, _) = cluster.leader().await;
@@ -168,6 +168,7 @@ async fn certificates_are_replaced_by_those_of_a_new_ca_while_the_cluster_works(
 async fn nodes_change_to_tls_one_after_the_other_while_the_others_commit() {
     let mut cluster = Cluster::with_tls(&Authority::new("ca")).await;
     let certificates = std::mem::take(&mut cluster.tls);
+    cluster.tune = short_lease;
     cluster.start_all().await;
     cluster.ticks(3).await;
     for allow_plain in [true, false] {
@@ -232,7 +233,8 @@ async fn payloads_in_traffic(uses_tls: bool) -> [bool; 3] {
     cluster.start(away).await;
     let ticked = cluster.ticks(3).await;
     cluster.agreed(ticked).await;
-    assert!(cluster.nodes[&away].status().log.snapshot > Some(last), "it received no snapshot");
+    // It has caught up by a snapshot, which the status shows a moment after the state has it.
+    poll(async || (cluster.nodes[&away].status().log.snapshot > Some(last)).then_some(())).await;
     let in_snapshot = has_recorded("appended-payload");
     cluster.stop_all().await;
     [appended, forwarded, in_snapshot]

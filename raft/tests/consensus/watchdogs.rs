@@ -7,9 +7,9 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use crate::cluster::store::{Hook, Hooked};
-use crate::cluster::{Cluster, Disk, poll, tick, within};
+use crate::cluster::{Cluster, Disk, poll, short_lease, tick, within};
 use campanile_core::id::NodeId;
-use campanile_raft::{Consensus, WatchdogLimits};
+use campanile_raft::{Consensus, Options, WatchdogLimits};
 
 /// Blocks the syncs of a node while it is closed.
 #[derive(Clone, Default)]
@@ -44,25 +44,20 @@ impl Drop for Gates {
 }
 
 /// Starts three nodes, each with its own gate.
-async fn started(limits: WatchdogLimits) -> (Cluster, Gates) {
+async fn started(limits: WatchdogLimits, tune: fn(&mut Options)) -> (Cluster, Gates) {
     let mut cluster = Cluster::new(3, Disk::Memory).await;
     let gates = Gates((0..3).map(|_| Gate::default()).collect());
-    let mut starts = Vec::new();
-    for (node, gate) in gates.0.iter().enumerate() {
-        let mut options = cluster.options(node);
-        let (open, gate) = (Arc::clone(&options.open_log), gate.clone());
+    let tune_node = |node: usize, options: &mut Options| {
+        tune(options);
+        let (open, gate) = (Arc::clone(&options.open_log), gates.0[node].clone());
         let on_sync: Hook = Arc::new(move || gate.pass());
         options.open_log = Arc::new(move |dir: &Path| {
             let (on_sync, on_read) = (Arc::clone(&on_sync), Arc::new(|| ()));
             Ok(Box::new(Hooked { store: open(dir)?, on_sync, on_read }))
         });
         options.watchdog = limits;
-        let listener = cluster.listener(node).await;
-        starts.push(tokio::spawn(Consensus::start(options, listener)));
-    }
-    for (node, start) in starts.into_iter().enumerate() {
-        cluster.nodes.insert(node, within(start).await.unwrap().unwrap());
-    }
+    };
+    cluster.start_all_with(tune_node).await;
     (cluster, gates)
 }
 
@@ -85,14 +80,18 @@ async fn end(mut cluster: Cluster, gates: &Gates) {
 async fn a_leader_whose_disk_hangs_steps_down_and_then_stops() {
     let seconds = |seconds| Some(Duration::from_secs(seconds));
     let limits = WatchdogLimits { disk_step_down: seconds(1), disk_stop: seconds(6), ..NEVER };
-    let (mut cluster, gates) = started(limits).await;
+    let (mut cluster, gates) = started(limits, |_| ()).await;
     let (old, proposer) = cluster.leader().await;
     gates.0[old].set(true);
     let pending = proposer.submit(cluster.now(), tick).unwrap();
     let (new, _) = cluster.next_leader(&proposer).await;
     assert_ne!(new, old);
     let hung = &cluster.nodes[&old];
-    let counts = hung.status().watchdogs;
+    // The watchdog counts a transfer after it has requested it.
+    let counts = poll(|| async {
+        Some(hung.status().watchdogs).filter(|counts| counts.disk_leadership_transfers > 0)
+    })
+    .await;
     assert_eq!((counts.disk_hangs, counts.disk_leadership_transfers), (1, 1));
     assert!(
         hung.proposer().borrow().is_none(),
@@ -112,7 +111,7 @@ async fn a_leader_whose_disk_hangs_steps_down_and_then_stops() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_stops_if_no_quorum_acknowledges_it() {
     let limits = WatchdogLimits { quorum_leases: Some(3), ..NEVER };
-    let (cluster, gates) = started(limits).await;
+    let (cluster, gates) = started(limits, short_lease).await;
     let (leader, _) = cluster.leader().await;
     cluster.agreed(cluster.nodes[&leader].applied()).await;
     let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
