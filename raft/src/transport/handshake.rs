@@ -404,7 +404,7 @@ mod tests {
         assert_eq!(hex(&node.check_claim(&challenge, &claim, |_| Ok(())).0), REFUSED_STATUS);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn nodes_connect_only_with_the_same_secret_cluster_and_address() {
         let server = node("alpha", "hush");
         for (client, address, expected) in [
@@ -421,7 +421,7 @@ mod tests {
         assert_eq!(shake(&open, ADDRESS, &open).await, ("Accepted".into(), "Accepted".into()));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_replayed_claim_is_rejected_with_the_same_status_as_a_wrong_secret() {
         let node = node("alpha", "hush");
         let (mut near, far) = duplex(1_024);
@@ -439,7 +439,7 @@ mod tests {
         assert_eq!(hex(&response[33..]), REFUSED_STATUS);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_server_without_the_secret_is_rejected() {
         let node = node("alpha", "hush");
         // Tests an invented proof, and the client's own proof.
@@ -459,7 +459,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_relayed_handshake_is_rejected() {
         let node = node("alpha", "hush");
         let ((near, mut in_between), (mut beyond, far)) = (duplex(1_024), duplex(1_024));
@@ -469,7 +469,7 @@ mod tests {
         assert_eq!((outcome(client), outcome(server)), ("Address".into(), "Address".into()));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_client_whose_certificate_is_not_for_its_host_is_rejected_and_both_sides_get_the_reason() {
         let server = node("alpha", "");
         let client = Credentials { host: "node-1".into(), ..node("alpha", "") };
@@ -479,7 +479,7 @@ mod tests {
         assert!(client.unwrap_err().to_string().starts_with("the peer rejects the certificate of this node"));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn tls_on_one_side_only_is_reported_on_both() {
         let (mut near, far) = duplex(1_024);
         near.write_all(&[TLS_RECORD, 3, 1, 0, 250]).await.unwrap();
@@ -492,7 +492,7 @@ mod tests {
         assert_eq!(format!("{server:?}"), "ClientWithoutTls");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn another_protocol_is_reported_as_a_version_error() {
         let (mut near, far) = duplex(1_024);
         near.write_all(b"SSH-2.0-OpenSSH_9.9 and so on, longer than a challenge\r\n").await.unwrap();
