@@ -10,6 +10,9 @@ use std::path::PathBuf;
 use std::process::Output;
 use std::time::{Duration, Instant};
 
+use campanile_core::cron::timestamp_text;
+use campanile_core::time::Span;
+use campanile_server::clock::Clock;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -62,11 +65,14 @@ impl Fixture {
         campanile().args(arguments).args(["--endpoint", &endpoint]).output().unwrap()
     }
 
-    fn create_failing_job(&self) {
-        let url = format!("{}/job", self.receiver.url());
-        let created =
-            self.run(&["schedule", "create", "job", "--cron", "* * 1 1 *", "--tz", "UTC", "--url", &url]);
-        assert!(created.status.success(), "{created:?}");
+    /// Creates a job for every minute of one day of the year, and returns the last such date. It was half a year ago,
+    /// so that the job is never due during a test.
+    fn create_failing_job(&self) -> String {
+        let date = timestamp_text(Clock::system().now() - Span::from_secs(180 * 86_400))[..10].to_owned();
+        let [day, month] = [&date[8..], &date[5..7]].map(|number| number.trim_start_matches('0'));
+        let (cron, url) = (format!("* * {day} {month} *"), format!("{}/job", self.receiver.url()));
+        self.text(&["schedule", "create", "job", "--cron", &cron, "--tz", "UTC", "--url", &url]);
+        date
     }
 
     /// Returns the messages that Slack received.
@@ -94,11 +100,20 @@ fn subject(message: &Value) -> &str {
 fn five_hundred_failures_are_one_message_with_the_last_lines() {
     let fixture = Fixture::new();
     let _node = fixture.start(3);
-    fixture.create_failing_job();
-    // 500 scheduled times on the first of January.
-    let range = ["--after", "2024-12-31T23:59:00Z", "--until", "2025-01-01T08:19:00Z"];
-    let backfill = fixture.run(&[&["schedule", "backfill", "job"], range.as_slice()].concat());
-    assert!(backfill.status.success(), "{backfill:?}");
+    let date = fixture.create_failing_job();
+    // 500 scheduled times. They start together, because all must fail within the group wait even if commits are slow.
+    let (from, until) = (format!("{date}T00:00:00Z"), format!("{date}T08:19:00Z"));
+    fixture.text(&[
+        "schedule",
+        "backfill",
+        "job",
+        "--from",
+        &from,
+        "--until",
+        &until,
+        "--max-in-flight",
+        "500",
+    ]);
     fixture.wait_for_messages();
 
     let (slack, mail) = (fixture.slack(), fixture.mail.received());
@@ -157,8 +172,7 @@ fn a_dismissal_is_audited_and_the_next_failure_alerts_again() {
     for count in [1, 2] {
         fixture.run(&["schedule", "trigger", "job", "--wait"]);
         until(|| alerts() == count);
-        // The cluster takes a moment to reach the newest format.
-        until(|| fixture.run(&["schedule", "dismiss", "job"]).status.success());
+        fixture.text(&["schedule", "dismiss", "job"]);
     }
     let entries = fixture.json_lines(&["audit", "ls"]);
     assert_eq!(entries.iter().filter(|it| it["operation"] == "dismiss_failure").count(), 2, "{entries:#?}");
@@ -173,7 +187,7 @@ fn the_status_names_a_refusing_recipient_until_it_is_replaced() {
     let status = || String::from_utf8(fixture.run(&["status"]).stdout).unwrap();
     let notify = |path: &str| {
         let url = format!("{}{path}", fixture.receiver.url());
-        until(|| fixture.run(&["notify", "put", "-n", "default", "--webhook", &url]).status.success());
+        fixture.text(&["notify", "put", "-n", "default", "--webhook", &url]);
     };
     notify("/gone");
     fixture.create_failing_job();
@@ -199,10 +213,8 @@ fn a_successful_run_is_mailed_only_if_it_has_printed_something() {
             "target": {"command": {"run": run, "success_codes": [3]}},
             "notify": {"email": ["root@example.com"], "on": ["output", "failed"]},
         });
-        let put =
-            || send(fixture.api, "PUT", &format!("/v1/schedules/default/{name}"), &schedule.to_string());
-        // The cluster takes a moment to reach the newest format.
-        until(|| put().contains("\"uid\""));
+        let put = send(fixture.api, "PUT", &format!("/v1/schedules/default/{name}"), &schedule.to_string());
+        assert!(put.contains("\"uid\""), "{put}");
         fixture.text(&["schedule", "trigger", name, "--wait"]);
     }
     until(|| !fixture.mail.received().is_empty());

@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use campanile_core::format::FormatVersion;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use serde_json::Value;
 
 pub(crate) fn campanile() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_campanile"));
@@ -108,7 +110,7 @@ impl Running {
     pub(crate) fn spawn(mut command: Command, api: u16) -> Self {
         let mut node = Self(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
         let deadline = Instant::now() + Duration::from_secs(60);
-        while !is_ready(api) {
+        while !is_ready(api) || !has_newest_format(api) {
             assert!(node.0.try_wait().unwrap().is_none(), "the node ended");
             assert!(Instant::now() < deadline, "the node is not ready in time");
             std::thread::sleep(Duration::from_millis(50));
@@ -130,6 +132,12 @@ fn is_ready(api: u16) -> bool {
         .output()
         .unwrap();
     health.status.success()
+}
+
+/// A new cluster can be ready while it still has the oldest format version, and rejects newer features until then.
+fn has_newest_format(api: u16) -> bool {
+    let cluster: Value = serde_json::from_str(&get(api, "/v1/cluster")).unwrap();
+    cluster["format_version"] == FormatVersion::NEWEST.0
 }
 
 /// Returns the body of a response to a GET request.

@@ -63,12 +63,6 @@ fn no_place_is_green_while_a_job_does_no_work_and_all_are_afterwards() {
     let _node = fixture.start(100);
     let mut scenario =
         Scenario { broken: TempDir::new().unwrap(), workers: BTreeMap::new(), fixture, recipient };
-    until_empty(|| {
-        (scenario.get("/v1/cluster")["format_version"] == 4)
-            .then(|| "format 4".to_owned())
-            .into_iter()
-            .collect()
-    });
     scenario.fixture.text(&["notify", "put", "--webhook", &scenario.recipient.url()]);
 
     CASES.iter().for_each(|(namespace, _, cause, _)| scenario.run(namespace, cause));
