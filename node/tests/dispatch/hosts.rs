@@ -30,13 +30,17 @@ fn closed() -> String {
 
 /// Returns the circuit of a host, and its number of requests in a row without a response.
 fn circuit(cluster: &TestCluster, host: &str) -> Option<(CircuitState, u32)> {
-    let breaker = cluster.limiter().breakers().into_iter().find(|breaker| breaker.host == host)?;
+    let read_breaker = || cluster.limiter().breakers().into_iter().find(|breaker| breaker.host == host);
+    // Requests fail and pauses end meanwhile, so the report can be compared only with a breaker that has not changed.
+    let (breaker, now, all) = loop {
+        let (breaker, now) = (read_breaker()?, Clock::system().now());
+        let all = hosts(cluster.limiter(), &cluster.log.view(), now);
+        if read_breaker().as_ref() == Some(&breaker) {
+            break (breaker, now, all);
+        }
+    };
     assert_eq!(breaker.open_until.is_some(), breaker.state == CircuitState::Open);
-    let now = Clock::system().now();
-    let reported = hosts(cluster.limiter(), &cluster.log.view(), now)
-        .into_iter()
-        .find(|reported| reported.host == host)
-        .unwrap();
+    let reported = all.into_iter().find(|reported| reported.host == host).unwrap();
     assert_eq!((reported.state.as_str(), reported.failures), (breaker.state.as_str(), breaker.failures));
     assert!(
         reported.open_until.is_none_or(|until| until.0 >= now && until.0 <= now + LONGEST),

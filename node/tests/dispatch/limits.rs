@@ -102,23 +102,26 @@ async fn a_slow_schedule_does_not_block_another_one_on_the_same_host() {
 async fn a_backlog_of_ten_thousand_firings_for_one_host_does_not_delay_another() {
     let cluster = TestCluster::with_limits(DispatchLimits { in_flight: 64, per_host: 4 });
     let (full, other) = (Receiver::held(ok).await, Receiver::start(ok).await);
+    // No request may time out while the backlog is built, because the next one would take its slot.
+    let hanging = with_webhook(on_demand(&full.url), |webhook| webhook.timeout = Span::from_secs(600));
     for n in 0..100 {
-        cluster.put(&format!("full/f{n}"), &on_demand(&full.url)).await;
+        cluster.put(&format!("full/f{n}"), &hanging).await;
     }
     for n in 0..10_000 {
         cluster.trigger(&format!("full/f{}", n % 100)).await;
     }
     full.wait_for(4).await;
     cluster.put("other/o", &on_demand(&other.url)).await;
-    let mut slowest = Duration::ZERO;
+    let mut delays = Vec::new();
     for n in 1..=20 {
         let start = Instant::now();
         cluster.trigger("other/o").await;
         other.wait_for(n).await;
-        slowest = slowest.max(start.elapsed());
+        delays.push(start.elapsed());
     }
-    // Usually some milliseconds; the rest is for a busy machine. Scanning the whole backlog would take longer.
-    assert!(slowest < Duration::from_secs(1), "{slowest:?}");
+    // Usually some milliseconds; the rest is for a busy machine. Scanning the whole backlog would take longer, and
+    // would delay every request, while a stall of the process delays one.
+    assert!(delays.iter().filter(|delay| **delay >= Duration::from_secs(1)).count() <= 1, "{delays:?}");
     assert_eq!((full.requests().len(), cluster.log.view().live_count() >= 10_000), (4, true));
     cluster.close().await;
 }

@@ -93,6 +93,7 @@ async fn a_node_that_applies_late_sends_no_attempt_twice() {
         if attempt == 1 { StatusCode::INTERNAL_SERVER_ERROR.into_response() } else { ok(attempt) }
     }
     let (cluster, receiver) = (TestCluster::with_nodes(2, HIGH_LIMITS), Receiver::start(second_time).await);
+    cluster.wait_for_first_tick().await;
     cluster.members[0].stop.drain.cancel();
     cluster.put("a/b", &on_demand(&receiver.url)).await;
     let late = &cluster.members[1].node;
@@ -114,6 +115,7 @@ async fn a_node_that_applies_late_sends_no_attempt_twice() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_node_does_not_repeat_the_requests_of_its_last_process() {
     let (mut cluster, receiver) = (TestCluster::with_nodes(2, HIGH_LIMITS), Receiver::held(ok).await);
+    cluster.wait_for_first_tick().await;
     cluster.members[0].stop.drain.cancel();
     let once = with_policy(on_demand(&receiver.url), |policy| policy.delivery = Delivery::AtMostOnce);
     cluster.put("a/b", &once).await;

@@ -150,6 +150,15 @@ impl TestCluster {
         Self { log, current_leader, members, stop, leader, _dir: dir }
     }
 
+    /// Waits for the empty tick with which a new leader advances the log time from 1970. A test that counts log entries
+    /// must call this first, because the tick could otherwise come between any two of them.
+    pub(crate) async fn wait_for_first_tick(&self) {
+        let mut changes = self.log.changes();
+        while self.log.view().clock() <= Timestamp::EPOCH {
+            in_time(changes.changed()).await.unwrap();
+        }
+    }
+
     /// Makes another node the leader.
     pub(crate) fn elect(&self, node: u64) {
         self.log.elect(node);

@@ -55,10 +55,13 @@ async fn a_lost_reply_to_a_tick_causes_no_duplicate_firing() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
     put_all(&cluster, &receiver.url).await;
     cluster.log.faults.inject(Fault::ReplyLost, 30);
+    // After a stall, a few large ticks decide the first two times of all schedules, and leave faults unused.
     let events = cluster
         .events(|events| {
             let scheduled_times = scheduled_times(events);
-            scheduled_times.len() as i64 == SCHEDULES && scheduled_times.values().all(|all| all.len() >= 2)
+            cluster.log.faults.is_empty()
+                && scheduled_times.len() as i64 == SCHEDULES
+                && scheduled_times.values().all(|all| all.len() >= 2)
         })
         .await;
     for (uid, scheduled_times) in scheduled_times(&events) {
@@ -91,12 +94,8 @@ async fn a_tick_that_is_too_large_for_an_entry_is_split() {
 async fn an_idle_leader_advances_the_log_time_once_an_hour() {
     // The time of this log begins in 1970.
     let (start, cluster) = (campanile_server::clock::Clock::system().now(), TestCluster::one_node());
-    in_time(async {
-        while cluster.log.view().clock() < start {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
+    cluster.wait_for_first_tick().await;
+    assert!(cluster.log.view().clock() >= start);
     let moved = cluster.log.view().applied();
     cluster.put("a/b", &on_demand("http://127.0.0.1:1/")).await;
     assert_eq!(cluster.log.view().applied().0, moved.0 + 1, "the leader advances the time only once");

@@ -28,6 +28,11 @@ impl Faults {
         self.0.lock().unwrap().push_back((fault, times));
     }
 
+    /// Returns true if every injected fault has happened.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.lock().unwrap().is_empty()
+    }
+
     /// Removes the faults that are left, and returns how many requests they would have affected.
     pub(crate) fn clear(&self) -> usize {
         self.0.lock().unwrap().drain(..).map(|(_, times)| times).sum()
