@@ -92,6 +92,14 @@ impl Queue {
         queue
     }
 
+    /// Returns a queue with one firing that may outlive its lease. It is for tests that use a short lease only to get
+    /// frequent heartbeats, because a stall of a second would end an exclusive one.
+    pub(crate) fn with_outliving_firing() -> Self {
+        let queue = Self::default();
+        queue.push_fields(json!({"may_outlive_lease": true}));
+        queue
+    }
+
     pub(crate) fn push(&self, payload: Value) {
         self.push_until(payload, Duration::from_secs(900));
     }

@@ -51,7 +51,7 @@ async fn an_exclusive_job_stops_before_its_lease_ends_even_if_its_renewal_hangs(
 
 #[tokio::test]
 async fn a_rejected_heartbeat_ends_the_lease() {
-    let queue = Queue::with([Value::Null]);
+    let queue = Queue::with_outliving_firing();
     let node = Node::start(&queue);
     node.set(Verb::Heartbeat, Behavior::Problem(409, "lease_lost"));
     let (why, when, totals) = until_stopped(&queue, &node, Duration::from_secs(3)).await;

@@ -12,6 +12,7 @@ use campanile_api::output::OutputBuffer;
 use serde_json::{Value, json};
 
 use super::fake::Queue;
+use crate::ports::free_address;
 
 /// The kind of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +55,8 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn start(queue: &Queue) -> Self {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        // A worker keeps trying a node that was dropped, so no other test may get its port.
+        let listener = std::net::TcpListener::bind(free_address()).unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
         let behaviors = Arc::new(Mutex::new(BTreeMap::new()));

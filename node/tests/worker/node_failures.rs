@@ -33,9 +33,9 @@ fn wait_for_heartbeats(queue: &Queue, more: usize) {
 fn heartbeats_and_outcomes_go_to_the_second_node_when_the_first_one_fails() {
     let queue = Queue::default();
     let (one, two) = (Node::start(&queue), Node::start(&queue));
-    let (process, go) = start_command(&queue, &[&one, &two], "3s");
+    let (process, go) = start_command(&queue, &[&one, &two], "6s");
     drop(one);
-    wait_for_heartbeats(&queue, 4);
+    wait_for_heartbeats(&queue, 2);
     go();
     assert_eq!(queue.settled(1)[0].result().0, "succeeded");
     queue.push(Value::Null);
@@ -48,10 +48,10 @@ fn heartbeats_and_outcomes_go_to_the_second_node_when_the_first_one_fails() {
 fn a_hanging_node_costs_no_lease_if_another_node_responds() {
     let queue = Queue::default();
     let (one, two) = (Node::start(&queue), Node::start(&queue));
-    let (_process, go) = start_command(&queue, &[&one, &two], "6s");
+    let (_process, go) = start_command(&queue, &[&one, &two], "8s");
     one.set(Verb::Heartbeat, Behavior::Hang);
     one.set(Verb::Settle, Behavior::Hang);
-    wait_for_heartbeats(&queue, 4);
+    wait_for_heartbeats(&queue, 3);
     go();
     let lease = queue.settled(1).remove(0);
     assert_eq!((lease.result().0.as_str(), lease.refused), ("succeeded", 0));
@@ -93,6 +93,7 @@ fn a_worker_that_is_started_before_the_cluster_waits_for_it() {
     let node = Node::start(&queue);
     node.set(Verb::Lease, Behavior::Problem(503, "not_ready"));
     let process = Process::shell(&[&node], &[], "true");
+    queue.wait("a repeated request", |state| state.requests.get(1).map(drop));
     node.set(Verb::Lease, Behavior::Normal);
     queue.settled(1);
     assert_eq!(process.stopped().code, Some(0));

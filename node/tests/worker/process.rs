@@ -220,11 +220,14 @@ pub(crate) fn wait_for(mut condition: impl FnMut() -> bool) -> bool {
     true
 }
 
-/// Returns true if a process is running. A zombie process is not.
+/// Returns true if a process is running. A zombie process is not. All threads count, because the sockets of a killed
+/// process stay open until its last thread has ended.
 pub(crate) fn is_running(pid: &str) -> bool {
-    let status = std::fs::read_to_string(Path::new("/proc").join(pid).join("stat")).unwrap_or_default();
-    let state = status.rsplit(") ").next().and_then(|rest| rest.chars().next());
-    state.is_some_and(|state| state != 'Z' && state != 'X')
+    std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().any(|thread| {
+        let status = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+        let state = status.rsplit(") ").next().and_then(|rest| rest.chars().next());
+        state.is_some_and(|state| state != 'Z' && state != 'X')
+    })
 }
 
 /// Waits until a file has `count` lines, and returns them.

@@ -25,8 +25,8 @@ fn heartbeats_keep_a_command_alive_that_takes_longer_than_its_lease() {
     let (go, pids) = (folder.path().join("go"), folder.path().join("pids"));
     let queue = Queue::with([Value::Null]);
     let node = Node::start(&queue);
-    let _process = Process::shell(&[&node], &["--ttl", "3s"], &waiting_command(&go, &pids));
-    queue.wait("heartbeats for two leases", |state| (state.leases.first()?.beats >= 7).then_some(()));
+    let _process = Process::shell(&[&node], &["--ttl", "5s"], &waiting_command(&go, &pids));
+    queue.wait("heartbeats beyond the first lease", |state| (state.leases.first()?.beats >= 4).then_some(()));
     fs::write(&go, "").unwrap();
     let leases = queue.settled(1);
     assert_eq!((leases.len(), leases[0].result().0.as_str(), leases[0].refused), (1, "succeeded", 0));
@@ -36,7 +36,7 @@ fn heartbeats_keep_a_command_alive_that_takes_longer_than_its_lease() {
 fn a_lost_lease_ends_the_process_group_by_sigkill_after_the_grace_period() {
     let folder = tempfile::tempdir().unwrap();
     let pids = folder.path().join("pids");
-    let queue = Queue::with([Value::Null]);
+    let queue = Queue::with_outliving_firing();
     let node = Node::start(&queue);
     let stubborn = "trap '' TERM; echo $$ >> PIDS; (echo $(exec sh -c 'echo $PPID') >> PIDS; while :; do sleep 0.05; done) & \
         while :; do sleep 0.05; done"
@@ -62,10 +62,12 @@ fn a_lost_lease_ends_the_process_group_by_sigkill_after_the_grace_period() {
 
 #[test]
 fn output_before_a_deadline_or_a_lost_lease_is_reported() {
-    let queue = Queue::default();
+    let (held, queue) = (Held::new(), Queue::default());
     queue.push_until(Value::Null, Duration::from_secs(4));
     let node = Node::start(&queue);
-    let _process = Process::shell(&[&node], &["--ttl", "3s"], "echo hi; exec sleep 600");
+    let starts = held.file("starts");
+    let line = format!("echo hi; echo >> {}; exec sleep 600", starts.display());
+    let _process = Process::shell(&[&node], &["--ttl", "6s"], &line);
     let reported = |index: usize| queue.wait("a report", |state| state.leases.get(index)?.reported.clone());
     let at_deadline = reported(0);
     assert_eq!(
@@ -74,7 +76,7 @@ fn output_before_a_deadline_or_a_lost_lease_is_reported() {
     );
     assert_eq!(at_deadline["error"], "the deadline has passed");
     queue.push(Value::Null);
-    queue.wait("a heartbeat", |state| (state.leases.get(1)?.beats > 0).then_some(()));
+    lines(&starts, 2);
     queue.change(|state| state.leases[1].lost = true);
     assert_eq!(reported(1)["output"], "hi\n");
 }
@@ -93,11 +95,11 @@ fn a_supervisor_that_resumes_after_its_lease_expired_ends_its_command() {
 
 #[test]
 fn a_cancelled_firing_ends_its_command_and_is_settled_as_cancelled() {
-    let queue = Queue::with([Value::Null]);
+    let (held, queue) = (Held::new(), Queue::with_outliving_firing());
     let node = Node::start(&queue);
-    let line = "trap 'echo bye; exit 0' TERM; echo hi; while :; do sleep 0.05; done";
-    let _process = Process::shell(&[&node], &["--ttl", "3s"], line);
-    queue.wait("a heartbeat", |state| (state.leases.first()?.beats > 0).then_some(()));
+    let line = format!("trap 'echo bye; exit 0' TERM; echo hi; {}", held.line());
+    let _process = Process::shell(&[&node], &["--ttl", "3s"], &line);
+    held.started(1);
     queue.change(|state| state.leases[0].stop = true);
     let lease = queue.settled(1).remove(0);
     assert_eq!(lease.result(), ("cancelled".to_owned(), String::new()));
@@ -109,7 +111,7 @@ fn a_cancelled_firing_ends_its_command_and_is_settled_as_cancelled() {
 fn after_sigterm_a_worker_requests_no_leases_and_waits_for_its_commands() {
     let folder = tempfile::tempdir().unwrap();
     let (go, pids) = (folder.path().join("go"), folder.path().join("pids"));
-    let queue = Queue::with([Value::Null]);
+    let queue = Queue::with_outliving_firing();
     let node = Node::start(&queue);
     let process =
         Process::shell(&[&node], &["--ttl", "3s", "--concurrency", "2"], &waiting_command(&go, &pids));

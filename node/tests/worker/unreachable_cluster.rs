@@ -27,10 +27,16 @@ fn an_exclusive_command_gets_sigterm_and_sigkill_before_its_lease_ends() {
         run_one(&["--ttl", "8s", "--grace", "1h"], json!({"command": {"run": line}}));
     node.set(Verb::Heartbeat, Behavior::Hang);
     let (command, _) = held.started(1);
-    // The queue accepts the report only before the end of the lease.
-    let error = "no heartbeat succeeded before the lease ended";
-    assert_eq!(queue.settled(1)[0].result(), ("timed_out".to_owned(), error.to_owned()));
-    assert!(!is_running(&command));
+    let until = queue.change(|state| state.leases[0].until);
+    assert!(wait_for(|| {
+        let (is_late, runs) = (Instant::now() > until, is_running(&command));
+        assert!(!(is_late && runs), "the command has outlived its lease");
+        !runs
+    }));
+    // The report can come after the end of the lease, because the supervisor first syncs the outcome to the spool.
+    let report = queue.wait("a report", |state| state.leases[0].reported.clone());
+    assert_eq!(report["outcome"], "timed_out");
+    assert_eq!(report["error"], "no heartbeat succeeded before the lease ended");
     assert_eq!(lines(&held.file("signals"), 1), ["term"]);
 }
 
@@ -51,7 +57,9 @@ fn the_next_attempt_waits_for_the_end_of_the_earlier_one_also_of_another_worker(
     queue.wait("a request", |state| (state.polls.len() > polls).then_some(()));
     queue.change(|state| state.leases[0].lost = true);
     let check = format!("if kill -0 {command} 2> /dev/null; then echo beside; else echo after; fi");
-    queue.push_fields(json!({"command": {"run": check}, "firing": "frg_1", "attempt": 3}));
+    queue.push_fields(
+        json!({"command": {"run": check}, "firing": "frg_1", "attempt": 3, "may_outlive_lease": true}),
+    );
     assert_eq!(queue.settled(1)[1].output(), "after\n");
 }
 
@@ -65,7 +73,7 @@ fn a_worker_takes_no_firings_while_its_command_is_overdue() {
     queue
         .wait("a request for no firings", |state| state.polls.iter().find(|poll| poll["max"] == 0).map(drop));
     queue.wait("the end of the lease", lease_has_ended);
-    queue.push_fields(json!({"command": {"run": "true"}}));
+    queue.push_fields(json!({"command": {"run": "true"}, "may_outlive_lease": true}));
     let (beats, requests) = queue.change(|state| (state.leases[0].beats, state.requests.len()));
     queue.wait("a failed heartbeat", |state| (state.requests.len() > requests).then_some(()));
     assert_eq!(queue.change(|state| state.leases.len()), 1);
@@ -77,8 +85,7 @@ fn a_worker_takes_no_firings_while_its_command_is_overdue() {
 
 #[tokio::test]
 async fn a_job_outlives_its_lease_and_its_success_is_reported_later() {
-    let queue = Queue::default();
-    queue.push_fields(json!({"may_outlive_lease": true}));
+    let queue = Queue::with_outliving_firing();
     let node = Node::start(&queue);
     node.set(Verb::Heartbeat, DOWN);
     node.set(Verb::Settle, DOWN);
@@ -103,8 +110,7 @@ async fn a_job_outlives_its_lease_and_its_success_is_reported_later() {
 
 #[tokio::test]
 async fn a_job_does_not_run_again_after_its_success_was_rejected() {
-    let queue = Queue::default();
-    queue.push_fields(json!({"may_outlive_lease": true}));
+    let queue = Queue::with_outliving_firing();
     let node = Node::start(&queue);
     let (stop, runs) = (CancellationToken::new(), Arc::new(AtomicUsize::new(0)));
     let (changed, counted) = (queue.clone(), runs.clone());
