@@ -137,7 +137,7 @@ pub fn check_history(history: &History) -> CheckResult {
     check_tokens_increase(rows, &mut violations);
     check_stale_token_rejected(&history.calls, &mut violations);
     check_at_most_once(rows, &history.calls, &mut violations);
-    check_retry_after(&history.calls, &mut violations);
+    check_retry_after(rows, &history.calls, &mut violations);
     check_urls(rows, &history.calls, &mut violations);
     check_expectation(history, rows, &mut violations);
     check_ledgers_match(&history.ledgers, history.position, &mut violations);
@@ -343,8 +343,11 @@ fn at_most_once_schedule(event: &LedgerEvent) -> Option<&str> {
     }
 }
 
-/// No retry arrives before the end of `Retry-After`, even if another node sends it.
-fn check_retry_after(calls: &[Call], violations: &mut Vec<Violation>) {
+/// No retry arrives before the end of `Retry-After`, even if another node sends it. A response that came after the
+/// timeout of its attempt does not count, because the node has not read it.
+fn check_retry_after(rows: &[Row], calls: &[Call], violations: &mut Vec<Violation>) {
+    let timed_out: BTreeSet<(&str, u32)> =
+        rows.iter().filter_map(|row| timed_out_attempt(&row.event)).collect();
     let mut not_before: BTreeMap<&str, (u32, Timestamp)> = BTreeMap::new();
     for call in calls {
         let Call { firing, attempt, received_at, .. } = call;
@@ -358,9 +361,20 @@ fn check_retry_after(calls: &[Call], violations: &mut Vec<Violation>) {
                 format!("attempt {attempt} of {firing} came at {at}, and was asked not before {until}");
             violations.push(Violation { fault: ViolationKind::RetriedEarly, detail });
         }
-        if let Some(wait) = call.asked_to_wait {
+        if let Some(wait) = call.asked_to_wait
+            && !timed_out.contains(&(firing.as_str(), *attempt))
+        {
             not_before.insert(firing, (*attempt, *received_at + wait));
         }
+    }
+}
+
+fn timed_out_attempt(event: &LedgerEvent) -> Option<(&str, u32)> {
+    match event {
+        LedgerEvent::AttemptEnded { firing, attempt, outcome, .. } if outcome == "timed_out" => {
+            Some((firing.firing.as_str(), *attempt))
+        }
+        _ => None,
     }
 }
 

@@ -249,8 +249,9 @@ fn a_second_call_of_an_at_most_once_firing_is_resent() {
 
 #[test]
 fn a_retry_before_the_retry_after_time_is_found() {
-    let again_after = |wait: u64| {
+    let again_after = |wait: u64, outcome: &str| {
         record(|rows, calls| {
+            rows[6]["outcome"] = json!(outcome);
             calls[1].answered = Some(503);
             calls[1].asked_to_wait = Some(Span::from_millis(1_000));
             rows.insert(6, started(2, 2));
@@ -259,8 +260,9 @@ fn a_retry_before_the_retry_after_time_is_found() {
             calls.push(second);
         })
     };
-    assert_found(&again_after(999), &[ViolationKind::RetriedEarly]);
-    assert_found(&again_after(1_000), &[]);
+    assert_found(&again_after(999, "failed"), &[ViolationKind::RetriedEarly]);
+    assert_found(&again_after(1_000, "failed"), &[]);
+    assert_found(&again_after(999, "timed_out"), &[]);
 }
 
 #[test]
