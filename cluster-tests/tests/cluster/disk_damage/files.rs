@@ -10,9 +10,11 @@ pub(crate) fn segments(data: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Returns the snapshots, oldest first.
+/// Returns the snapshots, oldest first. Leaves out one that is still being written, which a node ignores at its start.
 pub(crate) fn snapshots(data: &Path) -> Vec<PathBuf> {
-    all(&data.join("snapshots"))
+    let mut found = all(&data.join("snapshots"));
+    found.retain(|file| file.extension().is_none_or(|ext| ext != "tmp"));
+    found
 }
 
 /// Returns the content of a directory.

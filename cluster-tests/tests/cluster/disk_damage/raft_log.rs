@@ -23,6 +23,8 @@ async fn corrupt_raft_log_is_rebuilt_and_never_truncated() {
         }),
     ];
     for (n, (name, harm)) in harms.into_iter().enumerate() {
+        // A node that was just rebuilt counts its syncs from the start.
+        harness.wait_data("enough syncs", |data| last_sync(data) > 20).await;
         harness.damage(name, n % 2 == 0, harm, Recovery::Rebuilt(&[LOG])).await;
     }
     harness.check().await;
@@ -53,15 +55,18 @@ fn db(data: &Path) -> PathBuf {
     data.join("log/db")
 }
 
+/// Returns the number of the last sync, which is at byte 6 of the file `promised`, in little endian.
+fn last_sync(data: &Path) -> u64 {
+    let note = fs::read(data.join("log/promised")).unwrap();
+    u64::from_le_bytes(note[6..14].try_into().unwrap())
+}
+
 /// Returns the offset of the first copy of the last sync number. sled may write it again later. Damage elsewhere may
 /// affect bytes that are unused or not synced yet.
 fn sync(data: &Path, before: u64) -> usize {
-    // The number is at byte 6 of the file `promised`. In the log it follows one byte for the kind and two for the
-    // schema. Little endian.
-    let note = fs::read(data.join("log/promised")).unwrap();
-    let last = u64::from_le_bytes(note[6..14].try_into().unwrap());
+    // In the log, the number follows one byte for the kind and two for the schema.
     let mut wanted = vec![3, 1, 0];
-    wanted.extend((last - before).to_le_bytes());
+    wanted.extend((last_sync(data) - before).to_le_bytes());
     let bytes = fs::read(db(data)).unwrap();
     bytes.windows(wanted.len()).position(|window| window == wanted).unwrap()
 }
