@@ -20,11 +20,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::config_files::NodeLayout;
 use crate::api::{self, Api};
-use crate::binary;
+use crate::binary::{self, CommandOutput};
 use crate::files::copy_directory;
 use crate::process::{Process, tail};
 use crate::seed::Seed;
-use crate::wait::wait_for;
+use crate::wait::{poll_until, wait_for};
 
 /// How long a node may take to find a leader and catch up; a healthy start takes about a second.
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -204,6 +204,19 @@ impl Cluster {
         command
     }
 
+    /// Repeats a [`Cluster::command`] until its output is accepted, and returns that output. Commands that ask the
+    /// other nodes wait for them for only a second, which a busy machine can exceed. Panics at the deadline.
+    pub async fn wait_for_command(
+        &self,
+        arguments: &[&str],
+        accepts: impl Fn(&CommandOutput) -> bool,
+    ) -> CommandOutput {
+        let run = || binary::run_to_end(self.command(arguments));
+        let accepted = poll_until(READY_WITHIN, async || Some(run()).filter(&accepts)).await;
+        accepted
+            .unwrap_or_else(|| panic!("after {READY_WITHIN:?} still waiting for {arguments:?}: {}", run()))
+    }
+
     /// Returns the command for a program with an SDK, which finds the cluster in its environment.
     pub fn sdk_command(&self, program: &Path, arguments: &[&str]) -> Command {
         let urls: Vec<String> = self.node_numbers().map(|node| self.url(node)).collect();
@@ -301,6 +314,11 @@ impl Cluster {
         Api::send(request).await.ok().filter(api::ApiResponse::is_success).map(|reply| reply.body)
     }
 
+    /// As [`Cluster::status`], but asks again until the node answers. Panics if it does not in time.
+    pub async fn wait_status(&self, node: usize) -> Value {
+        wait_for(&format!("the status of node {node}"), READY_WITHIN, async || self.status(node).await).await
+    }
+
     fn print_last_lines(&self) {
         let mut page = format!("--- the cluster of {}\n", self.options.seed);
         for (node, number) in self.nodes.iter().zip(1..) {
@@ -364,8 +382,7 @@ impl Cluster {
     /// Returns the Raft id of a node, which changes when it joins again with a wiped disk. Panics if the node does not
     /// answer.
     pub async fn id_of(&self, node: usize) -> u64 {
-        let view = self.status(node).await.expect("a ready node responds");
-        view["node"].as_u64().expect("a node has an id")
+        self.wait_status(node).await["node"].as_u64().expect("a node has an id")
     }
 
     /// Waits until a node knows the id of its cluster, and returns it.

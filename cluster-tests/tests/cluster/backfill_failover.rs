@@ -78,10 +78,12 @@ async fn backfill_survives_a_failover() {
 async fn cancel_midway(cluster: &Cluster, receiver: &Receiver, body: &Value) {
     let mut body = body.clone();
     body["refire"] = true.into();
-    let before = receiver.count();
+    // The schedule itself can fire meanwhile.
+    let calls = || receiver.calls().iter().filter(|call| call.kind == "backfill").count();
+    let before = calls();
     let created = create(cluster, &body, false).await;
     let path = format!("/v1/backfills/{}", created["id"].as_str().unwrap());
-    wait_for("some calls", WITHIN, async || (receiver.count() >= before + 20).then_some(())).await;
+    wait_for("some calls", WITHIN, async || (calls() >= before + 20).then_some(())).await;
     let api = cluster.api(1);
     let cancelled =
         campanile_cluster_tests::api::Api::send(api.request(Method::DELETE, &path)).await.unwrap();

@@ -35,7 +35,7 @@ async fn restored_cluster_does_not_repeat_decided_firings() {
     receiver.set_behavior("/hang", Behavior::Hang);
     let mut cluster = Cluster::start(Options { extra: short_grace(), ..Options::new(seed) }).await;
     schedule_fixtures::create_all(&cluster.api(1), &schedules(&receiver)).await.unwrap();
-    calls_of(&receiver, "/all", 5).await;
+    calls_of(&receiver, "/load", 50).await;
     let triggered = trigger(&cluster.api(1), "keyed/once").await;
     begin_hanging(&cluster, &receiver).await;
 
@@ -47,11 +47,13 @@ async fn restored_cluster_does_not_repeat_decided_firings() {
     let mut old = Ledger::default();
     old.read_on(&cluster.api(1)).await.unwrap();
     cluster.kill_all();
-    let (killed_at, before) = (now(), receiver.calls());
+    let killed_at = now();
     receiver.set_behavior("/hang", Behavior::Status(200));
 
     cluster.node_numbers().for_each(|node| cluster.wipe(node));
     restore(&cluster, &file);
+    // Calls that were in flight at the kill have arrived by now.
+    let before = receiver.calls();
     cluster.node_numbers().for_each(|node| cluster.spawn(node));
     cluster.wait_ready().await;
     let again = trigger(&cluster.api(1), "keyed/once").await;
@@ -83,11 +85,11 @@ async fn restored_cluster_does_not_repeat_decided_firings() {
     live_goes_on(rows, &known, &of_restored());
 }
 
-/// Sets a failover grace of one second, so that a short outage already needs the catch-up policies.
+/// Sets a short failover grace, so that the outage needs the catch-up policies, but a stall of a busy machine does not.
 fn short_grace() -> toml::Table {
     toml::toml! {
         [cluster]
-        failover_grace = "1s"
+        failover_grace = "3s"
         [raft]
         snapshot_entries = 300
     }
@@ -100,7 +102,7 @@ fn schedules(receiver: &Receiver) -> Vec<Schedule> {
     };
     let load = (0..10).map(|n| schedule_fixtures::every(&format!("load/n{n}"), "1s", &receiver.url("/load")));
     let waits = |name: &str, delivery: &str| {
-        schedule_fixtures::cron(name, "0 0 1 1 *", &receiver.url("/hang"))
+        schedule_fixtures::cron(name, "0 0 29 2 *", &receiver.url("/hang"))
             .with(&json!({ "delivery": delivery }))
     };
     ["none", "latest", "all"]
@@ -484,7 +486,9 @@ async fn a_backup_without_a_quorum_is_written_with_a_warning_unless_it_must_be_c
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("backup");
     let path = file.to_str().unwrap();
-    let current = run_to_end(cluster.command(&["backup", path, "--require-current"]));
+    let current = cluster
+        .wait_for_command(&["backup", path, "--require-current"], |output| output.code != Some(6))
+        .await;
     assert!(
         current.code == Some(0) && current.stderr.is_empty() && !current.stdout.contains("stale"),
         "{current}"

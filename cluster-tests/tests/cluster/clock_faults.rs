@@ -110,8 +110,11 @@ async fn leader_with_a_clock_8h_ahead_steps_down() {
     let metrics = cluster.api(wrong).get("/metrics").await.unwrap().body;
     assert!(metrics.as_str().unwrap().contains("campanile_clock_ahead 1\n"), "{metrics}");
     wait_for_status(&cluster, right, "that a peer is ahead", |view| warns(view, "8h")).await;
-    let status = run_to_end(cluster.command(&["cluster", "status"]));
-    assert!(status.stdout.contains("is not ready: its clock is ahead"), "{status}");
+    cluster
+        .wait_for_command(&["cluster", "status"], |status| {
+            status.stdout.contains("is not ready: its clock is ahead")
+        })
+        .await;
 
     more_calls(&receiver, 2 * SCHEDULES).await;
     assert_ne!(cluster.leader().await, wrong, "a node with a wrong clock must not lead again");
@@ -160,7 +163,7 @@ async fn restart_ahead(cluster: &mut Cluster, ahead: i64) {
         reply.body.to_string().contains("campanile cluster accept-clock").then_some(reply.status)
     });
     assert_eq!(refused.await, 503);
-    let log = parse_timestamp(cluster.status(1).await.unwrap()["clock"].as_str().unwrap());
+    let log = parse_timestamp(cluster.wait_status(1).await["clock"].as_str().unwrap());
     assert!(log.unwrap() <= now(), "the log's time must not be ahead");
 }
 

@@ -43,7 +43,10 @@ async fn removed_nodes_exit_permanently_and_the_last_node_keeps_running() {
     // Remove a node that is down, one that runs, and the leader.
     cluster.kill(followers[0]);
     for removed in [followers[0], followers[1], leader] {
-        let output = run_to_end(cluster.command(&["cluster", "remove", &ids[removed].to_string()]));
+        // The leader refuses while one of the remaining nodes has been silent for a second.
+        let arguments = ["cluster", "remove", &ids[removed].to_string()];
+        let output =
+            cluster.wait_for_command(&arguments, |output| !output.stderr.contains("remaining voters")).await;
         assert_eq!(output.code, Some(0), "{output}");
         if removed == followers[0] {
             cluster.spawn(removed);

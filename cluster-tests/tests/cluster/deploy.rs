@@ -6,9 +6,11 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use campanile_cluster_tests::binary::{CommandOutput, campanile, run_to_end};
 use campanile_cluster_tests::ports::free_port;
+use campanile_cluster_tests::wait::wait_for;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -131,12 +133,12 @@ fn the_compose_file_starts_each_node_with_its_own_files_and_disk() {
     }
 }
 
-#[test]
-fn the_nodes_of_a_new_cluster_find_each_other_and_use_tls() {
+#[tokio::test]
+async fn the_nodes_of_a_new_cluster_find_each_other_and_use_tls() {
     let nodes = Nodes::start();
     nodes.assert_ready();
 
-    let views: Vec<Value> = NODES.map(|node| nodes.run_json(node, &["cluster", "status"])).into();
+    let views = [nodes.status(1).await, nodes.status(2).await, nodes.status(3).await];
     for view in &views {
         assert_eq!(view["name"], "campanile", "{view}");
         assert_eq!(view["nodes"].as_array().map(Vec::len), Some(3), "{view}");
@@ -235,6 +237,18 @@ impl Nodes {
         }
         let output = run_to_end(command);
         assert_eq!(output.code, Some(0), "{output}\n{}", self.logs());
+    }
+
+    /// Returns the status of a node while it knows a leader. With the default timeouts, a busy machine causes
+    /// elections.
+    async fn status(&self, node: usize) -> Value {
+        wait_for(&format!("node {node} to know a leader"), Duration::from_secs(60), async || {
+            let output = self.run_with_token(node, &["cluster", "status", "-o", "json"]);
+            assert!(matches!(output.code, Some(0 | 6)), "node {node}: {output}\n{}", self.logs());
+            let view: Value = serde_json::from_str(&output.stdout).ok()?;
+            (output.code == Some(0) && view["leader"].is_u64()).then_some(view)
+        })
+        .await
     }
 
     /// Runs a command against one node.

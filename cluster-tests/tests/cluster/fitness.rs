@@ -6,7 +6,7 @@ use std::fs;
 use std::time::Duration;
 
 use campanile_cluster_tests::api::{Api, ApiResponse};
-use campanile_cluster_tests::binary::run_to_end;
+use campanile_cluster_tests::binary::CommandOutput;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::receiver::Receiver;
 use campanile_cluster_tests::seed::Seed;
@@ -69,7 +69,7 @@ impl Site {
     async fn assert_unfit(&mut self, odd: usize, kind: &str) {
         let id = named_by_all(&self.cluster, odd, |node| node["unfit"]["kind"] == kind).await;
         let fit = odd % 3 + 1;
-        let term = async |cluster: &Cluster| cluster.status(fit).await.and_then(|view| view["term"].as_u64());
+        let term = async |cluster: &Cluster| cluster.wait_status(fit).await["term"].as_u64();
         let before = term(&self.cluster).await;
         wait_for("the node to lead", WITHIN, async || {
             self.cluster.api(fit).post("/v1/cluster/transfer", &json!({"to": id})).await.ok()?;
@@ -87,11 +87,9 @@ impl Site {
         assert!(!self.senders(fit).await.contains(&id.to_string()), "node {id} has made an attempt");
         // The last transfer can arrive after the node has stepped down by itself. It then leads once more, until its
         // pause ends.
-        let status = wait_for("a status with a fit leader", WITHIN, async || {
-            Some(run_to_end(self.cluster.command(&["cluster", "status"]))).filter(|it| it.code == Some(0))
-        })
-        .await;
-        assert!(status.stdout.contains(&format!("warning: node {id} is not ready")), "{status}");
+        let warning = format!("warning: node {id} is not ready");
+        let warns = |status: &CommandOutput| status.code == Some(0) && status.stdout.contains(&warning);
+        let status = self.cluster.wait_for_command(&["cluster", "status"], warns).await;
         assert!(status.stdout.contains(" unfit "), "{status}");
         logs(&self.cluster, odd, "this node is not ready").await;
     }
@@ -202,7 +200,11 @@ async fn of_two_running_nodes_the_one_that_is_behind_the_log_steps_down() {
         view["nodes"].to_string().contains("log_time")
     })
     .await;
-    assert_eq!(site.cluster.leader().await, fit, "{view}");
+    // After a stall, either node can win the election.
+    wait_for(&format!("node {fit} to lead: {view}"), WITHIN, async || {
+        site.cluster.leader_now().await.filter(|leader| *leader == fit)
+    })
+    .await;
     site.cluster.wait_ready_of(fit).await;
     assert_eq!(site.senders(odd).await, [view["node"].to_string()].into());
 }
@@ -308,7 +310,7 @@ async fn every_node_names_the_node_and_the_settings_that_differ() {
     let id = named_by_all(&cluster, 3, |node| node["differing_settings"] == json!(settings)).await;
     let warning = format!("the configuration of node {id} differs in {}", settings.join(", "));
     for node in cluster.node_numbers() {
-        let view = cluster.status(node).await.unwrap().to_string();
+        let view = cluster.wait_status(node).await.to_string();
         assert!(view.contains(&warning) && !view.contains("planted"), "{view}");
         logs(&cluster, node, &warning).await;
     }

@@ -20,7 +20,7 @@ const WITHIN: Duration = Duration::from_secs(120);
 async fn apply_is_atomic_when_the_leader_is_killed() {
     let mut cluster = Cluster::start(Options::new(Seed::from_environment())).await;
     let leader = cluster.leader().await;
-    let before = number(&cluster, leader, "last_log").await.unwrap();
+    let before = cluster.wait_status(leader).await["last_log"].as_u64().unwrap();
     let sent = tokio::spawn(apply(cluster.api(leader)));
     wait_for("parts of the set in the log", WITHIN, async || {
         (number(&cluster, leader, "last_log").await? >= before + ENTRIES).then_some(())

@@ -20,11 +20,13 @@ async fn the_preferred_leader_takes_over_after_an_outage_that_the_logs_describe(
     }
     cluster.wait_ready().await;
     every("t/often", "1s", &receiver.url("/")).create(&cluster.api(1)).await.unwrap();
+    // A slow start can be logged as an outage too.
+    let start = cluster.output(1).len();
+    let count = |cluster: &Cluster, text: &str| cluster.output(1)[start..].matches(text).count();
     cluster.kill(2);
     cluster.kill(3);
     let logged = async |cluster: &Cluster, text: &str, times: usize| {
-        wait_for(text, WITHIN, async || (cluster.output(1).matches(text).count() >= times).then_some(()))
-            .await;
+        wait_for(text, WITHIN, async || (count(cluster, text) >= times).then_some(())).await;
     };
     logged(&cluster, "a node is lost", 2).await;
     logged(&cluster, "the majority is lost", 1).await;
@@ -36,7 +38,7 @@ async fn the_preferred_leader_takes_over_after_an_outage_that_the_logs_describe(
     logged(&cluster, "a node is back", 2).await;
     wait_for("the preferred leader", WITHIN, async || (cluster.leader_now().await == Some(3)).then_some(()))
         .await;
-    assert_eq!(cluster.output(1).matches("the majority is lost").count(), 1);
+    assert_eq!(count(&cluster, "the majority is lost"), 1);
     let summaries = cluster
         .node_numbers()
         .map(|node| cluster.output(node).matches("the overdue times are decided").count());

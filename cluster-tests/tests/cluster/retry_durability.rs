@@ -62,7 +62,11 @@ async fn pending_retries_survive_failover_and_restart() {
 /// Creates a daily schedule, and a backfill for as many days as needed.
 async fn fill(api: &Api, name: &str, url: &str) {
     const DAY: u64 = 86_400;
-    let schedule = schedule_fixtures::every(name, "24h", url);
+    // Its own next run is twelve hours away, whatever the time of day.
+    let anchor =
+        Timestamp::from_millis((now() + Span::from_secs(DAY / 2)).as_millis() % (1_000 * DAY as i64));
+    let spec = json!({ "every": "24h", "anchor": timestamp_text(anchor) });
+    let schedule = schedule_fixtures::schedule(name, &spec, url);
     schedule.create(api).await.unwrap();
     let until = now().as_millis().div_euclid(1_000 * DAY as i64) * 1_000 * DAY as i64;
     let until = Timestamp::from_millis(until) - Span::from_secs(DAY);

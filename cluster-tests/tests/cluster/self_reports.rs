@@ -53,7 +53,7 @@ async fn low_disks_are_reported_while_they_stop_all_jobs_and_are_an_outage_after
     site.wait_for_event("cluster_problem", "the disk of node 1").await;
     site.wait_for_event("t/often missing", "the cluster has not started it").await;
     site.status(6, "the disk of node 1").await;
-    let during = site.cluster.status(1).await.unwrap()["clock"].as_str().unwrap().to_owned();
+    let during = site.cluster.wait_status(1).await["clock"].as_str().unwrap().to_owned();
 
     site.restart_with_limit("1MiB");
     site.wait_for_event("cluster_recovered", "no jobs run").await;

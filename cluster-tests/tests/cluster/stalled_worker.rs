@@ -63,14 +63,15 @@ async fn worker_resumed_after_its_lease_changes_nothing() {
     );
 }
 
-/// Two workers whose commands take longer than a lease, so that heartbeats are needed.
+/// Two workers whose commands take longer than a lease, so that heartbeats are needed. The lease survives a stall of
+/// two seconds just before a heartbeat.
 fn plan() -> WorkerOptions {
     WorkerOptions {
         queue: QUEUE.to_owned(),
         count: 2,
         concurrency: 1,
-        ttl: Duration::from_secs(2),
-        works: Duration::from_secs(3),
+        ttl: Duration::from_secs(4),
+        works: Duration::from_secs(5),
         retried: 0,
     }
 }

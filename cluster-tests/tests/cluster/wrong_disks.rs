@@ -114,9 +114,12 @@ async fn an_empty_node_that_hears_of_two_clusters_joins_neither() {
     let ids = [cluster.cluster_id_at(1).await, cluster.cluster_id_at(2).await];
     cluster.spawn(3);
     let status = status_with(&cluster, 3, "has heard of several clusters").await;
-    assert!(ids.iter().all(|id| status.stderr.contains(id) && cluster.output(3).contains(id)), "{status}");
+    for id in &ids {
+        assert!(status.stderr.contains(id), "{status}");
+        logged(&cluster, 3, id).await;
+    }
     for node in [1, 2] {
-        assert_eq!(cluster.status(node).await.unwrap()["nodes"].as_array().unwrap().len(), 1);
+        assert_eq!(cluster.wait_status(node).await["nodes"].as_array().unwrap().len(), 1);
     }
 }
 

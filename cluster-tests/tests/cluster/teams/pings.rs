@@ -4,20 +4,21 @@ use campanile_cluster_tests::api::client;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::receiver::now;
 use campanile_cluster_tests::seed::Seed;
+use campanile_cluster_tests::wait::wait_for;
 use campanile_core::cron::timestamp_text;
 use campanile_core::time::Span;
 use serde_json::json;
 
-use super::{post, put, until};
+use super::{WITHIN, post, put, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pings_become_firings_and_a_missing_one_fails() {
     let mut cluster = Cluster::start(Options::new(Seed::from_environment())).await;
     let leader = cluster.leader().await;
     let api = cluster.api(leader % 3 + 1);
+    let due = now() + Span::from_secs(3);
     for (name, grace) in [("reports", "1m"), ("silent", "1s")] {
-        let specs =
-            json!([{"at": timestamp_text(now() + Span::from_secs(3))}, {"at": "2099-01-01T00:00:00Z"}]);
+        let specs = json!([{"at": timestamp_text(due)}, {"at": "2099-01-01T00:00:00Z"}]);
         put(
             &api,
             &format!("/v1/schedules/shop/{name}"),
@@ -35,6 +36,8 @@ async fn pings_become_firings_and_a_missing_one_fails() {
             .take()
     };
 
+    // An early ping waits at most four seconds for its firing, which must leave time for a late tick.
+    wait_for("the last second", WITHIN, async || (now() + Span::from_secs(1) >= due).then_some(())).await;
     assert_eq!(ping(format!("{path}/start"), "").await, 200);
     last("reports", "running").await;
     cluster.kill(leader);
