@@ -74,7 +74,7 @@ export async function fill(cluster, { url }) {
   await cluster.api("POST", "/v1/queues/gpu/lease?permanent=true", { worker: "worker-gpu-1", max: 0 });
   // The firing must have waited for a minute to be unhealthy.
   await pass(cluster, Date.now() - 2 * MINUTE);
-  await create({ "ml/train-model": { specs: cron("0 0 1 1 *"), target: command("true", { queue: "gpu" }), labels: { team: "data" } } });
+  await create({ "ml/train-model": { specs: cron("0 0 29 2 *"), target: command("true", { queue: "gpu" }), labels: { team: "data" } } });
   await cluster.api("POST", "/v1/schedules/ml/train-model/trigger", {});
   await pass(cluster, Date.now(), 1);
   cluster.moveTo(Date.now());
@@ -87,7 +87,7 @@ export async function fill(cluster, { url }) {
   await cluster.api("POST", "/v1/backfills", { schedule: "billing/invoice-run", ...range(14, 2) });
   await cluster.api("POST", "/v1/backfills", { schedule: "etl/rebuild-index", ...range(30, 1), max_in_flight: 2 });
   await cluster.api("PUT", "/v1/queues/media", { max_in_flight: 4 });
-  await cluster.api("PUT", "/v1/calendars/holidays-de", { dates: ["2026-12-25", "2027-01-01"], description: "Public holidays in Germany" });
+  await cluster.api("PUT", "/v1/calendars/holidays-de", { dates: ["2099-01-01", "2099-12-25"], description: "Public holidays in Germany" });
   await cluster.api("PUT", "/v1/secrets/billing-hook", { secret: "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw" });
   await cluster.api("POST", "/v1/tokens", { name: "anna", scopes: ["operate"], namespaces: [], expires_in: "90d" });
 }
