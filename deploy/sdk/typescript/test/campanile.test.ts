@@ -15,6 +15,7 @@ import {
   PermanentError,
   RetryError,
 } from "../src/index.js";
+import { proxy } from "./application.js";
 import { Node } from "./node.js";
 
 interface Firing {
@@ -35,9 +36,9 @@ before(async () => {
 });
 after(() => node.remove());
 
-function application(name: string): Campanile {
+function application(name: string, url = node.url): Campanile {
   const logger = { info: () => {}, warn: () => {}, error: console.error };
-  return new Campanile(name, { endpoints: [node.url], logger });
+  return new Campanile(name, { endpoints: [url], logger });
 }
 
 /** Returns a controller that stops a worker, also if the test reaches its time limit. */
@@ -55,11 +56,15 @@ async function runOnce(
   options: Partial<JobOptions> = {},
   isDone = (firing: Firing) => !["queued", "running"].includes(firing.state),
 ): Promise<Firing> {
-  const app = application(name);
+  // As with an old node, only heartbeats can stop a job.
+  const { url } = await proxy(t, node.url, ({ path }) =>
+    /^\/v1\/leases\/[^/]+\?wait=/.test(path) ? [404, "not_found"] : undefined,
+  );
+  const app = application(name, url);
   app.job("job", { ...ON_REQUEST, ...options } as JobOptions, handler);
   await app.apply();
   const stop = stopper(t);
-  const working = app.work({ signal: stop.signal, ttl: 1_000 });
+  const working = app.work({ signal: stop.signal, ttl: 6_000 });
   let firing = await client.request<Firing>("POST", "/v1/schedules/default/job/trigger", {});
   while (!isDone(firing)) {
     await sleep(20);
@@ -152,7 +157,7 @@ test("a job is stopped if its run is cancelled", LIMIT, async (t) => {
       await sleep(30_000, undefined, { signal: job.signal }).catch(() => (stopped = job.signal.reason));
     },
     {},
-    () => stopped !== undefined,
+    ({ state }) => stopped !== undefined && !["queued", "running"].includes(state),
   );
   assert.equal(firing.state, "cancelled");
   assert(stopped instanceof JobStopped && stopped.reason === "lease_lost");

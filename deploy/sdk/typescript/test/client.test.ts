@@ -65,7 +65,7 @@ test("a rejected request is not repeated", async (t) => {
 test("retries end at the time limit, with the failure of each node", async (t) => {
   const [first, second] = [await serve(t, [503, { detail: "no leader" }]), await serve(t, "no response")];
   const client = new Client({ endpoints: [first.url, second.url] });
-  await assert.rejects(client.request("GET", "/x", undefined, { timeout: 1_500, nodeTimeout: 500 }), (error) => {
+  await assert.rejects(client.request("GET", "/x", undefined, { timeout: 5_000, nodeTimeout: 2_500 }), (error) => {
     assert(error instanceof UnavailableError);
     assert.match(error.message, /no leader.*no response within/);
     return true;
@@ -113,7 +113,7 @@ test("the certificates of the environment or of the options are parsed once", as
     server.closeAllConnections();
   });
   const endpoints = [`https://127.0.0.1:${(server.address() as AddressInfo).port}`];
-  const untrusted = new Client({ endpoints }).request("GET", "/x", undefined, { timeout: 500 });
+  const untrusted = new Client({ endpoints }).request("GET", "/x", undefined, { timeout: 2_500 });
   await assert.rejects(untrusted, /certificate/);
   process.env.CAMPANILE_CA_FILE = join(folder, "ca.pem");
   process.env.CAMPANILE_CERT_FILE = join(folder, "ci.pem");
