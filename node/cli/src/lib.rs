@@ -6,6 +6,7 @@
 mod terminal;
 pub use terminal::error::ExitStatus;
 pub use terminal::io::Io;
+pub use terminal::wrap::wrap;
 
 // What a command reads: shared flags, times, files and manifests.
 mod input;

@@ -7,5 +7,6 @@ pub(crate) mod local_time;
 pub(crate) mod ordered;
 pub(crate) mod print;
 pub(crate) mod progress;
+pub(crate) mod shell;
 pub(crate) mod table;
 pub(crate) mod wrap;

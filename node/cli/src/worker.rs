@@ -75,11 +75,6 @@ another user than the worker's own, add --allow-user.
 
 With CMD, the worker runs CMD for each firing, without a shell and with the payload on standard input.
 
-Both get the environment variables CAMPANILE_FIRING (the same in each attempt), _SCHEDULE, _SCHEDULED_AT,
-_ATTEMPT, _FENCING_TOKEN (increases monotonically; reject writes with an older one), _QUEUE, _KIND, _RUN, _LEASE, _DEADLINE,
-_SUPERVISOR and TRACEPARENT. If the firing has them, they also get CAMPANILE_CAUSE, CAMPANILE_TIMER (the key),
-CAMPANILE_PERIOD_FROM and CAMPANILE_PERIOD_UNTIL.
-
 Exit codes of a command: 0 succeeded, others failed. The schedule says which failures are retried (`retry` and
 `retry_on`); by default, only exit code 75. If the firing is cancelled, the lease is lost or the command reaches
 its timeout, all its processes receive SIGTERM, and SIGKILL after --grace.
@@ -95,7 +90,7 @@ const LAST_OUTPUT: Duration = Duration::from_secs(1);
 
 /// Arguments of `campanile worker`.
 #[derive(Debug, Clone, Args)]
-#[command(after_help = HELP, args_conflicts_with_subcommands = true)]
+#[command(after_help = help(), args_conflicts_with_subcommands = true)]
 pub struct WorkerArgs {
     /// The selected subcommand. Without one, the worker runs commands.
     #[command(subcommand)]
@@ -183,6 +178,13 @@ pub(crate) enum WorkerCommand {
         #[arg(short, long, value_name = "QUEUE", value_parser = args::segment)]
         queue: Option<String>,
     },
+}
+
+fn help() -> String {
+    let width = ENV_VARIABLES.iter().map(|variable| variable.name.len()).max().unwrap_or_default();
+    let rows =
+        ENV_VARIABLES.map(|EnvVariable { name, description, .. }| format!("  {name:width$}  {description}"));
+    format!("{HELP}\n\nEnvironment variables of each command, with or without CMD:\n{}", rows.join("\n"))
 }
 
 fn concurrency(text: &str) -> Result<usize, String> {

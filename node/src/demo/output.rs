@@ -3,6 +3,7 @@
 
 use std::io::Write as _;
 
+use campanile_cli::wrap;
 use campanile_core::cron::timestamp_text;
 use campanile_core::time::Timestamp;
 
@@ -21,14 +22,7 @@ pub(super) fn print_line(line: &str) {
 
 /// Prints an indented text in lines that fit the rows.
 pub(super) fn print_wrapped(text: &str) {
-    let mut line = " ".to_owned();
-    for word in text.split_whitespace() {
-        if line.len() + 1 + word.len() > COLUMNS {
-            print_line(&std::mem::replace(&mut line, "   ".to_owned()));
-        }
-        line += &format!(" {word}");
-    }
-    print_line(&line);
+    print_line(&wrap(&format!("  {text}"), COLUMNS, 4));
 }
 
 /// Prints an event between the deliveries.

@@ -181,3 +181,17 @@ fn freezes_and_silences_each_have_their_own_help() {
     let silence = cli(&["silence", "put", "--help"]).out;
     assert!(silence.starts_with("Create or update a silence") && !silence.contains("freeze"), "{silence}");
 }
+
+#[test]
+fn the_help_of_the_worker_has_each_variable_of_a_command() {
+    let help = cli(&["worker", "--help"]).out;
+    for variable in campanile_cli::ENV_VARIABLES {
+        assert!(help.contains(&format!("\n  {} ", variable.name)), "{help}");
+    }
+}
+
+#[test]
+fn the_help_of_catch_up_says_that_a_file_has_another_window() {
+    let help = cli(&["schedule", "create", "--help"]).out;
+    assert!(help.contains("`{mode: latest, window: unlimited}`"), "{help}");
+}

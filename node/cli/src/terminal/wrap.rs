@@ -1,7 +1,7 @@
 //! Wraps lines to the width of a terminal. A word is never split, so names and addresses can be copied.
 
 /// Wraps a line at spaces. Further lines are indented by `indent`. Text in backticks stays together if it fits a line.
-pub(crate) fn wrap(line: &str, columns: usize, indent: usize) -> String {
+pub fn wrap(line: &str, columns: usize, indent: usize) -> String {
     lines(line, columns, indent, &['`']).join("\n")
 }
 

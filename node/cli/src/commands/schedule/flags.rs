@@ -1,21 +1,16 @@
-//! The flags that define a schedule. `schedule create` builds a definition from them, and `schedule edit` changes one.
+//! The flags that define a schedule, which `schedule create` and `schedule edit` share. `change` maps them to fields.
 
 pub(super) mod change;
 
 use campanile_api::action::Action;
-use campanile_api::backup::Backup;
-use campanile_api::command::{Command, DEFAULT_QUEUE};
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::exclusion::Exclusion;
 use campanile_api::payload::Payload;
-use campanile_api::ping::Ping;
-use campanile_api::policy::{AnyCode, CatchUpFields, RetryFields, RetryOnCodes};
+use campanile_api::policy::{AnyCode, RetryOnCodes};
 use campanile_api::size::ByteSize;
 use campanile_api::spec::Spec;
-use campanile_api::target::{QueueTarget, Target};
-use campanile_api::time::DurationText;
 use campanile_api::webhook::Webhook;
-use campanile_core::definition::{DeliverTo, Overlap};
+use campanile_core::definition::Overlap;
 use campanile_core::time::{Span, Timestamp};
 use clap::{ArgGroup, Args};
 use serde_json::json;
@@ -25,7 +20,7 @@ use crate::input::files::payload;
 use crate::input::time_args::timestamp;
 use crate::terminal::error::CliError;
 use crate::terminal::io::Io;
-use crate::terminal::local_time::UTC;
+use crate::terminal::shell::quote;
 
 /// Flags that set the fields of a schedule. The default value means that no flag was given.
 #[derive(Debug, Default, PartialEq, Args)]
@@ -212,7 +207,8 @@ struct PolicyArgs {
     /// Time limit for a whole run, including queueing and retries: a duration or `unlimited`
     #[arg(long, value_name = "DURATION", value_parser = deadline)]
     deadline: Option<String>,
-    /// Which missed runs to start after an outage, however old they are [default: all runs that were missed by at most
+    /// Which missed runs to start after an outage, however old they are. In a file, that is `{mode: latest, window:
+    /// unlimited}`, because the mode alone keeps a window of one minute [default: all runs that were missed by at most
     /// a minute]
     #[arg(long, value_name = "MODE", value_parser = ["all", "latest", "none"])]
     catch_up: Option<String>,
@@ -275,35 +271,9 @@ fn span_or(word: &str, text: &str) -> Result<String, String> {
 
 /// Returns the definition of a new schedule.
 pub(super) fn definition(args: &DefinitionFlags, io: &mut Io<'_>) -> Result<ScheduleDefinition, CliError> {
-    let zone = args.tz.as_deref().unwrap_or(UTC);
     let payload = args.payload.as_deref().map(|text| payload(io, text)).transpose()?;
-    let policy = &args.policy;
-    Ok(ScheduleDefinition {
-        description: args.description.clone().unwrap_or_default(),
-        labels: args.label.iter().cloned().collect(),
-        paused: args.paused,
-        after_completion: args.after_completion.clone(),
-        specs: specs(args, zone),
-        target: target(&args.target),
-        payload: payload.map(Payload::from).unwrap_or_default(),
-        overlap: policy.overlap.clone(),
-        concurrency_key: policy.concurrency_key.clone(),
-        catch_up: policy.catch_up.as_deref().map(catch_up),
-        delivery: policy.delivery.clone(),
-        jitter: policy.jitter.clone(),
-        deadline: policy.deadline.clone(),
-        retry: policy.retry.map(|max_attempts| RetryFields { max_attempts, ..RetryFields::default() }),
-        retry_on: policy.retry_on.clone(),
-        on_failure: follow_ups(&policy.on_failure),
-        on_success: follow_ups(&policy.on_success),
-        expect_duration: policy.expect_duration.map(DurationText),
-        after: args.after.clone(),
-        wait_for: args.wait_for.clone(),
-        period: period(args, zone),
-        exclude: exclusions(args, zone),
-        if_excluded: args.if_excluded.clone(),
-        ..ScheduleDefinition::default()
-    })
+    let fields = change::new_definition(args).map_err(std::io::Error::from)?;
+    Ok(ScheduleDefinition { payload: payload.map(Payload::from).unwrap_or_default(), ..fields })
 }
 
 fn specs(args: &DefinitionFlags, zone: &str) -> Vec<Spec> {
@@ -320,76 +290,12 @@ fn period(args: &DefinitionFlags, zone: &str) -> Option<Spec> {
 pub(super) fn check_timeout(args: &DefinitionFlags, connect: &Connect) -> Result<(), CliError> {
     let limit = connect.timeout;
     if connect.given.timeout && !args.is_empty() && args.target.attempt_timeout.is_none() {
-        let Target { queue, ping, .. } = target(&args.target);
-        let flag = if queue.is_some() || ping.is_some() { "--deadline" } else { "--attempt-timeout" };
+        let flag = if change::has_attempt_timeout(&args.target) { "--attempt-timeout" } else { "--deadline" };
         let hint =
             format!("limit the job with {flag} {limit}, or this request with --request-timeout {limit}");
         return Err(CliError::usage("--timeout does not limit the job", hint));
     }
     Ok(())
-}
-
-fn target(args: &TargetArgs) -> Target {
-    let timeout = args.attempt_timeout.map(DurationText);
-    let priority = args.priority.unwrap_or_default();
-    if let Some(grace) = args.ping {
-        return Target { ping: Some(Ping { grace: Some(DurationText(grace)) }), ..Target::default() };
-    }
-    if let Some(to) = args.backup_to.clone() {
-        return Target { backup: Some(Backup { to, keep: args.keep, timeout }), ..Target::default() };
-    }
-    if let Some(url) = &args.url {
-        let secret_headers = args.secret_header.iter().cloned().collect();
-        let headers = args.header.iter().cloned().collect();
-        let (method, content_type) = (args.method.clone(), args.content_type.clone());
-        return Webhook { method, headers, secret_headers, timeout, content_type, ..Webhook::new(url) }
-            .into();
-    }
-    let queue = args.queue.clone().unwrap_or_else(|| DEFAULT_QUEUE.to_owned());
-    let worker_labels = args.worker_label.iter().cloned().collect();
-    let deliver = if args.every_worker { DeliverTo::EveryWorker } else { DeliverTo::OneWorker };
-    let (run, shell) = match &args.command {
-        Some(line) => (line.clone(), true),
-        None if args.words.is_empty() => {
-            let handler = args.handler.clone();
-            return QueueTarget {
-                name: queue,
-                priority,
-                worker_labels,
-                deliver,
-                handler,
-                ..QueueTarget::default()
-            }
-            .into();
-        }
-        None => (command_line(&args.words), false),
-    };
-    let command = Command {
-        run,
-        shell,
-        systemd: false,
-        stdin: args.stdin.clone().unwrap_or_default(),
-        env: args.env.iter().cloned().collect(),
-        secret_env: args.secret_env.iter().cloned().collect(),
-        env_file: args.env_file.clone(),
-        user: args.user.clone(),
-        working_dir: args.working_dir.clone(),
-        timeout,
-        max_memory: args.max_memory,
-        max_cpu_time: args.max_cpu_time.map(DurationText),
-        success_codes: args.success_codes.clone(),
-        queue,
-        priority,
-        worker_labels,
-        deliver,
-    };
-    command.into()
-}
-
-/// Returns the rule for missed times. It has no time limit, unlike the default of the API.
-fn catch_up(mode: &str) -> CatchUpFields {
-    let window = if mode == "none" { "" } else { "unlimited" };
-    CatchUpFields { mode: mode.to_owned(), window: window.to_owned(), in_queue: false }
 }
 
 fn exclusions(args: &DefinitionFlags, zone: &str) -> Vec<Exclusion> {
@@ -415,13 +321,4 @@ fn follow_up(text: &str) -> Action {
 /// Returns a command line that is split into the same words again.
 fn command_line(words: &[String]) -> String {
     words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ")
-}
-
-/// Returns a text that a shell reads as this one word.
-pub(crate) fn quote(word: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"%+,-./:=@_".contains(&byte);
-    match !word.is_empty() && word.bytes().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }

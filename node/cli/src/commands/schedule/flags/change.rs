@@ -1,14 +1,17 @@
-//! Applies the flags of `schedule edit` to a stored definition. Whatever no flag names keeps its value.
+//! Maps flags to fields. `schedule edit` applies them to a stored definition, and `schedule create` to an empty one.
+//! Whatever no flag names keeps its value.
 
 use campanile_api::command::DEFAULT_QUEUE;
+use campanile_api::definition::ScheduleDefinition;
 use campanile_api::merge_patch::merge;
 use campanile_api::policy::RetryOnCodes;
 use campanile_api::time::DurationText;
 use campanile_core::definition::RetryOn;
 use serde_json::{Map, Value, json};
 
-use super::{DefinitionFlags, TargetArgs, catch_up, command_line, exclusions, follow_ups, period, specs};
+use super::{DefinitionFlags, TargetArgs, command_line, exclusions, follow_ups, period, specs};
 use crate::connection::response::list_in;
+use crate::connection::without_nulls;
 use crate::terminal::error::CliError;
 use crate::terminal::local_time::UTC;
 
@@ -17,16 +20,54 @@ const QUEUE: &str = "queue";
 const WEBHOOK: &str = "webhook";
 const PING: &str = "ping";
 const BACKUP: &str = "backup";
+/// The kinds of target whose attempts have a timeout.
+const TIMED: &[&str] = &[COMMAND, WEBHOOK, BACKUP];
+
+/// Returns a new definition with the values of all flags except `--payload`.
+pub(super) fn new_definition(flags: &DefinitionFlags) -> serde_json::Result<ScheduleDefinition> {
+    let mut definition = json!({ "specs": [], "target": { QUEUE: { "name": DEFAULT_QUEUE } } });
+    set_fields(flags, kind_of(&flags.target).unwrap_or(QUEUE), &mut definition);
+    // The types require these two fields. Their empty values are not sent.
+    for (field, required) in
+        [("retry", json!({ "until_next": false })), ("catch_up", json!({ "window": "" }))]
+    {
+        if definition[field].is_object() {
+            definition[field] = merge(required, &definition[field]);
+        }
+    }
+    serde_json::from_value(without_nulls(definition))
+}
 
 /// Returns the definition with the changes of all flags except `--payload`.
 pub(crate) fn apply(flags: &DefinitionFlags, mut definition: Value) -> Result<Value, CliError> {
-    set_times(flags, &mut definition)?;
-    definition["target"] = target(&flags.target, &definition["target"])?;
-    set_policies(flags, &mut definition);
+    let kind = changed_kind(&flags.target, &definition["target"])?.to_owned();
+    set_fields(flags, &kind, &mut definition);
+    if flags.tz.is_some() && zone_of(&definition).is_none() && !flags.exclude_weekends {
+        let hint = "add --cron; intervals and single times have no time zone";
+        return Err(CliError::usage("--tz needs a schedule with a cron expression", hint));
+    }
+    // As in `schedule create`, --retry covers every failure of a command, unless the user has chosen exit codes.
+    let (policy, usual) = (&flags.policy, json!(RetryOnCodes::from(&RetryOn::default())));
+    let is_chosen = policy.retry_on.is_some() || ![&usual, &Value::Null].contains(&&definition["retry_on"]);
+    if !is_chosen && [COMMAND, QUEUE].contains(&kind.as_str()) {
+        definition["retry_on"] = if policy.retry.is_some() { "any".into() } else { usual };
+    }
     Ok(definition)
 }
 
-fn set_times(flags: &DefinitionFlags, definition: &mut Value) -> Result<(), CliError> {
+/// Returns true if the flags ask for a kind of target to which `--attempt-timeout` applies.
+pub(super) fn has_attempt_timeout(flags: &TargetArgs) -> bool {
+    kind_of(flags).is_some_and(|kind| TIMED.contains(&kind))
+}
+
+/// Sets the fields of all flags. `kind` is the kind of target that the definition gets.
+fn set_fields(flags: &DefinitionFlags, kind: &str, definition: &mut Value) {
+    set_times(flags, definition);
+    definition["target"] = target(&flags.target, kind, &definition["target"]);
+    set_policies(flags, definition);
+}
+
+fn set_times(flags: &DefinitionFlags, definition: &mut Value) {
     let old_zone = zone_of(definition).unwrap_or(UTC).to_owned();
     let zone = flags.tz.as_deref().unwrap_or(&old_zone);
     if flags.tz.is_some() {
@@ -56,11 +97,6 @@ fn set_times(flags: &DefinitionFlags, definition: &mut Value) -> Result<(), CliE
             definition["exclude"] = old.iter().cloned().chain([exclusion]).collect();
         }
     }
-    if flags.tz.is_some() && zone_of(definition).is_none() && !flags.exclude_weekends {
-        let hint = "add --cron; intervals and single times have no time zone";
-        return Err(CliError::usage("--tz needs a schedule with a cron expression", hint));
-    }
-    Ok(())
 }
 
 /// Returns the time zone of the first spec that has one, or else that of the period.
@@ -96,24 +132,20 @@ fn set_policies(flags: &DefinitionFlags, definition: &mut Value) {
     });
     replace_fields(definition, fields);
     flags.label.iter().for_each(|(key, value)| definition["labels"][key] = value.as_str().into());
-    if let Some(rule) = policy.catch_up.as_deref().map(catch_up) {
-        definition["catch_up"]["mode"] = rule.mode.into();
-        definition["catch_up"]["window"] = Some(rule.window).filter(|window| !window.is_empty()).into();
+    if let Some(mode) = &policy.catch_up {
+        // The flag has no time limit, unlike the default of the API.
+        let rule = json!({ "mode": mode, "window": (mode != "none").then_some("unlimited") });
+        definition["catch_up"] = merge(definition["catch_up"].take(), &rule);
     }
     if let Some(attempts) = policy.retry {
         definition["retry"]["max_attempts"] = attempts.into();
     }
-    // As in `schedule create`, --retry covers every failure of a command, unless the user has chosen exit codes.
-    let usual = json!(RetryOnCodes::from(&RetryOn::default()));
-    let is_chosen = policy.retry_on.is_some() || ![&usual, &Value::Null].contains(&&definition["retry_on"]);
-    if !is_chosen && [COMMAND, QUEUE].iter().any(|kind| definition["target"][kind].is_object()) {
-        definition["retry_on"] = if policy.retry.is_some() { "any".into() } else { usual };
-    }
 }
 
-/// Returns the changed target. A flag such as `--url` can replace it with one of another kind.
-fn target(flags: &TargetArgs, old: &Value) -> Result<Value, CliError> {
-    let (old_kind, old_fields) = old
+/// Returns the kind of the changed target, which a flag such as `--url` can replace. Fails if a flag does not
+/// apply to that kind.
+fn changed_kind<'a>(flags: &TargetArgs, old: &'a Value) -> Result<&'a str, CliError> {
+    let (old_kind, _) = old
         .as_object()
         .and_then(|kinds| kinds.iter().find(|(_, fields)| fields.is_object()))
         .ok_or_else(|| CliError::failed("the schedule has no target", ""))?;
@@ -121,21 +153,27 @@ fn target(flags: &TargetArgs, old: &Value) -> Result<Value, CliError> {
         WEBHOOK | PING | BACKUP if flags.queue.is_some() => QUEUE,
         old_kind => old_kind,
     });
-    let mut fields = if kind == old_kind { old_fields.clone() } else { carried_over(old, kind) };
-    for (flag, kinds, field, value) in target_fields(flags, kind) {
-        match (is_given(&value), kinds.contains(&kind)) {
-            (false, _) => {}
-            (true, true) => fields = merge(fields, &json!({ field: value })),
-            (true, false) => {
-                let detail = format!("--{flag} does not apply to a schedule whose target is a {kind}");
-                return Err(CliError::usage(detail, ""));
-            }
+    for (flag, kinds, _, value) in target_fields(flags, kind) {
+        if is_given(&value) && !kinds.contains(&kind) {
+            let detail = format!("--{flag} does not apply to a schedule whose target is a {kind}");
+            return Err(CliError::usage(detail, ""));
+        }
+    }
+    Ok(kind)
+}
+
+/// Returns the changed target, which has the given kind.
+fn target(flags: &TargetArgs, kind: &str, old: &Value) -> Value {
+    let mut fields = if old[kind].is_object() { old[kind].clone() } else { carried_over(old, kind) };
+    for (_, kinds, field, value) in target_fields(flags, kind) {
+        if is_given(&value) && kinds.contains(&kind) {
+            fields = merge(fields, &json!({ field: value }));
         }
     }
     if flags.command.is_some() || !flags.words.is_empty() {
         fields = merge(fields, &json!({ "shell": flags.command.is_some(), "systemd": null }));
     }
-    Ok(json!({ kind: fields }))
+    json!({ kind: fields })
 }
 
 /// Returns the kind of target that the flags ask for, if any.
@@ -191,12 +229,7 @@ fn target_fields(flags: &TargetArgs, kind: &str) -> Vec<TargetField> {
         ("secret-env", &[COMMAND], "secret_env", map(&flags.secret_env)),
         ("env-file", &[COMMAND], "env_file", json!(flags.env_file)),
         ("stdin", &[COMMAND], "stdin", json!(flags.stdin)),
-        (
-            "attempt-timeout",
-            &[COMMAND, WEBHOOK, BACKUP],
-            "timeout",
-            json!(flags.attempt_timeout.map(DurationText)),
-        ),
+        ("attempt-timeout", TIMED, "timeout", json!(flags.attempt_timeout.map(DurationText))),
         ("max-memory", &[COMMAND], "max_memory", json!(flags.max_memory)),
         ("max-cpu-time", &[COMMAND], "max_cpu_time", json!(flags.max_cpu_time.map(DurationText))),
         ("success-codes", &[COMMAND], "success_codes", json!(flags.success_codes)),
