@@ -32,7 +32,7 @@ use crate::input::args::{self, Connect};
 use crate::input::files::read_file;
 use crate::input::manifest::ScheduleManifest;
 use crate::terminal::error::{CliError, ExitStatus};
-use crate::terminal::format::escape_control;
+use crate::terminal::format::{escape_control, plural};
 use crate::terminal::io::Io;
 use crate::terminal::local_time::machine_zone;
 use crate::terminal::ordered;
@@ -116,17 +116,17 @@ pub(super) async fn run(args: ImportArgs, io: &mut Io<'_>) -> Result<(), CliErro
         ImportCommand::Crontab(given) => {
             let options = crontab_options(given, io);
             let import = read(&given.from, io, |text| Ok(crontab::read(text, &options)))?;
-            (&given.from, Source { items: "command lines", next_step: next_step_for_crontab }, import)
+            (&given.from, Source { item: "command line", next_step: next_step_for_crontab }, import)
         }
         ImportCommand::K8s(given) => {
             let options = options(&given.from.shared, &given.queue, given.url.as_ref(), io);
             let import = read(&given.from, io, |text| k8s::read(text, &options))?;
-            (&given.from, Source { items: "CronJobs", next_step: next_step_for_k8s }, import)
+            (&given.from, Source { item: "CronJob", next_step: next_step_for_k8s }, import)
         }
         ImportCommand::Dkron(given) => {
             let options = options(&given.from.shared, &given.queue, given.url.as_ref(), io);
             let import = read(&given.from, io, |text| dkron::read(text, &options))?;
-            (&given.from, Source { items: "jobs", next_step: next_step_for_dkron }, import)
+            (&given.from, Source { item: "job", next_step: next_step_for_dkron }, import)
         }
         ImportCommand::Machine(given) => return machine::run(&args.connect, given, io).await,
         ImportCommand::Systemd(given) => return systemd::run(&args.connect, given, io).await,
@@ -136,8 +136,8 @@ pub(super) async fn run(args: ImportArgs, io: &mut Io<'_>) -> Result<(), CliErro
 
 /// A format, for messages.
 struct Source {
-    /// What its items are called.
-    items: &'static str,
+    /// What one of its jobs is called.
+    item: &'static str,
     /// Returns what to do after an import. The second parameter is true if the schedules are applied.
     next_step: fn(&Import, bool) -> Option<String>,
 }
@@ -165,7 +165,7 @@ async fn print_or_apply(
         return Err(CliError::usage(format!("{file}: nothing to import"), ""));
     }
     set_attempt_timeout(&mut import, shared);
-    report(io, &file, source.items, &import);
+    report(io, &file, source.item, &import);
     let secrets = Secrets::extract(import.schedules.iter_mut(), shared.secrets, io);
     let fails_strict = shared.strict && import.error_count() > 0;
     if !shared.apply {
@@ -193,12 +193,12 @@ async fn print_or_apply(
 }
 
 /// Prints the problems of a file, and the number of its jobs.
-fn report(io: &mut Io<'_>, file: &str, items: &str, import: &Import) {
+fn report(io: &mut Io<'_>, file: &str, item: &str, import: &Import) {
     for remark in &import.diagnostics {
         print_diagnostic(io, file, remark);
     }
-    let (count, lost) = (import.schedules.len(), import.error_count());
-    io.message(&format!("{}: {count} {items} carried over, {lost} not", escape_control(file)));
+    let (count, lost) = (plural(import.schedules.len() as u64, item), import.error_count());
+    io.message(&format!("{}: {count} carried over, {lost} not", escape_control(file)));
     warn_of_default_timeout(import, io);
 }
 
@@ -260,8 +260,9 @@ fn warn_of_default_timeout(import: &Import, io: &mut Io<'_>) {
     let bare = webhooks.filter(|webhook| webhook.timeout.is_none()).count();
     if bare > 0 {
         let note = io.paint("36", "note:");
+        let have = if bare == 1 { "has" } else { "have" };
         io.message(&format!(
-            "{note} {bare} of them have no time limit for an attempt: the default of 30s applies"
+            "{note} {bare} of them {have} no time limit for an attempt: the default of 30s applies"
         ));
         io.message(
             "  hint: use --attempt-timeout 15m, or let the receiver respond first and then run the job",
@@ -274,8 +275,9 @@ fn warn_of_paused(import: &Import, io: &mut Io<'_>) {
     let paused = import.schedules.iter().filter(|found| found.draft.definition.paused).count();
     if paused > 0 {
         let note = io.paint("36", "note:");
+        let are = if paused == 1 { "is" } else { "are" };
         io.message(&format!(
-            "{note} {paused} of them are paused, and `schedule apply` pauses those that exist"
+            "{note} {paused} of them {are} paused, and `schedule apply` pauses those that exist"
         ));
         io.message("  hint: --apply never pauses or resumes a schedule that exists");
     }
@@ -382,7 +384,7 @@ fn crontab_options(args: &ImportCrontabArgs, io: &Io<'_>) -> CrontabOptions {
 fn next_step_for_crontab(import: &Import, is_applied: bool) -> Option<String> {
     let worker = WorkerOptions::for_schedules(&import.schedules)?;
     let start = worker.start(is_applied, "as the owner of the crontab, in the home directory");
-    Some(format!("remove these lines from the crontab, or they run twice; {start}"))
+    Some(format!("remove these lines from the crontab, or they run twice,\nthen {start}"))
 }
 
 const K8S_HELP: &str = "\
@@ -436,7 +438,7 @@ fn next_step_for_k8s(import: &Import, is_applied: bool) -> Option<String> {
         steps.push_str("then ");
     }
     if !is_applied {
-        steps.push_str("run `campanile schedule apply -f FILE` with this output, and ");
+        steps.push_str("run `campanile schedule apply -f FILE` with this output,\nthen ");
     }
     Some(format!("{steps}start a worker for the queue {queue} in Kubernetes (deploy/kubernetes/worker.yaml)"))
 }

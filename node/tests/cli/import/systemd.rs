@@ -106,6 +106,11 @@ fn each_setting_of_a_service_is_imported_or_reported() {
         ("Type=oneshot\nTimeoutStartSec=1h\nTimeoutSec=2h", "/target/command/timeout", json!("2h"), ""),
         ("Type=oneshot\nTimeoutStartSec=infinity", "/target/command/timeout", Value::Null, ""),
         ("RuntimeMaxSec=5min", "/target/command/timeout", json!("5m"), ""),
+        ("MemoryMax=2G\nMemoryMax=512M", "/target/command/max_memory", json!("512MiB"), "becomes max_memory"),
+        ("MemoryMax=2000000000", "/target/command/max_memory", json!("2GB"), ""),
+        ("MemoryMax=1G\nMemoryMax=infinity", "/target/command/max_memory", Value::Null, ""),
+        ("MemoryMax=50%", "/target/command/max_memory", Value::Null, "Warning a@.service: MemoryMax"),
+        ("MemoryMax=4K", "/target/command/max_memory", Value::Null, "Warning a@.service: MemoryMax"),
         (
             "Nice=19\nProtectSystem=strict",
             "/delivery",

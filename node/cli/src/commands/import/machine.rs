@@ -15,7 +15,6 @@ use clap::Args;
 use super::stored::{self, Stored, refuse};
 use super::worker_options::WorkerOptions;
 use super::{SharedArgs, earlier_names, secrets};
-use crate::commands::schedule::flags::quote;
 use crate::connection::response::Summary;
 use crate::connection::{connect, with_context};
 use crate::importers::crontab::{CrontabOptions, read_machine};
@@ -25,6 +24,7 @@ use crate::input::manifest::ScheduleManifest;
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::io::Io;
 use crate::terminal::local_time::zone_below;
+use crate::terminal::shell::quote;
 use files::Crontabs;
 
 pub(super) const HELP: &str = "\
@@ -148,7 +148,7 @@ fn convert(
     let mut imports: Vec<_> = paths.zip(read_machine(&machine.name, &crontabs.files, &options)).collect();
     for (file, import) in &mut imports {
         super::set_attempt_timeout(import, shared);
-        super::report(io, file, "command lines", import);
+        super::report(io, file, "command line", import);
     }
     for remark in &crontabs.remarks {
         let file = files::below(root, &remark.path).display().to_string();

@@ -13,7 +13,6 @@ use clap::Args;
 use super::stored::format_version;
 use super::worker_options::WorkerOptions;
 use super::{ImportFrom, Source, unreadable};
-use crate::commands::schedule::flags::quote;
 use crate::connection::connect;
 use crate::importers::systemd::files::{Location, UnitFile, Units, split};
 use crate::importers::systemd::name::Owner;
@@ -22,6 +21,7 @@ use crate::input::args::{self, Connect};
 use crate::input::files::read_file;
 use crate::terminal::error::CliError;
 use crate::terminal::io::Io;
+use crate::terminal::shell::quote;
 
 pub(super) const HELP: &str = "\
 FILE is a timer, a directory with timers, or the output of `systemctl cat backup.timer backup.service`. Services and
@@ -67,7 +67,7 @@ pub(super) async fn run(
     }
     let import = systemd::convert(&units, &super::options(shared, &args.queue, None, io));
     let next_step = if units.owner.is_some() { next_step_of_user } else { next_step };
-    super::print_or_apply(connection, &args.from, &Source { items: "timers", next_step }, import, io).await
+    super::print_or_apply(connection, &args.from, &Source { item: "timer", next_step }, import, io).await
 }
 
 /// Returns how to move the jobs of the system.

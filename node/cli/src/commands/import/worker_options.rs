@@ -7,9 +7,12 @@ use campanile_api::command::{Command, DEFAULT_QUEUE};
 use campanile_client::worker::MAX_CONCURRENCY;
 
 use crate::importers::{ImportedSchedule, rhythm};
+use crate::terminal::wrap::wrap;
 
 /// The default of `campanile worker --concurrency`.
 const MIN_CONCURRENCY: usize = 20;
+/// The width of a step after `next: `. The output of an import usually goes to a file, so the terminal is not known.
+const STEP_WIDTH: usize = 74;
 
 /// What a worker needs for the commands of an import.
 pub(super) struct WorkerOptions<'a> {
@@ -64,11 +67,10 @@ impl<'a> WorkerOptions<'a> {
         };
         let account = if self.users.is_empty() { owner } else { "as root" };
         let store =
-            if is_applied { "" } else { "run `campanile schedule apply -f FILE` with this output, then " };
-        format!(
-            "{store}start a worker on the machine that ran these jobs, {account}:\n  campanile worker{queue} {}",
-            self.flags()
-        )
+            if is_applied { "" } else { "run `campanile schedule apply -f FILE` with this output,\nthen " };
+        let start =
+            wrap(&format!("start a worker on the machine that ran these jobs, {account}:"), STEP_WIDTH, 0);
+        format!("{store}{start}\n  campanile worker{queue} {}", self.flags())
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use campanile_api::command::service::syntax::{self, Escapes};
 use campanile_api::command::service::{Condition, Service, Step};
 use campanile_api::command::{Command, check_env_file};
+use campanile_api::size::ByteSize;
 use campanile_api::time::DurationText;
 use campanile_core::definition::MAX_DEADLINE;
 use campanile_core::time::Span;
@@ -17,6 +18,8 @@ use crate::importers::{Import, Severity};
 const LISTS: &str = "ExecCondition ExecStartPre ExecStart ExecStartPost ExecStop ExecStopPost SuccessExitStatus \
     TimeoutSec TimeoutStartSec TimeoutStopSec";
 const SINGLE: [&str; 6] = ["Type", "Group", "WorkingDirectory", "UMask", "KillMode", "RuntimeMaxSec"];
+/// The smallest `max_memory` that a node accepts.
+const MIN_MEMORY: ByteSize = ByteSize(1 << 20);
 /// The flags that must be off, with what to do about them.
 const REFUSED_FLAGS: [(&str, &str); 3] = [
     ("DynamicUser", "workers have no temporary users; replace it with User="),
@@ -61,8 +64,26 @@ pub(super) fn convert(timer: &mut Unit, unit: &mut Unit, job: &mut Job<'_>) -> R
     if job.units.is_for_old_cluster {
         without_service(command, &service, unit, &mut job.notes)
     } else {
-        Ok(command)
+        Ok(Command { max_memory: max_memory(unit, &mut job.notes), ..command })
     }
+}
+
+/// Returns the limit of `MemoryMax=`. A value that `max_memory` cannot express, such as `50%`, stays in the unit, and
+/// is reported as left out.
+fn max_memory(unit: &mut Unit, notes: &mut Import) -> Option<ByteSize> {
+    let setting = unit.last("Service", "MemoryMax").filter(|setting| setting.value != "infinity")?;
+    let size: Option<ByteSize> = match setting.value.ends_with(['K', 'M', 'G', 'T']) {
+        true => format!("{}iB", setting.value).parse().ok(),
+        false => setting.value.parse().ok().map(ByteSize),
+    };
+    let size = size.filter(|size| *size >= MIN_MEMORY);
+    match size {
+        Some(_) => {
+            setting.note("becomes max_memory, which stops the job instead of making it swap", "", notes)
+        }
+        None => unit.settings.push(setting),
+    }
+    size
 }
 
 fn service(timer: &mut Unit, unit: &mut Unit, notes: &mut Import) -> Result<Service, String> {
