@@ -122,6 +122,7 @@ fn a_request_to_a_hanging_node_times_out_and_a_write_may_have_been_made() {
     let read = cli(&["schedule", "get", "a/b", "--timeout", "200ms", "--endpoint", &url]);
     assert_eq!(read.exit, ExitStatus::TimedOut);
     assert!(!read.err.contains("may have been made"), "{}", read.err);
+    assert!(read.err.contains("no quorum") && read.err.contains("schedule ls --stale"), "{}", read.err);
     let write = cli(&["schedule", "pause", "a/b", "--timeout", "200ms", "--endpoint", &url]);
     assert_eq!(write.exit, ExitStatus::TimedOut);
     assert!(write.err.contains("may have been made"), "{}", write.err);

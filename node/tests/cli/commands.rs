@@ -35,7 +35,8 @@ fn trigger_waits_for_its_firing_and_exits_with_its_result() {
             "[1]",
             "--wait",
             "--timeout",
-            "600ms",
+            // It is also the limit for each response, so it must outlast a stall of the machine.
+            "3s",
             "--endpoint",
         ];
         let ran = cli(&[args.as_slice(), &[&node.url()]].concat());
@@ -147,6 +148,17 @@ fn cluster_status_shows_the_progress_of_a_snapshot() {
         ran.out,
         ran.err
     );
+}
+
+#[test]
+fn cluster_status_says_first_that_a_restore_holds_the_schedules() {
+    let problems = json!([{"kind": "restore_held", "detail": ""}]);
+    let cluster =
+        complete("Cluster", json!({"node": 1, "leader": 1, "committing": true, "problems": problems}));
+    let node = Node::start(move |_| json_response(200, cluster.clone()));
+    let ran = cli(&["cluster", "status", "--endpoint", &node.url()]);
+    assert_eq!(ran.exit, ExitStatus::Done, "{}", ran.err);
+    assert!(ran.out.starts_with("No jobs start") && ran.out.contains("cluster release"), "{}", ran.out);
 }
 
 #[test]
@@ -338,7 +350,7 @@ fn import_prints_schedules_that_put_accepts_and_can_apply_them() {
     assert!(printed.out.starts_with("# line 2: */5 * * * * /opt/sync.sh a%b\n"), "{}", printed.out);
     assert!(printed.err.contains("-:1: not carried over: @reboot"), "{}", printed.err);
     assert!(printed.err.contains("-:3: left out: MAILTO"), "{}", printed.err);
-    assert!(printed.err.contains("-: 1 command lines carried over, 1 not"), "{}", printed.err);
+    assert!(printed.err.contains("-: 1 command line carried over, 1 not"), "{}", printed.err);
     assert_eq!(
         cli_reading(&["schedule", "put", "-f", "-", "--endpoint", &node.url()], &printed.out).exit,
         ExitStatus::Done

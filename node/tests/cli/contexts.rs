@@ -126,6 +126,16 @@ fn flags_and_variables_win_over_a_context_whose_token_goes_only_to_its_nodes() {
 }
 
 #[test]
+fn the_source_of_unreachable_endpoints_is_named() {
+    let (home, dead) = (Home::new(), dead_url());
+    home.expect(&format!("context put old --endpoint {dead}"), 0, "created");
+    home.expect("context use old", 0, "old");
+    home.expect("schedule ls", 6, "come from the context old");
+    home.expect(&format!("CAMPANILE_ENDPOINT={dead} status"), 6, "come from the variable CAMPANILE_ENDPOINT");
+    home.expect(&format!("schedule --endpoint {dead} ls"), 6, "check that --endpoint has");
+}
+
+#[test]
 fn invalid_input_changes_nothing() {
     let (home, dead) = (Home::new(), dead_url());
     let (old, plain) =

@@ -1,7 +1,9 @@
 //! Tests that commands answer the question first, and leave internal details to `-o wide`.
 
+use std::time::{Duration, Instant};
+
 use campanile_cli::ExitStatus;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::real_node::{Process, RealNode};
 use crate::cli_support::{Node, cli, cli_at_terminal, cli_in_zone, firing, json_response};
@@ -57,6 +59,94 @@ fn explain_names_the_schedule_if_the_time_is_not_one_of_its_times() {
     let told = node.run(&["explain", "a", "--at", "2099-01-01T04:00:00Z"]).out;
     let end = "Its schedule: At 03:00 every day, UTC.\n  $ campanile schedule next default/a\n";
     assert!(told.ends_with(end) && !told.contains("Revision"), "{told}");
+}
+
+/// Runs a command whose words have no spaces, and returns its output.
+fn output_of(node: &RealNode, line: &str) -> String {
+    node.run(&line.split(' ').collect::<Vec<_>>()).out
+}
+
+/// Repeats a command until its output contains `expected`, and returns that output.
+fn output_with(node: &RealNode, line: &str, expected: &str) -> String {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let output = output_of(node, line);
+        if output.contains(expected) {
+            return output;
+        }
+        assert!(Instant::now() < deadline, "{line}: no {expected:?} in {output}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// The summary recognizes these sentences by their words, so this test fails if the node changes them.
+#[test]
+fn explain_leaves_each_internal_sentence_of_the_node_to_the_wide_output() {
+    let node = RealNode::start();
+    for line in [
+        "schedule create due --every 1s --queue q",
+        "schedule create late --cron @yearly --catch-up all --queue q",
+        "schedule watermark late --to 2025-12-31T00:00:00Z --yes",
+        "schedule create skipped --at 2098-01-01T00:00:00Z --at 2099-06-01T00:00:00Z --queue q",
+        "schedule watermark skipped --to 2099-01-01T00:00:00Z --yes",
+    ] {
+        output_of(&node, line);
+    }
+    let due = output_with(&node, "firing ls --schedule due -o jsonl", "scheduled_at");
+    let due: Value = serde_json::from_str(due.lines().next().unwrap()).unwrap();
+    let due = format!("due --at {}", due["scheduled_at"].as_str().unwrap());
+    for (run, kept, internal) in [
+        (due.as_str(), "has not started", [" decided it ", "Revision 1 "]),
+        ("late --at 2026-01-01T00:00:00Z", "It belongs to backfill", [" decided it ", " passed until "]),
+        ("skipped --at 2098-01-01T00:00:00Z", "was moved forward", [" decided that at ", "Revision 1 "]),
+    ] {
+        let short = output_with(&node, &format!("explain {run}"), kept);
+        let wide = output_of(&node, &format!("explain {run} -o wide"));
+        assert!(internal.iter().all(|words| wide.contains(words) && !short.contains(words)), "{short}{wide}");
+        assert!(!short.contains("It was scheduled"), "{short}");
+    }
+}
+
+#[test]
+fn explain_keeps_the_whole_note_of_a_pause() {
+    let node = RealNode::start();
+    let note = "It is broken. Ask Bob: he decided it. Revision 2 is in force, and wrong";
+    output_of(&node, "schedule create a --at 2099-01-01T00:00:00Z --queue q");
+    node.run(&["schedule", "pause", "a", "--note", note]);
+    let short = output_of(&node, "explain a --at 2099-01-01T00:00:00Z");
+    assert!(short.contains(note) && !short.contains("Revision 1"), "{short}");
+}
+
+#[test]
+fn explain_says_first_what_a_schedule_with_after_waits_for() {
+    let node = RealNode::start();
+    let _worker = Process::start(["worker", "--endpoint", &node.url], &node.folder);
+    output_of(&node, "schedule create a --manual --command true");
+    output_of(&node, "schedule create b --manual --command true");
+    // The period does not end while the test runs, as a day would at midnight.
+    output_of(&node, "schedule create last --after a,b --period 3650d --command true");
+    let reason = |short: String| {
+        assert!(short.ends_with("  $ campanile schedule get default/last\n"), "{short}");
+        assert!(!short.contains("scheduled times"), "{short}");
+        short.split(". ").nth(1).unwrap().to_owned()
+    };
+    assert!(reason(output_of(&node, "explain last")).starts_with("No schedule that it runs after"));
+    output_of(&node, "schedule trigger a --wait");
+    assert!(reason(output_with(&node, "explain last", "For the period")).ends_with("it waits for default/b"));
+}
+
+#[test]
+fn the_next_runs_say_that_jitter_is_added() {
+    let node = RealNode::start();
+    for (name, flag, has_jitter) in [("a", " --jitter 10m", true), ("b", "", false)] {
+        let create = format!("create {name} --at 2099-01-01T00:00:00Z --queue q{flag}");
+        for command in [create, format!("get {name}"), format!("next {name}")] {
+            let ran = node.run(&["schedule"].into_iter().chain(command.split(' ')).collect::<Vec<_>>());
+            let told = format!("{}{}", ran.out, ran.err);
+            assert_eq!(told.contains("plus a random delay of up to 10m (jitter)"), has_jitter, "{told}");
+            assert_eq!(told.contains("(jitter)"), has_jitter, "{told}");
+        }
+    }
 }
 
 #[test]

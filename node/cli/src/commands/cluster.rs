@@ -1,6 +1,6 @@
 //! `campanile cluster`: shows the nodes and their problems, and manages them.
 
-use campanile_api::cluster::{Cluster, Node};
+use campanile_api::cluster::{Cluster, ClusterProblem, Node};
 use campanile_api::webhook_host::{WebhookHost, WebhookHostList};
 use campanile_client::{ApiRequest, Client};
 use campanile_core::time::Timestamp;
@@ -117,8 +117,7 @@ async fn status(client: &Client, format: Format, io: &mut Io<'_>) -> Result<(), 
     let cluster: Cluster = read_as(&body)?;
     match format {
         Format::Table => {
-            let verdict = if cluster.committing == Some(true) { "Firings are being committed. " } else { "" };
-            let first = io.wrapped(&format!("{verdict}{}", escape_control(&cluster.summary)));
+            let first = io.wrapped(&format!("{}{}", verdict(&cluster), escape_control(&cluster.summary)));
             writeln!(io.out, "{first}\n")?;
             let rows = summary(&cluster, io.now);
             pairs(io, rows)?;
@@ -133,6 +132,17 @@ async fn status(client: &Client, format: Format, io: &mut Io<'_>) -> Result<(), 
         Ok(())
     } else {
         Err(not_committing(&cluster))
+    }
+}
+
+/// Returns the sentence before the summary of the nodes, if there is one.
+fn verdict(cluster: &Cluster) -> &'static str {
+    if cluster.problems.iter().any(|problem| problem.kind == ClusterProblem::RESTORE_HELD) {
+        "No jobs start, because the cluster is held after a restore: see `campanile cluster release`. "
+    } else if cluster.committing == Some(true) {
+        "Firings are being committed. "
+    } else {
+        ""
     }
 }
 

@@ -61,6 +61,15 @@ pub(super) fn print(io: &mut Io<'_>, format: Format, preview: &Value) -> Result<
     Ok(())
 }
 
+/// Describes the delay that the jitter of a schedule adds to its scheduled times, if it has one.
+pub(super) fn jitter(schedule: &Value) -> Option<String> {
+    match schedule["jitter"].as_str()? {
+        "0s" => None,
+        "auto" => Some("plus a short random delay (jitter)".to_owned()),
+        limit => Some(format!("plus a random delay of up to {} (jitter)", escape_control(limit))),
+    }
+}
+
 /// Describes the hold of a time, and the effect of daylight saving.
 fn note(next: &UpcomingRun) -> String {
     let notes = next.hold.as_ref().map(held).into_iter().chain([shift(next)]);

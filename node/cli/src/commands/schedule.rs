@@ -3,7 +3,7 @@
 pub(super) mod apply;
 mod create;
 mod edit;
-pub(super) mod flags;
+mod flags;
 mod put;
 mod remove;
 mod schema;
@@ -340,7 +340,15 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
             let after = time_args::exclusive_start(from, after);
             let request = ApiRequest::get(format!("{}/next", path_of(&name))).query("count", &count);
             let response = client.send(&request.query_if("after", after.map(timestamp_text))).await?;
-            preview::print(io, format, &response.body)
+            preview::print(io, format, &response.body)?;
+            // The response has only the scheduled times, so the jitter takes another request.
+            if format == Format::Table
+                && let Some(jitter) =
+                    preview::jitter(&client.send(&ApiRequest::get(path_of(&name))).await?.body)
+            {
+                io.message(&format!("each run starts at its scheduled time, {jitter}"));
+            }
+            Ok(())
         }
     }
 }

@@ -1,23 +1,61 @@
-//! Suggests the schedule that a user meant, such as `ops/backup` for `backup`.
+//! Adds hints that depend on the arguments to an error: the schedule that a user meant, such as `ops/backup` for
+//! `backup`, or where the endpoints come from that cannot be reached.
 
 use campanile_api::problem::Code;
 use campanile_client::{ApiRequest, Error};
 use campanile_core::definition::ScheduleName;
+use clap::parser::ValueSource;
 use clap::{ArgMatches, FromArgMatches};
 
 use super::connect;
+use super::context::Selected;
 use super::response::{Summary, has_code, typed};
 use crate::input::args::Connect;
-use crate::terminal::error::{CliError, ExitStatus};
+use crate::terminal::error::{CliError, ExitStatus, HINT_ENDPOINT};
 
 /// Maximum number of schedules that are read.
 const MAX_READ: u64 = 1_000;
 /// Maximum number of schedules that are suggested.
 const MAX_SUGGESTED: usize = 3;
 
+pub(crate) async fn add_to(failure: CliError, matches: &ArgMatches) -> CliError {
+    match failure {
+        CliError::Api(error @ Error::Unreachable { .. }) => match source_of_endpoints(matches) {
+            Some(hint) => CliError::Unreachable { error, hint },
+            None => error.into(),
+        },
+        other => add_similar(other, matches).await,
+    }
+}
+
+/// Returns the connection flags, if the command has them.
+fn connection_flags(matches: &ArgMatches) -> Option<Connect> {
+    matches.try_contains_id("endpoints").ok().filter(|is_remote| *is_remote)?;
+    Connect::from_arg_matches(matches).ok()
+}
+
+/// Says where the endpoints come from, because a variable or a context is easy to forget.
+fn source_of_endpoints(matches: &ArgMatches) -> Option<String> {
+    let args = connection_flags(matches)?;
+    Some(match matches.value_source("endpoints")? {
+        ValueSource::CommandLine => "check that --endpoint has the API address of a running node".to_owned(),
+        ValueSource::EnvVariable => {
+            "the endpoints come from the variable CAMPANILE_ENDPOINT; --endpoint overrides it".to_owned()
+        }
+        _ => match Selected::from_flags(&args).ok()? {
+            Some(Selected { name, .. }) => {
+                format!(
+                    "the endpoints come from the context {name}; `campanile context ls` lists all contexts"
+                )
+            }
+            None => format!("this is the default endpoint; {HINT_ENDPOINT}"),
+        },
+    })
+}
+
 /// Adds a hint to the error that a schedule does not exist, if others have its name or contain it. It never acts on
 /// one of them, because a later schedule could then change what a script deletes.
-pub(crate) async fn add_to(failure: CliError, matches: &ArgMatches) -> CliError {
+async fn add_similar(failure: CliError, matches: &ArgMatches) -> CliError {
     let CliError::Api(error) = &failure else { return failure };
     let Some(missing) = missing_schedule(error, matches) else { return failure };
     match similar(&missing, matches).await.filter(|names| !names.is_empty()) {
@@ -41,8 +79,7 @@ fn missing_schedule(error: &Error, matches: &ArgMatches) -> Option<ScheduleName>
 }
 
 async fn similar(missing: &ScheduleName, matches: &ArgMatches) -> Option<Vec<String>> {
-    matches.try_contains_id("endpoints").ok().filter(|is_remote| *is_remote)?;
-    let client = connect(&Connect::from_arg_matches(matches).ok()?).ok()?;
+    let client = connect(&connection_flags(matches)?).ok()?;
     let search = ApiRequest::get("/v1/schedules").query("q", missing.name());
     let found = client.pages(search, Some(MAX_READ)).next().await.ok()??;
     let mut names: Vec<String> =

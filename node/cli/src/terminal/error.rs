@@ -43,6 +43,11 @@ impl From<ExitStatus> for ExitCode {
 #[derive(Debug)]
 pub(crate) enum CliError {
     Api(Error),
+    /// No node could be reached. The hint says where the endpoints come from.
+    Unreachable {
+        error: Error,
+        hint: String,
+    },
     /// The input of the command is invalid or was rejected.
     Input {
         exit: ExitStatus,
@@ -86,7 +91,7 @@ impl CliError {
     pub(crate) fn exit(&self) -> ExitStatus {
         match self {
             Self::Api(Error::Problem(problem)) => exit_of(problem),
-            Self::Api(Error::Unreachable { .. }) => ExitStatus::Unreachable,
+            Self::Api(Error::Unreachable { .. }) | Self::Unreachable { .. } => ExitStatus::Unreachable,
             Self::Api(Error::TimedOut { .. }) => ExitStatus::TimedOut,
             Self::Api(Error::UnexpectedResponse { .. } | Error::Interrupted { .. }) => ExitStatus::Failed,
             Self::Api(Error::InvalidConfig(_)) => ExitStatus::Usage,
@@ -104,7 +109,8 @@ impl CliError {
             Self::Io(error) if error.kind() == io::ErrorKind::BrokenPipe => {}
             Self::Io(error) => print_error(io, &error.to_string(), []),
             Self::Input { detail, hint, .. } => print_error(io, detail, hint_line(hint)),
-            Self::Api(error) => print_api_error(io, error),
+            Self::Api(error) => print_api_error(io, error, HINT_ENDPOINT),
+            Self::Unreachable { error, hint } => print_api_error(io, error, hint),
         }
     }
 }
@@ -134,7 +140,7 @@ fn exit_of(problem: &Problem) -> ExitStatus {
     }
 }
 
-fn print_api_error(io: &mut Io<'_>, error: &Error) {
+fn print_api_error(io: &mut Io<'_>, error: &Error, endpoint_hint: &str) {
     match error {
         Error::Problem(problem) => {
             let hint = hint_line(hint_for(&problem.code));
@@ -157,20 +163,23 @@ fn print_api_error(io: &mut Io<'_>, error: &Error) {
             }
         }
         Error::Unreachable { tried } => {
-            print_error(io, &error.to_string(), tried_lines(tried).chain(hint_line(HINT_ENDPOINT)));
+            print_error(io, &error.to_string(), tried_lines(tried).chain(hint_line(endpoint_hint)));
         }
         Error::TimedOut { may_have_acted, tried } => {
-            let hint = if *may_have_acted { HINT_UNKNOWN } else { "" };
+            let hint = if *may_have_acted { HINT_UNKNOWN } else { HINT_SLOW };
             print_error(io, &error.to_string(), tried_lines(tried).chain(hint_line(hint)));
         }
-        Error::UnexpectedResponse { .. } => print_error(io, &error.to_string(), hint_line(HINT_ENDPOINT)),
+        Error::UnexpectedResponse { .. } => print_error(io, &error.to_string(), hint_line(endpoint_hint)),
         Error::InvalidConfig(_) | Error::Interrupted { .. } => print_error(io, &error.to_string(), []),
     }
 }
 
 /// Advice for HTTP clients at the end of a problem. It is cut off, because the hint names the equivalent flag.
 const STALE_IN_HTTP: &str = ", or read with consistency=stale";
-const HINT_ENDPOINT: &str = "set the API address of a node with --endpoint or CAMPANILE_ENDPOINT";
+pub(crate) const HINT_ENDPOINT: &str = "set the API address of a node with --endpoint or CAMPANILE_ENDPOINT";
+/// A node reports a missing quorum only after it has waited for one, so a short --timeout ends first.
+const HINT_SLOW: &str = "the cluster may have no quorum: see `campanile cluster status`. Without a quorum, \
+                         `campanile schedule ls --stale` and `campanile firing ls --stale` read from one node";
 const HINT_UNKNOWN: &str = "the change may have been made: check before you try again; \
                             `campanile cluster status` shows whether there is a leader";
 

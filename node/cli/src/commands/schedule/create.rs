@@ -9,6 +9,7 @@ use clap::{ArgGroup, Args};
 use serde_json::Value;
 
 use super::flags::{self, DefinitionFlags};
+use crate::commands::preview;
 use crate::connection::response::{Summary, list_in, read_as};
 use crate::input::args::{name, span};
 use crate::terminal::error::{CliError, ExitStatus};
@@ -76,7 +77,8 @@ pub(super) fn print_stored(
         let local = in_local_time(list_in(body, "specs"), &next, &io.zone);
         io.message(&format!("{}{}", shown(&status.text), local.unwrap_or_default()));
         if let Some(next) = status.next.first() {
-            io.message(&format!("next run {next}"));
+            let jitter = preview::jitter(body).map(|jitter| format!(", {jitter}")).unwrap_or_default();
+            io.message(&format!("next run {next}{jitter}"));
         }
         Ok(())
     })?;
@@ -189,6 +191,26 @@ mod tests {
         assert_eq!(called["retry_on"], "any");
         let once = definition(&["--command", "x", "--delivery", "at_most_once"]).unwrap();
         assert_eq!(once["delivery"], "at_most_once");
+    }
+
+    #[test]
+    fn flags_set_the_other_kinds_of_target() {
+        for (flags, expected) in [
+            ("--ping 15m", json!({"ping": {"grace": "15m"}})),
+            (
+                "--backup-to /b --keep 3 --attempt-timeout 1h",
+                json!({"backup": {"to": "/b", "keep": 3, "timeout": "1h"}}),
+            ),
+            (
+                "--queue q --handler h --every-worker --worker-label a=b",
+                json!({"queue": {"name": "q", "handler": "h", "deliver": "every_worker", "worker_labels": {"a": "b"}}}),
+            ),
+        ] {
+            let given = definition(&flags.split_whitespace().collect::<Vec<_>>()).unwrap();
+            assert_eq!(given["target"], expected, "{flags}");
+        }
+        let none = definition(&["--queue", "q", "--catch-up", "none"]).unwrap();
+        assert_eq!(none["catch_up"], json!({"mode": "none"}));
     }
 
     #[test]

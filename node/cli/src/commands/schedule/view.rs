@@ -138,6 +138,8 @@ pub(super) fn print(io: &mut Io<'_>, body: &Value, etag: Option<&str>) -> Result
     let holds = current.map(|current| current.holds.as_slice()).unwrap_or_default();
     let deleted = if details.exists_now { "" } else { "; deleted since then" };
     let if_wide = |text: String| if io.wide { text } else { String::new() };
+    let jitter = preview::jitter(body).filter(|_| !status.next.is_empty());
+    let next: Vec<String> = status.next.iter().map(|at| with_hold(*at, holds)).chain(jitter).collect();
     let rows = [
         ("Name", schedule.full_name()),
         ("State", shown(&status.state)),
@@ -150,7 +152,7 @@ pub(super) fn print(io: &mut Io<'_>, body: &Value, etag: Option<&str>) -> Result
         ("Silence", now(|it| optional(it.silence.as_deref().map(describe)))),
         ("When", shown(&status.text)),
         ("Specs", if_wide(details.specs())),
-        ("Next", status.next.iter().map(|at| with_hold(*at, holds)).collect::<Vec<_>>().join("\n")),
+        ("Next", next.join("\n")),
         ("Waits for", now(|it| optional(it.period.as_ref().map(|period| period.missing.join(","))))),
         ("Timers", now(|it| optional(it.timers))),
         ("Next timer", now(|it| optional(it.next_timer_at))),
