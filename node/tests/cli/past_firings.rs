@@ -109,7 +109,8 @@ fn waiting_for_a_backfill_exits_with_its_result() {
         assert!(!ran.err.contains('\r'), "a pipe gets no progress bar: {}", ran.err);
     }
     let node = node_with_backfill("running", 0);
-    let ran = run_backfill(&node, &["--wait", "--timeout", "250ms"]);
+    // The timeout is also the limit for each response, so it must outlast a stall of the machine.
+    let ran = run_backfill(&node, &["--wait", "--timeout", "3s"]);
     assert_eq!(ran.exit, ExitStatus::TimedOut);
     assert!(ran.err.contains("campanile backfill get bkf_7"), "{}", ran.err);
 }

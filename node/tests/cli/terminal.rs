@@ -100,7 +100,11 @@ fn a_name_without_its_namespace_is_suggested() {
 
 #[test]
 fn the_name_of_a_schedule_stands_for_its_latest_firing() {
-    let node = with_nightly_jobs();
+    let node = RealNode::start();
+    // They have no scheduled times, because a scheduled run would become the latest firing.
+    for name in NIGHTLY {
+        node.run(&["schedule", "create", name, "--manual", "--command", "true"]);
+    }
     assert_eq!(cli(&words("firing rerun operations/backup-database", &node.url)).exit, ExitStatus::NotFound);
     let first = node.run(&["schedule", "trigger", NIGHTLY[0]]).out;
     node.run(&["firing", "cancel", first.trim()]);
