@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs a crontab under Debian's cron and as imported schedules, with one local mail server, and compares the two.
 
-    compare-mail-with-cron.py PATH_OF_CAMPANILE
+    PYTHONPATH=deploy/tests cluster-tests/newcomer/compare-mail-with-cron.py PATH_OF_CAMPANILE
 
 Campanile must mail everything that cron mails, and only the lines named `broken-…` may be unhealthy. It takes up to
 two minutes, and needs root. Cron sees no other crontab of the machine.
@@ -11,19 +11,16 @@ import contextlib
 import email
 import email.policy
 import fcntl
-import json
 import os
 import shutil
-import socket
 import socketserver
 import subprocess
 import sys
-import tempfile
 import threading
-import time
-from collections.abc import Callable
 from email.message import EmailMessage
 from pathlib import Path
+
+from lab import Lab, Node, free_port, kill, wait_for
 
 CRONTAB = Path(__file__).resolve().with_name("mail.crontab")
 MAILS: list[EmailMessage] = []
@@ -31,9 +28,7 @@ SENDMAIL = """#!{python}
 import smtplib, sys
 smtplib.SMTP("127.0.0.1", {port}).sendmail("cron@example.com", ["ops@example.com"], sys.stdin.buffer.read())
 """
-NODE = """data_dir = "data"
-api.listen = "127.0.0.1:{api}"
-peer.listen = "127.0.0.1:{peer}"
+NODE = """peer.listen = "127.0.0.1:{peer}"
 smtp = {{ host = "127.0.0.1", port = {port}, tls = "none", from = "campanile@example.com" }}
 """
 
@@ -54,26 +49,9 @@ def body(mail: EmailMessage) -> str:
     return (payload if isinstance(payload, bytes) else b"").decode().replace("\r\n", "\n").strip()
 
 
-def wait_for(condition: Callable[[], object], seconds: int) -> None:
-    deadline = time.monotonic() + seconds
-    while not condition() and time.monotonic() < deadline:
-        time.sleep(0.5)
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return int(server.getsockname()[1])
-
-
-def start(stack: contextlib.ExitStack, *words: str) -> subprocess.Popen[bytes]:
-    process = stack.enter_context(subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-    stack.callback(process.terminate)
-    return process
-
-
-def mail_of_cron(port: int) -> dict[int, str]:
+def mail_of_cron(lab: Lab, port: int) -> dict[int, str]:
     """Returns what cron mails in one minute, by the number of the line."""
-    cron = shutil.copy("/usr/sbin/cron", ".")
+    cron = shutil.copy("/usr/sbin/cron", lab.folder)
     for folder in ("/etc/cron.d", "/var/spool/cron/crontabs", "/usr/sbin"):
         subprocess.run(["mount", "-t", "tmpfs", "none", folder], check=True)
     subprocess.run(["mount", "--bind", "/dev/null", "/etc/crontab"], check=True)
@@ -81,31 +59,31 @@ def mail_of_cron(port: int) -> dict[int, str]:
     Path("/usr/sbin/sendmail").chmod(0o755)
     numbered = "".join(f"CRONTAB_LINE={n}\n{line}\n" for n, line in enumerate(CRONTAB.read_text().splitlines(), 1))
     subprocess.run(["crontab", "-"], input=numbered + "* * * * * touch /run/began\n", text=True, check=True)
-    with contextlib.ExitStack() as stack:
-        pid = start(stack, cron, "-f").pid
-        wait_for(Path("/run/began").exists, 90)
-        wait_for(lambda: not Path(f"/proc/{pid}/task/{pid}/children").read_text(), 40)
+    daemon = lab.start("cron", cron, "-f")
+    wait_for("the next minute", Path("/run/began").exists)
+    with contextlib.suppress(AssertionError):
+        wait_for("the jobs", lambda: not Path(f"/proc/{daemon.pid}/task/{daemon.pid}/children").read_text(), 40)
+    kill(daemon)
     variables = [(dict(it.strip("<>").split("=", 1) for it in mail.get_all("X-Cron-Env", [])), mail) for mail in MAILS]
     return {int(of_mail["CRONTAB_LINE"]): body(mail) for of_mail, mail in variables}
 
 
-def compare(program: str, port: int, of_cron: dict[int, str], stack: contextlib.ExitStack) -> int:
+def compare(lab: Lab, program: str, port: int, of_cron: dict[int, str]) -> int:
     """Runs each line once as a schedule. Returns the number of differences."""
 
     def campanile(*words: str) -> str:
-        return subprocess.run([program, *words], capture_output=True, text=True, check=False).stdout
+        return lab.run(program, *words, check=False)
 
     def has_mailed(name: str, text: str) -> bool:
         return any(mail["Subject"].startswith(f"Output of {name}:") and body(mail).startswith(text) for mail in MAILS)
 
-    api = free_port()
-    os.environ["CAMPANILE_ENDPOINT"] = f"http://127.0.0.1:{api}"
-    Path("node.toml").write_text(NODE.format(api=api, peer=free_port(), port=port))
-    start(stack, program, "serve", "--config", "node.toml")
-    wait_for(lambda: json.loads(campanile("cluster", "status", "-o", "json") or "{}").get("format_version", 0) >= 7, 60)
-    start(stack, program, "worker", "--spool", "spool")
+    lab.write("node.toml", NODE.format(peer=free_port(), port=port))
+    node = Node(lab, "--config=node.toml", binary=program)
+    lab.env["CAMPANILE_ENDPOINT"] = node.url
+    wait_for("format version 7", lambda: node.get("/v1/cluster")["format_version"] >= 7)
+    lab.start("worker", program, "worker", "--spool", "spool")
     # Only the triggers run them.
-    Path("crontab").write_text(CRONTAB.read_text().replace("* * * * *", "0 0 29 2 *"))
+    lab.write("crontab", CRONTAB.read_text().replace("* * * * *", "0 0 29 2 *"))
     printed = campanile("import", "crontab", "crontab", "--tz", "UTC").splitlines()
     lines = [int(line.split()[2].rstrip(":")) for line in printed if line.startswith("# line ")]
     names = ["default/" + line.split()[1].strip('"') for line in printed if line.startswith("name: ")]
@@ -113,7 +91,9 @@ def compare(program: str, port: int, of_cron: dict[int, str], stack: contextlib.
     for name in names:
         campanile("schedule", "trigger", name, "--wait")
     expected = [(name, of_cron[line]) for line, name in zip(lines, names, strict=True) if line in of_cron]
-    wait_for(lambda: all(has_mailed(name, text) for name, text in expected), 60)
+    # The table below shows which mails are missing.
+    with contextlib.suppress(AssertionError):
+        wait_for("the mails", lambda: all(has_mailed(name, text) for name, text in expected), 60)
     unhealthy, differences = campanile("schedule", "ls", "--status", "unhealthy", "-o", "name").split(), 0
     for line, name in zip(lines, names, strict=True):
         is_mailed, is_red = has_mailed(name, of_cron.get(line, "")), name in unhealthy
@@ -134,14 +114,13 @@ def main() -> int:
         return subprocess.call(["unshare", "--mount", sys.executable, *sys.argv], env=environment)
     program = str(Path(sys.argv[1]).resolve())
     subprocess.run(["mount", "-t", "tmpfs", "none", "/run"], check=True)
-    with contextlib.ExitStack() as stack:
-        os.chdir(stack.enter_context(tempfile.TemporaryDirectory()))
-        fcntl.flock(stack.enter_context(Path("/run/held.lock").open("w")), fcntl.LOCK_EX)
-        server = stack.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), MailServer))
+    with Lab() as lab, Path("/run/held.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        server = lab.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), MailServer))
         server.daemon_threads = True
         threading.Thread(target=server.serve_forever, daemon=True).start()
         port = server.server_address[1]
-        return 1 if compare(program, port, mail_of_cron(port), stack) else 0
+        return 1 if compare(lab, program, port, mail_of_cron(lab, port)) else 0
 
 
 if __name__ == "__main__":

@@ -110,7 +110,8 @@ if [[ " ${passed[*]} " == *" python "* ]]; then
   languages=${conforming[*]}
   "$venv/bin/pytest" --quiet --tb=short "$sdk/conformance" -k "${languages// / or }" || failed+=(conformance)
   echo "-- example application in ${passed[*]}"
-  SHOP_LANGUAGES=${passed[*]} "$venv/bin/pytest" --quiet -p no:cacheprovider "$shop/test_shop.py" || failed+=(example)
+  SHOP_LANGUAGES=${passed[*]} PYTHONPATH=$root/deploy/tests \
+    "$venv/bin/pytest" --quiet -p no:cacheprovider "$shop/test_shop.py" || failed+=(example)
 else
   echo "The conformance and the example application are NOT tested: their tests need the SDK for python"
 fi

@@ -97,11 +97,9 @@ def read(firing):
 def restart_and_restore():
     """Causes an outage, and restores a backup into a new node."""
     call("PUT", "/v1/schedules/shop/often", {"specs": [{"every": "1s"}], "target": {"queue": {"name": "q"}}})
-    node = lab.processes[-1]
-    node.kill()
-    node.wait()
+    lab.node.kill()
     time.sleep(3)
-    lab.start("node", *node.args, env={"CAMPANILE_API__TOKEN_FILE": lab.env["CAMPANILE_TOKEN_FILE"]})
+    lab.node.start()
     outage = wait_for("an outage", lambda: lab.get("/v1/outages")["items"], 15)[0]
     call("GET", "/v1/outages")
     call("GET", f"/v1/outages/{outage['id']}")

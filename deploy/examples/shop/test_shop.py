@@ -1,6 +1,7 @@
 """Runs the shop in all languages on one cluster, through a rolling deployment and a kill of the leader.
 
-CAMPANILE_BINARY names the program, and SHOP_LANGUAGES the languages. `make sdks` builds what the test needs.
+CAMPANILE_BINARY names the program, and SHOP_LANGUAGES the languages. `make sdks` builds what the test needs, and
+puts `deploy/tests` on PYTHONPATH.
 """
 
 import http.client
@@ -14,12 +15,9 @@ from datetime import datetime
 from pathlib import Path
 
 from campanile import Client
+from lab import TOKEN, Cluster, Lab, free_port, wait_for
 
 HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parents[1] / "tests"))
-
-from lab import BINARY, TOKEN, Lab, free_port, wait_for  # noqa: E402
-
 LANGUAGES = os.environ.get("SHOP_LANGUAGES", "python typescript go").split()
 # Without daylight saving time, so that the test also passes in the night of a clock change.
 ZONES = ["Asia/Kathmandu", "America/Sao_Paulo", "Pacific/Honolulu", "Africa/Nairobi"]
@@ -27,24 +25,6 @@ REPORT_SECONDS = 2
 TRIAL = "3s"
 LIMIT = 90
 """Seconds for each wait. It outlasts a lease whose answer was lost."""
-
-CONFIG = """data_dir = "{name}"
-[api]
-listen = "{address}"
-advertise = "http://{address}"
-token_file = "admin.token"
-[peer]
-listen = "{peer}"
-secret_file = "cluster.secret"
-[cluster]
-name = "shops"
-peers = {peers}
-# Elections are slow, so that a busy machine causes few.
-[raft]
-heartbeat = "200ms"
-election_min = "1500ms"
-election_max = "2500ms"
-"""
 
 
 def request(port, method, path, body=None):
@@ -58,56 +38,11 @@ def request(port, method, path, body=None):
         connection.close()
 
 
-class Cluster:
-    """Three nodes with an admin token."""
-
-    def __init__(self, lab):
-        self.lab = lab
-        self.ports = [free_port() for _ in range(3)]
-        self.urls = [f"http://127.0.0.1:{port}" for port in self.ports]
-        self.admin = Client(self.urls, TOKEN)
-        self.token_file = lab.write("admin.token", TOKEN)
-        lab.write("cluster.secret", "the-secret-of-the-shop-test")
-        lab.env["CAMPANILE_ENDPOINT"] = ",".join(self.urls)
-        peers = [f"127.0.0.1:{free_port()}" for _ in self.ports]
-        for place, port in enumerate(self.ports):
-            fields = {"address": f"127.0.0.1:{port}", "peer": peers[place], "peers": json.dumps(peers)}
-            lab.write(f"node-{place}.toml", CONFIG.format(name=f"node-{place}", **fields))
-        self.nodes = [self.start(place) for place in range(3)]
-        self.wait_until_ready()
-
-    def start(self, place):
-        return self.lab.start(f"node-{place}", BINARY, "serve", "--config", f"node-{place}.toml")
-
-    def wait_until_ready(self):
-        def is_ready():
-            return all(request(port, "GET", "/readyz?for=clients")[0] == 200 for port in self.ports)
-
-        wait_for("three ready nodes", is_ready, LIMIT)
-
-    def kill_leader(self):
-        """Returns the place of the node."""
-
-        def leaders():
-            states = [Client([url], TOKEN).request("GET", "/v1/cluster") for url in self.urls]
-            return [place for place, state in enumerate(states) if state["leader"] == state["node"]]
-
-        place = wait_for("a leader", leaders, LIMIT)[0]
-        self.nodes[place].kill()
-        self.nodes[place].wait(LIMIT)
-        return place
-
-    def verify(self):
-        """Returns the report of each node. Fails unless the exit code is 0."""
-        options = ["--wait", "--timeout", f"{LIMIT}s", "-o", "json", "--token-file", str(self.token_file)]
-        return json.loads(self.lab.campanile("verify", *options, timeout=2 * LIMIT))
-
-
 class Shop:
     """The replicas of one language, and what its customers have done."""
 
-    def __init__(self, cluster, language):
-        self.lab, self.admin, self.language = cluster.lab, cluster.admin, language
+    def __init__(self, lab, admin, language):
+        self.lab, self.admin, self.language = lab, admin, language
         self.namespace = f"shop-{language}"
         self.outbox = self.lab.write(f"{language}.outbox", "")
         self.command = self.build()
@@ -260,7 +195,8 @@ def test_no_report_or_reminder_is_missing_or_doubled():
     # The lab ends first. Without their processes, threads that still wait fail.
     with ThreadPoolExecutor(len(LANGUAGES)) as threads, Lab() as lab:
         cluster = Cluster(lab)
-        shops = list(threads.map(lambda language: Shop(cluster, language), LANGUAGES))
+        admin = Client(cluster.urls, TOKEN)
+        shops = list(threads.map(lambda language: Shop(lab, admin, language), LANGUAGES))
 
         def in_all_shops(step):
             list(threads.map(step, shops))
@@ -271,12 +207,14 @@ def test_no_report_or_reminder_is_missing_or_doubled():
 
         # The first trials are set by one leader and ended by another. The next customers arrive during the election.
         in_all_shops(Shop.sign_up)
-        killed = cluster.kill_leader()
+        leader = cluster.leader()
+        leader.kill()
         in_all_shops(Shop.sign_up)
-        cluster.start(killed)
+        leader.start()
 
         in_all_shops(Shop.close)
         cluster.wait_until_ready()
         reminders = sum(len(shop.signed_up) - len(shop.cancelled) for shop in shops)
-        counts = [(report["timers_fired"], report["missing"], report["doubled"]) for report in cluster.verify()]
+        verified = lab.campanile("verify", "--wait", "--timeout", f"{LIMIT}s", "-o", "json", timeout=2 * LIMIT)
+        counts = [(report["timers_fired"], report["missing"], report["doubled"]) for report in json.loads(verified)]
         assert counts == [(reminders, 0, 0)] * 3

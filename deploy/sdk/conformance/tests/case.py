@@ -12,10 +12,8 @@ from datetime import datetime
 
 from campanile import Client
 from campanile.connection import Connection
-from cluster import Cluster
 from drivers import LIMIT, Driver, driver_command
-from lab import free_port, wait_for
-from nodes import Node
+from lab import TOKEN, Cluster, Lab, Node, wait_for
 
 SECOND, MINUTE, HOUR, DAY = 1000, 60_000, 3_600_000, 86_400_000
 SHORT_TTL = 3 * SECOND
@@ -42,6 +40,8 @@ class Shared:
         self.idle = defaultdict(list)
         """Drivers without a running application, by language."""
         self.listing = threading.Lock()
+        self.exclusive = defaultdict(threading.Lock)
+        """By cluster. A case holds the lock while it does what would disturb the same case of another language."""
         self._made, self._locks = {}, defaultdict(threading.Lock)
 
     def command(self, language):
@@ -49,17 +49,20 @@ class Shared:
 
     def node(self):
         def start(folder):
-            node = Node(folder, free_port())
-            self.clean_up.callback(node.kill)
+            node = Node(self._lab(folder), "--dev")
+            node.wait_until_ready()
             return node
 
         return self._once("node", start)
 
     def cluster(self, name, size=1, **options):
-        return self._once(name, lambda folder: Cluster(folder, self.clean_up, size, **options))
+        return self._once(name, lambda folder: Cluster(self._lab(folder), size, tls=True, **options))
 
     def worker(self, language):
         return self._once(f"worker-{language}", lambda _: Case(self, language, memory=False).start())
+
+    def _lab(self, folder):
+        return self.clean_up.enter_context(Lab(folder))
 
     def _once(self, name, make):
         with self._locks[name]:
@@ -92,7 +95,7 @@ class Case(ExitStack):
         self.drivers = []
 
     def use(self, cluster):
-        self.admin, self.variables = cluster.admin, dict(cluster.variables)
+        self.admin, self.variables = Client(cluster.urls, TOKEN, cluster.tls), dict(cluster.env)
 
     def driver(self):
         """Returns a driver without an application. To save time, it may have served another case."""

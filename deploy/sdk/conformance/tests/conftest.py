@@ -3,11 +3,9 @@
 import os
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
 
-os.environ.setdefault("CAMPANILE_BINARY", str(Path(__file__).resolve().parents[4] / "target/debug/campanile"))
 pytest.register_assert_rewrite("case", "drivers", "traffic")
 
 from case import Case, Shared  # noqa: E402

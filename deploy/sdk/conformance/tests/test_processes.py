@@ -34,7 +34,7 @@ def test_no_request_or_timer_fails_while_the_leader_is_killed(case):
     case.use(cluster)
     # A lease can be lost with the answer of the leader.
     app = case.start(ttl=2 * SHORT_TTL)
-    with cluster.turn:
+    with case.shared.exclusive[cluster]:
         traffic = Traffic(case, (app, "remind"))
         traffic.proceed()
         leader = cluster.leader()
@@ -56,7 +56,7 @@ def test_two_thousand_tasks_start_and_get_only_their_firings(case):
     foreign = f"/v1/schedules/{case.name}/foreign"
     case.admin.request("PUT", foreign, {"specs": [], "target": {"queue": {"name": case.name, "handler": "foreign"}}})
     firing = case.admin.request("POST", f"{foreign}/trigger", {})["id"]
-    with cluster.turn:
+    with case.shared.exclusive[cluster]:
         app = case.start(*({"name": f"task-{number}"} for number in range(2000)))
     for task in ("task-0", "task-1999"):
         case.wait_for_success(app, app.later(task=task, delay=0))

@@ -1,6 +1,7 @@
 """Compares the timers a second of this SDK and of an earlier commit, on three local nodes with TLS.
 
-    CAMPANILE_BINARY=target/release/campanile python deploy/sdk/python/tests/benchmark.py [COMMIT]
+    export CAMPANILE_BINARY=target/release/campanile PYTHONPATH=deploy/tests
+    python deploy/sdk/python/tests/benchmark.py [COMMIT]
 
 The two SDKs take turns, each time in a new process. The result is the median of three rounds.
 """
@@ -8,18 +9,15 @@ The two SDKs take turns, each time in a new process. The result is the median of
 import asyncio
 import json
 import os
-import re
-import socket
 import statistics
 import subprocess
 import sys
-import tempfile
 import threading
 import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
 from pathlib import Path
+
+from lab import Cluster, Lab
 
 SDK = Path(__file__).resolve().parents[1]
 CALLERS = 100
@@ -78,45 +76,18 @@ def measure(name: str) -> dict[str, float]:
     return rates
 
 
-@contextmanager
-def cluster(folder: Path) -> Iterator[dict[str, str]]:
-    """Runs three nodes, and returns the environment of their clients."""
-    binary, files = os.environ["CAMPANILE_BINARY"], folder / "127.0.0.1"
-    init = [binary, "init", "127.0.0.1", "--dir", str(folder), "--install-dir", str(files), "--data-dir", "/DATA"]
-    subprocess.run(init, check=True, capture_output=True)
-    with ExitStack() as sockets:
-        servers = [sockets.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(6)]
-        addresses = [f"127.0.0.1:{server.getsockname()[1]}" for server in servers]
-    apis, peers = addresses[:3], addresses[3:]
-    with ExitStack() as nodes:
-        for place, (api, peer) in enumerate(zip(apis, peers, strict=True)):
-            own = {"127.0.0.1:7700": api, "127.0.0.1:7701": peer, "/DATA": str(folder / f"data-{place}")}
-            text = (files / "campanile.toml").read_text()
-            for default, value in own.items():
-                text = text.replace(f'{default}"', f'{value}"')
-            config = folder / f"node-{place}.toml"
-            config.write_text(re.sub("(?m)^peers = .*", f"peers = {json.dumps(peers)}", text))
-            log = nodes.enter_context((folder / f"node-{place}.log").open("wb"))
-            node = nodes.enter_context(subprocess.Popen([binary, "serve", "--config", str(config)], stderr=log))
-            nodes.callback(node.kill)
-        yield {
-            "CAMPANILE_ENDPOINT": ",".join(f"https://{api}" for api in apis),
-            "CAMPANILE_CA_FILE": str(folder / "ca.pem"),
-            "CAMPANILE_TOKEN_FILE": str(folder / "admin.token"),
-        }
-
-
 def compare(commit: str) -> None:
-    with tempfile.TemporaryDirectory() as folder, cluster(Path(folder)) as variables:
+    with Lab() as lab:
+        Cluster(lab, tls=True)
         archive = subprocess.check_output(["git", "archive", commit, "src"], cwd=SDK)
-        subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
-        sources = {"old": Path(folder) / "src", "new": SDK / "src"}
+        subprocess.run(["tar", "-x", "-C", lab.folder], input=archive, check=True)
+        sources = {"old": lab.folder / "src", "new": SDK / "src"}
         results: dict[str, list[dict[str, float]]] = {"old": [], "new": []}
         for number in range(ROUNDS):
             for sdk, source in sources.items():
                 command = [sys.executable, "-B", __file__, "--measure", f"{sdk}-{number}"]
-                environment = {**os.environ, **variables, "PYTHONPATH": str(source)}
-                rates = json.loads(subprocess.check_output(command, env=environment, timeout=LIMIT))
+                env = lab.env | {"PYTHONPATH": os.pathsep.join([str(source), os.environ["PYTHONPATH"]])}
+                rates = json.loads(subprocess.check_output(command, env=env, timeout=LIMIT))
                 results[sdk].append(rates)
                 shown = "; ".join(f"{row} {rate:,.0f}" for row, rate in rates.items())
                 print(f"{sdk}: {shown}; load {os.getloadavg()[0]:.1f}", flush=True)

@@ -1,25 +1,19 @@
 """Fixtures."""
 
-import socket
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 
-from nodes import Answer, FakeNode, Node
+from fake_node import Answer, FakeNode
+from lab import Lab, Node
 
 
 @pytest.fixture(scope="session")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    folder: Path = tmp_path_factory.mktemp("node")
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        address = server.getsockname()
-        client, (accepted, _) = socket.create_connection(address), server.accept()
-    # The open connection keeps the kernel from choosing the port again, also while the node is down.
-    with client, accepted:
-        node = Node(folder, address[1])
+    with Lab(tmp_path_factory.mktemp("node")) as lab:
+        node = Node(lab, "--dev")
+        node.wait_until_ready()
         yield node
-        node.kill()
 
 
 @pytest.fixture

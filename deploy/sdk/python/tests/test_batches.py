@@ -15,7 +15,7 @@ import pytest
 from campanile import Campanile, NewTimer, UnavailableError
 from campanile.batcher import Batcher
 from campanile.pending import Pending
-from nodes import LEASED, SETTLED
+from fake_node import LEASED, SETTLED
 from test_cluster import TEST_TIMEOUT, running, wait_until
 from test_worker import StartNode, run_once
 

@@ -12,7 +12,7 @@ from celery.schedules import crontab
 from campanile import Client
 from campanile.celery.specs import specs_of
 from campanile.lease_timer import parse_time
-from nodes import Node
+from lab import Node
 
 ZONES = ["UTC", "Europe/Berlin", "America/New_York", "Australia/Sydney", "Asia/Kathmandu", "America/Santiago"]
 IRREGULAR_ZONES = ["Australia/Lord_Howe", "America/Nuuk"]

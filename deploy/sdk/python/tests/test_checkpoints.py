@@ -4,7 +4,8 @@ import pytest
 
 from campanile import ApiError, Campanile, Cancelled, Job
 from campanile.testing import InMemory
-from nodes import LEASE_LOST, Answer, Node
+from fake_node import LEASE_LOST, Answer
+from lab import Node
 from test_cluster import NEVER, outcomes, running, trigger
 from test_worker import StartNode, run_once
 

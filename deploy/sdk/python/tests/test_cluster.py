@@ -18,13 +18,15 @@ from urllib.request import urlopen
 import pytest
 
 from campanile import ApiError, Campanile, Failed, Job, Retry
-from nodes import TTL, Node
+from lab import Node, free_port
 
 README = Path(__file__).parents[1] / "README.md"
 GUIDE = Path(__file__).parents[4] / "docs/guides/sdks.md"
 MANIFEST = Path(__file__).parents[1] / "pyproject.toml"
 NEVER = "0 0 29 2 *"
 TEST_TIMEOUT = 30.0
+TTL = 3.0
+"""Seconds. With three heartbeats per ttl, each one can take a second on a busy machine."""
 SECOND = timedelta(seconds=1)
 
 
@@ -90,6 +92,7 @@ def test_an_outage_stops_only_exclusive_jobs_and_loses_no_result(node: Node) -> 
         is_down.set()
         time.sleep(11)  # The length of the outage: more than the ttl, and than one request that reports a result.
         node.start()
+        node.wait_until_ready()
         outcomes(app, paths["short"])
         is_back.set()
         ended = {name: outcomes(app, path) for name, path in paths.items()}
@@ -135,7 +138,7 @@ def test_a_worker_serves_its_namespaces_names_its_sdk_and_signs_off(node: Node) 
 
 def test_no_scheduled_time_is_missed_when_the_node_dies(node: Node) -> None:
     runs: list[tuple[datetime, int]] = []
-    app = Campanile("ticker", ["http://127.0.0.1:1", node.url], concurrency=1, ttl=5)
+    app = Campanile("ticker", [f"http://127.0.0.1:{free_port()}", node.url], concurrency=1, ttl=5)
 
     @app.job(every=SECOND)
     def tick(job: Job) -> None:
@@ -147,6 +150,7 @@ def test_no_scheduled_time_is_missed_when_the_node_dies(node: Node) -> None:
         count = len(runs)
         time.sleep(2.5)  # The length of the outage: two or three scheduled times pass.
         node.start()
+        node.wait_until_ready()
         wait_until(lambda: len(runs) >= count + 5)
 
     times = sorted({scheduled_at for scheduled_at, _ in runs})

@@ -15,7 +15,8 @@ import pytest
 
 from campanile import Campanile, Client, UnavailableError
 from campanile.client import Call
-from nodes import BINARY, FakeNode, Node
+from fake_node import FakeNode
+from lab import BINARY, Node
 from test_cluster import TEST_TIMEOUT, wait_until
 from test_tasks import run_in_loop
 from test_worker import StartNode
@@ -109,8 +110,7 @@ def test_requests_share_a_connection_and_replace_one_that_was_closed(
     node, other = keeping_connections(fake_node(GET=[(200, 1)])), fake_node(GET=[(200, 2)])
     if tls:
         for command in ["init", "node node", "client ci"]:
-            binary = os.environ.get("CAMPANILE_BINARY", str(BINARY))
-            subprocess.run([binary, "cert", *command.split(), "--dir", str(tmp_path)], check=True)
+            subprocess.run([BINARY, "cert", *command.split(), "--dir", str(tmp_path)], check=True)
         for variable, file in [("CA", "ca.pem"), ("CERT", "ci.pem"), ("KEY", "ci-key.pem")]:
             monkeypatch.setenv(f"CAMPANILE_{variable}_FILE", str(tmp_path / file))
         node.use_tls(tmp_path)

@@ -8,7 +8,7 @@ import pytest
 
 from campanile import Campanile, Failed, Job, Retry
 from campanile.testing import InMemory
-from nodes import Node
+from lab import Node
 from test_tasks import application
 from test_worker import StartNode, raise_error, run_once
 

@@ -5,7 +5,8 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from campanile import ApiError, Campanile
-from nodes import Answer, Node
+from fake_node import Answer
+from lab import Node
 from test_cluster import NEVER, running, wait_until
 from test_runtime import IDLE
 from test_worker import StartNode

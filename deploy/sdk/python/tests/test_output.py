@@ -5,7 +5,7 @@ import threading
 from urllib.request import urlopen
 
 from campanile import Campanile, Job
-from nodes import Node
+from lab import Node
 from test_cluster import TEST_TIMEOUT, firings, running, wait_until
 
 LINES = "".join(f"{number}\n" for number in range(40_000))
@@ -36,8 +36,9 @@ def test_output_is_readable_while_the_job_runs_and_moves_to_another_node(node: N
         wait_until(lambda: state() == "running" and output().endswith("\n39999\n"))
         # A node without the first part, like another node of the cluster.
         node.kill()
-        shutil.rmtree(node.folder / "data/outputs")
+        shutil.rmtree(node.data / "outputs")
         node.start()
+        node.wait_until_ready()
         moved.set()
         wait_until(lambda: state() == "succeeded")
     written = f"{LINES}{LINES}grün\n".encode()

@@ -6,7 +6,7 @@ import threading
 import pytest
 
 from campanile import Campanile, Job, UnavailableError, deployment, runtime
-from nodes import LEASED, UNAVAILABLE, Answer
+from fake_node import LEASED, UNAVAILABLE, Answer
 from test_cluster import TEST_TIMEOUT, running, wait_until
 from test_tasks import run_in_loop
 from test_worker import StartNode

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from campanile import ApiError, Campanile, Job, NewTimer, Timer
-from nodes import Node
+from lab import Node
 from test_cluster import NEVER, TEST_TIMEOUT, outcomes, running, wait_until
 
 FAR = datetime(2100, 1, 1, tzinfo=timezone.utc)

@@ -17,7 +17,8 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from campanile import Campanile, Failed, Job, NewTimer
-from nodes import LEASED, Node
+from fake_node import LEASED
+from lab import Node
 from test_cluster import NEVER, TEST_TIMEOUT, running, wait_until
 from test_worker import StartNode, run_once
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from campanile import ApiError, Campanile, deployment, runtime
-from nodes import APPLIED, LEASED, NO_ROUTE, Answer, FakeNode
+from fake_node import APPLIED, LEASED, NO_ROUTE, Answer, FakeNode
 from test_cluster import TEST_TIMEOUT, wait_until
 from test_runtime import CURRENT, IDLE, SUPERSEDED
 from test_worker import StartNode

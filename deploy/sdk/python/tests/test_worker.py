@@ -1,7 +1,6 @@
 """The requests of a worker, with a fake node. Most are about the loss of a lease."""
 
 import asyncio
-import os
 import subprocess
 import threading
 import time
@@ -13,10 +12,11 @@ from unittest.mock import ANY
 import pytest
 
 from campanile import ApiError, Campanile, Client, Failed, Job, Retry, UnavailableError
-from nodes import BINARY, LEASE_LOST, LEASED, NO_ROUTE, RENEWED, STOP, TTL, UNAVAILABLE, FakeNode
+from fake_node import LEASE_LOST, LEASED, NO_ROUTE, RENEWED, STOP, UNAVAILABLE, FakeNode
+from lab import BINARY
+from test_cluster import TEST_TIMEOUT, TTL
 
 StartNode = Callable[..., FakeNode]
-TEST_TIMEOUT = 30.0
 
 
 def run_once(function: Callable[[Job], object], *nodes: FakeNode, ttl: float = TTL) -> None:
@@ -222,8 +222,7 @@ def test_the_environment_names_the_certificates(
     fake_node: StartNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for command in ["init", "node node", "client ci"]:
-        binary = os.environ.get("CAMPANILE_BINARY", str(BINARY))
-        subprocess.run([binary, "cert", *command.split(), "--dir", str(tmp_path)], check=True)
+        subprocess.run([BINARY, "cert", *command.split(), "--dir", str(tmp_path)], check=True)
     node = fake_node(lease=[(200, [])])
     node.use_tls(tmp_path)
     with pytest.raises(UnavailableError, match="CAMPANILE_CA_FILE"):

@@ -16,7 +16,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from lab import LIMIT, Lab, Process, wait_for
+from celery_lab import LIMIT, CeleryLab, wait_for
+
+from lab import Lab, Process, free_port
 
 ADDITIONS = Path(__file__).parent / "django_project"
 PERIOD = 3
@@ -40,14 +42,14 @@ class Postgres:
     def __init__(self, lab: Lab) -> None:
         programs = sorted(Path("/usr/lib/postgresql").glob("*/bin"))
         self._path = os.pathsep.join([*map(str, programs[-1:]), os.environ["PATH"]])
-        self._lab, self.port = lab, lab.free_port()
-        self._data = lab.clean_up.enter_context(tempfile.TemporaryDirectory())
+        self._lab, self.port = lab, free_port()
+        self._data = lab.enter_context(tempfile.TemporaryDirectory())
         self._user = pwd.getpwnam("nobody").pw_uid if os.getuid() == 0 else None
         if self._user:
             os.chown(self._data, self._user, -1)
         assert self._run("initdb", "--no-sync", "--auth=trust", "--username=shop", "--encoding=UTF8").wait(LIMIT) == 0
         self.start()
-        lab.clean_up.callback(self.stop)
+        lab.callback(self.stop)
 
     def start(self) -> None:
         options = ["listen_addresses=127.0.0.1", "unix_socket_directories=", "fsync=off"]
@@ -76,8 +78,8 @@ class Sentry(ThreadingHTTPServer):
         self.url = f"http://key@127.0.0.1:{self.server_port}"
         self.check_ins: set[tuple[str, str, str]] = set()
         threading.Thread(target=self.serve_forever, daemon=True).start()
-        lab.clean_up.callback(self.server_close)
-        lab.clean_up.callback(self.shutdown)
+        lab.callback(self.server_close)
+        lab.callback(self.shutdown)
 
 
 class _Envelopes(BaseHTTPRequestHandler):
@@ -101,7 +103,7 @@ class _Envelopes(BaseHTTPRequestHandler):
 class Side:
     """The processes of the project with one scheduler."""
 
-    lab: Lab
+    lab: CeleryLab
     number: str
     copies: int
     """The number of beats. Two of django-celery-beat would send each task twice."""
@@ -110,7 +112,9 @@ class Side:
     worker: Process = field(init=False)
 
     def start(self, name: str, *words: str) -> Process:
-        return self.lab.start(f"{name}-{self.number}", [sys.executable, *words], SIDE=self.number, **self.variables)
+        return self.lab.start(
+            f"{name}-{self.number}", sys.executable, *words, env={"SIDE": self.number} | self.variables
+        )
 
     def shell(self, program: str) -> Process:
         prelude = "import django; from shop.celery import app; django.setup(); from django_celery_beat.models import *"
@@ -130,11 +134,11 @@ class Side:
 class Bed:
     """The servers, and both sides with their workers and beats."""
 
-    def __init__(self, lab: Lab, project: Path) -> None:
+    def __init__(self, lab: CeleryLab, project: Path) -> None:
         generate_project(project)
         self.lab, self.postgres, self.sentry = lab, Postgres(lab), Sentry(lab)
-        lab.environment |= {"PGPORT": str(self.postgres.port), "SENTRY_URL": self.sentry.url, "PERIOD": str(PERIOD)}
-        lab.environment |= {"PYTHONPATH": str(project), "NO_PROXY": "127.0.0.1", "no_proxy": "127.0.0.1"}
+        lab.env |= {"PGPORT": str(self.postgres.port), "SENTRY_URL": self.sentry.url, "PERIOD": str(PERIOD)}
+        lab.env |= {"PYTHONPATH": str(project)}
         self.framework = Side(lab, "1", 1, {"SCHEDULER": "django_celery_beat.schedulers:DatabaseScheduler"})
         self.ours = Side(lab, "2", 2, {"SCHEDULER": "campanile.celery:Scheduler"})
         self.ours.variables["TASK_CLASS"] = "campanile.celery:TimerTask"

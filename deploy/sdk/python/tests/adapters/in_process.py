@@ -11,7 +11,7 @@ from celery.schedules import crontab
 
 from campanile import Client
 from campanile.celery import Scheduler
-from nodes import Node
+from lab import Node
 from test_cluster import wait_until
 
 RARE = crontab(minute=0, hour=0, day_of_month=29, month_of_year=2)

@@ -5,26 +5,27 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Iterator
-from contextlib import ExitStack
 from datetime import datetime, timedelta, timezone
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 import pytest
-from lab import LIMIT, Lab, kill, seeded, wait_for
+from celery_lab import LIMIT, CeleryLab, seeded, wait_for
 
 from campanile.lease_timer import parse_time
+from lab import kill
 
 
 @pytest.fixture
-def lab(tmp_path: Path) -> Iterator[Lab]:
+def lab(tmp_path: Path) -> Iterator[CeleryLab]:
     print(f"logs: {tmp_path}")
-    with ExitStack() as clean_up:
-        yield Lab(tmp_path, clean_up)
+    with CeleryLab(tmp_path) as lab:
+        lab.start_servers()
+        yield lab
 
 
-def test_every_tick_runs_once_through_kills_of_beat_and_of_the_leader(lab: Lab) -> None:
+def test_every_tick_runs_once_through_kills_of_beat_and_of_the_leader(lab: CeleryLab) -> None:
     rng, schedule = seeded(), "celery-ticking/tick"
     beats = [lab.celery("ticking", "beat") for _ in range(2)]
     wait_for("the schedule", lambda: lab.firings(schedule))
@@ -50,11 +51,11 @@ def test_every_tick_runs_once_through_kills_of_beat_and_of_the_leader(lab: Lab) 
             kill(beats[place])
             beats[place] = lab.celery("ticking", "beat")
         else:
-            place = lab.leader()
-            kill(lab.nodes[place])
+            leader = lab.cluster.leader()
+            leader.kill()
             wait_for_new_ticks()
-            lab.nodes[place] = lab.start_node(place)
-            lab.wait_for_nodes()
+            leader.start()
+            lab.cluster.wait_until_ready()
     wait_for_new_ticks()
     end = datetime.now(timezone.utc)
     wait_for_new_ticks()
@@ -87,7 +88,7 @@ def test_every_tick_runs_once_through_kills_of_beat_and_of_the_leader(lab: Lab) 
     assert [beat.wait(LIMIT) for beat in beats] == [0, 0]
 
 
-def test_the_example_shows_results_and_errors_with_beat_inside_of_the_worker(lab: Lab) -> None:
+def test_the_example_shows_results_and_errors_with_beat_inside_of_the_worker(lab: CeleryLab) -> None:
     lab.celery("celery_tasks", "worker", "--concurrency=1", "--beat", "--scheduler=campanile.celery:Scheduler")
 
     def last_attempt(name: str, state: str) -> Any:
@@ -100,5 +101,5 @@ def test_the_example_shows_results_and_errors_with_beat_inside_of_the_worker(lab
     assert attempt["error"] == "ConnectionError: the mail server does not answer"
     assert "in send_invoices" in attempt["output"]
     program = "from celery_tasks import remind; assert '42' in remind.apply_async([42], countdown=1).get()"
-    assert lab.start("caller", [sys.executable, "-c", program]).wait(LIMIT) == 0
+    assert lab.start("caller", sys.executable, "-c", program).wait(LIMIT) == 0
     assert "reminded of order 42" in last_attempt("celery.timers", "succeeded")["output"]

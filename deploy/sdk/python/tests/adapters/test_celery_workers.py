@@ -1,16 +1,17 @@
 """What a firing says about tasks that store no result, with Redis and real workers."""
 
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from lab import Lab, kill, wait_for
+from celery_lab import CeleryLab, wait_for
+
+from lab import kill
 
 
 def test_a_firing_tells_a_slow_task_from_a_refused_an_ignored_and_a_lost_one(tmp_path: Path) -> None:
     print(f"logs: {tmp_path}")
-    with ExitStack() as clean_up:
-        lab = Lab(tmp_path, clean_up, nodes=1)
+    with CeleryLab(tmp_path) as lab:
+        lab.start_servers(nodes=1)
 
         def trigger(name: str) -> str:
             return str(lab.client.request("POST", f"/v1/schedules/celery-locking/{name}/trigger", {})["id"])

@@ -7,14 +7,14 @@ import os
 import time
 from collections import defaultdict
 from collections.abc import Callable
-from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
+from celery_lab import LIMIT, CeleryLab, seeded, wait_for
 from django_bed import PERIOD, Bed, Side
-from lab import LIMIT, Lab, kill, seeded, wait_for
 
 from campanile.lease_timer import parse_time
+from lab import kill
 
 IS_SHORT = os.environ.get("SHORT") == "1"
 PROJECT = Path(__file__).parents[5] / "target/adapters-django"
@@ -46,7 +46,7 @@ def restart_the_broker(bed: Bed) -> None:
     bed.lab.redis.terminate()
     bed.lab.redis.wait(LIMIT)
     time.sleep(OUTAGE)
-    bed.lab.redis = bed.lab.start_redis()
+    bed.lab.start_redis()
 
 
 def kill_the_workers(bed: Bed) -> None:
@@ -103,13 +103,14 @@ def kill_a_beat(bed: Bed) -> None:
 
 
 def stop_the_cluster(bed: Bed) -> None:
-    for node in bed.lab.nodes:
-        kill(node)
+    for node in bed.lab.cluster.nodes:
+        node.kill()
     call = "import time; began = time.monotonic(); app.tasks['mark'].apply_async(['without-cluster'], countdown=1)"
     assert bed.ours.shell(f"{call}; assert time.monotonic() - began < {20 if IS_SHORT else 3}").wait(LIMIT) == 0
     wait_for("the call that Celery has got", lambda: bed.ours.runs("without-cluster"))
     time.sleep(0 if IS_SHORT else 2 * OUTAGE)
-    bed.lab.nodes = [bed.lab.start_node(place) for place in range(len(bed.lab.nodes))]
+    for node in bed.lab.cluster.nodes:
+        node.start()
 
 
 EVENTS: list[Callable[[Bed], None]] = [
@@ -154,8 +155,9 @@ def count(bed: Bed, side: Side, start: float, end: float) -> Count:
 def test_no_event_costs_more_runs_than_with_the_scheduler_of_the_framework(tmp_path: Path) -> None:
     print(f"\nlogs: {tmp_path}")
     rng, windows = seeded(), {}
-    with ExitStack() as clean_up:
-        bed = Bed(Lab(tmp_path, clean_up, nodes=1 if IS_SHORT else 3), PROJECT)
+    with CeleryLab(tmp_path) as lab:
+        lab.start_servers(nodes=1 if IS_SHORT else 3)
+        bed = Bed(lab, PROJECT)
         wait_for_new_runs(bed)
         program = """
 import sentry_sdk

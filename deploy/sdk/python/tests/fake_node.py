@@ -1,50 +1,16 @@
-"""A real node, and a fake one that answers with fixed responses."""
+"""A fake node that answers with fixed responses."""
 
 from __future__ import annotations
 
 import json
-import os
 import socket
 import ssl
-import subprocess
 import threading
 import time
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
-
-from campanile import Client
-
-BINARY = Path(__file__).parents[4] / "target/debug/campanile"
-START_TIMEOUT = 30.0
-TTL = 3.0
-"""Seconds. With three heartbeats per ttl, each one can take a second on a busy machine."""
-
-
-class Node:
-    """A process of `campanile serve --dev` with its data in `folder`."""
-
-    def __init__(self, folder: Path, port: int) -> None:
-        self.address = f"127.0.0.1:{port}"
-        self.url = f"http://{self.address}"
-        self.folder = folder
-        self.start()
-
-    def start(self) -> None:
-        """Starts the process and waits until it answers."""
-        command = [os.environ.get("CAMPANILE_BINARY", str(BINARY)), "serve", "--dev", "--listen", self.address]
-        with (self.folder / "node.log").open("ab") as log:
-            self._process = subprocess.Popen(
-                [*command, "--data-dir", str(self.folder / "data")], stdout=log, stderr=log
-            )
-        Client([self.url]).request("GET", "/v1/schedules", timeout=START_TIMEOUT)
-
-    def kill(self) -> None:
-        """Ends the process without a warning. Its data stays."""
-        self._process.kill()
-        self._process.wait()
-
 
 LEASED = {
     "lease": "lse_1", "firing": "frg_a", "schedule": "default/work", "uid": "u", "revision": 1, "queue": "app",
