@@ -1,7 +1,7 @@
 /** Kills replicas of a NestJS application and leaders of a cluster with TLS. It is slow: `adapters.sh` runs it. */
 
 import assert from "node:assert/strict";
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { type ChildProcess, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -11,45 +11,14 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
-import { ApiError, Client } from "../../src/index.js";
 import { until } from "../application.js";
-import { BINARY, freeAddress } from "../node.js";
+import { ENV, Node } from "../node.js";
 import type { Call } from "./replica.js";
 
 const SEED = Number(process.env.SEED ?? randomInt(1_000_000));
 const REPLICA = fileURLToPath(new URL("replica.js", import.meta.url));
-const TOKEN = "the-token-of-the-nestjs-failover-test";
 /** The milliseconds between two times of each schedule. */
 const PERIODS = { "default/Jobs.cron": 1_000, "default/Jobs.interval": 2_000 };
-
-function configuration(place: number, address: string, peers: readonly string[]): string {
-  return `data_dir = "node-${place}"
-[api]
-listen = "${address}"
-advertise = "https://${address}"
-token_file = "token"
-cert_file = "node.pem"
-key_file = "node-key.pem"
-[peer]
-listen = "${peers[place]}"
-secret_file = "secret"
-[cluster]
-name = "nestjs"
-peers = ${JSON.stringify(peers)}
-# Elections are slow, so that a busy machine causes few.
-[raft]
-heartbeat = "200ms"
-election_min = "1500ms"
-election_max = "2500ms"
-`;
-}
-
-async function untilReady(client: Client): Promise<void> {
-  await client.request("GET", "/readyz?for=clients", undefined, { timeout: 90_000 }).catch((error: unknown) => {
-    // The answer is not JSON.
-    if (!(error instanceof ApiError && error.status === 200)) throw error;
-  });
-}
 
 async function kill(child: ChildProcess | undefined): Promise<void> {
   if (child?.kill("SIGKILL")) await once(child, "exit");
@@ -58,45 +27,24 @@ async function kill(child: ChildProcess | undefined): Promise<void> {
 test("through kills of replicas and leaders, every time runs under one id", { timeout: 300_000 }, async (t) => {
   console.log(`SEED=${SEED}`);
   const folder = mkdtempSync(join(tmpdir(), "campanile-nestjs-"));
-  const children: ChildProcess[] = [];
-  process.on("exit", () => {
-    for (const child of children) child.kill("SIGKILL");
-  });
-  t.after(async () => {
-    await Promise.all(children.map(kill));
-    rmSync(folder, { recursive: true });
-  });
-  const write = (name: string, text: string) => writeFileSync(join(folder, name), text, { mode: 0o600 });
-  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("CAMPANILE_")));
-  const start = (program: string, args: string[], more = {}) => {
-    const child = spawn(program, args, { cwd: folder, env: { ...env, ...more }, stdio: ["ignore", 2, 2] });
-    children.push(child);
-    return child;
-  };
-
-  for (const command of [["init"], ["node", "node"]]) execFileSync(BINARY, ["cert", ...command, "--dir", folder]);
-  write("token", TOKEN);
-  write("secret", "the-secret-of-the-nestjs-failover-test");
-  write("calls", "");
-  const three = () => Promise.all([0, 1, 2].map(() => freeAddress()));
-  const [addresses, peers] = [await three(), await three()];
-  for (const [place, address] of addresses.entries()) write(`${place}.toml`, configuration(place, address, peers));
-  const startNode = (place: number) => start(BINARY, ["serve", "--config", `${place}.toml`, "--log", "error"]);
-  const nodes = addresses.map((_, place) => startNode(place));
-  const endpoints = addresses.map((address) => `https://${address}`);
-  const access = { token: TOKEN, tls: { ca: readFileSync(join(folder, "ca.pem")) } };
-  const clients = endpoints.map((endpoint) => new Client({ ...access, endpoints: [endpoint] }));
-  const ready = () => Promise.all(clients.map(untilReady));
-  await ready();
-
-  const variables = {
-    CAMPANILE_ENDPOINT: endpoints.join(),
+  const { nodes, client } = await Node.startCluster(folder);
+  writeFileSync(join(folder, "calls"), "");
+  const env = {
+    ...ENV,
+    CAMPANILE_ENDPOINT: nodes.map(({ url }) => url).join(),
     CAMPANILE_CA_FILE: "ca.pem",
     CAMPANILE_TOKEN_FILE: "token",
     TZ: "UTC",
   };
-  const startReplica = () => start(process.execPath, [REPLICA, "calls"], variables);
+  const startReplica = () => spawn(process.execPath, [REPLICA, "calls"], { cwd: folder, env, stdio: ["ignore", 2, 2] });
   const replicas = [startReplica(), startReplica()];
+  process.on("exit", () => {
+    for (const replica of replicas) replica.kill("SIGKILL");
+  });
+  t.after(async () => {
+    await Promise.all([...replicas.map(kill), ...nodes.map((node) => node.remove())]);
+    rmSync(folder, { recursive: true });
+  });
   const calls = (): Call[] =>
     readFileSync(join(folder, "calls"), "utf8")
       .split("\n")
@@ -118,24 +66,23 @@ test("through kills of replicas and leaders, every time runs under one id", { ti
     await sleep((SEED * round * 7919) % 3_000);
     let leader = -1;
     await until(t, async () => {
-      const states = clients.map((each) => each.request<{ leader: unknown; node: unknown }>("GET", "/v1/cluster"));
+      type State = { leader: unknown; node: unknown };
+      const states = nodes.map((node) => node.client.request<State>("GET", "/v1/cluster"));
       leader = (await Promise.all(states)).findIndex((state) => state.leader === state.node);
       return leader >= 0;
     });
-    await kill(nodes[leader]);
+    await nodes[leader]?.kill();
     await nextCall();
-    nodes[leader] = startNode(leader);
-    await ready();
+    await nodes[leader]?.restart();
   }
 
   const end = Date.now();
-  const cluster = new Client({ ...access, endpoints });
   for (const [name, period] of Object.entries(PERIODS)) {
     type Firing = { id: string; state: string; scheduled_at: string };
     let firings: Firing[] = [];
     await until(t, async () => {
       await sleep(500);
-      const { items } = await cluster.request<{ items: Firing[] }>("GET", `/v1/firings?schedule=${name}&limit=1000`);
+      const { items } = await client.request<{ items: Firing[] }>("GET", `/v1/firings?schedule=${name}&limit=1000`);
       firings = items.filter((firing) => Date.parse(firing.scheduled_at) <= end).reverse();
       return firings.length < items.length && !firings.some(({ state }) => /queued|waiting|running/.test(state));
     });
