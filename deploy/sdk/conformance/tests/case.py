@@ -187,7 +187,10 @@ class Case(ExitStack):
             firing = self.admin.request("GET", path)
             return firing if condition(firing) else None
 
-        return wait_for(f"the report of the timer {key}", check, LIMIT)
+        firing = wait_for(f"the report of the timer {key}", check, LIMIT)
+        # The response follows the events of all attempts so far, so `driver.jobs` then has them.
+        driver.health()
+        return firing
 
     def wait_for_success(self, driver, key):
         return self.wait_for_firing(driver, key, lambda firing: firing["state"] == "succeeded")

@@ -121,7 +121,7 @@ def test_a_stop_finishes_the_running_job_and_takes_no_other(case):
     app.process.terminate()
     wait_for("the state stopping", lambda: app.health() == "stopping")
     # The request for work ends with the stop, but the node can notice that later.
-    app.later(task="remind", key="next", delay=2 * SECOND)
+    app.later(task="remind", key="next", delay=3 * SECOND)
     wait_for("the next firing", lambda: len(case.firings()) == 2)
     app.send("release")
     app.wait()

@@ -35,7 +35,8 @@ def test_the_start_waits_for_the_cluster_and_the_health_follows_it(
     monkeypatch.setattr(deployment, "CLAIM_TIMEOUT", TEST_TIMEOUT)
     node.answers |= {"claim": [CURRENT], "lease": [UNAVAILABLE]}
     wait_until(lambda: app.health().state == "unreachable")
-    assert "HTTP 503 no_quorum" in str(app.health().last_error)
+    # A probe that times out on a busy machine replaces the reason until the next one.
+    wait_until(lambda: "HTTP 503 no_quorum" in str(app.health().last_error))
     # The request for work gets no answer, as from a node that waits for work.
     node.hangs.set()
     node.answers["GET"] = [(200, None)]

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from datetime import timedelta
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import ANY
 
 import pytest
@@ -14,13 +15,13 @@ import pytest
 from campanile import ApiError, Campanile, Client, Failed, Job, Retry, UnavailableError
 from fake_node import LEASE_LOST, LEASED, NO_ROUTE, RENEWED, STOP, UNAVAILABLE, FakeNode
 from lab import BINARY
-from test_cluster import TEST_TIMEOUT, TTL
+from test_cluster import TEST_TIMEOUT, TTL, wait_until
 
 StartNode = Callable[..., FakeNode]
 
 
-def run_once(function: Callable[[Job], object], *nodes: FakeNode, ttl: float = TTL) -> None:
-    """Runs a worker until its first job has ended."""
+def run_once(function: Callable[[Job], object], *nodes: FakeNode, ttl: float = 30) -> None:
+    """Runs a worker until its first job has ended. With the default ttl, a slow machine repeats no report."""
     app = Campanile("app", [node.url for node in nodes], concurrency=1, ttl=ttl)
 
     def stop_after(job: Job) -> object:
@@ -39,7 +40,7 @@ def test_a_result_is_reported_with_the_output(fake_node: StartNode) -> None:
         return f"did {job.payload} for {job.scheduled_at:%Y-%m-%d} with token {job.fencing_token}"
 
     run_once(work, node)
-    assert node.bodies("lease")[0] == {"worker": ANY, "max": 1, "ttl": "3s", "wait": "1s"}
+    assert node.bodies("lease")[0] == {"worker": ANY, "max": 1, "ttl": "30s", "wait": "10s"}
     output = "started\ndid {'n': 1} for 2026-01-01 with token 7\n"
     assert node.bodies("settle") == [{"outcome": "succeeded", "output": output, "error": ""}]
 
@@ -99,7 +100,7 @@ def test_a_cancelled_function_stops_and_its_result_is_cancelled(fake_node: Start
 
     for function, output in [(work, ""), (work_in_loop, "cleaned up\n")]:
         node = fake_node(heartbeat=[STOP])
-        run_once(function, node)
+        run_once(function, node, ttl=TTL)
         assert node.bodies("settle") == [{"outcome": "cancelled", "output": output, "error": ""}]
 
 
@@ -109,7 +110,7 @@ def wait_for_stop(job: Job) -> None:
 
 def test_a_job_without_its_lease_stops_and_does_not_succeed(fake_node: StartNode) -> None:
     node = fake_node(heartbeat=[RENEWED, LEASE_LOST])
-    run_once(wait_for_stop, node)
+    run_once(wait_for_stop, node, ttl=TTL)
     assert [report["outcome"] for report in node.bodies("settle")] == ["cancelled"]
 
 
@@ -120,9 +121,12 @@ def test_a_job_that_may_outlive_its_lease_stops_at_its_deadline(fake_node: Start
     assert node.bodies("settle") == [{"outcome": "timed_out", "output": "", "error": "the deadline has passed"}]
 
 
-def test_a_short_job_does_not_wait_for_a_cancellation(fake_node: StartNode) -> None:
+def test_a_short_job_does_not_wait_for_a_cancellation(fake_node: StartNode, monkeypatch: pytest.MonkeyPatch) -> None:
     node = fake_node(GET=[STOP, NO_ROUTE])
-    run_once(lambda _: None, node, ttl=60)
+    with monkeypatch.context() as patch:
+        # On a busy machine, even an empty job can outlast the usual delay.
+        patch.setattr("campanile.worker.WATCH_DELAY", 10)
+        run_once(lambda _: None, node, ttl=60)
     assert node.answers["GET"] == [STOP, NO_ROUTE]
     node.answers["lease"] = [(200, [LEASED]), (200, [])]
     run_once(wait_for_stop, node, ttl=3600)
@@ -130,9 +134,16 @@ def test_a_short_job_does_not_wait_for_a_cancellation(fake_node: StartNode) -> N
 
 
 def test_a_lease_ends_if_no_node_answers_a_heartbeat(fake_node: StartNode) -> None:
-    node = fake_node(heartbeat=[UNAVAILABLE])
+    node = fake_node()
+
+    def work(job: Job) -> None:
+        # Not earlier, because a job that starts late needs a heartbeat first.
+        node.answers["heartbeat"] = [UNAVAILABLE]
+        job.log("partly done")
+        wait_for_stop(job)
+
     started = time.monotonic()
-    run_once(lambda job: job.log("partly done") or wait_for_stop(job), node, ttl=1)  # type: ignore[func-returns-value]
+    run_once(work, node, ttl=1)
     assert time.monotonic() - started >= 1
     report = node.bodies("settle")[0]
     assert (report["outcome"], report["output"]) == ("timed_out", "partly done\n")
@@ -140,7 +151,7 @@ def test_a_lease_ends_if_no_node_answers_a_heartbeat(fake_node: StartNode) -> No
 
 def test_heartbeats_keep_a_lease_beyond_its_ttl(fake_node: StartNode) -> None:
     node = fake_node()
-    run_once(lambda job: job.cancelled.wait(1.2 * TTL), node)
+    run_once(lambda job: job.cancelled.wait(1.2 * TTL), node, ttl=TTL)
     assert node.bodies("settle")[0] == {"outcome": "succeeded", "output": "False\n", "error": ""}
 
 
@@ -203,19 +214,27 @@ def test_the_token_file_is_read_again_after_a_401(
     assert node.tokens == ["Bearer old", "Bearer new"]
 
 
-def test_retries_end_at_the_timeout(fake_node: StartNode) -> None:
+def test_retries_end_at_the_timeout(fake_node: StartNode, monkeypatch: pytest.MonkeyPatch) -> None:
     node = fake_node(lease=[UNAVAILABLE])
+    # For the client, each try takes ten seconds, so the speed of the machine does not decide their number.
+    clock = SimpleNamespace(monotonic=lambda: time.monotonic() + 10 * len(node.requests))
+    monkeypatch.setattr("campanile.client.time", clock)
     with pytest.raises(UnavailableError, match="HTTP 503 no_quorum"):
-        Client([node.url]).request("POST", "/lease", {}, timeout=0.5)
+        Client([node.url]).request("POST", "/lease", {}, timeout=25)
     assert len(node.keys("lease")) > 1
     assert len(set(node.keys("lease"))) == 1
 
 
 def test_the_last_try_does_not_replace_the_reason(fake_node: StartNode) -> None:
     node = fake_node(lease=[UNAVAILABLE])
-    threading.Timer(0.3, node.hangs.set).start()
+
+    def hang_after_first_response() -> None:
+        wait_until(lambda: node.tokens)
+        node.hangs.set()
+
+    threading.Thread(target=hang_after_first_response).start()
     with pytest.raises(UnavailableError, match="HTTP 503 no_quorum"):
-        Client([node.url]).request("POST", "/lease", {}, timeout=1.5)
+        Client([node.url]).request("POST", "/lease", {}, timeout=3)
 
 
 def test_the_environment_names_the_certificates(
