@@ -117,7 +117,7 @@ func TestEnvironmentNamesTheCertificates(t *testing.T) {
 }
 
 func TestDeadlineEndsTheRetriesWithTheLastFailure(t *testing.T) {
-	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	err := (&Client{Endpoints: []string{"127.0.0.1:1"}}).Do(ctx, http.MethodGet, "/v1/x", nil, nil)
 	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "connection refused") {

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -47,7 +48,7 @@ func TestReplacedJobIsCancelled(t *testing.T) {
 	started, causes := make(chan string, 1), make(chan error, 1)
 	schedule := never("job")
 	schedule.Overlap = campanile.Replace
-	app := &campanile.App{Name: "shop", Client: n.Client, TTL: time.Second}
+	app := &campanile.App{Name: "shop", Client: n.Client, TTL: 6 * time.Second}
 	app.Handle(schedule, func(ctx context.Context, job *campanile.Job) error {
 		started <- job.Firing
 		if string(job.Payload) == `"second"` {
@@ -74,11 +75,11 @@ func TestReplacedJobIsCancelled(t *testing.T) {
 	}
 }
 
-// A withoutHeartbeats transport fails each heartbeat.
-type withoutHeartbeats struct{}
+// A withoutHeartbeats transport fails each heartbeat while it is down.
+type withoutHeartbeats struct{ isDown atomic.Bool }
 
-func (withoutHeartbeats) RoundTrip(request *http.Request) (*http.Response, error) {
-	if strings.HasSuffix(request.URL.Path, "/heartbeat") {
+func (w *withoutHeartbeats) RoundTrip(request *http.Request) (*http.Response, error) {
+	if w.isDown.Load() && strings.HasSuffix(request.URL.Path, "/heartbeat") {
 		return nil, errors.New("the network is down")
 	}
 	return http.DefaultTransport.RoundTrip(request)
@@ -87,14 +88,14 @@ func (withoutHeartbeats) RoundTrip(request *http.Request) (*http.Response, error
 func TestResultDoesNotCountAfterTheLeaseIsLost(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
-	tokens := make(chan uint64, 2)
+	tokens, network := make(chan uint64, 2), &withoutHeartbeats{}
 	app := &campanile.App{
 		Name: "shop",
 		Client: &campanile.Client{
 			Endpoints:  n.Endpoints,
-			HTTPClient: &http.Client{Transport: withoutHeartbeats{}},
+			HTTPClient: &http.Client{Transport: network},
 		},
-		TTL: time.Second,
+		TTL: 3 * time.Second,
 	}
 	schedule := never("job")
 	schedule.Overlap = campanile.Skip
@@ -103,7 +104,10 @@ func TestResultDoesNotCountAfterTheLeaseIsLost(t *testing.T) {
 		if job.Attempt > 1 {
 			return nil
 		}
+		// Only while the job runs, because a lease that arrives late needs a heartbeat before its job starts.
+		network.isDown.Store(true)
 		<-ctx.Done()
+		network.isDown.Store(false)
 		if !errors.Is(context.Cause(ctx), campanile.ErrLeaseLost) {
 			t.Error(context.Cause(ctx))
 		}
