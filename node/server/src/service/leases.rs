@@ -31,7 +31,7 @@ use campanile_core::machine::Machine;
 use campanile_core::query;
 use campanile_core::reply::{LeasedFiring, Reply};
 use campanile_core::time::Timestamp;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use self::waiters::{LeaseWaiters, Waiter};
 use super::Consistency;
@@ -51,7 +51,7 @@ use crate::worker_registry::WorkerRegistry;
 
 /// Maximum time to wait for a scheduled time or a log entry before the wall clock is read again.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
-/// Extra polling delay per waiting request. Limits all waiting requests of a node together to about 100,000 polls per
+/// The polling delay per waiting request. Limits all waiting requests of a node together to about 100,000 polls per
 /// second, however busy the log is. One poll takes 2 µs.
 const POLL_DELAY_PER_WAITER: Duration = Duration::from_micros(10);
 /// The initial backoff after a request that got no lease, because other workers were faster, or this node's state or
@@ -163,6 +163,8 @@ impl Leases {
         };
         let mut backoff = INITIAL_BACKOFF;
         while Instant::now() < until {
+            // Read first, so that an entry which is applied during the check ends the wait.
+            let applied = self.replica.cluster.state().applied();
             match self.available_in(take) {
                 Some(Duration::ZERO) => {
                     let leased = self.take(waiter, take).await?;
@@ -174,9 +176,8 @@ impl Leases {
                 }
                 opens => {
                     backoff = INITIAL_BACKOFF;
-                    self.replica
-                        .wait_until(until, self.wait_for_change(opens.unwrap_or(MAX_SLEEP).min(MAX_SLEEP)))
-                        .await?;
+                    let within = opens.unwrap_or(MAX_SLEEP).min(MAX_SLEEP);
+                    self.replica.wait_until(until, self.wait_for_change(applied, within)).await?;
                 }
             }
         }
@@ -193,12 +194,14 @@ impl Leases {
         Some(Duration::from_millis(opens.since(now).as_millis()))
     }
 
-    /// Waits for the next log entry, at most for `within`. Then adds the polling delay for all waiting requests.
-    async fn wait_for_change(&self, within: Duration) {
-        let applied = self.replica.cluster.state().applied();
+    /// Waits for an entry after `applied`, at most for `within`, but at least for the polling delay of all waiting
+    /// requests.
+    async fn wait_for_change(&self, applied: LogIndex, within: Duration) {
+        let waiters = u32::try_from(self.waiters.len()).unwrap_or(u32::MAX);
+        let earliest = Instant::now() + POLL_DELAY_PER_WAITER * waiters;
         // Either result is fine: the caller checks both the log and the time again.
         let _ = tokio::time::timeout(within, self.replica.cluster.wait_applied(applied)).await;
-        sleep(POLL_DELAY_PER_WAITER * u32::try_from(self.waiters.len()).unwrap_or(u32::MAX)).await;
+        sleep_until(earliest).await;
     }
 
     /// Requests leases from the leader if this node's state has runs to lease.
