@@ -29,6 +29,7 @@ const FENCES: &[CrateUsage] = &[
     CrateUsage {
         krate: "ring",
         inside: &[
+            "storage/src/ledger/position.rs",
             "storage/src/log/sled/keys.rs",
             "node/server/src/secret_cipher.rs",
             "node/server/src/auth/oidc/tests.rs",

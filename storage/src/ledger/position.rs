@@ -2,8 +2,8 @@
 //! opaque bytes.
 
 use bytes::Bytes;
+use ring::digest;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 /// The running hash of a row: the first 16 bytes of SHA-256 over the previous hash, the position and the
 /// body.
@@ -137,9 +137,12 @@ pub fn chain_hash(before: &Hash, position: Position, body: &[u8]) -> Hash {
     fixed[..16].copy_from_slice(before);
     fixed[16..24].copy_from_slice(&position.index.to_le_bytes());
     fixed[24..28].copy_from_slice(&position.n.to_le_bytes());
-    let digest = Sha256::new().chain_update(fixed).chain_update(body).finalize();
+    // Unlike `sha2`, `ring` has assembly for ARM, and for x86 processors without SHA instructions.
+    let mut digest = digest::Context::new(&digest::SHA256);
+    digest.update(&fixed);
+    digest.update(body);
     let mut hash = Hash::default();
-    hash.copy_from_slice(&digest[..16]);
+    hash.copy_from_slice(&digest.finish().as_ref()[..16]);
     hash
 }
 
