@@ -27,9 +27,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::Either;
+use futures_util::future::{BoxFuture, Either};
 use openraft::{AsyncRuntime, OptionalSend};
-use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
+use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot};
 use rand::rngs::ThreadRng;
 use rand::{Rng, TryRng};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -53,7 +53,12 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    let future = inherit(future);
+    spawn_boxed(inherit(future).boxed())
+}
+
+/// tokio compiles its task code several times for each type of future. With a box, it does so only for each type of
+/// result.
+fn spawn_boxed<T: Send + 'static>(future: BoxFuture<'static, T>) -> JoinHandle<T> {
     match SimProcess::current() {
         None => tokio::spawn(future),
         Some(process) => process.spawn(future),
@@ -75,10 +80,10 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    let future = inherit(future);
+    let future = inherit(future).boxed();
     match SimProcess::current() {
         None => drop(tasks.spawn(future)),
-        Some(process) => process.keep(tasks.spawn(process.within(future))),
+        Some(process) => process.keep(tasks.spawn(process.within(future).boxed())),
     }
 }
 
@@ -89,6 +94,8 @@ where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
+    // Boxed for the same reason as in `spawn_boxed`.
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     match SimProcess::current() {
         None => Blocking::Thread(tokio::task::spawn_blocking(work)),
         Some(_) => Blocking::Done(Some(work())),
@@ -283,7 +290,7 @@ fn real(deadline: PacedInstant) -> Instant {
 
 /// The runtime type for openraft.
 #[derive(Debug)]
-pub struct Runtime(TokioRuntime);
+pub struct Runtime(tokio::runtime::Runtime);
 
 impl AsyncRuntime for Runtime {
     type JoinError = JoinError;
@@ -338,8 +345,12 @@ impl AsyncRuntime for Runtime {
         Random::current()
     }
 
-    fn new(threads: usize) -> Self {
-        Self(TokioRuntime::new(threads))
+    /// Only the test suite of openraft creates a runtime. With a real clock, a stall of 20 ms would fail it.
+    fn new(_threads: usize) -> Self {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        #[cfg(test)]
+        builder.start_paused(true);
+        Self(builder.enable_all().build().expect("the system has the resources for a runtime"))
     }
 
     fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {

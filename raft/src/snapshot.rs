@@ -140,7 +140,7 @@ pub fn decode_machine(mut bytes: &[u8]) -> Result<Machine, SnapshotError> {
 }
 
 /// Decodes a machine from a stream. Blocking. A failed read is a [`CodecError::Malformed`].
-pub fn read_machine(input: &mut impl BufRead) -> Result<Machine, SnapshotError> {
+pub fn read_machine(input: &mut dyn BufRead) -> Result<Machine, SnapshotError> {
     let kind = Kind::Snapshot;
     let first = input.fill_buf().map_err(|error| CodecError::Malformed { kind, why: error.to_string() })?;
     let version = versioned::version_of(kind, first)?;

@@ -87,7 +87,7 @@ pub(crate) fn write_snapshot(
 
 /// Decodes what [`write_snapshot`] has written.
 pub(crate) fn read_snapshot<T: DeserializeOwned>(
-    input: &mut impl std::io::BufRead,
+    input: &mut dyn std::io::Read,
     version: FormatVersion,
 ) -> Result<T, CodecError> {
     version.scope(|| codec::read_snapshot(input, version.0)).expect("only encoding can need a newer version")

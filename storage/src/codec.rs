@@ -14,7 +14,7 @@
 
 use std::{
     fmt,
-    io::{BufRead, Write},
+    io::{BufRead, BufReader, Read, Write},
 };
 
 use serde::{Serialize, de::DeserializeOwned};
@@ -213,7 +213,9 @@ pub fn write_snapshot<T: Serialize>(out: &mut impl Write, schema: u16, value: &T
 
 /// Decodes what [`write_snapshot`] has written with this schema, without holding the bytes in memory. Every error is
 /// [`CodecError::Malformed`], even a failed read, another header, or bytes after the value.
-pub fn read_snapshot<T: DeserializeOwned>(input: &mut impl BufRead, schema: u16) -> Result<T, CodecError> {
+pub fn read_snapshot<T: DeserializeOwned>(input: &mut dyn Read, schema: u16) -> Result<T, CodecError> {
+    // One type of reader for every source, because each type needs its own decoder of the whole state.
+    let input = &mut BufReader::new(input);
     let malformed = |why: String| CodecError::Malformed { kind: Kind::Snapshot, why };
     let config = bincode::config::legacy().with_limit::<{ SNAPSHOT_LIMIT + HEADER }>();
     let (header, value): ((u8, u16), T) =

@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
+use futures_util::FutureExt;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::task::{AbortHandle, JoinHandle};
@@ -87,7 +88,7 @@ impl SimProcess {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        let task = tokio::spawn(self.within(future));
+        let task = tokio::spawn(self.within(future).boxed());
         self.keep(task.abort_handle());
         task
     }

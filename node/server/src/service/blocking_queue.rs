@@ -73,10 +73,7 @@ impl BlockingQueue {
         let _waiting = self.add(Box::new(move || drop(sender.send(work()))));
         // First lets the other ready tasks add their work, so that one thread can process all of it.
         tokio::task::yield_now().await;
-        if self.needs_thread() {
-            let queue = Arc::clone(self);
-            drop(runtime::blocking(move || queue.process()));
-        }
+        self.start_thread_if_needed();
         result.await.ok()
     }
 
@@ -92,12 +89,15 @@ impl BlockingQueue {
         Waiting { queue: self, key: (*own, *next) }
     }
 
-    /// Returns true if another thread must start, and counts it.
-    fn needs_thread(&self) -> bool {
+    fn start_thread_if_needed(self: &Arc<Self>) {
         let mut state = self.lock();
-        let starts = !state.waiting.is_empty() && state.running < self.threads;
-        state.running += usize::from(starts);
-        starts
+        if !state.waiting.is_empty() && state.running < self.threads {
+            state.running += 1;
+            // In a simulation, the work runs at once on this thread, and takes the lock.
+            drop(state);
+            let queue = Arc::clone(self);
+            drop(runtime::blocking(move || queue.process()));
+        }
     }
 
     /// Runs waiting work until there is none.
