@@ -47,7 +47,7 @@ use clap::{Args, Subcommand};
 use rustix::process::geteuid;
 use serde_json::json;
 
-use crate::connection::response::typed;
+use crate::connection::response::read_as;
 use crate::connection::{connect, connect_worker, duration, print_list};
 use crate::input::args::{self, Connect, Output};
 use crate::terminal::error::{self, CliError};
@@ -315,7 +315,7 @@ pub(crate) async fn run_subcommand(
 async fn forget(client: &Client, list: ApiRequest, name: &str, io: &mut Io<'_>) -> Result<(), CliError> {
     let (mut pages, mut queues) = (client.pages(list, None), Vec::new());
     while let Some(workers) = pages.next().await? {
-        let workers: Vec<Worker> = typed(workers.into())?;
+        let workers: Vec<Worker> = read_as(&workers.into())?;
         let away = workers.iter().filter(|worker| worker.name == name && worker.state == "away");
         queues.extend(away.map(|worker| shown(&worker.queue)));
     }

@@ -11,7 +11,7 @@ use campanile_core::time::{Span, Timestamp};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use crate::connection::response::{read_as, typed};
+use crate::connection::response::read_as;
 use crate::connection::{connect, print_list, span, without_nulls};
 use crate::input::args::{self, RemoteArgs};
 use crate::input::time_args;
@@ -155,7 +155,7 @@ pub(super) async fn create(
             Ok(writeln!(io.out, "{counts}")?)
         });
     }
-    io.message(&describe_counts(&typed(counts)?));
+    io.message(&describe_counts(&read_as(&counts)?));
     body["dry_run"] = false.into();
     let request = ApiRequest::post(PATH, body).key(args.idempotency_key);
     let mut backfill = client.send(&request).await?.body;
@@ -168,7 +168,7 @@ pub(super) async fn create(
     print_typed(io, format, &backfill, &id, |io, backfill| {
         if args.wait { Ok(pairs(io, overview(&backfill))?) } else { Ok(writeln!(io.out, "{id}")?) }
     })?;
-    if args.wait { check_result(&typed(backfill)?, io) } else { Ok(()) }
+    if args.wait { check_result(&read_as(&backfill)?, io) } else { Ok(()) }
 }
 
 fn body_of(args: &CreateBackfillArgs) -> Value {

@@ -12,7 +12,7 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use super::schedule::apply;
-use crate::connection::response::{read_as, typed};
+use crate::connection::response::read_as;
 use crate::connection::{check_exist, connect, print_list, remove_each};
 use crate::input::args::RemoteArgs;
 use crate::input::files::{decode, read_file};
@@ -162,10 +162,11 @@ async fn put(
         }
     })?;
     let (upcoming, warnings, remarks) = match args.dry_run {
-        true => {
-            typed(response.body).map(|it: CalendarDryRun| (it.upcoming, it.warnings, it.import_warnings))?
+        true => read_as(&response.body)
+            .map(|it: CalendarDryRun| (it.upcoming, it.warnings, it.import_warnings))?,
+        false => {
+            read_as(&response.body).map(|it: Calendar| (it.upcoming, it.warnings, it.import_warnings))?
         }
-        false => typed(response.body).map(|it: Calendar| (it.upcoming, it.warnings, it.import_warnings))?,
     };
     if format == Format::Table {
         print_upcoming(io, &upcoming);

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::release;
 use crate::connection::connect;
-use crate::connection::response::{list_in, read_as, typed};
+use crate::connection::response::{list_in, read_as};
 use crate::input::args::RemoteArgs;
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format::{self, escape_control, optional, shown};
@@ -95,7 +95,7 @@ pub(super) async fn run(args: RemoteArgs<ClusterCommand>, io: &mut Io<'_>) -> Re
 
 /// Accepts the time that the clock shows now. The request names that time, so that a later jump is not accepted too.
 async fn accept_clock(client: &Client, format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
-    let cluster: Cluster = typed(client.send(&stale_status()).await?.body)?;
+    let cluster: Cluster = read_as(&client.send(&stale_status()).await?.body)?;
     let body = json!({ "clock": cluster.wall_clock });
     let response = client.send(&ApiRequest::post("/v1/cluster/accept-clock", body)).await?;
     let clock = read_as::<Cluster>(&response.body)?.clock.to_string();
@@ -267,7 +267,7 @@ async fn print_hosts(client: &Client, format: Format, io: &mut Io<'_>) -> Result
     }
     HOSTS.print(io, format, list_in(&body, "items"))?;
     if format == Format::Table {
-        writeln!(io.err, "as seen by node {}", typed::<WebhookHostList>(body)?.node)?;
+        writeln!(io.err, "as seen by node {}", read_as::<WebhookHostList>(&body)?.node)?;
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::firing::id_of;
-use crate::connection::response::{read_as, typed};
+use crate::connection::response::read_as;
 use crate::connection::{connect, print_list, without_nulls};
 use crate::input::args::{self, RemoteArgs};
 use crate::input::files::confirm_or_fail;
@@ -203,7 +203,7 @@ async fn preview(client: &Client, filter: &DeadLetterFilterArgs) -> Result<Vec<D
     let (mut pages, mut letters) = (client.pages(list(filter), None), Vec::new());
     // A token can be allowed to run what it cannot list.
     while let Ok(Some(page)) = pages.next().await {
-        letters.extend(typed::<Vec<DeadLetter>>(page.into())?);
+        letters.extend(read_as::<Vec<DeadLetter>>(&page.into())?);
     }
     Ok(letters)
 }
@@ -245,7 +245,7 @@ async fn rerun_many(
     let request = ApiRequest::post(format!("{PATH}/rerun"), body).attempt_timeout(ATTEMPT_TIMEOUT);
     let done = client.send(&request).await?.body;
     print_rerun(io, format, &done, named)?;
-    let RerunDeadLettersResponse { refused, notifications, waiting, remaining, .. } = typed(done)?;
+    let RerunDeadLettersResponse { refused, notifications, waiting, remaining, .. } = read_as(&done)?;
     let mut reasons: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for letter in &refused {
         reasons.entry(shown(&letter.why)).or_default().push(shown(&letter.firing));

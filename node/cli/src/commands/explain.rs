@@ -25,7 +25,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::{preview, timer};
-use crate::connection::response::{Verdict, read_as, typed};
+use crate::connection::response::{Verdict, read_as};
 use crate::connection::{connect, path_of};
 use crate::input::args::{Connect, Output};
 use crate::input::files::read_file;
@@ -287,7 +287,7 @@ pub(super) async fn explain_schedule(
     // The current time is rarely a scheduled time. Explain the last run or scheduled time, or else the next one.
     if args.at.is_none() && verdict == "not_scheduled" {
         let request = ApiRequest::get(format!("{}/firings", path_of(name))).query("limit", &1);
-        let runs: Page<Firing> = typed(client.send(&request).await?.body)?;
+        let runs: Page<Firing> = read_as(&client.send(&request).await?.body)?;
         let last = nearest.before.max(runs.items.first().map(|run| run.scheduled_at));
         for time in [last, nearest.after].into_iter().flatten() {
             let candidate = client.send(&base.clone().query("at", &time)).await?.body;

@@ -17,7 +17,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::connection::response::{Summary, Verdict, has_code, list_in, read_as, typed};
+use crate::connection::response::{Summary, Verdict, has_code, list_in, read_as};
 use crate::connection::{connect, path_of, print_list, span};
 use crate::input::args::{self, RemoteArgs, Stale};
 use crate::input::files::payload;
@@ -225,7 +225,8 @@ async fn rerun(client: &Client, args: RerunArgs, format: Format, io: &mut Io<'_>
         body["ignore_upstream"] = true.into();
     }
     // Older nodes have no plan, and the request itself reports every other error.
-    if let Some(plan) = client.send(&ApiRequest::get(&path)).await.ok().and_then(|it| typed(it.body).ok()) {
+    if let Some(plan) = client.send(&ApiRequest::get(&path)).await.ok().and_then(|it| read_as(&it.body).ok())
+    {
         rerun_effect(&plan, args.ignore_upstream).iter().for_each(|text| io.message(&escape_control(text)));
     }
     let request = ApiRequest::post(path, body).key(args.idempotency_key);
@@ -257,7 +258,7 @@ async fn resolve(client: &Client, given: &str, stale: Stale) -> Result<String, C
     let mut pages = client
         .pages(stale.apply_to(ApiRequest::get(format!("{}/firings", path_of(&name)))), Some(MAX_SEARCHED));
     while let Some(firings) = pages.next().await? {
-        let firings: Vec<Firing> = typed(firings.into())?;
+        let firings: Vec<Firing> = read_as(&firings.into())?;
         if let Some(Firing { id, .. }) = firings.into_iter().find(|firing| firing.state != "skipped") {
             return check_id(&id).map(|()| id);
         }
@@ -397,7 +398,7 @@ async fn firings_to_cancel(client: &Client, args: &CancelArgs) -> Result<Vec<Str
         while left > 0
             && let Some(firings) = pages.next().await?
         {
-            let firings: Vec<Firing> = typed(firings.into())?;
+            let firings: Vec<Firing> = read_as(&firings.into())?;
             for firing in firings.iter().filter(|firing| UNFINISHED.contains(&firing.state.as_str())) {
                 left = left.saturating_sub(1);
                 ids.extend(args.selects(firing).then(|| shown(&firing.id)));
@@ -414,14 +415,14 @@ async fn schedules_with_unfinished(client: &Client, args: &CancelArgs) -> Result
             && args.queue.as_deref().is_none_or(|it| schedule.target.queue() == Some(it))
     };
     if let Some(name) = &args.schedule {
-        let schedule = typed(client.send(&ApiRequest::get(path_of(name))).await?.body)?;
+        let schedule = read_as(&client.send(&ApiRequest::get(path_of(name))).await?.body)?;
         return Ok(Some(schedule).filter(is_selected).into_iter().collect());
     }
     let mut pages =
         client.pages(ApiRequest::get("/v1/schedules").query_if("namespace", args.namespace.as_ref()), None);
     let mut selected = Vec::new();
     while let Some(schedules) = pages.next().await? {
-        selected.extend(typed::<Vec<Summary>>(schedules.into())?.into_iter().filter(is_selected));
+        selected.extend(read_as::<Vec<Summary>>(&schedules.into())?.into_iter().filter(is_selected));
     }
     Ok(selected)
 }

@@ -12,7 +12,7 @@ use clap::Args;
 use tokio::time::sleep;
 
 use super::firing;
-use crate::connection::response::typed;
+use crate::connection::response::read_as;
 use crate::connection::{connect, path_of};
 use crate::input::args::{self, Connect};
 use crate::terminal::error::{CliError, ExitStatus};
@@ -203,7 +203,7 @@ impl LogPrinter<'_> {
     }
 
     async fn firing(&self, id: &str) -> Result<Firing, CliError> {
-        typed(self.client.send(&ApiRequest::get(format!("/v1/firings/{id}"))).await?.body)
+        read_as(&self.client.send(&ApiRequest::get(format!("/v1/firings/{id}"))).await?.body)
     }
 
     /// Returns the latest runs of a schedule that have started, in the order of their start.
@@ -213,7 +213,7 @@ impl LogPrinter<'_> {
         may_be_deleted: bool,
     ) -> Result<Vec<RunStart>, CliError> {
         let call = ApiRequest::get(format!("{}/firings", path_of(name))).query("limit", &MAX_RUNS);
-        let firings: Vec<Firing> = typed(match self.client.send(&call).await {
+        let firings: Vec<Firing> = read_as(&match self.client.send(&call).await {
             Ok(mut page) => page.body["items"].take(),
             Err(error) if may_be_deleted => {
                 firing::find_after_deletion(self.client, name, error).await?.into()

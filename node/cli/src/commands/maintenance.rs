@@ -13,7 +13,7 @@ use campanile_core::time::{Span, Timestamp};
 use clap::{Arg, ArgGroup, Args, Command, Subcommand};
 use serde_json::{Value, json};
 
-use crate::connection::response::typed;
+use crate::connection::response::read_as;
 use crate::connection::{connect, print_list, remove_each};
 use crate::input::args::{self, RemoteArgs};
 use crate::input::manifest::read_object;
@@ -142,7 +142,7 @@ pub(super) async fn run(
 /// Returns all freezes or all silences. One page is enough, because a cluster has at most a few hundred.
 pub(super) async fn read_all(client: &Client, list: &str) -> Result<Vec<Maintenance>, CliError> {
     let page = client.send(&ApiRequest::get(list).query("limit", "1000")).await?.body;
-    Ok(typed::<Page<Maintenance>>(page)?.items)
+    Ok(read_as::<Page<Maintenance>>(&page)?.items)
 }
 
 /// Returns the name and the time of a window.
@@ -185,7 +185,7 @@ async fn put_window(
     if let Some(old) = old {
         io.message(&format!("it was {}: {}", old.state, line(&old)));
     }
-    print_effect(client, kind, typed(after)?, io).await;
+    print_effect(client, kind, read_as(&after)?, io).await;
     Ok(())
 }
 
@@ -274,7 +274,7 @@ async fn print_effect(client: &Client, kind: MaintenanceKind, new: Maintenance, 
         .iter()
         .fold(request, |request, (key, value)| request.query("label", &format!("{key}={value}")));
     let upcoming =
-        client.send(&request).await.ok().and_then(|response| typed::<Upcoming>(response.body).ok());
+        client.send(&request).await.ok().and_then(|response| read_as::<Upcoming>(&response.body).ok());
     let Some(Upcoming { schedules, times, frozen, .. }) = upcoming else {
         return io
             .warn(&format!("it is {state}, but its schedules cannot be counted; see `campanile agenda`"));
@@ -328,7 +328,7 @@ mod tests {
             let state = if from < "23" { "active" } else { "planned" };
             let (from, until) = (format!("2027-01-09T{from}:00Z"), "2027-01-10T02:00:00Z");
             let old = json!({ "name": "a", "state": state, "updated_by": "", "namespace": "db", "note": "why", "from": from, "until": until });
-            typed::<Maintenance>(old).expect("a window")
+            read_as::<Maintenance>(&old).expect("a window")
         });
         let Line { args } = Line::parse_from(format!("put a {flags}").split_whitespace());
         match complete(

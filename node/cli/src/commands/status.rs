@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::connection::connect;
-use crate::connection::response::{Summary, has_code, typed};
+use crate::connection::response::{Summary, has_code, read_as};
 use crate::input::args::{self, Connect, Output};
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format::{escape_control, shown};
@@ -91,14 +91,14 @@ async fn read(client: &Client, namespace: Option<&str>) -> Result<Status, CliErr
             (None, "This user cannot see the nodes.".into(), Vec::new())
         }
         response => {
-            let Cluster { committing, leader, summary, problems, .. } = typed(response?.body)?;
+            let Cluster { committing, leader, summary, problems, .. } = read_as(&response?.body)?;
             (committing.or(Some(leader.is_some())), summary, problems)
         }
     };
     // Without a quorum only stale reads succeed. Otherwise read current data, so that good news is never out of date.
     let get = |path| if jobs_run == Some(false) { stale(path) } else { ApiRequest::get(path) };
     let overview: Overview =
-        typed(client.send(&get("/v1/overview").query_if("namespace", namespace)).await?.body)?;
+        read_as(&client.send(&get("/v1/overview").query_if("namespace", namespace)).await?.body)?;
     let list = |status: &str| get("/v1/schedules").query("status", status).query_if("namespace", namespace);
     let health = |schedule: Summary| Some((schedule.full_name(), *schedule.status.health?));
     let unhealthy = schedules(client, list("unhealthy")).await?.into_iter().filter_map(health).collect();
@@ -120,7 +120,7 @@ async fn read(client: &Client, namespace: Option<&str>) -> Result<Status, CliErr
 async fn schedules(client: &Client, list: ApiRequest) -> Result<Vec<Summary>, CliError> {
     let (mut pages, mut all) = (client.pages(list, Some(MAX_READ)), Vec::new());
     while let Some(schedules) = pages.next().await? {
-        all.extend(typed::<Vec<Summary>>(schedules.into())?);
+        all.extend(read_as::<Vec<Summary>>(&schedules.into())?);
     }
     Ok(all)
 }
@@ -130,7 +130,7 @@ async fn held_restore(client: &Client) -> Result<Option<Item>, CliError> {
     match client.send(&ApiRequest::get("/v1/restore/gap")).await {
         Err(error) if has_code(&error, Code::NotFound) => Ok(None),
         response => {
-            let gap: RestoreGap = typed(response?.body)?;
+            let gap: RestoreGap = read_as(&response?.body)?;
             Ok(Some(Item {
                 subject: "cluster".into(),
                 reason: RESTORED.into(),

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::explain::ExplainArgs;
 use super::firing;
-use crate::connection::response::{Verdict, has_code, read_as, typed};
+use crate::connection::response::{Verdict, has_code, read_as};
 use crate::connection::{connect, path_of, print_list};
 use crate::input::args::{self, RemoteArgs};
 use crate::input::files::payload;
@@ -246,7 +246,7 @@ async fn cancel(
     let mut seen = BTreeSet::new();
     keys.retain(|key| seen.insert(key.clone()));
     let request = ApiRequest::post(format!("{}/timers", path_of(name)), json!({ "cancel": keys }));
-    let result: TimerBatchResult = typed(client.send(&request).await?.body)?;
+    let result: TimerBatchResult = read_as(&client.send(&request).await?.body)?;
     let existed = BTreeSet::from_iter(result.existed);
     let (cancelled, absent): (Vec<_>, Vec<_>) = keys.iter().partition(|key| existed.contains(key.as_str()));
     for key in cancelled {

@@ -20,7 +20,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::cluster::stale_status;
-use crate::connection::response::{read_as, typed};
+use crate::connection::response::read_as;
 use crate::connection::{connect, duration};
 use crate::input::args::{self, Connect, Output};
 use crate::input::time_args;
@@ -230,7 +230,7 @@ fn fraction(done: u64, total: u64) -> f64 {
 
 /// Returns a client for each node, using the API addresses that the cluster reports.
 async fn each_node(client: &Client) -> Result<Vec<Client>, CliError> {
-    let cluster: Cluster = typed(client.send(&stale_status()).await?.body)?;
+    let cluster: Cluster = read_as(&client.send(&stale_status()).await?.body)?;
     let addresses = cluster.nodes.iter().map(|node| &node.api_address).filter(|it| !it.is_empty());
     let clients: Vec<Client> =
         addresses.map(|address| Ok(client.at(Endpoint::parse(address)?))).collect::<Result<_, CliError>>()?;
@@ -251,7 +251,7 @@ async fn verify_node(client: &Client, args: &VerifyArgs, at: &str, io: &mut Io<'
     let report = client
         .stream_events(&call, |event, data| match event {
             "progress" => {
-                let api::Progress { rows, of } = typed(data).ok()?;
+                let api::Progress { rows, of } = read_as(&data).ok()?;
                 bar.draw(io, fraction(rows, of), &format!("of {of} rows at {at}"));
                 None
             }

@@ -18,11 +18,6 @@ use crate::terminal::error::CliError;
 use crate::terminal::format::shown;
 
 /// Reads a response as a type of the API.
-pub(crate) fn typed<T: DeserializeOwned>(body: Value) -> Result<T, CliError> {
-    serde_json::from_value(body).map_err(|error| CliError::unreadable(&error))
-}
-
-/// Like [`typed`], but borrows the response, so that `-o json` can still print all of it.
 pub(crate) fn read_as<T: DeserializeOwned>(body: &Value) -> Result<T, CliError> {
     T::deserialize(body).map_err(|error| CliError::unreadable(&error))
 }

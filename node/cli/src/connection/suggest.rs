@@ -9,7 +9,7 @@ use clap::{ArgMatches, FromArgMatches};
 
 use super::connect;
 use super::context::Selected;
-use super::response::{Summary, has_code, typed};
+use super::response::{Summary, has_code, read_as};
 use crate::input::args::Connect;
 use crate::terminal::error::{CliError, ExitStatus, HINT_ENDPOINT};
 
@@ -83,7 +83,7 @@ async fn similar(missing: &ScheduleName, matches: &ArgMatches) -> Option<Vec<Str
     let search = ApiRequest::get("/v1/schedules").query("q", missing.name());
     let found = client.pages(search, Some(MAX_READ)).next().await.ok()??;
     let mut names: Vec<String> =
-        typed::<Vec<Summary>>(found.into()).ok()?.iter().map(Summary::full_name).collect();
+        read_as::<Vec<Summary>>(&found.into()).ok()?.iter().map(Summary::full_name).collect();
     let same = format!("/{}", missing.name());
     names.retain(|name| name.contains(missing.name()) && name != missing.as_str());
     if names.iter().any(|name| name.ends_with(&same)) {

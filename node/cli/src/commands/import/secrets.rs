@@ -8,7 +8,7 @@ use campanile_client::{ApiRequest, Client};
 use serde_json::json;
 
 use crate::commands::secret::print_warnings;
-use crate::connection::response::typed;
+use crate::connection::response::read_as;
 use crate::importers::ImportedSchedule;
 use crate::terminal::error::CliError;
 use crate::terminal::io::Io;
@@ -152,7 +152,7 @@ impl Secrets {
             let put = ApiRequest::put(format!("/v1/secrets/{name}"), json!({ "secret": value }));
             let stored = client.send(&put).await?;
             io.message(&format!("stored the secret {name}"));
-            print_warnings(io, &typed(stored.body)?);
+            print_warnings(io, &read_as(&stored.body)?);
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use campanile_client::{ApiRequest, Client, Error};
 use serde_json::{Value, json};
 
 use crate::commands::schedule::apply::apply_all;
-use crate::connection::response::{Summary, Target, read_as, typed};
+use crate::connection::response::{Summary, Target, read_as};
 use crate::input::manifest::ScheduleManifest;
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format::escape_control;
@@ -30,7 +30,7 @@ pub(super) async fn list(
     let mut found = BTreeMap::new();
     let mut pages = client.pages(ApiRequest::get("/v1/schedules").query(key, &value), None);
     while let Some(schedules) = pages.next().await? {
-        let schedules: Vec<Summary> = typed(schedules.into())?;
+        let schedules: Vec<Summary> = read_as(&schedules.into())?;
         found.extend(schedules.into_iter().map(|schedule| (schedule.full_name(), schedule)));
     }
     Ok(found)
@@ -125,7 +125,7 @@ async fn downgrade_for_old_cluster(client: &Client, documents: &mut [ScheduleMan
 /// sent unchanged, and an old cluster rejects the whole import.
 pub(super) async fn format_version(client: &Client) -> Option<u16> {
     let cluster = client.send(&ApiRequest::get("/v1/cluster")).await.ok()?;
-    Some(typed::<Cluster>(cluster.body).ok()?.format_version)
+    Some(read_as::<Cluster>(&cluster.body).ok()?.format_version)
 }
 
 /// Returns a line for each field that the documents change in a schedule that exists.
@@ -137,7 +137,7 @@ async fn changes(client: &Client, documents: &[ScheduleManifest]) -> Result<Vec<
     {
         // The real request fails in the same way, and reports the errors with their positions in the input.
         Err(Error::Problem(problem)) if !problem.errors.is_empty() => return Ok(Vec::new()),
-        response => typed(response?.body)?,
+        response => read_as(&response?.body)?,
     };
     let mut lines = Vec::new();
     for diff in dry_run.diffs.iter().flatten().filter(|diff| diff.change == "changed") {

@@ -14,7 +14,7 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::connection::response::{Summary, list_in, read_as, typed};
+use crate::connection::response::{Summary, list_in, read_as};
 use crate::input::args;
 use crate::input::files::confirm_or_fail;
 use crate::input::manifest::{ScheduleManifest, read_all};
@@ -185,7 +185,7 @@ async fn confirm_prune(client: &Client, set: &ScheduleSet, io: &mut Io<'_>) -> R
     let mut pages =
         client.pages(ApiRequest::get("/v1/schedules").query("label", &format!("{key}={value}")), None);
     while let Some(schedules) = pages.next().await? {
-        let schedules: Vec<Summary> = typed(schedules.into())?;
+        let schedules: Vec<Summary> = read_as(&schedules.into())?;
         labelled += schedules.len();
         pruned += schedules.iter().filter(|schedule| !kept.contains(schedule.full_name().as_str())).count();
     }

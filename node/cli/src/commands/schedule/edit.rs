@@ -25,7 +25,7 @@ use tokio::process::Command;
 use super::apply;
 use super::create::print_stored;
 use super::flags::{DefinitionFlags, change};
-use crate::connection::response::{Summary, typed};
+use crate::connection::response::{Summary, read_as};
 use crate::connection::{path_of, without_nulls};
 use crate::input::args;
 use crate::input::files::{confirm, payload};
@@ -192,7 +192,7 @@ impl Edit<'_> {
         let request = ApiRequest::put(path_of(self.name), document.body.clone())
             .precondition(self.condition.clone())
             .query("dry_run", "true");
-        let changes = typed(self.client.send(&request).await?.body)?;
+        let changes = read_as(&self.client.send(&request).await?.body)?;
         Ok(ChangedSchedule { document, changes })
     }
 
@@ -230,7 +230,7 @@ impl Edit<'_> {
         print_one(io, format, &stored, self.name.as_str(), |io, _| {
             Ok(writeln!(io.out, "updated {}", self.name)?)
         })?;
-        print_warnings(io, self.name.as_str(), &typed::<Summary>(stored)?.into_warnings());
+        print_warnings(io, self.name.as_str(), &read_as::<Summary>(&stored)?.into_warnings());
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use campanile_client::{ApiRequest, ApiResponse, Client, Precondition};
 
 use super::apply;
 use crate::connection::path_of;
-use crate::connection::response::{Summary, typed};
+use crate::connection::response::{Summary, read_as};
 use crate::input::manifest::{ScheduleManifest, read_all};
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format;
@@ -55,8 +55,8 @@ async fn put_each(
             Ok(response) => {
                 print_result(document, &response, mode, format, io)?;
                 let found = match mode {
-                    PutMode::Dry => typed::<ScheduleDryRun>(response.body)?.warnings,
-                    PutMode::Real => typed::<Summary>(response.body)?.into_warnings(),
+                    PutMode::Dry => read_as::<ScheduleDryRun>(&response.body)?.warnings,
+                    PutMode::Real => read_as::<Summary>(&response.body)?.into_warnings(),
                 };
                 warnings.extend(found.into_iter().map(|warning| (document.name.to_string(), warning)));
             }

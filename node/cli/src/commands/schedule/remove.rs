@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{ScheduleState, Sort};
 use crate::connection::path_of;
-use crate::connection::response::{Summary, has_code, typed};
+use crate::connection::response::{Summary, has_code, read_as};
 use crate::input::args::{name, pair, segment};
 use crate::input::files::confirm_or_fail;
 use crate::terminal::error::{CliError, ExitStatus};
@@ -80,7 +80,7 @@ fn print_undo(io: &mut Io<'_>, names: &[ScheduleName], index: u64) {
 /// Warns of the schedules that run after one, and are not deleted with it.
 async fn warn_of_dependents(client: &Client, name: &ScheduleName, deleted: &[ScheduleName], io: &mut Io<'_>) {
     let Ok(schedule) = client.send(&ApiRequest::get(path_of(name))).await else { return };
-    let dependents = typed::<Summary>(schedule.body).map(|it| it.status.dependents).unwrap_or_default();
+    let dependents = read_as::<Summary>(&schedule.body).map(|it| it.status.dependents).unwrap_or_default();
     for dependent in dependents.iter().filter(|it| deleted.iter().all(|name| name.as_str() != *it)) {
         io.warn(&format!("{dependent} runs after {name}, and does not start without it; change its `after`"));
     }
@@ -123,7 +123,7 @@ async fn matching(
         client.pages(super::ls(args.namespace.clone(), &args.label, args.state, None, Sort::Name), None);
     let mut listed = Vec::new();
     while let Some(schedules) = pages.next().await? {
-        for schedule in &typed::<Vec<Summary>>(schedules.into())? {
+        for schedule in &read_as::<Vec<Summary>>(&schedules.into())? {
             let name = name(&schedule.full_name()).map_err(|why| CliError::failed(why, ""))?;
             match work_left(schedule) {
                 Some(why) => io.message(&format!("kept {name}: {why}; delete it by its name")),
@@ -154,7 +154,7 @@ async fn delete_unchanged(client: &Client, name: &ScheduleName, listed: &str) ->
         Err(error) if has_code(&error, Code::NotFound) => return Ok(true),
         response => response?,
     };
-    let schedule = typed(current.body)?;
+    let schedule = read_as(&current.body)?;
     let is_unchanged = version(&schedule) == listed && work_left(&schedule).is_none();
     let Some(etag) = current.etag.filter(|_| is_unchanged) else { return Ok(false) };
     match client.send(&ApiRequest::delete(path_of(name)).precondition(Precondition::Unchanged(etag))).await {

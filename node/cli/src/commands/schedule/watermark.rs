@@ -9,7 +9,7 @@ use clap::Args;
 use serde_json::json;
 
 use crate::connection::path_of;
-use crate::connection::response::typed;
+use crate::connection::response::read_as;
 use crate::input::files::confirm;
 use crate::input::{args, time_args};
 use crate::terminal::error::{CliError, ExitStatus};
@@ -52,7 +52,7 @@ pub(super) async fn run(
             Ok(writeln!(io.out, "{counted}")?)
         });
     }
-    io.message(&describe_counts(&typed(counts)?));
+    io.message(&describe_counts(&read_as(&counts)?));
     if io.terminal && !args.yes && !confirm(io)? {
         io.message("cancelled, nothing was changed");
         return Err(CliError::AlreadyReported(ExitStatus::Failed));

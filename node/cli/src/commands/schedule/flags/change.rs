@@ -7,6 +7,7 @@ use campanile_api::merge_patch::merge;
 use campanile_api::policy::RetryOnCodes;
 use campanile_api::time::DurationText;
 use campanile_core::definition::RetryOn;
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{DefinitionFlags, TargetArgs, command_line, exclusions, follow_ups, period, specs};
@@ -35,7 +36,7 @@ pub(super) fn new_definition(flags: &DefinitionFlags) -> serde_json::Result<Sche
             definition[field] = merge(required, &definition[field]);
         }
     }
-    serde_json::from_value(without_nulls(definition))
+    ScheduleDefinition::deserialize(&without_nulls(definition))
 }
 
 /// Returns the definition with the changes of all flags except `--payload`.
