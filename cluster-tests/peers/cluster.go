@@ -141,6 +141,12 @@ func (c *cluster) resident() float64 {
 	return (bytes[0] + bytes[1] + bytes[2]) / 3
 }
 
+// residentAfterStart waits until the nodes have freed the buffers of their start, and returns their mean memory.
+func (c *cluster) residentAfterStart() float64 {
+	time.Sleep(5 * time.Second)
+	return c.resident()
+}
+
 func waitFor(what string, isDone func() bool) {
 	for deadline := time.Now().Add(5 * time.Minute); !isDone(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {

@@ -129,9 +129,7 @@ func deliver(c *cluster, count int, due func(id int) time.Time) (delays []float6
 // million holds a million timers through a kill of all nodes.
 func million(c *cluster, report report) {
 	const count = 1_000_000
-	// Both systems free the buffers of their start.
-	time.Sleep(5 * time.Second)
-	empty := c.resident()
+	empty := c.residentAfterStart()
 	report("memory of an empty node, MB", empty/1e6)
 	report("timers set a second, in batches", perSecond(count, func() error { return c.setAll(1, count, inAMonth) }))
 	time.Sleep(settling)

@@ -13,7 +13,7 @@ import (
 // tenMillion fills a cluster of Campanile with timers while a schedule fires each second. Then it kills leaders, and wipes a node.
 func tenMillion(c *cluster, report report) {
 	const million = 1_000_000
-	client, empty := c.system.(*campanile), c.resident()
+	client, empty := c.system.(*campanile), c.residentAfterStart()
 	var peak float64
 	report("failover of an empty cluster, s", killLeaders(c, &peak))
 
@@ -72,7 +72,7 @@ func killLeaders(c *cluster, peak *float64) float64 {
 func millionSchedules(c *cluster, report report) {
 	const count, perRequest = 1_000_000, 20_000
 	zones := []string{"Europe/Berlin", "Europe/London", "America/New_York", "America/Sao_Paulo", "Asia/Tokyo"}
-	client, empty := c.system.(*campanile), c.resident()
+	client, empty := c.system.(*campanile), c.residentAfterStart()
 	// The hour is half a day away in UTC, and so in no zone of the list within the next two hours.
 	hour := (time.Now().UTC().Hour() + 13) % 24
 	report("schedules stored a second", perSecond(count, func() error {
