@@ -312,8 +312,8 @@ fn check_stale_token_rejected(calls: &[Call], violations: &mut Vec<Violation>) {
     }
 }
 
-/// Returns the number of calls that had an older token than an earlier call of the same schedule, where tokens are
-/// compared.
+/// Returns the number of calls that the receiver rejected with status 412, because their fencing token was not greater
+/// than all earlier ones of the schedule.
 fn count_refused(calls: &[Call]) -> usize {
     calls.iter().filter(|call| call.is_fenced && call.answered == Some(412)).count()
 }

@@ -45,11 +45,13 @@ pub struct Verifier {
     checker: CheckerState,
     /// The log entry of the last row.
     entry: LogIndex,
-    /// Decisions of this log entry that are not checked yet.
+    /// The rows of this log entry that fire or skip scheduled times of one schedule, and are not checked yet.
     parts: Parts,
-    /// Schedules for which this log entry must decide something.
+    /// Schedules that this log entry has resumed or whose watermark it has moved forward. The same entry must decide
+    /// the scheduled times that this passes over, which is checked when the entry ends.
     open: Vec<ScheduleUid>,
-    /// True while schedules can exist that no row has defined yet.
+    /// True if the start of the ledger was deleted and no whole checkpoint has been read yet. Until then, schedules
+    /// can exist that no row has defined.
     is_midway: bool,
     /// The time of the first row, if earlier rows were deleted.
     first_row_at: Option<Timestamp>,
@@ -62,8 +64,11 @@ pub struct Verifier {
 struct CheckerState {
     scope: Scope,
     findings: Findings,
+    /// Checks that positions, times, epochs and fencing tokens never decrease.
     order: MonotonicChecks,
+    /// The calendars and time zone versions, on which the scheduled times depend.
     rules: CalendarTracker,
+    /// The unfinished firings and their attempts.
     work: AttemptTracker,
 }
 
@@ -103,7 +108,9 @@ impl Verifier {
     /// about unknown schedules count as `unverified`, not as violations. Must be called before the first row.
     pub fn begins_midway(&mut self) {
         self.is_midway = true;
+        // A placeholder that `push` lowers to the time of the first row.
         self.first_row_at = Some(Timestamp::NEVER);
+        // The deleted rows may have recorded a restore, after which a firing can end as `unknown` without an attempt.
         self.checker.work.is_restored = true;
     }
 
@@ -129,6 +136,7 @@ impl Verifier {
     /// Completes the verification after the last row.
     pub fn finish(mut self) -> Report {
         self.close_entry();
+        // Everything up to this time had to be decided. Later scheduled times are still within the grace period.
         let horizon = self.checker.order.horizon(self.checker.scope.until);
         self.close_timers(horizon);
         let Self { mut schedules, mut checker, .. } = self;
@@ -225,7 +233,7 @@ impl ScheduleRef<'_> {
 }
 
 impl CheckContext<'_> {
-    /// Adds a violation. `what` continues a sentence that starts with the schedule.
+    /// Adds a violation that counts `times` times. `what` continues a sentence that starts with the schedule.
     fn report(
         &mut self,
         fault: ViolationKind,

@@ -1,19 +1,20 @@
-//! Finds modules of a crate that import each other in a circle.
+//! Finds modules of a crate that import each other in a cycle.
 //!
-//! The check looks at siblings: `log` and `log::sled` may know each other, but among `log`, `ledger` and `archive`, with all
-//! that is below each of them, at most two may form a circle. Tests do not count.
+//! Only sibling modules are compared, such as `log`, `ledger` and `archive`, and the imports of a submodule count as
+//! those of its parent. At most two siblings may form a cycle. A parent and its child, such as `log` and `log::sled`,
+//! may import each other freely. Tests do not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::tree::Tree;
 
-/// Maximum number of sibling modules in one circle.
+/// Maximum number of sibling modules in one cycle.
 const LIMIT: usize = 2;
 
 /// The path of a module in its crate; empty for the crate itself.
 type Module = Vec<String>;
 
-/// Returns every circle that is too large.
+/// Returns every cycle that is too large.
 pub(crate) fn findings(tree: &Tree) -> Vec<String> {
     let mut crates: BTreeMap<&str, BTreeMap<Module, Vec<Module>>> = BTreeMap::new();
     for file in &tree.rust {
@@ -33,7 +34,7 @@ fn module_of(path: &str) -> Module {
 }
 
 fn cycles(krate: &str, modules: &BTreeMap<Module, Vec<Module>>) -> Vec<String> {
-    // By the module that contains them: the siblings, and which of them each one uses.
+    // One import graph for each parent module: its children, and the siblings that each child uses.
     let mut levels: BTreeMap<&[String], BTreeMap<&str, BTreeSet<&str>>> = BTreeMap::new();
     let imports = modules.iter().flat_map(|(from, paths)| paths.iter().map(move |path| (from, path)));
     let targets: Vec<(&Module, Module)> =

@@ -26,7 +26,8 @@ impl ByteUsage {
         self.by_namespace.get(namespace).copied().unwrap_or(0)
     }
 
-    /// Replaces the number and the bytes of one set.
+    /// Updates the totals after a change to the timers of one schedule or to the payload of one firing. `before` and
+    /// `after` are `(count, bytes)`.
     fn replace(&mut self, namespace: &str, before: (u64, u64), after: (u64, u64)) {
         self.count = self.count + after.0 - before.0;
         self.bytes = self.bytes + after.1 - before.1;
@@ -54,6 +55,7 @@ impl MachineState {
     /// A timer that fires keeps its payload in memory until a worker has done the work. So the payloads of unfinished
     /// firings count too, or a queue without a worker would fill the memory of every node.
     pub fn exceeded_byte_quota(&self, namespace: &str, added: u64, limits: TimerLimits) -> Option<String> {
+        // Older format levels lack two of these checks, and every node must apply the log as its cluster's level does.
         let counts_payloads = self.format_level.0 >= 7 && !mutant::is_on(Mutant::PayloadsNotCounted);
         let payloads = Some(&self.payload_usage).filter(|_| counts_payloads);
         let waiting = payloads.map_or(0, |payloads| payloads.bytes_of(namespace));
@@ -85,7 +87,7 @@ impl MachineState {
         (both.iter().map(|usage| usage.bytes).sum(), largest.unwrap_or(0))
     }
 
-    /// Counts the payload and the checkpoint of a firing that begins (1) or ceases (-1) to count in its namespace.
+    /// Adds the payload and the checkpoint of a firing to the usage of its namespace (`by` is 1), or removes them (-1).
     pub(super) fn count_payload(&mut self, firing: &Firing, by: i32) {
         let bytes = firing.quota_bytes();
         if bytes > 0
@@ -114,13 +116,14 @@ impl MachineState {
             self.timers.remove(&uid);
             self.deferred.timers.remove(&uid);
         }
+        // The quota of a namespace also limits its number of timers, separately from the byte limits of this module.
         self.count_in_quota(uid, |usage| usage.timers = usage.timers + after.0 - before.0);
         self.index_timers(uid);
         result
     }
 
-    /// Updates when the next timer of a schedule fires. Call it when the schedule is paused, resumed, full or no longer
-    /// full.
+    /// Updates when the next timer of a schedule fires. Call it when the schedule is paused or resumed, and when its
+    /// number of unfinished firings crosses `capacities.unfinished`, because its timers wait while it is at that limit.
     pub(super) fn index_timers(&mut self, uid: ScheduleUid) {
         self.due.set_next_timer(uid, self.next_timer_of(uid));
     }

@@ -34,7 +34,8 @@ pub struct ClusterStatus {
     pub node: NodeId,
     /// The id of its cluster, once it has one.
     pub cluster: Option<RandomId>,
-    /// The longest round trip to which its timeouts can adapt.
+    /// The longest network round trip that this node supports. The Raft timeouts grow with the measured round trip,
+    /// but only up to a maximum.
     pub max_round_trip: Duration,
     /// The leader that it knows of, perhaps one without a quorum.
     pub leader: Option<NodeId>,
@@ -60,6 +61,7 @@ pub struct ClusterStatus {
     /// The sets of voters. A decision needs a majority of each. There are two during a membership change.
     pub voters: Vec<Vec<NodeId>>,
     pub log: LogStatus,
+    /// The counters of the watchdogs, which detect parts of this node that hang without an error.
     pub watchdogs: WatchdogStats,
 }
 
@@ -191,6 +193,7 @@ pub(super) fn collect(inner: &Inner) -> ClusterStatus {
         let absence = reported.contact.absence.clone().map(|(why, since)| (why, since.elapsed()));
         Member {
             round_trip: reported.contact.round_trip(),
+            // A peer that has lost log entries that it acknowledged counts as absent even if it answers probes.
             absence: match reported.contact.lost.is_some() {
                 true => Some((Absence::Reverted, absence.map(|(_, age)| age).unwrap_or_default())),
                 false => absence,
@@ -222,7 +225,8 @@ pub(super) fn collect(inner: &Inner) -> ClusterStatus {
     let Leadership { leader, leader_with_quorum, quorum_age, leader_age } =
         Leadership::from_metrics(inner, &metrics);
     let (catch_up, applied) = (&inner.peer_service.catch_up, inner.view.applied());
-    // A leader that has applied its epoch has all committed entries, as long as a majority follows it.
+    // A follower learns the commit index from the messages of the leader. The leader receives none, so it records its
+    // own here: once it has applied its `LeaderEpoch` command, it has all committed entries while a quorum follows it.
     let has_epoch = leads && inner.view.machine().current_leader().term == Term(metrics.current_term);
     if let Some(at) = quorum_age.filter(|_| has_epoch).and_then(|age| moment.checked_sub(age)) {
         catch_up.record_commit(applied, at, applied);

@@ -7,8 +7,8 @@
 //! So a sync here is `flush()` and an `fdatasync` on our own file descriptor. The `fdatasync` also reports
 //! write errors that sled's background thread only logs. For the rest of the hardening, see [`open`].
 //!
-//! This module does not read entries, votes and commit positions. Entries are encrypted, so that purging
-//! destroys them ([`keys`]).
+//! Entries, votes and commit positions are opaque bytes to this module. sled does not overwrite removed data, so each
+//! entry is encrypted, and purging destroys its encryption key ([`keys`]).
 //!
 //! In the sled tree, the keys `m/…` contain the vote, the commit position, the last purged index, the format and the
 //! number of syncs. `r` and an index (big endian, so that keys sort by index) contain the [run](runs) of entries that
@@ -61,7 +61,8 @@ const SYNCS: &[u8] = b"m/syncs";
 /// The format that this version writes: the keys above, and values with the schemas below.
 const FORMAT_NUMBER: u16 = 1;
 
-/// The schemas of the values under `m/…`. That of `PURGED` is `(index, meta)`.
+/// The schemas of the values under `m/…`. That of `PURGED` is `(index, meta)`, where `meta` is opaque here and
+/// contains the Raft log id of the last purged entry.
 const PURGED_SCHEMA: u16 = 1;
 const FORMAT_SCHEMA: u16 = 1;
 const SYNCS_SCHEMA: u16 = 1;
@@ -72,16 +73,18 @@ pub struct SledLog {
     db: Db,
     /// Our own descriptor of the data file, for `fdatasync`.
     file: File,
-    /// The number of successful syncs, and the file that stores it.
+    /// The number of successful syncs. It is stored both in sled and in the file of `sync_counter`, because sled
+    /// silently truncates a damaged log: a smaller number in sled shows that acknowledged writes were lost.
     syncs: u64,
     sync_counter: SyncCounter,
     keyring: Keyring,
-    /// The keys of the entries that will be written next, so that each append derives few.
+    /// The encryption keys from the next index on. They are derived from a tree of hashes, and keeping the position in
+    /// that tree saves each append from starting at the top.
     next_keys: Keys,
     bounds: Bounds,
     runs: Runs,
     purged_meta: Option<Bytes>,
-    /// True if keys up to the last purged index may still exist.
+    /// True if sled may still contain purged runs, which `purge_step` has to remove.
     purging: bool,
     /// The modification time of the directory of blob files when it was last found empty.
     blobs_changed: Option<SystemTime>,
@@ -281,7 +284,7 @@ impl LogStore for SledLog {
         self.refuse_blobs()?;
         self.syncs = syncs;
         self.sync_counter.note(syncs).map_err(|error| StorageError::io(SYNCING, error))?;
-        // Only after the purge is durable: an existing entry without a key would be corruption.
+        // Only after the purge is durable: an existing entry without an encryption key would be corruption.
         match self.bounds.purged {
             Some(purged) => self.keyring.destroy(purged).map_err(|error| StorageError::io(SYNCING, error)),
             None => Ok(()),
@@ -313,7 +316,7 @@ impl SledReader {
             && tried != Some((next, last))
         {
             // The writer can purge or truncate the run after it was found here. Then the next iteration finds another
-            // one, or none.
+            // one, or none. `tried` ends the loop if it finds the same unusable run again.
             tried = Some((next, last));
             let run = self.tree.get(key(last)).map_err(|error| sled_error(&self.dir, READING, error))?;
             let Some(run) = run else { continue };
@@ -322,7 +325,7 @@ impl SledReader {
                 continue;
             }
             for (index, sealed) in run.into_iter().filter(|(index, _)| range.contains(index)) {
-                // An entry without a key was purged meanwhile.
+                // An entry without an encryption key was purged meanwhile.
                 let Some(key) = keys.take(index) else { return Ok(entries) };
                 let entry = key.open(sealed).ok_or_else(|| damaged(&self.dir, index))?;
                 if !entries.is_empty() && size + entry.len() > max_bytes {
@@ -348,7 +351,7 @@ impl LogReader for SledReader {
     }
 }
 
-/// Returns the key of the run that ends at `index`.
+/// Returns the sled key of the run that ends at `index`.
 fn key(index: u64) -> [u8; 9] {
     let mut key = *b"r\0\0\0\0\0\0\0\0";
     key[1..].copy_from_slice(&index.to_be_bytes());

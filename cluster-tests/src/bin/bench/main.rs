@@ -1,7 +1,7 @@
 //! Benchmarks of the release binary with three real processes on this machine.
 //!
 //! Each phase starts its own cluster. A result is the median of several runs, which are also reported. The nodes, the
-//! receiver and the benchmark share the CPU cores, and the results are not corrected for that.
+//! webhook receiver and the benchmark share the CPU cores, and the results are not corrected for that.
 //!
 //! `cargo run --release -p campanile-cluster-tests --bin bench -- [--quick] [--only PHASE]…`; writes
 //! `target/bench.json`.
@@ -40,8 +40,8 @@ const PHASES: [&str; 9] =
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) seed: Seed,
-    /// Uses a tenth of all sizes. This tests the benchmark and records the profile of a release. The results are not
-    /// meaningful.
+    /// Uses a tenth of all sizes. The results are not meaningful, but the run tests the benchmark, and
+    /// `deploy/build-release.sh` uses it as the workload for profile-guided optimization.
     pub(crate) quick: bool,
     only: Vec<String>,
 }

@@ -106,7 +106,7 @@ pub struct CalendarNotes {
     pub import_warnings: Vec<CalendarWarning>,
     /// The next dates and spans.
     pub upcoming: Vec<UpcomingExclusion>,
-    /// Says so if there are none.
+    /// A warning if no date or span is in the future, because the calendar then excludes nothing.
     pub warnings: Vec<Warning>,
 }
 

@@ -44,6 +44,7 @@ fn in_pieces(mut mask: Mask, mut output: &[u8], lengths: &[usize]) -> Vec<u8> {
     [shown, mask.finish()].concat()
 }
 
+/// A pattern for one character of a secret: visible ASCII, or a character of two to four bytes in UTF-8.
 const WORD: &str = "[!-~üß€😀]";
 
 proptest! {
@@ -58,6 +59,7 @@ proptest! {
     ) {
         let value = lines.join(&line_end);
         let mask = Mask::new([&*value]);
+        // A job may print only a part of a secret, so each line and a long suffix must be hidden on their own.
         let pieces = lines.iter().map(String::as_str).chain(value.get(1..).filter(|rest| rest.len() > 12));
         for form in pieces.chain([&*value]).flat_map(printed) {
             let output = format!("é «{form}» é");

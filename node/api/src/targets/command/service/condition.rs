@@ -39,18 +39,19 @@ const PATH_TESTS: [(&str, PathTest); 9] = [
     ("FileIsExecutable", PathTest::FileIsExecutable),
 ];
 
-/// Tests of facts about the machine that each of its users can see.
+/// The supported tests that are about the machine rather than a path, separated by spaces. They only reveal facts that
+/// every user of the machine can read, so the worker does not have to run them as the user of the job.
 const MACHINE_TESTS: &str = "ACPower Architecture CPUFeature CPUPressure CPUs Capability ControlGroupController FirstBoot \
     Group Host IOPressure KernelCommandLine KernelVersion Memory MemoryPressure OSRelease Security User Virtualization";
 
 /// A test before the start of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Condition {
-    /// If true, the service fails without it. Otherwise the service is skipped.
+    /// True for `Assert…=`, which fails the service if it is not met. An unmet `Condition…=` only skips the service.
     pub is_assert: bool,
-    /// The end of its key, such as `PathExists`.
+    /// The key without the prefix `Assert` or `Condition`, such as `PathExists`.
     pub name: String,
-    /// What it tests, unless that is a fact about the machine.
+    /// The test of the path in `argument`. `None` for a test of the machine, such as `Architecture`.
     pub path_test: Option<PathTest>,
     /// Prefix `|`: one of the conditions with it is enough.
     pub is_alternative: bool,
