@@ -53,7 +53,6 @@ jobs:
         with: {fetch-depth: 0}
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - run: make compat
-        env: {CARGO_INCREMENTAL: 0, CARGO_PROFILE_DEV_DEBUG: none}
 
   linux:
     needs: version

@@ -45,7 +45,6 @@ jobs:
   macos:
     runs-on: macos-15
     timeout-minutes: 120
-    env: {CARGO_INCREMENTAL: 0, CARGO_PROFILE_DEV_DEBUG: none}
     steps:
       - uses: actions/checkout@v4
         with: {persist-credentials: false}
