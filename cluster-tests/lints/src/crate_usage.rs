@@ -131,15 +131,12 @@ pub(crate) fn findings(tree: &Tree) -> Vec<String> {
     let mut findings = Vec::new();
     for file in &tree.rust {
         let source = file.source();
-        for fence in FENCES.iter().filter(|fence| !stands_in(&file.path, fence.inside)) {
-            findings.extend(source.lines_naming(fence.krate).into_iter().map(|line| {
-                format!(
-                    "{}:{line}: names {}, which stops at {}",
-                    file.path,
-                    fence.krate,
-                    fence.inside.join(", ")
-                )
-            }));
+        for (line, name) in source.crates() {
+            let fence = FENCES.iter().find(|fence| fence.krate == name);
+            if let Some(fence) = fence.filter(|fence| !stands_in(&file.path, fence.inside)) {
+                let allowed = fence.inside.join(", ");
+                findings.push(format!("{}:{line}: names {name}, which stops at {allowed}", file.path));
+            }
         }
         if !stands_in(&file.path, &CLOCK_READERS) && !file.path.contains("/tests") {
             findings.extend(source.lines_with(&READS_THE_CLOCK).into_iter().map(|line| {

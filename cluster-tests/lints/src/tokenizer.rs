@@ -2,6 +2,7 @@
 //!
 //! The tokens are those of `proc-macro2`. A syntax tree would not show the paths in the arguments of macros.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use proc_macro2::{LexError, TokenStream, TokenTree};
@@ -66,18 +67,12 @@ impl Source {
             .collect()
     }
 
-    /// Returns the lines in which a path begins with the crate `name`. A module with that name in the file hides the
-    /// crate.
-    pub(crate) fn lines_naming(&self, name: &str) -> Vec<usize> {
-        let hidden = self.modules().iter().any(|(_, module)| *module == name);
-        let mut lines: Vec<usize> = self
-            .roots()
-            .into_iter()
-            .filter(|(token, in_use)| token.is(name) && (*in_use || !hidden))
-            .map(|(token, _)| token.line)
-            .collect();
-        lines.dedup();
-        lines
+    /// Returns the crates with which a path begins, with their lines. A module of the file hides a crate of its name.
+    pub(crate) fn crates(&self) -> BTreeSet<(usize, &str)> {
+        let modules = self.modules();
+        let is_hidden = |token: &Token| modules.iter().any(|(_, module)| token.is(module));
+        let roots = self.roots().into_iter().filter(|(token, in_use)| *in_use || !is_hidden(token));
+        roots.map(|(token, _)| (token.line, token.text.as_str())).collect()
     }
 
     /// Returns every path within the crate, from `crate`, `self` or `super` on, except those in test modules.
@@ -235,6 +230,10 @@ fn flatten(text: &str, stream: TokenStream, places: &mut Vec<(Range<usize>, bool
 mod tests {
     use super::Source;
 
+    fn lines_with_sled(source: &Source) -> Vec<usize> {
+        source.crates().into_iter().filter(|(_, name)| *name == "sled").map(|(line, _)| line).collect()
+    }
+
     #[test]
     fn only_the_first_segment_of_a_path_names_a_crate() {
         let named = [
@@ -262,10 +261,10 @@ mod tests {
             "struct S { sled: Db }",
         ];
         for text in named {
-            assert_eq!(Source::read(text).unwrap().lines_naming("sled"), [1], "{text}");
+            assert_eq!(lines_with_sled(&Source::read(text).unwrap()), [1], "{text}");
         }
         for text in not_named {
-            assert_eq!(Source::read(text).unwrap().lines_naming("sled"), [0; 0], "{text}");
+            assert_eq!(lines_with_sled(&Source::read(text).unwrap()), [0; 0], "{text}");
         }
     }
 
@@ -274,7 +273,7 @@ mod tests {
         let source =
             Source::read("//! öne\nlet a = \"two\nthree\";\n/* four\nfive */ sled::open();\n// six TODO\n")
                 .unwrap();
-        assert_eq!(source.lines_naming("sled"), [5]);
+        assert_eq!(lines_with_sled(&source), [5]);
         assert_eq!(source.comments.iter().map(|(line, _)| *line).collect::<Vec<_>>(), [1, 4, 5, 6]);
     }
 }
