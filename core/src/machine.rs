@@ -263,7 +263,7 @@ impl ApplyContext<'_> {
     }
 
     /// Returns the quota rule for a table that namespaces share.
-    fn room(&self, size: impl FnOnce(&Capacities) -> usize) -> Room {
+    fn quota(&self, size: impl FnOnce(&Capacities) -> usize) -> Room {
         self.state.room(size(self.capacities()))
     }
 

@@ -26,7 +26,7 @@ use crate::recurrence::cron::timestamp_text;
 use crate::state::capacity::Capacities;
 use attempts::AttemptTracker;
 use calendars::CalendarTracker;
-use decide::Parts;
+use decide::PendingDecisions;
 use monotonic::MonotonicChecks;
 use on_demand::Backfills;
 use report::Findings;
@@ -46,10 +46,10 @@ pub struct Verifier {
     /// The log entry of the last row.
     entry: LogIndex,
     /// The rows of this log entry that fire or skip scheduled times of one schedule, and are not checked yet.
-    parts: Parts,
+    pending: PendingDecisions,
     /// Schedules that this log entry has resumed or whose watermark it has moved forward. The same entry must decide
     /// the scheduled times that this passes over, which is checked when the entry ends.
-    open: Vec<ScheduleUid>,
+    must_decide: Vec<ScheduleUid>,
     /// True if the start of the ledger was deleted and no whole checkpoint has been read yet. Until then, schedules
     /// can exist that no row has defined.
     is_midway: bool,
@@ -67,15 +67,15 @@ struct CheckerState {
     /// Checks that positions, times, epochs and fencing tokens never decrease.
     order: MonotonicChecks,
     /// The calendars and time zone versions, on which the scheduled times depend.
-    rules: CalendarTracker,
+    calendars: CalendarTracker,
     /// The unfinished firings and their attempts.
-    work: AttemptTracker,
+    attempts: AttemptTracker,
 }
 
 impl CheckerState {
     fn context(&mut self, at: Timestamp, position: Option<RowPosition>) -> CheckContext<'_> {
-        let Self { scope, findings, order, rules, work } = self;
-        CheckContext { scope, findings, order, rules, work, at, position }
+        let Self { scope, findings, order, calendars, attempts } = self;
+        CheckContext { scope, findings, order, calendars, attempts, at, position }
     }
 }
 
@@ -92,12 +92,12 @@ impl Verifier {
                 scope,
                 findings: Findings::default(),
                 order,
-                rules: CalendarTracker::default(),
-                work: AttemptTracker::default(),
+                calendars: CalendarTracker::default(),
+                attempts: AttemptTracker::default(),
             },
             entry: LogIndex(0),
-            parts: Parts::default(),
-            open: Vec::new(),
+            pending: PendingDecisions::default(),
+            must_decide: Vec::new(),
             is_midway: false,
             first_row_at: None,
             first_index: LogIndex(0),
@@ -111,7 +111,7 @@ impl Verifier {
         // A placeholder that `push` lowers to the time of the first row.
         self.first_row_at = Some(Timestamp::NEVER);
         // The deleted rows may have recorded a restore, after which a firing can end as `unknown` without an attempt.
-        self.checker.work.is_restored = true;
+        self.checker.attempts.may_be_restored = true;
     }
 
     /// Adds the next row, in log order. The decisions of a log entry are checked when the next one starts.
@@ -144,10 +144,10 @@ impl Verifier {
         for tracker in schedules.values_mut().filter(|tracker| tracker.state == TrackedState::Active) {
             tracker.close(horizon, end, &mut checker.context(end, None));
         }
-        checker.findings.counts.undelivered = checker.work.undelivered();
+        checker.findings.counts.undelivered = checker.attempts.undelivered();
         let end = checker.scope.until.map_or(end, |until| until.min(end));
         let overdue_at = checker.order.overdue_at(end);
-        checker.findings.close(end, overdue_at, checker.rules.zones_differ())
+        checker.findings.close(end, overdue_at, checker.calendars.zones_differ())
     }
 }
 
@@ -210,8 +210,8 @@ struct CheckContext<'a> {
     scope: &'a Scope,
     findings: &'a mut Findings,
     order: &'a mut MonotonicChecks,
-    rules: &'a mut CalendarTracker,
-    work: &'a AttemptTracker,
+    calendars: &'a mut CalendarTracker,
+    attempts: &'a AttemptTracker,
     /// The log's time at the row.
     at: Timestamp,
     /// The current row; `None` at the end of the ledger.

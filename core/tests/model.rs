@@ -30,7 +30,7 @@ fn elections_restarts_and_clock_steps_do_not_change_decisions() {
     let mut row_counts: BTreeMap<&str, usize> = BTreeMap::new();
     for seed in seeds() {
         println!("seed {seed}");
-        let history = history(&mut Dice::of(seed));
+        let history = history(&mut Dice::new(seed));
         let calm = World::calm(seed).decisions_after(&history);
         let mut world = World::rough(seed);
         let rough = world.decisions_after(&history);
@@ -56,8 +56,8 @@ fn replicas_of_one_log_have_the_same_state() {
     for seed in seeds() {
         println!("seed {seed}");
         let mut world = World::rough(seed);
-        world.run(&history(&mut Dice::of(seed)));
-        let mut dice = Dice::of(seed ^ 0xcafe);
+        world.run(&history(&mut Dice::new(seed)));
+        let mut dice = Dice::new(seed ^ 0xcafe);
         let mut replica = Machine::at_version(FormatVersion::NEWEST);
         let mut rows = Vec::new();
         for (index, command) in &world.log {

@@ -42,7 +42,7 @@ struct Backlog {
 
 impl Backlog {
     /// Creates one schedule per target and key, each with ten waiting firings.
-    fn of(targets: impl Iterator<Item = (Target, Option<Arc<str>>)>) -> Self {
+    fn new(targets: impl Iterator<Item = (Target, Option<Arc<str>>)>) -> Self {
         let mut backlog = Self { machine: Machine::default(), now: Timestamp::from_millis(0) };
         let mut planner = Planner::new(PlannerOptions { max_catch_up: 100_000, ..PlannerOptions::default() });
         backlog.commit(Operation::LeaderEpoch(LeaderEpoch {
@@ -53,11 +53,11 @@ impl Backlog {
             leaderless_since: None,
         }));
         let policy = Arc::new(Policy { catch_up: CatchUp::UNLIMITED, ..Policy::default() });
-        for (place, (target, concurrency_key)) in targets.enumerate() {
+        for (index, (target, concurrency_key)) in targets.enumerate() {
             let every = Spec::Every { every: Span::from_secs(1), anchor: Timestamp::EPOCH };
             let policy = policy.clone();
             let definition = Definition { policy, concurrency_key, ..Definition::new(vec![every], target) };
-            let name = ScheduleName::parse(&format!("s{place}")).unwrap();
+            let name = ScheduleName::parse(&format!("s{index}")).unwrap();
             let request = RequestMeta { origin: None, by: "ann".into(), key: None };
             let write_target = WriteTarget { name, condition: Precondition::None, request };
             let body =
@@ -170,18 +170,18 @@ fn check_cost(label: &str, (first, last): (f64, f64)) {
 fn a_lease_costs_the_same_however_long_its_queue_is() {
     let target = |priority| Target::Queue(Arc::new(QueueTarget::new("q", priority)));
     let plain = (0..SCHEDULES).map(|_| (target(0), None));
-    check_cost("one queue", Backlog::of(plain).drain("q"));
-    let spread = (0..SCHEDULES).map(|place| (target((place % 7) as i8), None));
-    check_cost("seven priorities", Backlog::of(spread).drain("q"));
-    let keyed = (0..SCHEDULES).map(|place| (target(0), Some(format!("key-{}", place % 1_000).into())));
-    check_cost("a thousand keys", Backlog::of(keyed).drain("q"));
+    check_cost("one queue", Backlog::new(plain).drain("q"));
+    let spread = (0..SCHEDULES).map(|index| (target((index % 7) as i8), None));
+    check_cost("seven priorities", Backlog::new(spread).drain("q"));
+    let keyed = (0..SCHEDULES).map(|index| (target(0), Some(format!("key-{}", index % 1_000).into())));
+    check_cost("a thousand keys", Backlog::new(keyed).drain("q"));
 }
 
 #[test]
 fn a_send_costs_the_same_to_one_host_and_to_ten_thousand() {
     let target = |host: usize| Target::Webhook(Box::new(Webhook::new(&format!("http://host-{host}/hook"))));
     let one = (0..SCHEDULES).map(|_| (target(0), None));
-    check_cost("one host", Backlog::of(one).send());
+    check_cost("one host", Backlog::new(one).send());
     let many = (0..SCHEDULES).map(|host| (target(host), None));
-    check_cost("a host a schedule", Backlog::of(many).send());
+    check_cost("a host a schedule", Backlog::new(many).send());
 }

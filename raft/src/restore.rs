@@ -221,7 +221,7 @@ pub fn staged(data: &Path) -> Option<PathBuf> {
         .find(|file| file.is_file())
 }
 
-/// A backup that is being copied to the place where the next start finds it. If it is dropped before
+/// A backup that is being copied to the path where the next start finds it. If it is dropped before
 /// [`StagedBackup::finish`], nothing is left of it.
 #[derive(Debug)]
 pub struct StagedBackup {

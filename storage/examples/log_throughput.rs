@@ -70,7 +70,7 @@ fn append_one(log: &Log, next: &Mutex<u64>) {
         let entry = (*next, Bytes::from(vec![7; ENTRY_BYTES]));
         *next += 1;
         log.append(vec![entry], Box::new(move |result| tell.send(result).expect("it is waited for")))
-            .expect("there are fewer appenders than places");
+            .expect("there are fewer appenders than slots in the queue");
     }
     told.recv().expect("every append is answered").expect("the disk works");
 }

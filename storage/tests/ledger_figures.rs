@@ -108,9 +108,11 @@ fn appending_reading_and_indexing_are_measured() {
     assert_eq!(archive.head(), head);
     rate("rows of an archive checked", rows, start);
     let start = Instant::now();
-    let placed = reader.read_with_locations(None, 10_000, usize::MAX).unwrap();
-    placed.iter().for_each(|(row, place)| assert!(reader.get(row.position, *place).unwrap().is_some()));
-    rate("rows got by place, after a page of them", placed.len() as u64, start);
+    let located = reader.read_with_locations(None, 10_000, usize::MAX).unwrap();
+    located
+        .iter()
+        .for_each(|(row, location)| assert!(reader.get(row.position, *location).unwrap().is_some()));
+    rate("rows got by location, after a page of them", located.len() as u64, start);
 
     drop(ledger);
     remove_indexes(&path);

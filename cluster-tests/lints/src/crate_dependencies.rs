@@ -200,13 +200,13 @@ struct Dependency {
 /// dependency on `x`.
 fn dependencies(manifest: &Table) -> Vec<Dependency> {
     let by_target = manifest.get("target").and_then(Value::as_table).into_iter().flat_map(Table::values);
-    let places = std::iter::once(manifest).chain(by_target.filter_map(Value::as_table));
+    let tables = std::iter::once(manifest).chain(by_target.filter_map(Value::as_table));
     let mut found = Vec::new();
-    for place in places {
+    for table in tables {
         for (kind, in_tests) in
             [("dependencies", false), ("dev-dependencies", true), ("build-dependencies", false)]
         {
-            let listed = place.get(kind).and_then(Value::as_table).into_iter().flatten();
+            let listed = table.get(kind).and_then(Value::as_table).into_iter().flatten();
             found.extend(listed.map(|(key, value)| Dependency {
                 name: value.get("package").and_then(Value::as_str).unwrap_or(key).to_owned(),
                 in_tests,

@@ -12,7 +12,7 @@ struct CrateUsage {
     inside: &'static [&'static str],
 }
 
-const FENCES: &[CrateUsage] = &[
+const RESTRICTED_CRATES: &[CrateUsage] = &[
     CrateUsage { krate: "croner", inside: &["core/src/recurrence/cron", "core/tests/scheduled_times/cron_"] },
     CrateUsage {
         krate: "jiff",
@@ -132,13 +132,13 @@ pub(crate) fn findings(tree: &Tree) -> Vec<String> {
     for file in &tree.rust {
         let source = file.source();
         for (line, name) in source.crates() {
-            let fence = FENCES.iter().find(|fence| fence.krate == name);
-            if let Some(fence) = fence.filter(|fence| !stands_in(&file.path, fence.inside)) {
-                let allowed = fence.inside.join(", ");
+            let usage = RESTRICTED_CRATES.iter().find(|usage| usage.krate == name);
+            if let Some(usage) = usage.filter(|usage| !has_any_prefix(&file.path, usage.inside)) {
+                let allowed = usage.inside.join(", ");
                 findings.push(format!("{}:{line}: names {name}, which stops at {allowed}", file.path));
             }
         }
-        if !stands_in(&file.path, &CLOCK_READERS) && !file.path.contains("/tests") {
+        if !has_any_prefix(&file.path, &CLOCK_READERS) && !file.path.contains("/tests") {
             findings.extend(source.lines_with(&READS_THE_CLOCK).into_iter().map(|line| {
                 format!(
                     "{}:{line}: reads the wall clock, which only {} may",
@@ -151,6 +151,6 @@ pub(crate) fn findings(tree: &Tree) -> Vec<String> {
     findings
 }
 
-fn stands_in(path: &str, places: &[&str]) -> bool {
-    places.iter().any(|place| path.starts_with(place))
+fn has_any_prefix(path: &str, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| path.starts_with(prefix))
 }

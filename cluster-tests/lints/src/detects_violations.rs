@@ -66,9 +66,9 @@ fn forbidden_dependencies_are_found_in_every_section() {
         ("node", "[dev-dependencies]\ncampanile-cluster-tests.workspace = true\n"),
         ("utils", "[dependencies]\n"),
     ];
-    for (room, text) in injected {
-        let findings = crate_dependencies::findings(&tree(&[(&format!("{room}/Cargo.toml"), text)]));
-        assert_eq!(findings.len(), 1, "{room}: {text}{findings:?}");
+    for (folder, text) in injected {
+        let findings = crate_dependencies::findings(&tree(&[(&format!("{folder}/Cargo.toml"), text)]));
+        assert_eq!(findings.len(), 1, "{folder}: {text}{findings:?}");
     }
 }
 

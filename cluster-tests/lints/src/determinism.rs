@@ -59,7 +59,7 @@ const FORBIDDEN: [(&str, &str); 12] = [
 /// Returns every line, except in tests, with a forbidden name, and every `select!` without a fixed order.
 pub(crate) fn findings(tree: &Tree) -> Vec<String> {
     let simulated = tree.rust.iter().filter(|file| {
-        FOLDERS.iter().any(|room| file.path.starts_with(room))
+        FOLDERS.iter().any(|folder| file.path.starts_with(folder))
             && !OUTSIDE.iter().any(|path| file.path.starts_with(path))
             && !file.path.contains("/tests")
             && !file.path.contains("/detects_violations")
@@ -73,15 +73,16 @@ fn check(path: &str, text: &str) -> Vec<String> {
     let mut findings = Vec::new();
     let lines: Vec<&str> = product.lines().collect();
     for (at, line) in lines.iter().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//")) {
-        let place = format!("{path}:{}", at + 1);
+        let location = format!("{path}:{}", at + 1);
         for (name, instead) in FORBIDDEN.iter().filter(|(name, _)| line.contains(name)) {
             // The simulation itself spawns tasks that belong to no process, for packets and clients.
             if !(is_world && (*name == "tokio::spawn(" || *name == "task::JoinSet")) {
-                findings.push(format!("{place}: {name} is not the same again from a seed: take {instead}"));
+                findings
+                    .push(format!("{location}: {name} is not the same again from a seed: take {instead}"));
             }
         }
         if line.contains("select! {") && lines.get(at + 1).is_some_and(|next| next.trim() != "biased;") {
-            findings.push(format!("{place}: select! chooses by chance: begin it with `biased;`"));
+            findings.push(format!("{location}: select! chooses by chance: begin it with `biased;`"));
         }
     }
     findings

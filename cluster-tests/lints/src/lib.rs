@@ -4,7 +4,7 @@
 //! The checks read `Cargo.toml` and `.rs` files as text, so the code need not compile, only close its brackets. Each check
 //! is tested on a small tree with one violation. Style is checked by rustfmt and clippy.
 //!
-//! Each violation is one line: the place, what is wrong, and what to do.
+//! Each violation is one line: the location, what is wrong, and what to do.
 
 #![cfg(test)]
 #![allow(clippy::unwrap_used)]

@@ -49,19 +49,19 @@ fn cycles(krate: &str, modules: &BTreeMap<Module, Vec<Module>>) -> Vec<String> {
     for (parent, uses) in &levels {
         let mut seen = BTreeSet::new();
         for start in uses.keys() {
-            let circle: Vec<&str> = reachable(start, uses)
+            let cycle: Vec<&str> = reachable(start, uses)
                 .into_iter()
                 .filter(|other| reachable(other, uses).contains(start))
                 .collect();
-            if circle.len() > LIMIT && seen.insert(circle.clone()) {
-                let place = if parent.is_empty() {
+            if cycle.len() > LIMIT && seen.insert(cycle.clone()) {
+                let location = if parent.is_empty() {
                     krate.to_owned()
                 } else {
                     format!("{krate} {}", parent.join("::"))
                 };
                 findings.push(format!(
-                    "{place}: the modules {} import each other in a circle; move what they share into a module below them",
-                    circle.join(", ")
+                    "{location}: the modules {} import each other in a cycle; move what they share into a module below them",
+                    cycle.join(", ")
                 ));
             }
         }

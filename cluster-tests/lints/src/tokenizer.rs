@@ -34,18 +34,18 @@ impl Token {
 impl Source {
     /// Fails if a bracket, a literal or a comment is not closed.
     pub(crate) fn read(text: &str) -> Result<Self, LexError> {
-        let mut places = Vec::new();
-        flatten(text, text.parse()?, &mut places);
+        let mut spans = Vec::new();
+        flatten(text, text.parse()?, &mut spans);
         // An empty literal at the end, for the comments after the last token.
-        places.push((text.len()..text.len(), true));
+        spans.push((text.len()..text.len(), true));
         let (mut comments, mut tokens, mut line, mut end) = (Vec::new(), Vec::new(), 1, 0);
-        for (place, is_literal) in places {
+        for (span, is_literal) in spans {
             // Between two tokens are only spaces and comments.
-            let between = (line..).zip(text[end..place.start].lines().map(str::trim));
+            let between = (line..).zip(text[end..span.start].lines().map(str::trim));
             comments.extend(between.filter(|(_, it)| !it.is_empty()).map(|(line, it)| (line, it.to_owned())));
-            line += text[end..place.end].matches('\n').count();
-            end = place.end;
-            tokens.extend((!is_literal).then(|| Token { text: text[place].to_owned(), line }));
+            line += text[end..span.end].matches('\n').count();
+            end = span.end;
+            tokens.extend((!is_literal).then(|| Token { text: text[span].to_owned(), line }));
         }
         Ok(Self { comments, tokens })
     }
@@ -100,7 +100,7 @@ impl Source {
         words.iter().zip(at..).all(|(word, at)| self.tokens.get(at).is_some_and(|token| token.is(word)))
     }
 
-    /// Returns the place after the item at `at`: after its `;`, or after the `}` of its body.
+    /// Returns the index after the item at `at`: after its `;`, or after the `}` of its body.
     fn end_of_item(&self, mut at: usize) -> usize {
         let mut depth = 0usize;
         while let Some(token) = self.tokens.get(at) {
@@ -116,7 +116,7 @@ impl Source {
         at
     }
 
-    /// Reads the path at `at`, or all paths of a `{list}` at its end. Returns the place after it.
+    /// Reads the path at `at`, or all paths of a `{list}` at its end. Returns the index after it.
     fn paths_from(&self, mut at: usize, parent: &[String], paths: &mut Vec<Vec<String>>) -> usize {
         let mut path = parent.to_vec();
         loop {
@@ -209,19 +209,19 @@ impl Source {
     }
 }
 
-/// Adds the place of each token in `text`, and whether it is a literal. Leaves out doc comments.
-fn flatten(text: &str, stream: TokenStream, places: &mut Vec<(Range<usize>, bool)>) {
+/// Adds the span of each token in `text`, and whether it is a literal. Leaves out doc comments.
+fn flatten(text: &str, stream: TokenStream, spans: &mut Vec<(Range<usize>, bool)>) {
     for tree in stream {
-        let place = tree.span().byte_range();
+        let span = tree.span().byte_range();
         match tree {
             // The lexer returns a doc comment as the tokens of an attribute.
-            _ if text[place.clone()].starts_with("//") || text[place.clone()].starts_with("/*") => {}
+            _ if text[span.clone()].starts_with("//") || text[span.clone()].starts_with("/*") => {}
             TokenTree::Group(group) => {
-                places.push((place.start..place.start + 1, false));
-                flatten(text, group.stream(), places);
-                places.push((place.end - 1..place.end, false));
+                spans.push((span.start..span.start + 1, false));
+                flatten(text, group.stream(), spans);
+                spans.push((span.end - 1..span.end, false));
             }
-            _ => places.push((place, matches!(tree, TokenTree::Literal(_)))),
+            _ => spans.push((span, matches!(tree, TokenTree::Literal(_)))),
         }
     }
 }

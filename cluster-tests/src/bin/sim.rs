@@ -131,17 +131,17 @@ fn run_soak() -> ExitCode {
 fn shrink_and_print(finished: &SeedResult, runs: usize) {
     let Some((name, _)) = finished.report.found.details.first() else { return };
     let seed = finished.config.seed;
-    let cut = shrink(&finished.config, name, runs, run_catching_panics);
-    println!("\nseed {seed}: {name}: cut down in {} runs to {} min and", cut.runs, cut.config.minutes);
-    print!("{}", cut.config.faults());
-    for (name, what) in &cut.report.found.details {
+    let shrunk = shrink(&finished.config, name, runs, run_catching_panics);
+    println!("\nseed {seed}: {name}: cut down in {} runs to {} min and", shrunk.runs, shrunk.config.minutes);
+    print!("{}", shrunk.config.faults());
+    for (name, what) in &shrunk.report.found.details {
         println!("  {name}: {what}");
     }
     println!("the last events before it:");
-    cut.report.before.iter().for_each(|line| println!("  {line}"));
+    shrunk.report.before.iter().for_each(|line| println!("  {line}"));
     println!("all of it: make sim SEED={seed} MINUTES={} TRACE=1", finished.config.minutes);
     println!(
         "this: the same with MINUTES={} and the lines of faults as FAULT_SCHEDULE\n",
-        cut.config.minutes
+        shrunk.config.minutes
     );
 }

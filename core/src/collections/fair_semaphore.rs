@@ -102,10 +102,10 @@ mod tests {
     use super::*;
 
     fn take_all(permits: &mut FairSemaphore, namespace: &str) -> usize {
-        let room = permits.available(namespace);
-        (0..room).for_each(|_| permits.acquire(&namespace.into()));
+        let available = permits.available(namespace);
+        (0..available).for_each(|_| permits.acquire(&namespace.into()));
         assert_eq!(permits.available(namespace), 0);
-        room
+        available
     }
 
     #[test]

@@ -81,11 +81,11 @@ pub(crate) struct Named<T> {
 
 impl<T> Named<T> {
     /// Checks that the tenant of a new name is within its quota.
-    pub(crate) fn check_capacity(&self, name: &str, room: Room, what: &str) -> Result<(), Box<str>> {
+    pub(crate) fn check_capacity(&self, name: &str, quota: Room, what: &str) -> Result<(), Box<str>> {
         let tenant = tenant_of(name);
-        match self.shares.admits(tenant, room) {
+        match self.shares.admits(tenant, quota) {
             true => Ok(()),
-            false => Err(room.refusal(tenant, self.shares.held_by(tenant), what)),
+            false => Err(quota.refusal(tenant, self.shares.held_by(tenant), what)),
         }
     }
 
@@ -153,8 +153,8 @@ impl<K: Ord + Clone> Shares<K> {
     }
 
     /// Returns true if a tenant can add an entry.
-    pub(crate) fn admits(&self, tenant: &str, room: Room) -> bool {
-        room.admits(tenant, self.held_by(tenant), self.len)
+    pub(crate) fn admits(&self, tenant: &str, quota: Room) -> bool {
+        quota.admits(tenant, self.held_by(tenant), self.len)
     }
 
     /// Returns the tenant with the most entries, and their number.
@@ -238,12 +238,12 @@ impl<T: Keyed + Clone> Recent<T> {
         Some(&self.entries[&self.number_of(key)?].0)
     }
 
-    pub(crate) fn insert(&mut self, entry: T, tenant: &str, room: Room) {
-        if let Some(oldest) = self.shares.next_to_evict().copied().filter(|_| self.len() >= room.size) {
+    pub(crate) fn insert(&mut self, entry: T, tenant: &str, quota: Room) {
+        if let Some(oldest) = self.shares.next_to_evict().copied().filter(|_| self.len() >= quota.size) {
             self.take(oldest);
-            self.dropped += u64::from(room.has_shares);
+            self.dropped += u64::from(quota.has_shares);
         }
-        self.push(entry, Since(if room.has_shares { tenant.into() } else { SmolStr::default() }));
+        self.push(entry, Since(if quota.has_shares { tenant.into() } else { SmolStr::default() }));
     }
 
     pub(crate) fn remove(&mut self, key: T::Key) -> Option<T> {
@@ -288,23 +288,23 @@ mod tests {
     use super::*;
 
     /// Lets each tenant fill its quota, one after the other.
-    fn greedy(holders: &[&str], room: Room) -> Vec<usize> {
+    fn greedy(holders: &[&str], quota: Room) -> Vec<usize> {
         let mut shares = Shares::default();
         for tenant in holders {
-            while shares.admits(tenant, room) {
+            while shares.admits(tenant, quota) {
                 shares.insert(tenant, shares.len());
             }
         }
-        assert!(shares.len() <= room.most());
+        assert!(shares.len() <= quota.most());
         holders.iter().map(|tenant| shares.held_by(tenant)).collect()
     }
 
     #[test]
     fn a_holder_alone_gets_the_whole_size_and_leaves_room_to_others() {
-        let room = Room { size: 100, has_shares: true };
-        assert_eq!(greedy(&[ADMIN], room), [100]);
-        assert_eq!(greedy(&["a", "b", "c"], room), [100, 50, 25]);
-        assert_eq!(greedy(&["a", "b", ADMIN], Room { has_shares: false, ..room }), [100, 0, 0]);
+        let quota = Room { size: 100, has_shares: true };
+        assert_eq!(greedy(&[ADMIN], quota), [100]);
+        assert_eq!(greedy(&["a", "b", "c"], quota), [100, 50, 25]);
+        assert_eq!(greedy(&["a", "b", ADMIN], Room { has_shares: false, ..quota }), [100, 0, 0]);
     }
 
     #[test]

@@ -121,9 +121,9 @@ fn check_limit(cx: &ApplyContext<'_>, uid: ScheduleUid) -> Result<(), Rejection>
         ));
     }
     let namespace_of = |uid| cx.state.schedule(uid).map_or(ADMIN, |schedule| schedule.name.namespace());
-    let (room, namespace) = (cx.room(|sizes| sizes.running_backfills), namespace_of(uid));
-    let held = running().filter(|other| !room.has_shares || namespace_of(other.uid) == namespace).count();
-    if !room.admits(namespace, held, running().count()) {
+    let (quota, namespace) = (cx.quota(|sizes| sizes.running_backfills), namespace_of(uid));
+    let held = running().filter(|other| !quota.has_shares || namespace_of(other.uid) == namespace).count();
+    if !quota.admits(namespace, held, running().count()) {
         return Err(Rejection::Limit(
             format!("{held} backfills run: wait until one has ended, or cancel one").into(),
         ));

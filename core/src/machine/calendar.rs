@@ -78,8 +78,8 @@ pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutCalendar) -> Result<Re
         }
         Some(_) => Change::Changed,
         None => {
-            let room = cx.room(|sizes| sizes.calendars);
-            cx.state.calendars.check_capacity(&command.name, room, "calendars").map_err(Rejection::Limit)?;
+            let quota = cx.quota(|sizes| sizes.calendars);
+            cx.state.calendars.check_capacity(&command.name, quota, "calendars").map_err(Rejection::Limit)?;
             Change::Created
         }
     };

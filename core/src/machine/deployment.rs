@@ -45,11 +45,11 @@ pub(super) fn claim(cx: &mut ApplyContext<'_>, command: &ClaimDeployment) -> Rep
     let (deployment, runs, now) = (&command.deployment, !command.has_stopped.0, cx.commit.at);
     let is_current = runs && (command.force || !cx.state.is_superseded(deployment, now));
     if is_current {
-        let (room, kept) = (cx.room(|sizes| sizes.applications), cx.capacities().deployments);
+        let (quota, kept) = (cx.quota(|sizes| sizes.applications), cx.capacities().deployments);
         if cx.since(6) {
             cx.state.deployments.begin_processes(&deployment.application);
         }
-        cx.state.deployments.claim(deployment, now, room, kept);
+        cx.state.deployments.claim(deployment, now, quota, kept);
     }
     if cx.since(6) {
         let led_since = cx.state.current_leader.since;

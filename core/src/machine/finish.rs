@@ -145,8 +145,8 @@ fn record_end(
             timer: firing.timer.clone(),
             chain_at: Since(firing.chain_at().filter(|_| cx.since(6))),
         };
-        let room = cx.room(|sizes| sizes.dead_letters);
-        cx.state.dead_letters.enter(Arc::new(letter), room);
+        let quota = cx.quota(|sizes| sizes.dead_letters);
+        cx.state.dead_letters.enter(Arc::new(letter), quota);
     }
     // A notification has no follow-ups.
     if !firing.is_notification() {

@@ -92,19 +92,19 @@ fn check(cx: &ApplyContext<'_>, new: &Maintenance) -> Result<(), Rejection> {
     }
     let is_other = |window: &&Arc<Maintenance>| (window.kind, &window.name) != (new.kind, &new.name);
     let open = || cx.state.windows.iter().filter(is_other).filter(|window| window.until > cx.commit.at);
-    let (room, tenant) = (cx.room(|sizes| sizes.windows), tenant_of(&new.name));
-    let own = || open().filter(|other| !room.has_shares || tenant_of(&other.name) == tenant);
+    let (quota, tenant) = (cx.quota(|sizes| sizes.windows), tenant_of(&new.name));
+    let own = || open().filter(|other| !quota.has_shares || tenant_of(&other.name) == tenant);
     let (namespace, max) = (new.selector.namespace.as_ref(), cx.capacities().windows_per_namespace);
     let of_namespace =
         own().filter(|other| namespace.is_some() && other.selector.namespace.as_ref() == namespace);
     let why = if of_namespace.count() >= max {
         format!("the namespace has {max} freezes and silences; delete one").into()
-    } else if room.admits(tenant, own().count(), open().count()) {
+    } else if quota.admits(tenant, own().count(), open().count()) {
         return Ok(());
-    } else if room.has_shares {
-        room.refusal(tenant, own().count(), "freezes and silences")
+    } else if quota.has_shares {
+        quota.refusal(tenant, own().count(), "freezes and silences")
     } else {
-        format!("the cluster has {} freezes and silences; delete one", room.size).into()
+        format!("the cluster has {} freezes and silences; delete one", quota.size).into()
     };
     Err(Rejection::Limit(why))
 }

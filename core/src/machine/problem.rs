@@ -126,13 +126,13 @@ pub(super) fn add(cx: &mut ApplyContext<'_>, notice: Notice) {
         own => own.is_none_or(|own| own.includes(notice.kind)),
     };
     if is_wanted {
-        let room = cx.room(|sizes| sizes.notices);
-        cx.state.notices.add(notice, room);
+        let quota = cx.quota(|sizes| sizes.notices);
+        cx.state.notices.add(notice, quota);
     }
 }
 
 fn can_store(cx: &ApplyContext<'_>, notice: &Notice) -> bool {
-    cx.state.notices.can_store(notice, cx.room(|sizes| sizes.notices))
+    cx.state.notices.can_store(notice, cx.quota(|sizes| sizes.notices))
 }
 
 /// Reports that a schedule is unhealthy, unless its problem already has this event. Failures are counted in any case.

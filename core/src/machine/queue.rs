@@ -171,8 +171,8 @@ fn change_queue(
     let mut queue = match cx.state.queue(name) {
         Some(known) => Queue::clone(known),
         None => {
-            let room = cx.room(|sizes| sizes.queues);
-            cx.state.queues.check_capacity(name, room, "queues with settings").map_err(Rejection::Limit)?;
+            let quota = cx.quota(|sizes| sizes.queues);
+            cx.state.queues.check_capacity(name, quota, "queues with settings").map_err(Rejection::Limit)?;
             Queue {
                 settings: QueueSettings::default(),
                 paused: None,
@@ -207,8 +207,8 @@ pub(super) fn put_secret(cx: &mut ApplyContext<'_>, command: &PutSecret) -> Resu
             (Change::Changed, Some(previous).filter(|(_, until)| *until > commit.at), known.created_at)
         }
         None => {
-            let room = cx.room(|sizes| sizes.secrets);
-            cx.state.secrets.check_capacity(&command.name, room, "secrets").map_err(Rejection::Limit)?;
+            let quota = cx.quota(|sizes| sizes.secrets);
+            cx.state.secrets.check_capacity(&command.name, quota, "secrets").map_err(Rejection::Limit)?;
             (Change::Created, None, commit.at)
         }
     };

@@ -162,14 +162,14 @@ fn by_presence(cx: &ApplyContext<'_>, schedule: &Schedule) -> (Vec<Arc<str>>, Ve
 }
 
 pub(super) fn update_roster(cx: &mut ApplyContext<'_>, command: &UpdateRoster) -> Reply {
-    let (now, room) = (cx.commit.at, cx.room(|sizes| sizes.permanent_workers));
+    let (now, quota) = (cx.commit.at, cx.quota(|sizes| sizes.permanent_workers));
     for (key, profile) in &command.present {
         let known = cx.state.roster.workers().get(key).cloned();
         let since = known.as_ref().filter(|known| !known.is_away).map_or(now, |known| known.since);
         cx.state.roster.put(
             key.clone(),
             PermanentWorker { profile: profile.clone(), is_away: false, since },
-            room,
+            quota,
         );
         if let Some(known) = known.filter(|known| known.is_away) {
             notify(cx, key, &known.profile, NoticeKind::Served(Needs));
@@ -182,7 +182,7 @@ pub(super) fn update_roster(cx: &mut ApplyContext<'_>, command: &UpdateRoster) -
         cx.state.roster.put(
             key.clone(),
             PermanentWorker { profile: known.profile.clone(), is_away: true, since: now },
-            room,
+            quota,
         );
         notify(cx, key, &known.profile, NoticeKind::WorkerAway(Needs));
     }

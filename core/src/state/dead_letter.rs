@@ -93,17 +93,17 @@ impl DeadLetters {
     }
 
     /// Adds a dead letter. A full list drops one.
-    pub(crate) fn enter(&mut self, letter: Arc<DeadLetterRecord>, room: Room) {
+    pub(crate) fn enter(&mut self, letter: Arc<DeadLetterRecord>, quota: Room) {
         self.remove(letter.firing);
         self.by_end.insert((letter.ended_at, letter.firing));
         self.shares.insert(letter.schedule.namespace(), (letter.ended_at, letter.firing));
         self.by_firing.insert(letter.firing, letter);
-        if self.by_firing.len() > room.size {
-            let oldest = if room.has_shares { self.shares.next_to_evict() } else { self.by_end.get_min() };
+        if self.by_firing.len() > quota.size {
+            let oldest = if quota.has_shares { self.shares.next_to_evict() } else { self.by_end.get_min() };
             if let Some((_, firing)) = oldest.copied() {
                 self.remove(firing);
             }
-            self.dropped += u64::from(room.has_shares);
+            self.dropped += u64::from(quota.has_shares);
         }
     }
 
@@ -156,7 +156,7 @@ fn id_range(uid: ScheduleUid) -> RangeInclusive<FiringId> {
 mod tests {
     use super::*;
 
-    const ROOM: Room = Room { size: MAX_DEAD_LETTERS, has_shares: true };
+    const QUOTA: Room = Room { size: MAX_DEAD_LETTERS, has_shares: true };
 
     fn letter(uid: u64, scheduled_at: i64, ended_at: i64) -> Arc<DeadLetterRecord> {
         Arc::new(DeadLetterRecord {
@@ -189,7 +189,7 @@ mod tests {
         // The firings that ended last have the earliest scheduled times.
         let all = MAX_DEAD_LETTERS as i64 + 5;
         for n in 0..all {
-            letters.enter(letter(7, all - n, n), ROOM);
+            letters.enter(letter(7, all - n, n), QUOTA);
         }
         assert_eq!(letters.len(), MAX_DEAD_LETTERS);
         let oldest = letters.iter().map(|letter| letter.ended_at.as_millis()).min();
@@ -203,9 +203,9 @@ mod tests {
     fn dead_letters_are_unique_and_removed_by_scheduled_time_or_schedule() {
         let mut letters = DeadLetters::default();
         for (uid, scheduled_at) in [(1, 10), (1, 20), (2, 10), (u64::MAX, 10)] {
-            letters.enter(letter(uid, scheduled_at, 50), ROOM);
+            letters.enter(letter(uid, scheduled_at, 50), QUOTA);
         }
-        letters.enter(letter(1, 20, 60), ROOM);
+        letters.enter(letter(1, 20, 60), QUOTA);
         assert_eq!((letters.len(), ends(&letters, None, 9)), (4, vec![60, 50, 50, 50]));
         letters.remove_runs(letter(1, 20, 0).firing, None);
         letters.remove_schedule(ScheduleUid(u64::MAX));

@@ -79,20 +79,20 @@ impl Deployments {
         &mut self,
         DeploymentId { application, id }: &DeploymentId,
         now: Timestamp,
-        room: Room,
+        quota: Room,
         kept: usize,
     ) {
         let mut claims: Vec<_> =
             self.claims_of(application).iter().filter(|(other, _)| other != id).cloned().collect();
         claims.push((id.clone(), now));
         self.set(application, Some(claims[claims.len().saturating_sub(kept)..].into()));
-        if self.applications.len() > room.size {
-            let oldest = if room.has_shares { self.shares.next_to_evict() } else { self.shares.lowest() };
+        if self.applications.len() > quota.size {
+            let oldest = if quota.has_shares { self.shares.next_to_evict() } else { self.shares.lowest() };
             if let Some((_, name)) = oldest.cloned() {
                 self.set(&name, None);
                 self.processes.remove(&name);
             }
-            self.dropped += u64::from(room.has_shares);
+            self.dropped += u64::from(quota.has_shares);
         }
     }
 

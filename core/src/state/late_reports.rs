@@ -92,15 +92,15 @@ impl MachineState {
     }
 
     pub(crate) fn add_unreported(&mut self, firing: FiringId, attempt: AttemptNumber) {
-        let room = self.room(self.capacities.unreported);
+        let quota = self.room(self.capacities.unreported);
         let tenant = self.schedules.get(&firing.uid).map_or("", |schedule| schedule.name.namespace());
-        self.unreported.insert((firing, attempt), tenant, room);
+        self.unreported.insert((firing, attempt), tenant, quota);
     }
 
     pub(crate) fn add_lost(&mut self, lost: LostFiring) {
-        let room = self.room(self.capacities.lost);
+        let quota = self.room(self.capacities.lost);
         let tenant = self.schedules.get(&lost.id.uid).map_or("", |schedule| schedule.name.namespace());
-        self.lost.insert(lost, tenant, room);
+        self.lost.insert(lost, tenant, quota);
     }
 
     /// Returns true if only the cluster before a restore can have started this attempt, and this one can take it over.

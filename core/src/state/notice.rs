@@ -167,7 +167,7 @@ impl Notices {
     }
 
     /// Adds the events of `notice` to the notice of the same schedule and kind.
-    pub(crate) fn add(&mut self, notice: Notice, room: Room) {
+    pub(crate) fn add(&mut self, notice: Notice, quota: Room) {
         let key = (notice.uid, notice.kind);
         if let Some(known) = self.entries.get_mut(&key) {
             let known = Arc::make_mut(known);
@@ -185,7 +185,7 @@ impl Notices {
             let (in_a_row, is_silenced) =
                 (known.in_a_row.max(notice.in_a_row), known.is_silenced.min(notice.is_silenced));
             *known = Notice { since, first_at, count, workers, in_a_row, is_silenced, about, ..notice };
-        } else if self.can_store(&notice, room) {
+        } else if self.can_store(&notice, quota) {
             self.insert(Arc::new(notice));
         } else {
             self.dropped = self.dropped.saturating_add(notice.count);
@@ -193,9 +193,9 @@ impl Notices {
     }
 
     /// Returns true if [`Notices::add`] would keep the events of a notice.
-    pub(crate) fn can_store(&self, notice: &Notice, room: Room) -> bool {
+    pub(crate) fn can_store(&self, notice: &Notice, quota: Room) -> bool {
         notice.uid == Notice::CLUSTER
-            || self.shares.admits(notice.schedule.namespace(), room)
+            || self.shares.admits(notice.schedule.namespace(), quota)
             || self.entries.contains_key(&(notice.uid, notice.kind))
     }
 
@@ -260,7 +260,7 @@ impl MachineState {
 mod tests {
     use super::*;
 
-    const ROOM: Room = Room { size: MAX_NOTICES, has_shares: true };
+    const QUOTA: Room = Room { size: MAX_NOTICES, has_shares: true };
 
     fn notice(uid: u64, index: u64) -> Notice {
         let at = Timestamp::from_millis(index as i64);
@@ -284,9 +284,9 @@ mod tests {
     #[test]
     fn events_of_one_schedule_are_one_notice_that_is_removed_only_as_a_whole() {
         let mut notices = Notices::default();
-        notices.add(notice(1, 5), ROOM);
+        notices.add(notice(1, 5), QUOTA);
         let reported = notices.iter().next().expect("a notice").reported();
-        notices.add(notice(1, 9), ROOM);
+        notices.add(notice(1, 9), QUOTA);
         let all = notices.get(ScheduleUid(1), NoticeKind::Failed).expect("a notice").clone();
         assert_eq!(
             (all.since, all.count, all.first_at.as_millis(), all.last_at.as_millis()),
@@ -302,9 +302,9 @@ mod tests {
     fn events_above_the_limit_are_counted() {
         let mut notices = Notices::default();
         for uid in 1..=MAX_NOTICES as u64 + 3 {
-            notices.add(notice(uid, 1), ROOM);
+            notices.add(notice(uid, 1), QUOTA);
         }
-        notices.add(notice(1, 2), ROOM);
+        notices.add(notice(1, 2), QUOTA);
         assert_eq!((notices.len(), notices.dropped()), (MAX_NOTICES, 3));
     }
 }

@@ -141,13 +141,13 @@ impl Roster {
     }
 
     /// Returns true if a queue can get another permanent worker.
-    pub fn admits(&self, queue: &str, room: Room) -> bool {
-        self.shares.admits(tenant_of(queue), room)
+    pub fn admits(&self, queue: &str, quota: Room) -> bool {
+        self.shares.admits(tenant_of(queue), quota)
     }
 
     /// Adds or replaces a worker, unless its tenant is at its quota.
-    pub(crate) fn put(&mut self, key: WorkerKey, worker: PermanentWorker, room: Room) {
-        if self.admits(&key.0, room) || self.workers.contains_key(&key) {
+    pub(crate) fn put(&mut self, key: WorkerKey, worker: PermanentWorker, quota: Room) {
+        if self.admits(&key.0, quota) || self.workers.contains_key(&key) {
             self.shares.insert(tenant_of(&key.0), key.clone());
             match worker.is_away {
                 true => self.away.insert(key.clone()),

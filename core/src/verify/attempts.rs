@@ -18,7 +18,7 @@ pub(super) struct AttemptTracker {
     /// checked.
     ended_now: Vec<FiringId>,
     /// True if the cluster can have been restored. Then a firing can end as `unknown` without an attempt.
-    pub(super) is_restored: bool,
+    pub(super) may_be_restored: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -133,7 +133,7 @@ impl AttemptTracker {
             });
         };
         let is_unknown = matches!(outcome, AfterAttempt::End { state: FiringResult::Unknown, .. });
-        let is_of_gap = self.is_restored && is_unknown && report.is_none() && attempt == tracked.attempt;
+        let is_of_gap = self.may_be_restored && is_unknown && report.is_none() && attempt == tracked.attempt;
         let violation =
             tracked.attempt_ended(attempt, report, outcome).filter(|_| tracked.is_in_scope && !is_of_gap);
         tracked.is_running = false;

@@ -149,14 +149,14 @@ impl ScheduleTracker {
             return;
         }
         let uid = self.uid;
-        let work = cx.work;
+        let attempts = cx.attempts;
         let Some(series) = self.series(cx) else { return };
         let end_is_scheduled = part.to >= part.from && series.contains(part.to);
         let instants = count(series, part.from - MILLI, part.to);
         // Counts the scheduled times in the range that a user's firing replaces.
         let replaced = || {
             let between = steps(series, part.from, part.to).take(WALKED);
-            between.filter(|scheduled_at| work.is_tracked(uid, *scheduled_at)).count() as u64
+            between.filter(|scheduled_at| attempts.is_tracked(uid, *scheduled_at)).count() as u64
         };
         let agrees = end_is_scheduled
             && (part.count == instants || (part.count < instants && part.count + replaced() >= instants));
@@ -224,12 +224,12 @@ pub(super) struct DecisionRange {
 
 /// Decisions of one log entry that are not checked yet.
 #[derive(Debug, Default)]
-pub(super) struct Parts {
+pub(super) struct PendingDecisions {
     pub(super) uid: ScheduleUid,
     list: Vec<DecisionRange>,
 }
 
-impl Parts {
+impl PendingDecisions {
     pub(super) fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
@@ -246,7 +246,7 @@ impl Parts {
         self.uid == uid && self.list.last().is_some_and(is_it)
     }
 
-    /// Returns the decisions sorted by time. [`Parts::reuse`] returns the allocation.
+    /// Returns the decisions sorted by time. [`Self::reuse`] returns the allocation.
     pub(super) fn take(&mut self) -> Vec<DecisionRange> {
         let mut list = std::mem::take(&mut self.list);
         if list.len() > 1 {

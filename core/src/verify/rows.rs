@@ -33,13 +33,18 @@ impl Verifier {
             }
             Event::AttemptStarted { firing, lease } => {
                 let unknown = self.why_unknown(*firing);
-                let violation = self.checker.work.attempt_started(*firing, lease, row.at, unknown);
+                let violation = self.checker.attempts.attempt_started(*firing, lease, row.at, unknown);
                 self.report(position, *firing, violation);
             }
             Event::AttemptEnded { firing, attempt, report, outcome } => {
                 let unknown = self.why_unknown(*firing);
-                let violation =
-                    self.checker.work.attempt_ended(*firing, *attempt, report.as_ref(), *outcome, unknown);
+                let violation = self.checker.attempts.attempt_ended(
+                    *firing,
+                    *attempt,
+                    report.as_ref(),
+                    *outcome,
+                    unknown,
+                );
                 self.report(position, *firing, violation);
             }
             Event::Defined { .. } | Event::ScheduleCheckpoint { .. } => self.defined(position, row),
@@ -51,15 +56,15 @@ impl Verifier {
             | Event::WatermarkSet { uid, .. } => self.state_changed(position, row, *uid),
             Event::BackfillCreated { id, uid, plan, .. } => self.backfills.begin(*id, *uid, *plan),
             Event::BackfillEnded { .. } => self.backfill_ended(position, row),
-            Event::Restored { .. } => self.checker.work.is_restored = true,
+            Event::Restored { .. } => self.checker.attempts.may_be_restored = true,
             Event::CheckpointCompleted { from } => self.is_midway &= *from < self.first_index,
-            Event::CalendarPut { name, calendar, .. } => self.checker.rules.put(name, calendar, row.at),
-            Event::CalendarDeleted { name, .. } => self.checker.rules.remove(name),
+            Event::CalendarPut { name, calendar, .. } => self.checker.calendars.put(name, calendar, row.at),
+            Event::CalendarDeleted { name, .. } => self.checker.calendars.remove(name),
             Event::CalendarCheckpoint { name, calendar, before } => {
-                self.checker.rules.set_from_checkpoint(name, calendar, before);
+                self.checker.calendars.set_from_checkpoint(name, calendar, before);
             }
             Event::TzdbVersionSet { version: zones } | Event::CheckpointStarted { zones, .. } => {
-                self.checker.rules.compare(zones);
+                self.checker.calendars.compare(zones);
             }
             Event::Held { uid, until, .. } => {
                 self.check_ranges_of(*uid);
@@ -106,12 +111,12 @@ impl Verifier {
     pub(super) fn close_entry(&mut self) {
         self.check_ranges();
         let (at, position) = (self.checker.order.at, self.checker.order.position);
-        for uid in self.open.drain(..) {
+        for uid in self.must_decide.drain(..) {
             if let Some(tracker) = self.schedules.get_mut(&uid) {
                 tracker.settle_due(&mut self.checker.context(at, position));
             }
         }
-        self.checker.work.next_entry();
+        self.checker.attempts.next_entry();
     }
 
     fn fired(
@@ -126,7 +131,7 @@ impl Verifier {
         let is_in_scope = tracker
             .as_ref()
             .is_some_and(|tracker| tracker.is_in_scope && self.checker.scope.covers(firing.scheduled_at));
-        let was_live = self.checker.work.fired(firing, is_in_scope);
+        let was_live = self.checker.attempts.fired(firing, is_in_scope);
         if matches!(kind, FiringKind::Scheduled | FiringKind::CatchUp) {
             if firing.run.0 > 0 {
                 return self.fired_on_next_worker(position, firing, was_live);
@@ -150,7 +155,7 @@ impl Verifier {
         let is_in_scope = self.schedules.get(&firing.uid).is_some_and(|tracker| tracker.is_in_scope);
         let violation = if was_live {
             (ViolationKind::Doubled, "fired while it was unfinished".into())
-        } else if !self.parts.has_fired(firing.uid, firing.scheduled_at) {
+        } else if !self.pending.has_fired(firing.uid, firing.scheduled_at) {
             let what = format!("fired as run {}, but its first run was not decided with it", firing.run);
             (ViolationKind::Phantom, what)
         } else {
@@ -162,18 +167,18 @@ impl Verifier {
     /// Adds a decision. Decisions of one schedule are adjacent. They are checked when those of another
     /// schedule follow, or when the schedule changes.
     fn decided(&mut self, uid: ScheduleUid, part: DecisionRange) {
-        if self.parts.uid != uid {
+        if self.pending.uid != uid {
             self.check_ranges();
         }
-        self.parts.push(uid, part);
+        self.pending.push(uid, part);
     }
 
     fn check_ranges(&mut self) {
-        if self.parts.is_empty() {
+        if self.pending.is_empty() {
             return;
         }
-        let uid = self.parts.uid;
-        let parts = self.parts.take();
+        let uid = self.pending.uid;
+        let parts = self.pending.take();
         if let Some(tracker) = self.schedules.get_mut(&uid) {
             for part in &parts {
                 tracker.check(part, &mut self.checker.context(part.at, Some(part.position)));
@@ -181,12 +186,12 @@ impl Verifier {
         } else {
             parts.iter().for_each(|part| self.report_unknown(part.position, uid, Some(part.from)));
         }
-        self.parts.reuse(parts);
+        self.pending.reuse(parts);
     }
 
     /// Checks the pending decisions of a schedule before its state changes.
     fn check_ranges_of(&mut self, uid: ScheduleUid) {
-        if self.parts.uid == uid {
+        if self.pending.uid == uid {
             self.check_ranges();
         }
     }
@@ -237,7 +242,7 @@ impl Verifier {
             return self.report_unknown(position, uid, None);
         };
         if tracker.apply_state_change(&row.event, &mut self.checker.context(row.at, Some(position))) {
-            self.open.push(uid);
+            self.must_decide.push(uid);
         }
     }
 
@@ -254,7 +259,7 @@ impl Verifier {
 
     /// Returns the reason for which a firing is unknown. Not relevant if it is unfinished.
     fn why_unknown(&mut self, firing: FiringId) -> UnknownFiring {
-        if self.checker.work.contains(firing) {
+        if self.checker.attempts.contains(firing) {
             return UnknownFiring::NotRecorded;
         }
         let is_older = self.first_row_at.is_some_and(|first_row_at| firing.scheduled_at <= first_row_at);

@@ -137,15 +137,15 @@ impl ScheduleTracker {
         self.definition = version.definition.clone();
         self.uses_calendars =
             self.definition.exclude.iter().any(|exclusion| Exclusion::calendar(exclusion).is_some());
-        self.series = if self.is_in_scope { cx.rules.series(&self.definition) } else { None };
+        self.series = if self.is_in_scope { cx.calendars.series(&self.definition) } else { None };
         self.cursor = version.mark;
     }
 
     /// Returns the scheduled times with the current calendars.
     pub(super) fn series(&mut self, cx: &mut CheckContext<'_>) -> Option<&Occurrences> {
-        let is_old = |series: &Occurrences| self.uses_calendars && cx.rules.is_old(series);
+        let is_old = |series: &Occurrences| self.uses_calendars && cx.calendars.is_old(series);
         if self.is_in_scope && self.series.as_ref().is_none_or(is_old) {
-            self.series = cx.rules.series(&self.definition);
+            self.series = cx.calendars.series(&self.definition);
         }
         self.series.as_ref()
     }
@@ -210,10 +210,10 @@ impl ScheduleTracker {
         cx: &mut CheckContext<'_>,
     ) -> Option<(u64, Timestamp)> {
         let after = cx.scope.after.map_or(after, |edge| edge.max(after));
-        let after = cx.rules.forgotten(&self.definition).map_or(after, |last| last.max(after));
+        let after = cx.calendars.forgotten(&self.definition).map_or(after, |last| last.max(after));
         let until = cx.scope.until.map_or(until, |edge| edge.min(until));
         let uid = self.uid;
-        let work = cx.work;
+        let attempts = cx.attempts;
         let series = self.series(cx)?;
         if series.next(after).is_none_or(|first| first.at > until) {
             return None;
@@ -226,7 +226,7 @@ impl ScheduleTracker {
                 break;
             }
             // An unfinished firing that a user requested for this time counts as its decision.
-            if !work.is_tracked(uid, scheduled_at) {
+            if !attempts.is_tracked(uid, scheduled_at) {
                 count += 1;
                 first = first.or(Some(scheduled_at));
             }

@@ -98,7 +98,8 @@ impl Verifier {
             };
             // Unfinished firings from deleted rows are unknown, and can fill the schedule.
             let can_fire = !matches!(schedule.state, TrackedState::Paused | TrackedState::Unknown)
-                && self.checker.work.unfinished_of(*uid) < self.checker.scope.capacities.unfinished as usize
+                && self.checker.attempts.unfinished_of(*uid)
+                    < self.checker.scope.capacities.unfinished as usize
                 && (self.first_row_at.is_none() || uid.index() > self.first_index);
             let is_stuck = can_fire && timers.active_at <= horizon;
             let mut cx = self.checker.context(end, None);

@@ -65,7 +65,7 @@ impl Simulation {
     fn new(seed: u64) -> Self {
         let mut simulation = Self {
             seed,
-            dice: Dice::of(seed),
+            dice: Dice::new(seed),
             machine: Machine::default(),
             planner: Planner::new(PlannerOptions::default()),
             naive: Naive::default(),
@@ -80,16 +80,16 @@ impl Simulation {
             ledger: None,
             leaderless_since: None,
         }));
-        for place in 0..8 {
-            simulation.put(place);
+        for index in 0..8 {
+            simulation.put(index);
         }
         simulation.now = simulation.now.next_millis();
         simulation
     }
 
-    fn put(&mut self, place: usize) {
-        let name = ScheduleName::parse(&format!("s{place}")).unwrap();
-        let (queue, key) = (QUEUES[place % 2], KEYS[self.dice.below(4) as usize]);
+    fn put(&mut self, index: usize) {
+        let name = ScheduleName::parse(&format!("s{index}")).unwrap();
+        let (queue, key) = (QUEUES[index % 2], KEYS[self.dice.below(4) as usize]);
         let priority = self.dice.below(3) as i8 - 1;
         let target = Target::Queue(Arc::new(QueueTarget::new(queue, priority)));
         let every = Spec::Every { every: Span::from_secs(86_400 * 300), anchor: Timestamp::EPOCH };
@@ -138,8 +138,8 @@ impl Simulation {
     }
 
     fn fire(&mut self) {
-        let place = self.dice.below(8) as usize;
-        let (name, queue, priority, key) = self.schedules[place].clone();
+        let index = self.dice.below(8) as usize;
+        let (name, queue, priority, key) = self.schedules[index].clone();
         let planned = self.planner.trigger(&self.machine, self.now, write_target(&name), Default::default());
         let Some(body) = planned else { return };
         let Reply::Fired(DecidedFiring { id, .. }) = self.commit(body).0 else {

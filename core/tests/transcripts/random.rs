@@ -132,7 +132,7 @@ fn search(first: u64, count: u64, prepare: impl Fn() + Sync) -> Found {
 }
 
 fn run(seed: u64) -> Result<BTreeSet<Case>, Failure> {
-    let (mut generator, mut dice) = (Generator::new(seed), Dice::of(!seed));
+    let (mut generator, mut dice) = (Generator::new(seed), Dice::new(!seed));
     let (mut runner, mut lines) = (silent_runner(), Vec::new());
     let result = caught(|| {
         while lines.len() < LINES {

@@ -12,7 +12,7 @@ use campanile_core::verify::ViolationKind;
 use crate::verify::ledger::{Ledger, verify};
 use crate::verify::sample_ledger::{Story, every, from_specs, s, write_target};
 
-/// `a` succeeds at 10 s and `b` at 15 s. Then `report` starts. Returns the ledger, and the places of the two joins.
+/// `a` succeeds at 10 s and `b` at 15 s. Then `report` starts. Returns the ledger, and the indexes of the two joins.
 fn story() -> (Ledger, [usize; 2]) {
     let mut story = Story::begin_with(Machine::at_version(FormatVersion::NEWEST), every(10));
     let name = |name| ScheduleName::parse(name).unwrap();
@@ -33,7 +33,7 @@ fn story() -> (Ledger, [usize; 2]) {
     }
     [10, 11, 15, 16, 20, 21].into_iter().for_each(|at| story.tick_and_work(s(at)));
     let joins: Vec<usize> = (0..story.rows.len())
-        .filter(|place| matches!(story.rows[*place].1.event, Event::Joined { .. }))
+        .filter(|index| matches!(story.rows[*index].1.event, Event::Joined { .. }))
         .collect();
     (story.rows, joins.try_into().unwrap())
 }
@@ -54,8 +54,8 @@ fn a_second_start_an_early_one_and_a_missing_one_are_found() {
     *firing = None;
     assert_eq!(kinds(&never), [ViolationKind::Missing]);
     let mut early = valid;
-    for place in [first, last] {
-        let Event::Joined { missing, period, cause, firing, .. } = &mut early[place].1.event else {
+    for index in [first, last] {
+        let Event::Joined { missing, period, cause, firing, .. } = &mut early[index].1.event else {
             unreachable!()
         };
         firing.get_or_insert(*cause);

@@ -37,14 +37,14 @@ pub fn verify_in(scope: Scope, ledger: &[(LogIndex, EventRow)]) -> Report {
 }
 
 pub fn push_all(verifier: &mut Verifier, ledger: &[(LogIndex, EventRow)]) {
-    let mut place = RowPosition::default();
+    let mut position = RowPosition::default();
     for (index, row) in ledger {
-        place = if *index == place.index {
-            RowPosition { n: place.n + 1, ..place }
+        position = if *index == position.index {
+            RowPosition { n: position.n + 1, ..position }
         } else {
             RowPosition { index: *index, n: 0 }
         };
-        verifier.push(place, row);
+        verifier.push(position, row);
     }
 }
 

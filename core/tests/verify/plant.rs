@@ -164,34 +164,34 @@ pub fn is_epoch(event: &Event) -> bool {
 }
 
 /// Inserts a copy of a row `later` rows further down, with the time of its new neighbour.
-pub fn copy(ledger: &mut Ledger, place: usize, later: usize) {
-    let (index, at) = (ledger[place + later].0, ledger[place + later].1.at);
-    let row = EventRow { at, ..ledger[place].1.clone() };
-    ledger.insert(place + later + 1, (index, row));
+pub fn copy(ledger: &mut Ledger, row_index: usize, later: usize) {
+    let (index, at) = (ledger[row_index + later].0, ledger[row_index + later].1.at);
+    let row = EventRow { at, ..ledger[row_index].1.clone() };
+    ledger.insert(row_index + later + 1, (index, row));
 }
 
 pub fn swap(ledger: &mut Ledger, one: usize, other: usize) {
     ledger.swap(one, other);
 }
 
-pub fn at(ledger: &mut Ledger, place: usize, to: Timestamp) {
-    ledger[place].1.at = to;
+pub fn at(ledger: &mut Ledger, row_index: usize, to: Timestamp) {
+    ledger[row_index].1.at = to;
 }
 
-pub fn scheduled_at(ledger: &mut Ledger, place: usize, to: Timestamp) {
-    if let Event::Fired { firing, .. } = &mut ledger[place].1.event {
+pub fn scheduled_at(ledger: &mut Ledger, row_index: usize, to: Timestamp) {
+    if let Event::Fired { firing, .. } = &mut ledger[row_index].1.event {
         firing.scheduled_at = to;
     }
 }
 
-pub fn other_revision(ledger: &mut Ledger, place: usize) {
-    if let Event::Fired { revision, .. } = &mut ledger[place].1.event {
+pub fn other_revision(ledger: &mut Ledger, row_index: usize) {
+    if let Event::Fired { revision, .. } = &mut ledger[row_index].1.event {
         *revision = Revision(7);
     }
 }
 
-pub fn other_uid(ledger: &mut Ledger, place: usize) {
-    if let Event::Fired { firing, .. } = &mut ledger[place].1.event {
+pub fn other_uid(ledger: &mut Ledger, row_index: usize) {
+    if let Event::Fired { firing, .. } = &mut ledger[row_index].1.event {
         firing.uid = ScheduleUid(7_777);
     }
 }
@@ -202,19 +202,19 @@ pub fn skip_as_well(ledger: &mut Ledger) {
     if let Event::Skipped { reason, from, to, count, .. } = &mut skip {
         (*reason, *from, *to, *count) = (SkipReason::Overlap, s(20), s(20), 1);
     }
-    let place = fired(ledger, 20);
-    let (index, at) = (ledger[place].0, ledger[place].1.at);
-    ledger.insert(place + 1, (index, EventRow { at, event: skip }));
+    let row_index = fired(ledger, 20);
+    let (index, at) = (ledger[row_index].0, ledger[row_index].1.at);
+    ledger.insert(row_index + 1, (index, EventRow { at, event: skip }));
 }
 
 /// Moves the firing of 20 into the log entry of the pause, with 40 as its scheduled time.
 pub fn fire_in_pause(ledger: &mut Ledger) {
-    let place = find(ledger, is_paused);
+    let row_index = find(ledger, is_paused);
     let mut row = EventRow { at: s(45), ..ledger[fired(ledger, 20)].1.clone() };
     if let Event::Fired { firing, .. } = &mut row.event {
         firing.scheduled_at = s(40);
     }
-    ledger.insert(place + 1, (ledger[place].0, row));
+    ledger.insert(row_index + 1, (ledger[row_index].0, row));
 }
 
 pub fn remove_deletion(ledger: &mut Ledger) {
@@ -223,45 +223,45 @@ pub fn remove_deletion(ledger: &mut Ledger) {
     end.1.event = Event::QueueDeleted { name: "q".into(), by: "ann".into() };
 }
 
-pub fn count(ledger: &mut Ledger, place: usize, to: u64) {
-    if let Event::Skipped { count, .. } = &mut ledger[place].1.event {
+pub fn count(ledger: &mut Ledger, row_index: usize, to: u64) {
+    if let Event::Skipped { count, .. } = &mut ledger[row_index].1.event {
         *count = to;
     }
 }
 
-pub fn from(ledger: &mut Ledger, place: usize, begin: Timestamp) {
-    if let Event::Skipped { from, count, .. } = &mut ledger[place].1.event {
+pub fn from(ledger: &mut Ledger, row_index: usize, begin: Timestamp) {
+    if let Event::Skipped { from, count, .. } = &mut ledger[row_index].1.event {
         (*from, *count) = (begin, *count - 1);
     }
 }
 
-pub fn to(ledger: &mut Ledger, place: usize, end: Timestamp) {
-    if let Event::Skipped { to, .. } = &mut ledger[place].1.event {
+pub fn to(ledger: &mut Ledger, row_index: usize, end: Timestamp) {
+    if let Event::Skipped { to, .. } = &mut ledger[row_index].1.event {
         *to = end;
     }
 }
 
-pub fn reason(ledger: &mut Ledger, place: usize, other: SkipReason) {
-    if let Event::Skipped { reason, .. } = &mut ledger[place].1.event {
+pub fn reason(ledger: &mut Ledger, row_index: usize, other: SkipReason) {
+    if let Event::Skipped { reason, .. } = &mut ledger[row_index].1.event {
         *reason = other;
     }
 }
 
-pub fn finish(ledger: &mut Ledger, place: usize) {
-    let (index, row) = ledger[place].clone();
+pub fn finish(ledger: &mut Ledger, row_index: usize) {
+    let (index, row) = ledger[row_index].clone();
     let uid = row.event.uid().unwrap();
-    ledger.insert(place + 1, (index, EventRow { event: Event::Finished { uid }, ..row }));
+    ledger.insert(row_index + 1, (index, EventRow { event: Event::Finished { uid }, ..row }));
 }
 
-pub fn token(ledger: &mut Ledger, place: usize, source: usize) {
+pub fn token(ledger: &mut Ledger, row_index: usize, source: usize) {
     let Event::AttemptStarted { lease: older, .. } = ledger[source].1.event.clone() else { return };
-    if let Event::AttemptStarted { lease, .. } = &mut ledger[place].1.event {
+    if let Event::AttemptStarted { lease, .. } = &mut ledger[row_index].1.event {
         lease.fencing_token = FencingToken(older.fencing_token.0);
     }
 }
 
-pub fn epoch(ledger: &mut Ledger, place: usize) {
-    if let Event::LeaderEpoch { epoch, .. } = &mut ledger[place].1.event {
+pub fn epoch(ledger: &mut Ledger, row_index: usize) {
+    if let Event::LeaderEpoch { epoch, .. } = &mut ledger[row_index].1.event {
         *epoch = Epoch(0);
     }
 }

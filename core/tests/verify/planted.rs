@@ -47,8 +47,8 @@ fn a_violation_names_its_schedule_its_time_and_the_expected_decision() {
     ledger.remove(fired(&ledger, 20));
     let report = verify(&ledger);
     let first = report.violations.iter().find(|offender| offender.kind == ViolationKind::Missing).unwrap();
-    let place = first.position.map(|position| position.index);
-    assert_eq!(place, Some(ledger[fired(&ledger, 30)].0), "the row that decides a later time reveals it");
+    let log_index = first.position.map(|position| position.index);
+    assert_eq!(log_index, Some(ledger[fired(&ledger, 30)].0), "the row that decides a later time reveals it");
     assert_eq!(
         first.detail,
         "default/a at 2026-01-01T12:00:20Z was never decided: it neither fired nor was skipped, and a later one was decided"
@@ -130,8 +130,8 @@ fn a_partial_ledger_has_phantoms_unless_it_is_marked_as_partial() {
     story.commit(s(35), Operation::WriteCheckpoint(WriteCheckpoint { after: None, most: 10 }));
     story.tick_and_work(s(40));
     story.tick_and_work(s(50));
-    let place = find(&story.rows, |event| matches!(event, Event::CheckpointStarted { .. }));
-    let behind = &story.rows[place..];
+    let row_index = find(&story.rows, |event| matches!(event, Event::CheckpointStarted { .. }));
+    let behind = &story.rows[row_index..];
     let mut verifier = Verifier::new(Scope { grace_period: Span::ZERO, ..Scope::default() });
     verifier.begins_midway();
     push_all(&mut verifier, behind);
@@ -161,10 +161,10 @@ fn a_schedule_is_unverified_until_its_checkpoint() {
     assert!(after.is_some(), "the checkpoint has not reached b");
     story.commit(s(25), Operation::WriteCheckpoint(WriteCheckpoint { after, most: 1 }));
     story.tick_and_work(s(30));
-    let place = find(&story.rows, |event| matches!(event, Event::CheckpointStarted { .. }));
+    let row_index = find(&story.rows, |event| matches!(event, Event::CheckpointStarted { .. }));
     let mut verifier = Verifier::new(Scope { grace_period: Span::ZERO, ..Scope::default() });
     verifier.begins_midway();
-    push_all(&mut verifier, &story.rows[place..]);
+    push_all(&mut verifier, &story.rows[row_index..]);
     let report = verifier.finish();
     assert!(report.is_clean(), "{:#?}", report.violations);
     let counts = report.counts;
@@ -198,15 +198,15 @@ fn long_skips_have_the_same_count_as_single_steps() {
             Occurrences::from_definition(&definition, &NoCalendars, &mut ParseCache::default()).unwrap();
         let mut story = Story::begin(definition);
         story.tick(s(200_000));
-        let place = find(&story.rows, |event| matches!(event, Event::Skipped { .. }));
-        let Event::Skipped { from, to, count, .. } = story.rows[place].1.event else { unreachable!() };
+        let row_index = find(&story.rows, |event| matches!(event, Event::Skipped { .. }));
+        let Event::Skipped { from, to, count, .. } = story.rows[row_index].1.event else { unreachable!() };
         let next = |at: &Timestamp| series.next(*at).map(|occurrence| occurrence.at);
         let stepped = std::iter::successors(Some(from), next).take_while(|at| *at <= to).count() as u64;
         assert!(stepped > 1_000, "{} to {}", timestamp_text(from), timestamp_text(to));
         assert_eq!(count, stepped);
         assert!(verify(&story.rows).is_clean());
         for wrong in [count - 1, count + 1] {
-            if let Event::Skipped { count, .. } = &mut story.rows[place].1.event {
+            if let Event::Skipped { count, .. } = &mut story.rows[row_index].1.event {
                 *count = wrong;
             }
             assert!(!verify(&story.rows).is_clean(), "{wrong} for {count}");

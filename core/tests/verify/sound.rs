@@ -34,7 +34,7 @@ fn random_ledger(seed: u64) -> Ledger {
     let options = if seed.is_multiple_of(2) { PlannerOptions::default() } else { hasty };
     let mut world = World::rough(seed);
     world.options = options;
-    let mut dice = Dice::of(seed);
+    let mut dice = Dice::new(seed);
     world.run(&if seed.is_multiple_of(4) { history(&mut dice) } else { wide(&mut dice) });
     ledger_of(&world)
 }
@@ -60,7 +60,7 @@ fn the_verifier_accepts_valid_ledgers_and_detects_changed_rows() {
             .skipped
             .iter()
             .for_each(|(reason, count)| *reasons.entry(*reason).or_insert(0) += count);
-        let mut dice = Dice::of(seed ^ 0xbad);
+        let mut dice = Dice::new(seed ^ 0xbad);
         for _ in 0..8 {
             tried += 1;
             undetected += u64::from(!is_found(seed, &ledger, &mut dice));
@@ -73,34 +73,36 @@ fn the_verifier_accepts_valid_ledgers_and_detects_changed_rows() {
 
 /// Changes one decision at random. Returns whether the ledger can show the change.
 fn is_found(seed: u64, ledger: &Ledger, dice: &mut Dice) -> bool {
-    let decisions: Vec<usize> = (0..ledger.len()).filter(|place| is_decision(&ledger[*place].1)).collect();
-    let Some(place) = (!decisions.is_empty()).then(|| decisions[dice.below(decisions.len() as u64) as usize])
+    let decisions: Vec<usize> =
+        (0..ledger.len()).filter(|row_index| is_decision(&ledger[*row_index].1)).collect();
+    let Some(row_index) =
+        (!decisions.is_empty()).then(|| decisions[dice.below(decisions.len() as u64) as usize])
     else {
         return true;
     };
     let mut other = ledger.clone();
     let how = match dice.below(3) {
         0 => {
-            other.remove(place);
+            other.remove(row_index);
             "taken out"
         }
         1 => {
-            let later = place + dice.below((other.len() - place) as u64) as usize;
+            let later = row_index + dice.below((other.len() - row_index) as u64) as usize;
             let (index, at) = (other[later].0, other[later].1.at);
-            let copy = EventRow { at, ..other[place].1.clone() };
+            let copy = EventRow { at, ..other[row_index].1.clone() };
             other.insert(later + 1, (index, copy));
             "doubled"
         }
         _ => {
-            move_by(&mut other[place].1, Span::from_millis(1_000 * dice.below(3) + 1));
+            move_by(&mut other[row_index].1, Span::from_millis(1_000 * dice.below(3) + 1));
             "moved"
         }
     };
     if !verify(&other).is_clean() {
         return true;
     }
-    let is_alone = how == "taken out" && is_undetectable_skip(ledger, place);
-    assert!(is_alone, "SEED={seed}: {how}, and not found: {place} {:?}", ledger[place]);
+    let is_alone = how == "taken out" && is_undetectable_skip(ledger, row_index);
+    assert!(is_alone, "SEED={seed}: {how}, and not found: {row_index} {:?}", ledger[row_index]);
     false
 }
 
@@ -122,11 +124,11 @@ fn move_by(row: &mut EventRow, span: Span) {
 /// Returns whether the ledger can be valid without this skip. One such skip is the last before a rule pauses or fails
 /// its schedule: until the next edit, its times then appear to belong to the pause. The other is the skip of a pause
 /// after the schedule has reached its maximum of firings.
-fn is_undetectable_skip(ledger: &[(LogIndex, EventRow)], place: usize) -> bool {
-    let row = &ledger[place].1;
+fn is_undetectable_skip(ledger: &[(LogIndex, EventRow)], row_index: usize) -> bool {
+    let row = &ledger[row_index].1;
     let Event::Skipped { uid, reason, .. } = row.event else { return false };
     let is_of_it = |row: &&EventRow| row.event.uid() == Some(uid);
-    let before = ledger[..place].iter().map(|(_, row)| row).filter(is_of_it);
+    let before = ledger[..row_index].iter().map(|(_, row)| row).filter(is_of_it);
     let mut most = before.filter_map(|row| match &row.event {
         Event::Defined { definition, .. } => Some(definition.max_firings),
         _ => None,
@@ -134,7 +136,7 @@ fn is_undetectable_skip(ledger: &[(LogIndex, EventRow)], place: usize) -> bool {
     if reason == SkipReason::PausedGap && most.next_back().flatten().is_some() {
         return true;
     }
-    let mut after = ledger[place + 1..].iter().map(|(_, row)| row).filter(is_of_it);
+    let mut after = ledger[row_index + 1..].iter().map(|(_, row)| row).filter(is_of_it);
     let next = after
         .find(|row| is_decision(row) || matches!(row.event, Event::Paused { .. } | Event::Errored { .. }));
     next.is_some_and(|row| !is_decision(row))
@@ -147,13 +149,13 @@ fn a_ledger_that_starts_at_a_checkpoint_can_be_verified() {
         println!("SEED={seed}");
         let ledger = random_ledger(seed);
         let begins = |(_, row): &(LogIndex, EventRow)| matches!(row.event, Event::CheckpointStarted { .. });
-        for place in (1..ledger.len()).filter(|place| begins(&ledger[*place])) {
+        for row_index in (1..ledger.len()).filter(|row_index| begins(&ledger[*row_index])) {
             began += 1;
             let mut verifier = Verifier::new(Scope { grace_period: Span::ZERO, ..Scope::default() });
             verifier.begins_midway();
-            push_all(&mut verifier, &ledger[place..]);
+            push_all(&mut verifier, &ledger[row_index..]);
             let report = verifier.finish();
-            assert!(report.is_clean(), "SEED={seed} from {place}: {:#?}", report.violations);
+            assert!(report.is_clean(), "SEED={seed} from {row_index}: {:#?}", report.violations);
         }
     }
     assert!(began > 0 || seeds(60).len() < 20, "no run had a checkpoint");

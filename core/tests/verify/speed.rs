@@ -22,7 +22,8 @@ const SCHEDULES: usize = 2_000;
 /// Verifies a ledger of `seconds` seconds. Returns how many milliseconds that took.
 fn verify_millis(seconds: u64) -> u128 {
     let mut verifier = Verifier::new(Scope::default());
-    let uids: Vec<ScheduleUid> = (0..SCHEDULES).map(|place| ScheduleUid::of(LogIndex(1), place)).collect();
+    let uids: Vec<ScheduleUid> =
+        (0..SCHEDULES).map(|position| ScheduleUid::of(LogIndex(1), position)).collect();
     let mut index = LogIndex(1);
     let mut push = |at: Timestamp, event: &dyn Fn(ScheduleUid, LogIndex, u32) -> Event| {
         for (uid, n) in uids.iter().zip(0..) {

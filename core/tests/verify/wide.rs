@@ -27,10 +27,10 @@ const OVERLAPS: [Overlap; 6] = [
 pub fn wide(dice: &mut Dice) -> Vec<UserOperation> {
     let mut operations = history(dice);
     let first = operations[0].at;
-    for (place, operation) in operations.iter_mut().enumerate() {
+    for (index, operation) in operations.iter_mut().enumerate() {
         let at = operation.at;
         operation.kind = match &operation.kind {
-            _ if place < CALENDARS.len() => put_calendar(CALENDARS[place], at, dice),
+            _ if index < CALENDARS.len() => put_calendar(CALENDARS[index], at, dice),
             OperationKind::Put(definition) => OperationKind::Put(widened(definition, at, dice)),
             OperationKind::Queue(_) if dice.one_in(2) => {
                 put_calendar(CALENDARS[dice.below(2) as usize], at, dice)

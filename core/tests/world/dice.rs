@@ -4,7 +4,7 @@
 pub struct Dice(u64);
 
 impl Dice {
-    pub fn of(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 

@@ -58,11 +58,11 @@ pub struct World {
 
 impl World {
     pub fn calm(seed: u64) -> Self {
-        Self::new(Dice::of(seed ^ 1), false)
+        Self::new(Dice::new(seed ^ 1), false)
     }
 
     pub fn rough(seed: u64) -> Self {
-        Self::new(Dice::of(seed ^ 2), true)
+        Self::new(Dice::new(seed ^ 2), true)
     }
 
     fn new(dice: Dice, rough: bool) -> Self {

@@ -19,7 +19,7 @@ use crate::watchdog::WatchdogStats;
 
 /// A peer counts as unreachable if it has not answered the leader for this long: 20 heartbeats with the default
 /// settings.
-const SILENCE: Duration = Duration::from_secs(1);
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(1);
 /// A leader counts as having no quorum if no majority has answered it for this long, and for at least four heartbeats.
 /// With the default settings, an election on a healthy network takes a third of it.
 const NO_QUORUM: Duration = Duration::from_secs(2);
@@ -120,7 +120,7 @@ pub struct Member {
 impl Member {
     /// Returns true if it answered the leader within the last second. `None` if this node is not the leader.
     pub fn answers(&self) -> Option<bool> {
-        self.ack_age.map(|age| age < SILENCE)
+        self.ack_age.map(|age| age < UNREACHABLE_AFTER)
     }
 }
 

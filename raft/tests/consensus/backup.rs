@@ -140,10 +140,10 @@ async fn a_truncated_or_damaged_backup_is_rejected_and_leaves_no_file() {
         let refused = check(&file[..length]).unwrap_err().to_string();
         assert!(refused.contains("cut off"), "{length}: {refused}");
     }
-    for place in (0..file.len()).step_by(89) {
+    for offset in (0..file.len()).step_by(89) {
         let mut damaged = file.clone();
-        damaged[place] ^= 0x20;
-        assert!(check(&damaged).is_err(), "the changed byte {place} was not detected");
+        damaged[offset] ^= 0x20;
+        assert!(check(&damaged).is_err(), "the changed byte {offset} was not detected");
     }
     let dir = tempfile::tempdir().unwrap();
     let mut staging = StagedBackup::into_empty(dir.path()).unwrap();

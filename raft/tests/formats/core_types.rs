@@ -44,7 +44,7 @@ impl Samples {
     }
 
     /// Returns everything that a released version has. The open one has only what it adds.
-    fn of(version: FormatVersion) -> Self {
+    fn for_version(version: FormatVersion) -> Self {
         if !RELEASED.contains(&version) {
             return Self::added_by(version);
         }
@@ -67,7 +67,7 @@ fn name(value: &impl std::fmt::Debug) -> String {
 }
 
 fn golden_text(version: FormatVersion) -> String {
-    let (samples, mut text) = (Samples::of(version), String::new());
+    let (samples, mut text) = (Samples::for_version(version), String::new());
     for command in samples.commands {
         let bytes = Proposal::encode(version, &command).unwrap();
         assert_eq!(bytes.command().unwrap(), command, "read back");
@@ -111,7 +111,7 @@ fn every_command_event_and_snapshot_keeps_its_bytes() {
 #[test]
 fn the_golden_bytes_decode_to_the_same_values() {
     for version in RELEASED {
-        let samples = Samples::of(version);
+        let samples = Samples::for_version(version);
         let (mut commands, mut rows) = (samples.commands.into_iter(), samples.rows.into_iter());
         for line in data_text(version, "golden.txt").lines() {
             let words: Vec<&str> = line.split(' ').collect();

@@ -123,8 +123,8 @@ impl SledLog {
     }
 
     /// Returns the part before entry `index` of the run that ends with `last`. It can be empty.
-    fn beginning(&self, last: u64, index: u64) -> Result<Bytes, StorageError> {
-        let run = self.get(&key(last))?.unwrap_or_default();
+    fn run_prefix(&self, last: u64, index: u64) -> Result<Bytes, StorageError> {
+        let run = self.get(&run_key(last))?.unwrap_or_default();
         let entries = unpack(last, &run).ok_or_else(|| damaged(&self.dir, last))?;
         let kept = entries.iter().take_while(|(kept, _)| *kept < index);
         let size: usize = kept.map(|(_, entry)| LENGTH_BYTES + entry.len()).sum();
@@ -207,10 +207,10 @@ impl LogStore for SledLog {
             let ends: Vec<u64> = runs.iter().map(|(last, _)| *last).collect();
             match <[_; 1]>::try_from(runs) {
                 // The usual case. For a batch, sled would write and wake its threads one more time.
-                Ok([(last, run)]) => self.put(&key(last), run)?,
+                Ok([(last, run)]) => self.put(&run_key(last), run)?,
                 Err(runs) => {
                     let mut batch = Batch::default();
-                    runs.into_iter().for_each(|(last, run)| batch.insert(&key(last), run));
+                    runs.into_iter().for_each(|(last, run)| batch.insert(&run_key(last), run));
                     self.apply(batch)?;
                 }
             }
@@ -238,11 +238,11 @@ impl LogStore for SledLog {
             let start = left.max(runs.len().saturating_sub(BATCH_ENTRIES));
             let removed = runs.split_off(start);
             let mut batch = Batch::default();
-            removed.iter().for_each(|last| batch.remove(&key(*last)));
+            removed.iter().for_each(|last| batch.remove(&run_key(*last)));
             let is_first = runs.len() == left;
-            let kept = if is_first { self.beginning(removed[0], index)? } else { Bytes::new() };
+            let kept = if is_first { self.run_prefix(removed[0], index)? } else { Bytes::new() };
             if !kept.is_empty() {
-                batch.insert(&key(index - 1), &*kept);
+                batch.insert(&run_key(index - 1), &*kept);
             }
             self.apply(batch)?;
             if !kept.is_empty() {
@@ -266,7 +266,8 @@ impl LogStore for SledLog {
 
     fn purge_step(&mut self) -> Result<bool, StorageError> {
         let Some(purged) = self.bounds.purged.filter(|_| self.purging) else { return Ok(false) };
-        let keys: Result<Vec<_>, _> = self.db.range(key(0)..=key(purged)).keys().take(PURGE_STEP).collect();
+        let keys: Result<Vec<_>, _> =
+            self.db.range(run_key(0)..=run_key(purged)).keys().take(PURGE_STEP).collect();
         let keys = keys.map_err(|error| sled_error(&self.dir, READING, error))?;
         // A sled batch would cost an extra disk write, and a purge step need not be atomic.
         for key in &keys {
@@ -318,7 +319,7 @@ impl SledReader {
             // The writer can purge or truncate the run after it was found here. Then the next iteration finds another
             // one, or none. `tried` ends the loop if it finds the same unusable run again.
             tried = Some((next, last));
-            let run = self.tree.get(key(last)).map_err(|error| sled_error(&self.dir, READING, error))?;
+            let run = self.tree.get(run_key(last)).map_err(|error| sled_error(&self.dir, READING, error))?;
             let Some(run) = run else { continue };
             let run = unpack(last, &run).ok_or_else(|| damaged(&self.dir, last))?;
             if run.first().is_some_and(|(first, _)| *first > next) {
@@ -352,7 +353,7 @@ impl LogReader for SledReader {
 }
 
 /// Returns the sled key of the run that ends at `index`.
-fn key(index: u64) -> [u8; 9] {
+fn run_key(index: u64) -> [u8; 9] {
     let mut key = *b"r\0\0\0\0\0\0\0\0";
     key[1..].copy_from_slice(&index.to_be_bytes());
     key

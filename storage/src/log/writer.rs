@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   take      at most 512 entries or 1 MiB; votes and truncations are in the same queue
-//!   write     consecutive appends as one batch, everything else in its place between them
+//!   write     consecutive appends as one batch, everything else in queue order between them
 //!   sync      once for the whole batch
 //!   callbacks in the order of the queue
 //!   purge     a few more keys than the batch has entries

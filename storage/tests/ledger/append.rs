@@ -86,10 +86,10 @@ fn every_row_is_found_by_position_and_by_place() {
     drop(ledger);
     // Reopen, so that older segments are read without an earlier scan.
     let reader = open(&path).reader();
-    for (row, place) in reader.read_with_locations(None, usize::MAX, usize::MAX).unwrap() {
-        assert_eq!(reader.get(row.position, place).unwrap().as_ref(), Some(&row.body));
+    for (row, location) in reader.read_with_locations(None, usize::MAX, usize::MAX).unwrap() {
+        assert_eq!(reader.get(row.position, location).unwrap().as_ref(), Some(&row.body));
         assert_eq!(reader.find(row.position).unwrap().as_ref(), Some(&row));
-        let wrong = campanile_storage::ledger::RecordLocation { offset: place.offset + 1, ..place };
+        let wrong = campanile_storage::ledger::RecordLocation { offset: location.offset + 1, ..location };
         assert_eq!(reader.fetch(row.position, wrong).unwrap(), Some(row.body));
     }
     assert_eq!(reader.find(Position::new(5, 0)).unwrap(), None);

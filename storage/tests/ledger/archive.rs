@@ -249,15 +249,18 @@ impl Write for Filling {
 
 #[test]
 fn a_full_disk_is_reported_at_every_position() {
-    let write = |room| -> Result<(), StorageError> {
-        let mut archive = ArchiveWriter::begin(Filling(room), b"note")?;
+    let write = |capacity| -> Result<(), StorageError> {
+        let mut archive = ArchiveWriter::begin(Filling(capacity), b"note")?;
         archive.snapshot(b"covered", &b"the image"[..])?;
         archive.base(base())?;
         archive.rows(&rows([9; 16], 7..12))?;
         archive.end().map(drop)
     };
-    let needed = (0..).find(|room| write(*room).is_ok()).unwrap();
-    for room in 0..needed {
-        assert!(matches!(write(room), Err(StorageError::NoSpace { .. })), "room for {room} bytes");
+    let needed = (0..).find(|capacity| write(*capacity).is_ok()).unwrap();
+    for capacity in 0..needed {
+        assert!(
+            matches!(write(capacity), Err(StorageError::NoSpace { .. })),
+            "a capacity of {capacity} bytes"
+        );
     }
 }

@@ -58,21 +58,21 @@ pub(crate) fn run_if_child() {
 
 /// Writes the history from operation `from` on, without end.
 fn write(log: &Log, seed: u64, from: u64) {
-    let room = Arc::new((Mutex::new(0_u64), Condvar::new()));
+    let limiter = Arc::new((Mutex::new(0_u64), Condvar::new()));
     for n in from.. {
-        let (lock, freed) = &*room;
+        let (lock, freed) = &*limiter;
         let mut in_flight = lock.lock().expect("no thread panics with the lock");
         while *in_flight >= MAX_IN_FLIGHT {
             in_flight = freed.wait(in_flight).expect("no thread panics with the lock");
         }
         *in_flight += 1;
         drop(in_flight);
-        let room = Arc::clone(&room);
+        let limiter = Arc::clone(&limiter);
         let done = move |result: Result<(), StorageError>| {
             result.expect("a write succeeds");
             print_line(&format!("acked {n}"));
-            *room.0.lock().expect("no thread panics with the lock") -= 1;
-            room.1.notify_one();
+            *limiter.0.lock().expect("no thread panics with the lock") -= 1;
+            limiter.1.notify_one();
         };
         history::issue(log, seed, n, Box::new(done));
     }

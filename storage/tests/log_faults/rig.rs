@@ -51,7 +51,7 @@ struct Layer {
 impl Layer {
     /// Creates a file system of `mib` MiB in `image` and mounts it.
     fn make(image: &Path, mib: u64, direct: bool, mount: &Path) -> Self {
-        let file = File::create(image).expect("a place for the image");
+        let file = File::create(image).expect("the image file can be created");
         file.set_len(mib * MIB).expect("a sparse file");
         must("mkfs.ext4", &["-q", "-F", text(image)]);
         Self::attach(image, direct, mount)
@@ -59,7 +59,7 @@ impl Layer {
 
     /// Mounts the file system in `image`.
     fn attach(image: &Path, direct: bool, mount: &Path) -> Self {
-        fs::create_dir_all(mount).expect("a place to mount");
+        fs::create_dir_all(mount).expect("the mount point can be created");
         let direct = if direct { "--direct-io=on" } else { "--direct-io=off" };
         let device = must("losetup", &["--show", direct, "-f", text(image)]).trim().to_owned();
         let layer = Self { device, mount: mount.to_owned() };

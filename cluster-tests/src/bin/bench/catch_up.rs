@@ -56,7 +56,7 @@ fn year(report: &mut Report) -> Result<()> {
 }
 
 fn million(plan: &Plan, report: &mut Report) -> Result<()> {
-    let count = plan.share(SCHEDULES);
+    let count = plan.scaled(SCHEDULES);
     let start = parse_timestamp("2026-01-01T00:00:30Z").context("a valid time")?;
     let outage_ends = start + Span::from_secs(3_600);
     let (mut leader, _) = InMemoryLeader::at(start);

@@ -38,7 +38,7 @@ pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     let mut fixture = ClusterFixture::set(plan, toml::Table::new()).await?;
     let (own, baseline) =
         (fixture.cluster.binary().to_owned(), std::env::var_os(BASELINE).map(PathBuf::from));
-    let count = plan.share(COMMANDS);
+    let count = plan.scaled(COMMANDS);
     let (mut starts, mut memory, mut ratios, mut others) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for run in 0..plan.runs() {
         let Round { start_ms, private_kb } = round(&mut fixture, &own, &format!("own{run}"), count).await?;

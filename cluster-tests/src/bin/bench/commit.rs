@@ -35,7 +35,7 @@ pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     };
     let mut fixture = ClusterFixture::set(plan, extra).await?;
     let api = fixture.leader_api().await;
-    let count = plan.share(SCHEDULES);
+    let count = plan.scaled(SCHEDULES);
     let url = receiver.url("/never");
     let pilot = load::create(&api, schedules("pilot", PILOT, &url, "2200-01-01T00:00:00Z".into())).await?;
     let allowed = pilot.mul_f64(2.0 * count as f64 / PILOT as f64) + Duration::from_secs(5);

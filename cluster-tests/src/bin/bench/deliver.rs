@@ -26,7 +26,7 @@ pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
         per_host = 256
     };
     let mut fixture = ClusterFixture::set(plan, extra).await?;
-    let mut count = plan.share(SCHEDULES);
+    let mut count = plan.scaled(SCHEDULES);
     create(&mut fixture, &receiver, 0..count).await?;
     wait_for("calls", Duration::from_secs(30), async || (receiver.count() > count).then_some(())).await;
     // The result must be the limit of the nodes, so the load grows until they fall behind. With a much larger load,

@@ -33,7 +33,7 @@ type Settled = Arc<Mutex<Vec<Duration>>>;
 pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     let mut fixture = ClusterFixture::set(plan, toml::Table::new()).await?;
     let api = fixture.leader_api().await;
-    let count = plan.share(FIRINGS);
+    let count = plan.scaled(FIRINGS);
     fill(&api, count / SCHEDULES).await?;
 
     let (started, settled) = (Instant::now(), Settled::default());

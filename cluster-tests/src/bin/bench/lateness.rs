@@ -79,7 +79,7 @@ async fn measure_case(
     let receiver = Receiver::start().await;
     let mut fixture = ClusterFixture::start(options).await?;
     let api = fixture.leader_api().await;
-    let (count, url) = (plan.share(SCHEDULES), receiver.url("/"));
+    let (count, url) = (plan.scaled(SCHEDULES), receiver.url("/"));
     let schedules = (0..count).map(move |n| {
         schedule_fixtures::schedule(
             &format!("late/n{n}"),

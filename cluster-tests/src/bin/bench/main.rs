@@ -68,7 +68,7 @@ impl Plan {
     }
 
     /// Returns `whole`, or a tenth of it for a quick run.
-    pub(crate) fn share(&self, whole: usize) -> usize {
+    pub(crate) fn scaled(&self, whole: usize) -> usize {
         if self.quick { whole / 10 } else { whole }
     }
 

@@ -23,7 +23,7 @@ const ZONES: [&str; 3] = ["UTC", "Europe/Berlin", "America/New_York"];
 
 pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     let mut fixture = ClusterFixture::set(plan, toml::Table::new()).await?;
-    let count = plan.share(SCHEDULES);
+    let count = plan.scaled(SCHEDULES);
     let api = fixture.leader_api().await;
     let before = measure_footprint(&fixture)?;
     let took = load::create(&api, (0..count).map(schedule)).await?;

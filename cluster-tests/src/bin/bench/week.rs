@@ -48,7 +48,7 @@ struct Week {
 pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("week.ledger");
-    let schedules = plan.share(env_number("WEEK_SCHEDULES", SCHEDULES as u64) as usize);
+    let schedules = plan.scaled(env_number("WEEK_SCHEDULES", SCHEDULES as u64) as usize);
     let began = Instant::now();
     let week = write(plan, schedules, WEEK, &file)?;
     let Week { fired, rows, .. } = week;

@@ -98,10 +98,10 @@ impl Overlap {
     /// The names of [`Overlap::ALL`].
     pub const NAMES: [&'static str; 6] = {
         let mut names = [""; 6];
-        let mut place = 0;
-        while place < names.len() {
-            names[place] = Self::ALL[place].as_str();
-            place += 1;
+        let mut index = 0;
+        while index < names.len() {
+            names[index] = Self::ALL[index].as_str();
+            index += 1;
         }
         names
     };

@@ -59,18 +59,21 @@ impl Naive {
     }
 
     fn next(&self, queue: &str, now: Timestamp) -> Option<&Item> {
-        let place = |item: &&Item| (-item.priority, item.at, item.id);
+        let sort_key = |item: &&Item| (-item.priority, item.at, item.id);
         let waiting = || self.items.iter().filter(|item| item.queue == queue && !item.leased);
         // Only the first firing of a key may begin, even if it still waits for its retry time.
         let is_first = |item: &&Item| {
             item.key.is_none()
-                || waiting().filter(|other| other.key == item.key).min_by_key(place).map(|it| it.id)
+                || waiting().filter(|other| other.key == item.key).min_by_key(sort_key).map(|it| it.id)
                     == Some(item.id)
         };
-        waiting().filter(|item| item.at <= now && self.has_room(item)).filter(is_first).min_by_key(place)
+        waiting()
+            .filter(|item| item.at <= now && self.is_below_key_limit(item))
+            .filter(is_first)
+            .min_by_key(sort_key)
     }
 
-    fn has_room(&self, item: &Item) -> bool {
+    fn is_below_key_limit(&self, item: &Item) -> bool {
         let most = self.settings.get(item.queue).cloned().unwrap_or_default().max_in_flight_per_key;
         let same = |other: &&Item| other.queue == item.queue && other.leased && other.key == item.key;
         item.key.is_none() || self.items.iter().filter(same).count() < most as usize
@@ -88,8 +91,8 @@ impl Naive {
     /// `count` leases plus those refilled in that time.
     fn rate_allows(&self, queue: &str, count: u32, per: u64, now: Timestamp) -> bool {
         let lease_times = self.lease_times.get(queue).map(Vec::as_slice).unwrap_or_default();
-        lease_times.iter().enumerate().all(|(place, from)| {
-            let leases = (lease_times.len() - place + 1) as u64;
+        lease_times.iter().enumerate().all(|(index, from)| {
+            let leases = (lease_times.len() - index + 1) as u64;
             let back = now.since(*from).as_millis() * u64::from(count);
             leases * per <= u64::from(count) * per + back
         })

@@ -116,12 +116,12 @@ impl Plain {
             return walls;
         }
         let length = walls.len() as i64;
-        let place = |position: &i64| if *position > 0 { position - 1 } else { length + position };
-        let mut places: Vec<i64> =
-            self.positions.iter().map(place).filter(|place| (0..length).contains(place)).collect();
-        places.sort_unstable();
-        places.dedup();
-        places.into_iter().map(|place| walls[place as usize]).collect()
+        let to_index = |position: &i64| if *position > 0 { position - 1 } else { length + position };
+        let mut indexes: Vec<i64> =
+            self.positions.iter().map(to_index).filter(|index| (0..length).contains(index)).collect();
+        indexes.sort_unstable();
+        indexes.dedup();
+        indexes.into_iter().map(|index| walls[index as usize]).collect()
     }
 
     /// Returns the number of the period that contains a day.
@@ -173,7 +173,10 @@ impl Plain {
             && one_of(&self.month_days, i64::from(day.day()), i64::from(day.days_in_month()))
             && self.matches_week(day)
             && (self.days.is_empty()
-                || self.days.iter().any(|(nth, place)| self.matches_weekday(day, *nth, *place)))
+                || self
+                    .days
+                    .iter()
+                    .any(|(nth, weekday_index)| self.matches_weekday(day, *nth, *weekday_index)))
     }
 
     fn matches_week(&self, day: Date) -> bool {
@@ -187,8 +190,8 @@ impl Plain {
         self.weeks.iter().any(|n| *n == week || *n == week - weeks - 1)
     }
 
-    fn matches_weekday(&self, day: Date, nth: i64, place: usize) -> bool {
-        if day.weekday() != WEEKDAYS[place].1 {
+    fn matches_weekday(&self, day: Date, nth: i64, weekday_index: usize) -> bool {
+        if day.weekday() != WEEKDAYS[weekday_index].1 {
             return false;
         }
         let (from_front, length) = match self.every {

@@ -214,7 +214,7 @@ pub(super) struct Generator {
 
 impl Generator {
     pub(super) fn new(seed: u64) -> Self {
-        let mut dice = Dice::of(seed);
+        let mut dice = Dice::new(seed);
         let others =
             LINES.iter().map(|(weight, line)| (weight * [0, 0, 1, 1, 1, 4][dice.below(6) as usize], *line));
         let all = BASIS.iter().copied().chain(others);
@@ -416,11 +416,11 @@ fn started(event: &Event) -> Option<(FiringId, u32)> {
 /// Splits a text that begins with a bracket. Returns the choices inside, and the text after the closing bracket.
 fn split_group(text: &'static str) -> (Vec<&'static str>, &'static str) {
     let (mut choices, mut start, mut depth) = (Vec::new(), 1, 0);
-    for (place, byte) in text.bytes().enumerate() {
+    for (index, byte) in text.bytes().enumerate() {
         depth += i32::from(b"([<".contains(&byte)) - i32::from(b")]>".contains(&byte));
         if depth == 0 || depth == 1 && byte == b'|' {
-            choices.push(&text[start..place]);
-            start = place + 1;
+            choices.push(&text[start..index]);
+            start = index + 1;
         }
         if depth == 0 {
             return (choices, &text[start..]);

@@ -25,12 +25,12 @@ fn remove_lines(failure: &mut Failure) {
 }
 
 fn remove_words(failure: &mut Failure) {
-    for place in 0..failure.lines.len() {
-        for word in (1..failure.lines[place].split(' ').count()).rev() {
+    for index in 0..failure.lines.len() {
+        for word in (1..failure.lines[index].split(' ').count()).rev() {
             let mut lines = failure.lines.clone();
-            let mut words: Vec<&str> = failure.lines[place].split(' ').collect();
+            let mut words: Vec<&str> = failure.lines[index].split(' ').collect();
             words.remove(word);
-            lines[place] = words.join(" ");
+            lines[index] = words.join(" ");
             try_lines(failure, lines);
         }
     }

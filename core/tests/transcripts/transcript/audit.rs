@@ -294,7 +294,7 @@ impl Audit {
     }
 
     fn tables_have_their_sizes(&mut self, entry: &Entry<'_>) {
-        // The only room of versions 4 and 5 is cut by the next command.
+        // In versions 4 and 5, the single pool of replies is only trimmed by the next command.
         let is_old = entry.before.format_level().0 < 6;
         for fill in entry.after.fills() {
             assert!(

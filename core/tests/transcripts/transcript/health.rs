@@ -11,7 +11,7 @@ use campanile_core::schedule::Schedule;
 use super::show::id;
 use super::{Runner, Words, instant, shown};
 
-pub fn of(runner: &Runner, schedule: &Schedule) -> Option<Trouble> {
+pub fn evaluate(runner: &Runner, schedule: &Schedule) -> Option<Trouble> {
     health::evaluate(
         HealthContext { state: &runner.machine, now: runner.now(), grace_period: GRACE_PERIOD },
         schedule,
@@ -21,7 +21,7 @@ pub fn of(runner: &Runner, schedule: &Schedule) -> Option<Trouble> {
 /// `health`: one line for each schedule.
 pub fn all(runner: &Runner) -> Vec<String> {
     let line = |schedule: &Schedule| {
-        let trouble = of(runner, schedule);
+        let trouble = evaluate(runner, schedule);
         let state = State::of(trouble.as_ref()).as_str();
         let Some(Trouble { reason, since, firing, cause }) = trouble else {
             return format!("{} {state}", schedule.name);
@@ -38,7 +38,7 @@ pub fn update(runner: &Runner, words: &Words) -> Operation {
     let (machine, now, mut update) = (&runner.machine, runner.now(), UpdateProblems::default());
     for schedule in machine.by_name(Bound::Unbounded) {
         let uid = schedule.uid;
-        let trouble = of(runner, schedule);
+        let trouble = evaluate(runner, schedule);
         if let Some(ended) =
             machine.problems().of(uid).filter(|it| health::is_resolved(it, schedule, trouble.as_ref()))
         {

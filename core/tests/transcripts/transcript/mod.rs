@@ -100,7 +100,7 @@ impl Runner {
 
     /// Runs one line: a verb, words and `key=value` pairs. Returns its output.
     pub fn execute(&mut self, line: &str) -> Vec<String> {
-        let words = Words::of(line);
+        let words = Words::parse(line);
         match words.verb() {
             "clock" => {
                 self.clock = instant(words.word(1));
@@ -262,7 +262,7 @@ impl Runner {
         });
         (self.machine, self.rows, self.past) =
             (machine, runs_with_ordinal.collect(), past_times::Ledger::default());
-        let events = self.rows.iter().map(|(place, row)| show::event(place.index, row));
+        let events = self.rows.iter().map(|(position, row)| show::event(position.index, row));
         events.chain(refused.iter().map(|(name, why)| format!("{name}: {why:?}"))).collect()
     }
 
@@ -302,7 +302,7 @@ impl Runner {
         let grace_period = Span::from_secs(1_000_000_000);
         let mut verifier =
             Verifier::new(Scope { grace_period, capacities: *self.machine.capacities(), ..Scope::default() });
-        self.rows.iter().for_each(|(place, row)| verifier.push(*place, row));
+        self.rows.iter().for_each(|(position, row)| verifier.push(*position, row));
         let mut offenders = verifier.finish().violations;
         offenders.retain(|violation| !self.is_early_retry_of_version_5(violation));
         assert!(offenders.is_empty(), "the verifier found violations: {offenders:#?}");
@@ -341,7 +341,7 @@ impl Runner {
 pub struct Words(Vec<String>);
 
 impl Words {
-    fn of(line: &str) -> Self {
+    fn parse(line: &str) -> Self {
         let mut words = vec![String::new()];
         let mut quoted = false;
         for letter in line.chars() {
@@ -359,16 +359,16 @@ impl Words {
         &self.0[0]
     }
 
-    pub fn word(&self, place: usize) -> &str {
-        self.0.get(place).unwrap_or_else(|| panic!("word {place} of {:?} is missing", self.0))
+    pub fn word(&self, index: usize) -> &str {
+        self.0.get(index).unwrap_or_else(|| panic!("word {index} of {:?} is missing", self.0))
     }
 
-    pub fn has(&self, place: usize) -> bool {
-        self.0.len() > place
+    pub fn has(&self, index: usize) -> bool {
+        self.0.len() > index
     }
 
-    pub fn name(&self, place: usize) -> campanile_core::definition::ScheduleName {
-        campanile_core::definition::ScheduleName::parse(self.word(place)).unwrap()
+    pub fn name(&self, index: usize) -> campanile_core::definition::ScheduleName {
+        campanile_core::definition::ScheduleName::parse(self.word(index)).unwrap()
     }
 
     pub fn value(&self, key: &str) -> Option<&str> {

@@ -21,7 +21,7 @@ use super::{Runner, Words, instant, show, shown, verbs};
 pub struct Ledger {
     runs: BTreeMap<(ScheduleUid, Timestamp), RerunNumber>,
     workers: BTreeMap<FiringId, Arc<str>>,
-    /// The firings that have a place, with the keys of their timers.
+    /// The firings that have an ordinal, with the keys of their timers.
     runs_with_ordinal: BTreeMap<FiringId, Option<Box<str>>>,
     causes: BTreeMap<FiringId, FiringId>,
     /// Rows before this time are no longer known.

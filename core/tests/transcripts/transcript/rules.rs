@@ -106,7 +106,7 @@ impl Rules {
         let last = results
             .iter()
             .enumerate()
-            .filter(|(place, old)| !results[place + 1..].iter().any(|new| replaces(new, old)));
+            .filter(|(index, old)| !results[index + 1..].iter().any(|new| replaces(new, old)));
         last.map(|(_, it)| it).find(|it| it.state != FiringResult::Succeeded).map(|it| it.firing)
     }
 

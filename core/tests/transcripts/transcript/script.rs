@@ -59,8 +59,8 @@ fn play(script: &str) -> String {
 }
 
 fn first_difference(name: &str, written: &str, played: &str) -> String {
-    let place = written.lines().zip(played.lines()).position(|(a, b)| a != b);
-    let place = place.unwrap_or(written.lines().count().min(played.lines().count()));
-    let line = |text: &str| text.lines().nth(place).unwrap_or("(the end)").to_owned();
-    format!("{name}:{}\n  written: {}\n  played:  {}", place + 1, line(written), line(played))
+    let index = written.lines().zip(played.lines()).position(|(a, b)| a != b);
+    let index = index.unwrap_or(written.lines().count().min(played.lines().count()));
+    let line = |text: &str| text.lines().nth(index).unwrap_or("(the end)").to_owned();
+    format!("{name}:{}\n  written: {}\n  played:  {}", index + 1, line(written), line(played))
 }

@@ -34,7 +34,7 @@ fn count<'a>(holders: impl Iterator<Item = &'a str>) -> BTreeMap<&'a str, usize>
 }
 
 /// Returns true if a holder has fewer entries than are free.
-fn has_room(counts: &BTreeMap<&str, usize>, holder: &str, size: usize) -> bool {
+fn is_within_quota(counts: &BTreeMap<&str, usize>, holder: &str, size: usize) -> bool {
     counts.get(holder).unwrap_or(&0) + counts.values().sum::<usize>() < 2 * size
 }
 
@@ -60,7 +60,10 @@ fn only_a_large_holder_is_refused(entry: &Entry<'_>) {
         _ => return,
     };
     let counts = count(names.into_iter().map(prefix));
-    assert!(!has_room(&counts, prefix(name), size), "a namespace within its share was refused: {name}");
+    assert!(
+        !is_within_quota(&counts, prefix(name), size),
+        "a namespace within its share was refused: {name}"
+    );
     assert!(!prefix(name).is_empty() || counts.contains_key(""), "the admin has no room");
 }
 
@@ -108,7 +111,7 @@ fn only_a_large_holder_loses_notices(entry: &Entry<'_>) {
         assert!(
             !has_failed
                 || machine.notices().iter().any(|notice| notice.uid == schedule.uid)
-                || !has_room(&counts, schedule.name.namespace(), machine.capacities().notices),
+                || !is_within_quota(&counts, schedule.name.namespace(), machine.capacities().notices),
             "a namespace within its share has lost a notice"
         );
     }
@@ -121,7 +124,7 @@ fn only_a_large_holder_loses_permanent_workers(entry: &Entry<'_>) {
     for (key, _) in update.present.iter().filter(|_| update.forgotten.is_empty()) {
         let is_refused = !workers.contains_key(key) && !matches!(entry.reply, Reply::Rejected(_));
         assert!(
-            !is_refused || !has_room(&counts, prefix(&key.0), size),
+            !is_refused || !is_within_quota(&counts, prefix(&key.0), size),
             "a namespace within its share has lost a worker"
         );
     }

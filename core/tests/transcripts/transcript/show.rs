@@ -280,7 +280,7 @@ fn lease_text(lease: &Lease) -> String {
 
 pub fn id(firing: FiringId) -> String {
     let run = if firing.run.shown() > 0 { format!("#{}", firing.run.shown()) } else { String::new() };
-    let timer = timers::place(firing).map(|place| format!("/{place}")).unwrap_or_default();
+    let timer = timers::ordinal(firing).map(|ordinal| format!("/{ordinal}")).unwrap_or_default();
     format!("{}@{}{timer}{run}", firing.uid, shown(firing.scheduled_at))
 }
 

@@ -67,9 +67,9 @@ fn changes(words: &Words) -> Vec<TimerChange> {
     sets.chain(keys("cancel").map(|key| TimerChange { key: key.into(), set: None })).collect()
 }
 
-/// Shows the places of the changes whose keys had a timer.
+/// Shows the indexes of the changes whose keys had a timer.
 pub fn result(changed: &TimersChanged) -> String {
-    format!("timers existed={:?}", (0..100).filter(|place| changed.existed(*place)).collect::<Vec<_>>())
+    format!("timers existed={:?}", (0..100).filter(|index| changed.existed(*index)).collect::<Vec<_>>())
 }
 
 /// `timers NAME`: the timers that wait, and the size of all timers.
@@ -81,8 +81,8 @@ pub fn all(machine: &Machine, words: &Words) -> Vec<String> {
     lines.chain([format!("{} in all, {} bytes", usage.count, usage.bytes)]).collect()
 }
 
-/// Returns the place of a timer among those of its millisecond, if the firing is of one.
-pub fn place(firing: FiringId) -> Option<u32> {
-    let [first, second] = [0, 1].map(|place| RerunNumber::of_timer(place).0);
+/// Returns the ordinal of a timer among those of its millisecond, if the firing is of one.
+pub fn ordinal(firing: FiringId) -> Option<u32> {
+    let [first, second] = [0, 1].map(|ordinal| RerunNumber::of_timer(ordinal).0);
     firing.run.has_place().then(|| (firing.run.0 - first) / (second - first))
 }

@@ -46,7 +46,7 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
         }
         // `identities ID NODE`: the ids of the cluster and of one disk.
         "identities" => {
-            let [id, node] = [1, 2].map(|place| words.word(place).parse().expect("a number"));
+            let [id, node] = [1, 2].map(|index| words.word(index).parse().expect("a number"));
             let disks = [(NodeId(node), RandomId(id))].into();
             Some(Operation::RecordIdentities(RecordIdentities { cluster: RandomId(id), disks, needs: Needs }))
         }
@@ -303,7 +303,7 @@ pub fn firing(runner: &Runner, words: &Words) -> FiringId {
         None => runner.machine.named(&words.name(1)).expect("a schedule of that name").uid,
     };
     let scheduled_at = instant(words.value("scheduled_at").expect("scheduled_at="));
-    let first = words.number("timer").map_or(0, |place| RerunNumber::of_timer(place as u32).0);
+    let first = words.number("timer").map_or(0, |ordinal| RerunNumber::of_timer(ordinal as u32).0);
     FiringId { uid, scheduled_at, run: RerunNumber(first + words.number("run").unwrap_or(0) as u32) }
 }
 
@@ -311,7 +311,7 @@ pub fn firing(runner: &Runner, words: &Words) -> FiringId {
 pub fn firing_words(machine: &Machine, id: FiringId) -> String {
     let schedule =
         machine.schedule(id.uid).map_or_else(|| format!("uid={}", id.uid.0), |it| it.name.to_string());
-    let timer = timers::place(id).map(|place| format!(" timer={place}")).unwrap_or_default();
+    let timer = timers::ordinal(id).map(|ordinal| format!(" timer={ordinal}")).unwrap_or_default();
     let run = if id.run.shown() > 0 { format!(" run={}", id.run.shown()) } else { String::new() };
     format!("{schedule} scheduled_at={}{timer}{run}", shown(id.scheduled_at))
 }

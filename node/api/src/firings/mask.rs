@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   value ─> parts: each run of 8 bytes, short lines, the password of a URL
-//!   output ─> places where a part can begin ─> compare, each byte as it is or as an escape ─> stars
+//!   output ─> offsets where a part can begin ─> compare, each byte as it is or as an escape ─> stars
 //! ```
 //! Runs overlap, so they hide each longer piece of a value too. Their number does not change the time for a byte.
 
@@ -74,7 +74,7 @@ impl Mask {
         shown
     }
 
-    /// Writes stars into `shown` where `bytes` has a part. Returns the first place where more bytes could complete one.
+    /// Writes stars into `shown` where `bytes` has a part. Returns the first offset where more bytes can complete one.
     fn hide(&self, bytes: &[u8], shown: &mut [u8]) -> usize {
         let mut ready = bytes.len();
         self.parts.for_each_candidate(bytes, &mut |start| {

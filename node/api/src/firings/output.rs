@@ -147,7 +147,7 @@ pub fn last_lines(end: &[u8], total: u64) -> String {
     let start = end.len().saturating_sub(budget);
     // Do not start within a character.
     let cut = &end[(start..end.len()).find(|index| end[*index] & 0xc0 != 0x80).unwrap_or(start)..];
-    // If the last line is longer than the room, keep its end.
+    // If the last line is longer than the budget, keep its end.
     let line = cut.iter().position(|byte| *byte == b'\n').map_or(0, |index| index + 1);
     let cut = if line < cut.len() { &cut[line..] } else { cut };
     let text = String::from_utf8_lossy(cut);

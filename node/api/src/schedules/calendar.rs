@@ -2,7 +2,7 @@
 
 use campanile_core::calendar::{Calendar as CoreCalendar, CalendarError, date_text};
 use campanile_core::definition::ScheduleName;
-use campanile_core::ical::{self, IcalError, IcalWarning as CoreRemark, Titles};
+use campanile_core::ical::{self, IcalError, IcalWarning, Titles};
 use campanile_core::state::CalendarEntry;
 use campanile_core::text;
 use campanile_core::time::Timestamp;
@@ -246,9 +246,9 @@ impl CalendarSummary {
     }
 }
 
-impl From<CoreRemark> for CalendarWarning {
-    fn from(remark: CoreRemark) -> Self {
-        Self { line: remark.line, message: remark.message }
+impl From<IcalWarning> for CalendarWarning {
+    fn from(warning: IcalWarning) -> Self {
+        Self { line: warning.line, message: warning.message }
     }
 }
 

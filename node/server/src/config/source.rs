@@ -76,7 +76,7 @@ impl Settings {
         self.origins.contains_key(key)
     }
 
-    /// Adds an error about the value of a key, with the place where it was set.
+    /// Adds an error about the value of a key, with the location where it was set.
     pub(super) fn error(&mut self, key: &str, why: &str) {
         let origin = self.origins.get(key).map(|origin| format!("{origin}: ")).unwrap_or_default();
         self.errors.push(format!("{origin}{key} {why}"));

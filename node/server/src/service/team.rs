@@ -39,9 +39,9 @@ impl RequestSlots {
 
     /// Returns a slot for the current request, unless its team has used up its quota.
     pub(super) fn try_acquire(&self) -> Option<Slot> {
-        let (team, mut places) = (current(), self.lock());
-        (places.available(&team) > 0).then(|| {
-            places.acquire(&team);
+        let (team, mut slots) = (current(), self.lock());
+        (slots.available(&team) > 0).then(|| {
+            slots.acquire(&team);
             Slot(self.clone(), team)
         })
     }

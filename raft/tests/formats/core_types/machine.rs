@@ -57,8 +57,8 @@ pub(crate) fn machine(version: FormatVersion) -> Machine {
     ];
     let mut added = if version.0 >= 5 { super::version_5::state() } else { Vec::new() };
     added.extend(super::version_6::state().into_iter().filter(|_| version.0 >= 6));
-    for (place, body) in bodies.into_iter().chain(added).enumerate() {
-        let (index, at) = (2 + place as u64, at(3 + place as i64));
+    for (offset, body) in bodies.into_iter().chain(added).enumerate() {
+        let (index, at) = (2 + offset as u64, at(3 + offset as i64));
         let (reply, _) = machine.apply(LogIndex(index), &Command { at, epoch: Epoch(1), body });
         assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
     }

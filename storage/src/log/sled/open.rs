@@ -27,8 +27,9 @@ use bytes::Bytes;
 
 use super::{
     FORMAT, FORMAT_NUMBER, FORMAT_SCHEMA, PURGED, PURGED_SCHEMA, READING, SYNCS, SYNCS_SCHEMA, SledLog,
-    damaged, index_of, key,
+    damaged, index_of,
     keyring::Keyring,
+    run_key,
     runs::{Runs, unpack},
     sled_error,
     sync_counter::SyncCounter,
@@ -216,7 +217,7 @@ fn syncs(dir: &Path, db: &Db) -> Result<(u64, SyncCounter), StorageError> {
 /// Returns the indexes after the last purged one, and their runs. Fails if they are not consecutive.
 fn read_bounds(dir: &Path, db: &Db, purged: Option<u64>) -> Result<(Bounds, Runs), StorageError> {
     let (mut bounds, runs) = (Bounds { purged, ..Bounds::default() }, Runs::default());
-    for row in db.range(key(purged.map_or(0, |index| index + 1))..=key(u64::MAX)) {
+    for row in db.range(run_key(purged.map_or(0, |index| index + 1))..=run_key(u64::MAX)) {
         let (key, run) = row.map_err(|error| sled_error(dir, READING, error))?;
         let last =
             index_of(&key).ok_or_else(|| StorageError::corrupt(dir, "a key of the log has no index"))?;

@@ -7,7 +7,7 @@ use super::url_passwords;
 pub(super) const MIN_PART: usize = 4;
 /// The minimum length of any other piece of a value that is hidden, in bytes.
 const RUN: usize = 8;
-/// The words of the filter for each part, and at most. Few places then pass it by chance.
+/// The words of the filter for each part, and at most. Few offsets then pass it by chance.
 const FILTER_WORDS: (usize, usize) = (16, 1 << 14);
 
 /// Whole characters of a value, followed by at least one zero. A value has no zeros.
@@ -56,7 +56,7 @@ impl Parts {
         self.sorted.is_empty()
     }
 
-    /// Calls `visit` with each place where a part can begin, and with few others.
+    /// Calls `visit` with each offset where a part can begin, and with few others.
     pub(super) fn for_each_candidate(&self, text: &[u8], visit: &mut dyn FnMut(usize)) {
         if self.is_empty() {
             return;
@@ -74,7 +74,7 @@ impl Parts {
         (text.len().saturating_sub(MIN_PART - 1)..text.len()).for_each(visit);
     }
 
-    /// Visits the places where a part can begin that has an escape at `at` among its first bytes.
+    /// Visits the offsets where a part can begin that has an escape at `at` among its first bytes.
     #[inline(never)]
     fn around_escape(&self, text: &[u8], at: usize, visit: &mut dyn FnMut(usize)) {
         let first = at.saturating_sub(MIN_PART - 1);

@@ -35,7 +35,7 @@ fn with(schedule: &str, kind: NoticeKind, count: u64, change: impl FnOnce(&mut N
     UnsentNotice { notice: Arc::new(notice), count, is_flapping: false }
 }
 
-fn of(unsent: &UnsentNotice) -> Vec<NotifyEvent> {
+fn to_events(unsent: &UnsentNotice) -> Vec<NotifyEvent> {
     events_of(unsent, &Machine::default()).into_iter().map(|(event, _)| event).collect()
 }
 
@@ -83,7 +83,7 @@ fn failure(schedule: &str, count: u64, error: &str) -> Vec<NotifyEvent> {
 fn of_cluster(kind: NoticeKind, texts: &[&str]) -> Vec<NotifyEvent> {
     let about =
         Since(About { texts: texts.iter().map(|text| Box::from(*text)).collect(), ..About::default() });
-    of(&with("campanile/cluster", kind, texts.len() as u64, |it| it.about = about))
+    to_events(&with("campanile/cluster", kind, texts.len() as u64, |it| it.about = about))
 }
 
 #[test]
@@ -115,7 +115,8 @@ https://jobs.example
 #[test]
 fn a_shared_cause_is_stated_once_and_comes_first() {
     let refused = |name| failure(name, 1, "db-1: Connection refused");
-    let shared = message([refused("a/x"), refused("a/y"), of(&unsent("a/z", NoticeKind::Recovered, 1))]);
+    let shared =
+        message([refused("a/x"), refused("a/y"), to_events(&unsent("a/z", NoticeKind::Recovered, 1))]);
     assert_eq!(shared.subject, "2 schedules failed: db-1: Connection refused; 1 recovered");
     let mixed = message([failure("a/other", 9, "disk full"), refused("a/x"), refused("a/y")]);
     assert_eq!(mixed.subject, "3 schedules failed: a/x, a/y, a/other");
@@ -127,7 +128,7 @@ fn a_shared_cause_is_stated_once_and_comes_first() {
 #[test]
 fn the_subject_starts_with_the_worst_news() {
     let away = |name| {
-        of(&with(name, NoticeKind::WorkerAway(Needs), 1, |it| it.workers = Since(vec!["db-2".into()])))
+        to_events(&with(name, NoticeKind::WorkerAway(Needs), 1, |it| it.workers = Since(vec!["db-2".into()])))
     };
     let mut flaky = failure("a/flaky", 1, "timeout");
     flaky[0].flapping = true;
@@ -149,8 +150,10 @@ fn the_subject_starts_with_the_worst_news() {
         message([refusal, away("a/x"), away("a/y")]).subject,
         "worker db-2 is away; 1 with notifications"
     );
-    let both =
-        message([of(&unsent("a/x", NoticeKind::Failed, 500)), of(&unsent("a/x", NoticeKind::Recovered, 1))]);
+    let both = message([
+        to_events(&unsent("a/x", NoticeKind::Failed, 500)),
+        to_events(&unsent("a/x", NoticeKind::Recovered, 1)),
+    ]);
     assert_eq!(both.subject, "a/x failed 500 times; recovered");
 }
 
@@ -170,7 +173,7 @@ fn an_outage_that_has_ended_is_one_entry() {
 fn each_output_is_an_event_and_those_that_had_no_room_are_counted() {
     let about = Since(About { outputs: Since(vec![RUN; 3]), ..About::default() });
     let counts = |count| -> Vec<u64> {
-        let events = of(&with("a/x", NoticeKind::Output(Needs), count, |it| it.about = about.clone()));
+        let events = to_events(&with("a/x", NoticeKind::Output(Needs), count, |it| it.about = about.clone()));
         events.iter().map(|event| event.count).collect()
     };
     assert_eq!((counts(2), counts(7)), (vec![1, 1], vec![5, 1, 1]));
