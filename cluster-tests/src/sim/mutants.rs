@@ -7,6 +7,7 @@
 use campanile_core::mutant::Mutant;
 
 use super::invariants::Findings;
+use super::run::NO_LOG_GOES_BACK;
 
 /// The environment variable with the names of the mutants, separated by spaces, or `all`.
 pub const VARIABLE: &str = "MUTANT";
@@ -28,9 +29,8 @@ pub const fn expected(mutant: Mutant) -> Option<&'static str> {
         Mutant::BlockedCountKept => "state machine is consistent",
         Mutant::LeaderRestore => "one entry per term and index",
         Mutant::LocalClockInApply | Mutant::RetryWaitInMemory => "replicas agree at every index",
-        Mutant::AcknowledgedBeforeSync | Mutant::HashOrderInApply | Mutant::ImageWithoutRows => {
-            "ledgers match"
-        }
+        Mutant::AcknowledgedBeforeSync => NO_LOG_GOES_BACK,
+        Mutant::HashOrderInApply | Mutant::ImageWithoutRows => "ledgers match",
         Mutant::DroppedFollowUpUnnoticed
         | Mutant::TimerFiresInHold
         | Mutant::PeriodForgetsFailure

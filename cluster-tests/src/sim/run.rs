@@ -116,7 +116,7 @@ const RECOVERS: &str = "cluster recovers after faults end";
 const SECRETS_ERASED: &str = "removed secrets are erased";
 const NO_SERVER_ERROR: &str = "no internal server error";
 /// A node has reported an old copy of its disk, although no such fault was injected.
-const NO_LOG_GOES_BACK: &str = "no log goes back";
+pub(super) const NO_LOG_GOES_BACK: &str = "no log goes back";
 
 /// Runs a simulation.
 pub fn run(config: &RunConfig) -> RunReport {
