@@ -53,6 +53,9 @@ mod detects_violations;
 #[cfg(test)]
 mod history_builder;
 
+use std::sync::Arc;
+
+use campanile_core::command::Operation;
 use campanile_core::definition::Definition;
 use campanile_core::event::{Event, EventRow};
 use campanile_core::firing::{FiringId, FiringKind};
@@ -244,6 +247,21 @@ fn is_for_further_worker(step: &CommittedEntry<'_>, id: FiringId) -> bool {
     });
     let first = assigned.find(|other| (other.uid, other.scheduled_at) == (id.uid, id.scheduled_at));
     first.is_some_and(|first| first != id) && assigned.any(|other| other == id)
+}
+
+/// Returns true if a firing still waits for one ephemeral worker, and this entry says that the worker has left.
+fn lost_its_only_worker(step: &CommittedEntry<'_>, id: FiringId) -> bool {
+    let (Operation::UpdateWorkers(update), Some(firing)) = (&step.command.body, step.before.firing(id))
+    else {
+        return false;
+    };
+    let has_left = |worker: &Arc<str>| {
+        update.removed.contains(worker)
+            && !step.before.roster().workers().contains_key(&(update.queue.clone(), worker.clone()))
+    };
+    step.before.format_level().0 >= 7
+        && firing.lease().is_none()
+        && firing.worker.as_deref().is_some_and(has_left)
 }
 
 /// Returns whether the entry ended a pause of a schedule.

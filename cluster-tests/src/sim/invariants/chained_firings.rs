@@ -11,7 +11,7 @@ use campanile_core::follow_up::{FollowUp, FollowUpAction};
 use campanile_core::format::Since;
 use campanile_core::schedule::Schedule;
 
-use super::{Findings, Invariant, definition_of, is_for_further_worker};
+use super::{Findings, Invariant, definition_of, is_for_further_worker, lost_its_only_worker};
 use crate::sim::history::{CommittedEntry, FinalState};
 
 /// The firing that has ended, and the schedule that follows it; `None` for a notification.
@@ -89,7 +89,9 @@ impl Invariant for ChainedFirings {
             let chain = match &row.event {
                 Event::AttemptEnded { firing, report, outcome: AfterAttempt::End { state, .. }, .. } => {
                     // A firing for a worker that is away ends in its first entry, and only records that.
-                    let is_absence = report.is_none() && step.before.firing(*firing).is_none();
+                    // Nor has a job failed because an ephemeral worker has left before its start.
+                    let is_absence = report.is_none()
+                        && (step.before.firing(*firing).is_none() || lost_its_only_worker(step, *firing));
                     if let Some(definition) = definition_of(step, *firing).filter(|_| !is_absence) {
                         self.expect(step, *firing, definition, *state);
                     }

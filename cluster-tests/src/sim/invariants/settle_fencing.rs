@@ -2,7 +2,6 @@
 //! before its delay has passed. A job that runs elsewhere ends by a ping, or when its grace is over.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::Operation;
@@ -13,7 +12,7 @@ use campanile_core::id::AttemptNumber;
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 
-use super::{Findings, Invariant, definition_of, expects_ping};
+use super::{Findings, Invariant, definition_of, expects_ping, lost_its_only_worker};
 use crate::sim::history::CommittedEntry;
 
 /// Firings that wait for a retry: the last attempt, and the time of the next one.
@@ -141,21 +140,6 @@ pub(super) fn reports_missing_upstream(step: &CommittedEntry<'_>, id: FiringId) 
     step.before.firing(id).is_none() && step.rows.iter().any(|row| {
         matches!(&row.event, Event::Joined { firing, missing, .. } if *firing == Some(id) && !missing.is_empty())
     })
-}
-
-/// Returns true if a firing still waits for one ephemeral worker, and this entry says that the worker has left.
-fn lost_its_only_worker(step: &CommittedEntry<'_>, id: FiringId) -> bool {
-    let (Operation::UpdateWorkers(update), Some(firing)) = (&step.command.body, step.before.firing(id))
-    else {
-        return false;
-    };
-    let has_left = |worker: &Arc<str>| {
-        update.removed.contains(worker)
-            && !step.before.roster().workers().contains_key(&(update.queue.clone(), worker.clone()))
-    };
-    step.before.format_level().0 >= 7
-        && firing.lease().is_none()
-        && firing.worker.as_deref().is_some_and(has_left)
 }
 
 /// Returns what is wrong with an expired lease or deadline.

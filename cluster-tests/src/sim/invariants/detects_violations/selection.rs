@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use campanile_core::command::{LeaseFromQueue, Operation, UpdateWorkers};
-use campanile_core::definition::{Definition, DeliverTo, QueueTarget, Target, WorkerLabels, WorkerSelection};
+use campanile_core::definition::{
+    Action, Definition, DeliverTo, QueueTarget, Target, WorkerLabels, WorkerSelection,
+};
 use campanile_core::event::Event;
 
 use super::super::history_builder::{HistoryBuilder, queued};
@@ -15,8 +17,10 @@ fn on_every_worker() -> HistoryBuilder {
     let selection =
         WorkerSelection::of(WorkerLabels::new(), DeliverTo::EveryWorker, Some("render".into())).unwrap();
     let target = QueueTarget { workers: Some(Arc::clone(&selection)), ..QueueTarget::new("q", 0) };
-    let mut builder =
-        HistoryBuilder::newest_with(Definition { target: Target::Queue(Arc::new(target)), ..queued(10) });
+    let target = Target::Queue(Arc::new(target));
+    // The follow-up must not be expected when a worker leaves.
+    let on_failure = Some(Box::new(Action::Notify(queued(10).target)));
+    let mut builder = HistoryBuilder::newest_with(Definition { target, on_failure, ..queued(10) });
     let (added, removed) = (vec!["v".into(), "w".into()], Vec::new());
     builder.commit(Operation::UpdateWorkers(UpdateWorkers {
         queue: "q".into(),
