@@ -112,16 +112,15 @@ async fn a_backlog_of_ten_thousand_firings_for_one_host_does_not_delay_another()
     }
     full.wait_for(4).await;
     cluster.put("other/o", &on_demand(&other.url)).await;
-    let mut delays = Vec::new();
+    let mut slowest = Duration::ZERO;
     for n in 1..=20 {
         let start = Instant::now();
         cluster.trigger("other/o").await;
         other.wait_for(n).await;
-        delays.push(start.elapsed());
+        slowest = slowest.max(start.elapsed());
     }
-    // Usually some milliseconds; the rest is for a busy machine. Scanning the whole backlog would take longer, and
-    // would delay every request, while a stall of the process delays one.
-    assert!(delays.iter().filter(|delay| **delay >= Duration::from_secs(1)).count() <= 1, "{delays:?}");
+    // Usually some milliseconds; the rest is for a busy machine. Scanning the whole backlog would take longer.
+    assert!(slowest < Duration::from_secs(1), "{slowest:?}");
     assert_eq!((full.requests().len(), cluster.log.view().live_count() >= 10_000), (4, true));
     cluster.close().await;
 }

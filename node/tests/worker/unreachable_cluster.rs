@@ -33,10 +33,9 @@ fn an_exclusive_command_gets_sigterm_and_sigkill_before_its_lease_ends() {
         assert!(!(is_late && runs), "the command has outlived its lease");
         !runs
     }));
-    // The report can come after the end of the lease, because the supervisor first syncs the outcome to the spool.
-    let report = queue.wait("a report", |state| state.leases[0].reported.clone());
-    assert_eq!(report["outcome"], "timed_out");
-    assert_eq!(report["error"], "no heartbeat succeeded before the lease ended");
+    // The queue accepts the report only before the end of the lease.
+    let error = "no heartbeat succeeded before the lease ended";
+    assert_eq!(queue.settled(1)[0].result(), ("timed_out".to_owned(), error.to_owned()));
     assert_eq!(lines(&held.file("signals"), 1), ["term"]);
 }
 
