@@ -89,7 +89,7 @@ impl Invariant for ChainedFirings {
             let chain = match &row.event {
                 Event::AttemptEnded { firing, report, outcome: AfterAttempt::End { state, .. }, .. } => {
                     // A firing for a worker that is away ends in its first entry, and only records that.
-                    // Nor has a job failed because an ephemeral worker has left before its start.
+                    // It has no follow-ups, and neither has a firing whose ephemeral worker leaves before its start.
                     let is_absence = report.is_none()
                         && (step.before.firing(*firing).is_none() || lost_its_only_worker(step, *firing));
                     if let Some(definition) = definition_of(step, *firing).filter(|_| !is_absence) {
