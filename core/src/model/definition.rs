@@ -44,6 +44,8 @@ pub const MAX_QUEUE: u32 = 10_000;
 pub const MAX_JITTER: Span = Span::from_secs(86_400);
 /// The longest deadline.
 pub const MAX_DEADLINE: Span = Span::from_secs(30 * 86_400);
+/// The smallest `max_memory` of a command, in bytes.
+pub const MIN_MEMORY: u64 = 1 << 20;
 /// The longest `expect_success_within`, for yearly schedules.
 pub const MAX_EXPECTED: Span = Span::from_secs(400 * 86_400);
 

@@ -4,7 +4,7 @@ use super::name::check_segment;
 use super::{
     Backup, Command, Deadline, Definition, Jitter, MAX_ACTIONS, MAX_ADDRESSES, MAX_DEADLINE, MAX_DEFINITION,
     MAX_EXPECTED, MAX_JITTER, MAX_LABELS, MAX_NAME, MAX_PRIORITY, MAX_QUEUE, MAX_UPSTREAM, MAX_WORKER_LABELS,
-    Overlap, QueueTarget, Target, Webhook,
+    MIN_MEMORY, Overlap, QueueTarget, Target, Webhook,
 };
 use crate::primitives::time::Span;
 use crate::recurrence::spec::{
@@ -212,7 +212,7 @@ fn check_command(command: &Command, at: &str, report: &mut impl FnMut(&str, Stri
     {
         report(&format!("{at}/timeout"), format!("{timeout}"), "between 1s and 30d, or leave it out");
     }
-    if let Some(bytes) = command.max_memory.0.filter(|bytes| *bytes < 1 << 20) {
+    if let Some(bytes) = command.max_memory.0.filter(|bytes| *bytes < MIN_MEMORY) {
         report(&format!("{at}/max_memory"), format!("{bytes} bytes"), "at least 1MiB, or leave it out");
     }
     if let Some(time) = command.max_cpu_time.0.filter(|time| *time < Span::from_secs(1)) {

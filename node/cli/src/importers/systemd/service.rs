@@ -7,7 +7,7 @@ use campanile_api::command::service::{Condition, Service, Step};
 use campanile_api::command::{Command, check_env_file};
 use campanile_api::size::ByteSize;
 use campanile_api::time::DurationText;
-use campanile_core::definition::MAX_DEADLINE;
+use campanile_core::definition::{MAX_DEADLINE, MIN_MEMORY};
 use campanile_core::time::Span;
 
 use super::Job;
@@ -18,8 +18,6 @@ use crate::importers::{Import, Severity};
 const LISTS: &str = "ExecCondition ExecStartPre ExecStart ExecStartPost ExecStop ExecStopPost SuccessExitStatus \
     TimeoutSec TimeoutStartSec TimeoutStopSec";
 const SINGLE: [&str; 6] = ["Type", "Group", "WorkingDirectory", "UMask", "KillMode", "RuntimeMaxSec"];
-/// The smallest `max_memory` that a node accepts.
-const MIN_MEMORY: ByteSize = ByteSize(1 << 20);
 /// The flags that must be off, with what to do about them.
 const REFUSED_FLAGS: [(&str, &str); 3] = [
     ("DynamicUser", "workers have no temporary users; replace it with User="),
@@ -76,7 +74,7 @@ fn max_memory(unit: &mut Unit, notes: &mut Import) -> Option<ByteSize> {
         true => format!("{}iB", setting.value).parse().ok(),
         false => setting.value.parse().ok().map(ByteSize),
     };
-    let size = size.filter(|size| *size >= MIN_MEMORY);
+    let size = size.filter(|size| size.0 >= MIN_MEMORY);
     match size {
         Some(_) => {
             setting.note("becomes max_memory, which stops the job instead of making it swap", "", notes)
