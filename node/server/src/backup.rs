@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use campanile_raft::{Consensus, LocalSnapshot, runtime};
+use campanile_core::id::NodeId;
+use campanile_raft::{Consensus, LocalSnapshot, SnapshotUnavailable, runtime};
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream};
 use tokio::sync::{Semaphore, mpsc};
 
@@ -22,10 +24,15 @@ const IN_FLIGHT: usize = 4;
 /// Maximum time for a client to receive a chunk. A client that hangs must not block the next backup.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Hides `Consensus` from the state of the HTTP handlers. The compiler proves again for every handler that this
+/// state is `Send`, which is slow for the types of openraft.
+type TakeSnapshot = dyn Fn() -> BoxFuture<'static, Result<LocalSnapshot, SnapshotUnavailable>> + Send + Sync;
+
 /// Takes backups of this node. Clones share one permit.
 #[derive(Clone)]
 pub struct BackupService {
-    consensus: Consensus,
+    take_snapshot: Arc<TakeSnapshot>,
+    node: NodeId,
     cluster: String,
     clock: Clock,
     data_dir: PathBuf,
@@ -34,7 +41,12 @@ pub struct BackupService {
 
 impl BackupService {
     pub fn new(consensus: Consensus, cluster: String, clock: Clock, data_dir: PathBuf) -> Self {
-        Self { consensus, cluster, clock, data_dir, permit: Arc::new(Semaphore::new(1)) }
+        let node = consensus.node();
+        let take_snapshot: Arc<TakeSnapshot> = Arc::new(move || {
+            let consensus = consensus.clone();
+            Box::pin(async move { consensus.snapshot_now().await })
+        });
+        Self { take_snapshot, node, cluster, clock, data_dir, permit: Arc::new(Semaphore::new(1)) }
     }
 
     /// Returns the directory in which a backup waits for its upload.
@@ -56,7 +68,7 @@ impl BackupService {
                 "another backup of this node is running; try again when it has ended",
             )
         })?;
-        let snapshot = self.consensus.snapshot_now().await;
+        let snapshot = (self.take_snapshot)().await;
         let snapshot = snapshot.map_err(|error| Problem::new(Code::NotReady, error.to_string()))?;
         let header = self.header(&snapshot, stale_since);
         let (chunks, received) = mpsc::channel(runtime::blocking_channel_size(IN_FLIGHT));
@@ -77,7 +89,7 @@ impl BackupService {
             format: FORMAT,
             version: env!("CARGO_PKG_VERSION").into(),
             cluster: self.cluster.clone(),
-            node: self.consensus.node().0,
+            node: self.node.0,
             made_at: Rfc3339(self.clock.now()).to_string(),
             index: snapshot.index().0,
             stale_since: stale_since.map(|at| at.to_string()),

@@ -1,0 +1,37 @@
+//! Registers handlers under one type, to keep the build short.
+//!
+//! axum instantiates its service adapters for every type of handler, and the compiler proves again for each adapter
+//! that the handler's future is `Send`.
+
+use axum::extract::Request;
+use axum::handler::Handler;
+use axum::response::Response;
+use futures_util::future::BoxFuture;
+
+use super::App;
+
+/// A handler whose type does not depend on its extractors or its future.
+#[derive(Clone, Copy)]
+pub(super) struct ErasedHandler(pub(super) fn(Request, App) -> BoxFuture<'static, Response>);
+
+impl Handler<(), App> for ErasedHandler {
+    type Future = BoxFuture<'static, Response>;
+
+    fn call(self, request: Request, app: App) -> Self::Future {
+        self.0(request, app)
+    }
+}
+
+/// Like [`utoipa_axum::routes!`], for the handlers of one path: `routes!(schedules: get, put)`.
+macro_rules! routes {
+    ($($module:ident)::+ : $($handler:ident),+) => {{
+        // Also imports the types that `#[utoipa::path]` generates, which utoipa finds by the name of the handler.
+        use $($module)::+::*;
+        $(let $handler = $crate::http::route::ErasedHandler(|request, app| {
+            axum::handler::Handler::call($handler, request, app)
+        });)+
+        utoipa_axum::routes!($($handler),+)
+    }};
+}
+
+pub(super) use routes;
