@@ -44,7 +44,7 @@ MAKEFLAGS   += --no-print-directory
 # .ci/setup installs cargo-deny and cargo-nextest into target/tools. The tests of power cuts need programs from sbin.
 export PATH := $(CURDIR)/target/tools/bin:$(PATH):/usr/sbin:/sbin
 
-# Without incremental files and debug information, the tests build faster and take a third of the disk space.
+# Without incremental files and debug information, the tests build faster and take a quarter of the disk space.
 export CARGO_INCREMENTAL ?= 0
 export CARGO_PROFILE_DEV_DEBUG ?= none
 
