@@ -105,16 +105,8 @@ def kill_a_beat(bed: Bed) -> None:
 def stop_the_cluster(bed: Bed) -> None:
     for node in bed.lab.cluster.nodes:
         node.kill()
-    # The first call of a process loads the tasks and connects to the broker, with or without the adapter.
-    program = f"""
-import time
-app.tasks["mark"].delay("warm-up")
-began = time.monotonic()
-app.tasks["mark"].apply_async(["without-cluster"], countdown=1)
-took = time.monotonic() - began
-assert took < {20 if IS_SHORT else 3}, took
-"""
-    assert bed.ours.shell(program).wait(LIMIT) == 0
+    call = "import time; began = time.monotonic(); app.tasks['mark'].apply_async(['without-cluster'], countdown=1)"
+    assert bed.ours.shell(f"{call}; assert time.monotonic() - began < {20 if IS_SHORT else 3}").wait(LIMIT) == 0
     wait_for("the call that Celery has got", lambda: bed.ours.runs("without-cluster"))
     time.sleep(0 if IS_SHORT else 2 * OUTAGE)
     for node in bed.lab.cluster.nodes:
