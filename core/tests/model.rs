@@ -4,36 +4,37 @@
 //! `SEEDS=1000 cargo test -p campanile-core --release --test core_tests model:: -- --nocapture` runs more seeds. Each failure prints
 //! its seed, and `SEED=n` runs it alone.
 
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout, unreachable_pub)]
+#![allow(clippy::print_stdout)]
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use campanile_core::definition::Definition;
+use campanile_core::event::{Event, EventRow};
+use campanile_core::firing::FiringKind;
 use campanile_core::format::FormatVersion;
+use campanile_core::id::{Revision, ScheduleUid};
 use campanile_core::invariant;
 use campanile_core::machine::Machine;
+use campanile_core::occurrences::{NoCalendars, Occurrences, ParseCache};
 use campanile_core::snapshot::MachineSnapshot;
+use campanile_core::time::{Span, Timestamp};
 
-use crate::world::{Decided, Dice, World, history};
+use crate::seed::seeds;
+use crate::world::{Dice, UserOperation, World, history};
 
-/// Returns the seeds of this run: a fixed range, more by `SEEDS`, or one by `SEED`.
-fn seeds() -> Vec<u64> {
-    let number = |name| std::env::var(name).ok().and_then(|text: String| text.parse::<u64>().ok());
-    match (number("SEED"), number("SEEDS")) {
-        (Some(seed), _) => vec![seed],
-        (None, count) => (1..=count.unwrap_or(60)).collect(),
-    }
-}
+const SEED_COUNT: u64 = 60;
 
 #[test]
 fn elections_restarts_and_clock_steps_do_not_change_decisions() {
     let mut steps = 0;
     let mut row_counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for seed in seeds() {
+    for seed in seeds(SEED_COUNT) {
         println!("seed {seed}");
         let history = history(&mut Dice::new(seed));
-        let calm = World::calm(seed).decisions_after(&history);
+        let calm = decisions_after(&mut World::calm(seed), &history);
         let mut world = World::rough(seed);
-        let rough = world.decisions_after(&history);
+        let rough = decisions_after(&mut world, &history);
         steps += world.steps;
         world.row_counts.iter().for_each(|(kind, count)| *row_counts.entry(kind).or_default() += count);
         assert_decided_once(seed, &calm);
@@ -44,16 +45,19 @@ fn elections_restarts_and_clock_steps_do_not_change_decisions() {
             "seed {seed}: the same history led to other decisions"
         );
     }
-    assert!(steps > 0 || seeds().len() < 10, "no backfill did anything in any run");
+    assert!(steps > 0 || seeds(SEED_COUNT).len() < 10, "no backfill did anything in any run");
     println!("{steps} steps of backfills; {row_counts:?}");
     for kind in ["follow_up", "notification", "leased", "timed_out", "follow_up_dropped"] {
-        assert!(row_counts.contains_key(kind) || seeds().len() < 10, "nothing was {kind} in any run");
+        assert!(
+            row_counts.contains_key(kind) || seeds(SEED_COUNT).len() < 10,
+            "nothing was {kind} in any run"
+        );
     }
 }
 
 #[test]
 fn replicas_of_one_log_have_the_same_state() {
-    for seed in seeds() {
+    for seed in seeds(SEED_COUNT) {
         println!("seed {seed}");
         let mut world = World::rough(seed);
         world.run(&history(&mut Dice::new(seed)));
@@ -73,6 +77,55 @@ fn replicas_of_one_log_have_the_same_state() {
         );
         assert!(rows == world.rows, "seed {seed}: the replica has a different ledger");
     }
+}
+
+/// One decided scheduled time. The creation time identifies the schedule, because uids differ between worlds.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Decided {
+    name: String,
+    created_at: Timestamp,
+    scheduled_at: Timestamp,
+}
+
+/// Runs the history in the world, and returns every decision.
+fn decisions_after(world: &mut World, history: &[UserOperation]) -> Vec<Decided> {
+    world.run(history);
+    decided(&world.rows)
+}
+
+/// Returns every decided scheduled time in the ledger. A skipped range is expanded with the definition at that time.
+fn decided(rows: &[EventRow]) -> Vec<Decided> {
+    let mut texts = ParseCache::default();
+    let mut incarnations: BTreeMap<ScheduleUid, (String, Timestamp)> = BTreeMap::new();
+    let mut definitions: BTreeMap<(ScheduleUid, Revision), Arc<Definition>> = BTreeMap::new();
+    let mut decided = Vec::new();
+    for row in rows {
+        match &row.event {
+            Event::Defined { uid, name, revision, definition, .. } => {
+                incarnations.entry(*uid).or_insert((name.to_string(), row.at));
+                definitions.insert((*uid, *revision), definition.clone());
+            }
+            Event::Fired { firing, kind: FiringKind::Scheduled | FiringKind::CatchUp, .. } => {
+                let (name, created_at) = incarnations[&firing.uid].clone();
+                decided.push(Decided { name, created_at, scheduled_at: firing.scheduled_at });
+            }
+            Event::Skipped { uid, revision, from, to, count, .. } => {
+                let series =
+                    Occurrences::from_definition(&definitions[&(*uid, *revision)], &NoCalendars, &mut texts)
+                        .unwrap();
+                let (name, created_at) = incarnations[uid].clone();
+                let mut after = *from - Span::from_millis(1);
+                for _ in 0..*count {
+                    let scheduled_at = series.next(after).expect("the skipped times exist").at;
+                    decided.push(Decided { name: name.clone(), created_at, scheduled_at });
+                    after = scheduled_at;
+                }
+                assert_eq!(after, *to, "a row of skips ends at a scheduled time");
+            }
+            _ => {}
+        }
+    }
+    decided
 }
 
 /// Promise 1: each scheduled time is decided exactly once.

@@ -3,33 +3,25 @@
 //!
 //! `cargo test -p campanile-core --test core_tests queue_speed:: -- --nocapture` prints them.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    clippy::print_stdout,
-    reason = "a test that measures reads the clock"
-)]
+#![allow(clippy::print_stdout, reason = "the test prints its figures")]
 
 use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::command::{
-    BeginAttempt, Command, LeaderEpoch, LeaseFromQueue, LeaseOps, Operation, Precondition, RequestMeta,
-    SettleAttempt,
+    BeginAttempt, Command, LeaseFromQueue, LeaseOps, Operation, RequestMeta, SettleAttempt,
 };
-use campanile_core::definition::{
-    CatchUp, Definition, Policy, QueueTarget, ScheduleName, Target, Webhook, WorkerLabels,
-};
+use campanile_core::definition::{CatchUp, Definition, Policy, QueueTarget, Target, Webhook, WorkerLabels};
 use campanile_core::format::Since;
 use campanile_core::id::{AttemptNumber, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
-use campanile_core::plan::{Planner, PlannerOptions, WriteTarget};
+use campanile_core::plan::{Planner, PlannerOptions};
 use campanile_core::query;
 use campanile_core::reply::Reply;
-use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
 
 use crate::stopwatch::Stopwatch;
+use crate::world::values::{every, leader_epoch, write_target};
 
 /// 100,000 firings wait: 10 for each of these schedules.
 const SCHEDULES: usize = 10_000;
@@ -45,21 +37,13 @@ impl Backlog {
     fn new(targets: impl Iterator<Item = (Target, Option<Arc<str>>)>) -> Self {
         let mut backlog = Self { machine: Machine::default(), now: Timestamp::from_millis(0) };
         let mut planner = Planner::new(PlannerOptions { max_catch_up: 100_000, ..PlannerOptions::default() });
-        backlog.commit(Operation::LeaderEpoch(LeaderEpoch {
-            node: NodeId(1),
-            incarnation: 1,
-            term: Term(1),
-            ledger: None,
-            leaderless_since: None,
-        }));
+        backlog.commit(leader_epoch(NodeId(1), Term(1)));
         let policy = Arc::new(Policy { catch_up: CatchUp::UNLIMITED, ..Policy::default() });
         for (index, (target, concurrency_key)) in targets.enumerate() {
-            let every = Spec::Every { every: Span::from_secs(1), anchor: Timestamp::EPOCH };
             let policy = policy.clone();
-            let definition = Definition { policy, concurrency_key, ..Definition::new(vec![every], target) };
-            let name = ScheduleName::parse(&format!("s{index}")).unwrap();
-            let request = RequestMeta { origin: None, by: "ann".into(), key: None };
-            let write_target = WriteTarget { name, condition: Precondition::None, request };
+            let definition =
+                Definition { policy, concurrency_key, ..Definition::new(vec![every(1)], target) };
+            let write_target = write_target(&format!("s{index}"));
             let body =
                 planner.put(&backlog.machine, backlog.now, write_target, Arc::new(definition)).unwrap();
             backlog.commit(body);

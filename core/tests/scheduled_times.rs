@@ -15,3 +15,27 @@ mod rrule_reference;
 mod rrule_rfc;
 mod rrule_rules;
 mod series;
+
+use campanile_core::cron::{Cron, CronSpec, DstEffect, Occurrence, parse_timestamp};
+use campanile_core::time::Timestamp;
+
+fn at(text: &str) -> Timestamp {
+    parse_timestamp(text).expect("a timestamp")
+}
+
+fn second(second: i64) -> Timestamp {
+    Timestamp::from_millis(second * 1000)
+}
+
+fn time_and_effect(found: Occurrence) -> (i64, DstEffect) {
+    (found.at.as_millis() / 1000, found.note)
+}
+
+/// Parses a generated spec. Returns `None` if it never fires, which is the only error that such a spec may have.
+fn parse_if_it_fires(spec: &CronSpec) -> Option<Cron> {
+    match Cron::parse(spec) {
+        Ok(cron) => Some(cron),
+        Err(error) if error.detail.contains("never fires") => None,
+        Err(error) => panic!("{}: {error:?}", spec.text),
+    }
+}

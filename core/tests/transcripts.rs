@@ -1,6 +1,6 @@
 //! Tests that drive the machine with script commands.
 
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, unreachable_pub)]
+#![allow(clippy::disallowed_methods, unreachable_pub)]
 
 mod bug_reports;
 mod hold_pairs;

@@ -4,8 +4,7 @@
 //! `SEEDS=1000 cargo test -p campanile-core --release --test core_tests verify:: -- --nocapture` runs more seeds. Each failure
 //! prints its seed, and `SEED=n` runs it alone.
 
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout, unreachable_pub)]
-#![allow(dead_code, reason = "other tests use the world too")]
+#![allow(clippy::disallowed_methods, clippy::print_stdout, unreachable_pub)]
 
 mod after;
 mod ledger;

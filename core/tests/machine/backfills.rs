@@ -1,25 +1,23 @@
 //! Backfills, re-runs and watermark changes: limits, and commands that no planner proposes. The scripts in
 //! `testscripts/` cover the normal course.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use campanile_core::backfill::{BackfillPlan, FIRES_PER_STEP, INSTANTS_PER_STEP, KEPT_ENDED, MAX_RUNNING};
-use campanile_core::command::{
-    CancelBackfill, Command, LeaderEpoch, Operation, Precondition, RequestMeta, Rerun, SetWatermark, Skip,
-    StepBackfill,
-};
+use campanile_core::command::{CancelBackfill, Command, Operation, Rerun, SetWatermark, Skip, StepBackfill};
 use campanile_core::definition::{Definition, Overlap, ScheduleName, Target, Webhook};
 use campanile_core::event::SkipReason;
 use campanile_core::firing::{FiringId, FiringKind};
-use campanile_core::id::{BackfillId, Epoch, LogIndex, NodeId, RerunNumber, Revision, ScheduleUid, Term};
+use campanile_core::id::{BackfillId, Epoch, LogIndex, RerunNumber, Revision, ScheduleUid};
 use campanile_core::machine::Machine;
-use campanile_core::plan::{BackfillPreview, FiringHistory, PlanError, Planner, PlannerOptions, WriteTarget};
+use campanile_core::plan::{BackfillPreview, FiringHistory, PlanError, Planner, PlannerOptions};
 use campanile_core::reply::{Rejection, Reply};
 use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
+
+use super::machine_with_leader;
+use crate::world::values::{every, request, write_target};
 
 /// A history in which every scheduled time up to the given one has fired.
 struct FiredUpTo(Timestamp);
@@ -41,14 +39,6 @@ fn name(text: &str) -> ScheduleName {
     ScheduleName::parse(text).unwrap()
 }
 
-fn request() -> RequestMeta {
-    RequestMeta { origin: None, by: "ann".into(), key: None }
-}
-
-fn write_target(text: &str) -> WriteTarget {
-    WriteTarget { name: name(text), condition: Precondition::None, request: request() }
-}
-
 fn range(after: i64, until: i64) -> BackfillPlan {
     BackfillPlan {
         after: at(after),
@@ -60,10 +50,6 @@ fn range(after: i64, until: i64) -> BackfillPlan {
     }
 }
 
-fn every(seconds: u64) -> Spec {
-    Spec::Every { every: Span::from_secs(seconds), anchor: Timestamp::EPOCH }
-}
-
 /// A machine with a leader, at one fixed time.
 struct World {
     machine: Machine,
@@ -73,19 +59,7 @@ struct World {
 
 impl World {
     fn at(now: Timestamp) -> Self {
-        let mut machine = Machine::default();
-        let current_leader = LeaderEpoch {
-            node: NodeId(1),
-            incarnation: 1,
-            term: Term(1),
-            ledger: None,
-            leaderless_since: None,
-        };
-        machine.apply(
-            LogIndex(1),
-            &Command { at: now, epoch: Epoch(0), body: Operation::LeaderEpoch(current_leader) },
-        );
-        Self { machine, planner: Planner::new(PlannerOptions::default()), now }
+        Self { machine: machine_with_leader(now), planner: Planner::new(PlannerOptions::default()), now }
     }
 
     fn commit(&mut self, body: Operation) -> Reply {

@@ -1,22 +1,21 @@
 //! Tests of the planner against a machine, for cases that do not suit a transcript.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::Arc;
 
-use campanile_core::command::{
-    Command, LeaderEpoch, Operation, Precondition, PutSchedule, RequestMeta, Tick,
-};
-use campanile_core::cron::{DayMatch, DstGap, DstOverlap, parse_timestamp};
+use campanile_core::command::{Command, Operation, Precondition, PutSchedule, Tick};
+use campanile_core::cron::parse_timestamp;
 use campanile_core::definition::{CatchUp, CatchUpMode, Definition, Policy, ScheduleName, Target, Webhook};
 use campanile_core::event::SkipReason;
 use campanile_core::firing::FiringKind;
-use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
+use campanile_core::id::{Epoch, LogIndex};
 use campanile_core::machine::Machine;
-use campanile_core::plan::{BulkWrite, PauseOptions, Planner, PlannerOptions, ResumeFrom, WriteTarget};
+use campanile_core::plan::{BulkWrite, PauseOptions, Planner, PlannerOptions, ResumeFrom};
 use campanile_core::schedule::ScheduleState;
-use campanile_core::spec::{CronSpec, Spec};
+use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
+
+use super::machine_with_leader;
+use crate::world::values::{cron, every, request, write_target};
 
 fn definition(spec: Spec, catch_up: CatchUp) -> Arc<Definition> {
     let target = Target::Webhook(Box::new(Webhook::new("http://receiver")));
@@ -24,22 +23,8 @@ fn definition(spec: Spec, catch_up: CatchUp) -> Arc<Definition> {
     Arc::new(Definition { policy, ..Definition::new(vec![spec], target) })
 }
 
-fn cron(text: &str, time_zone: &str) -> Spec {
-    Spec::Cron(Box::new(CronSpec {
-        text: text.into(),
-        time_zone: time_zone.into(),
-        day_match: DayMatch::Any,
-        dst_gap: DstGap::RunAfter,
-        dst_overlap: DstOverlap::First,
-    }))
-}
-
 fn unlimited(mode: CatchUpMode) -> CatchUp {
     CatchUp::new(mode, None)
-}
-
-fn request() -> RequestMeta {
-    RequestMeta { origin: None, by: "ann".into(), key: None }
 }
 
 /// A machine with a leader, and the state needed to propose commands.
@@ -51,19 +36,11 @@ struct World {
 
 impl World {
     fn at(at: Timestamp) -> Self {
-        let mut machine = Machine::default();
-        let current_leader = LeaderEpoch {
-            node: NodeId(1),
-            incarnation: 1,
-            term: Term(1),
-            ledger: None,
-            leaderless_since: None,
-        };
-        machine.apply(
-            LogIndex(1),
-            &Command { at, epoch: Epoch(0), body: Operation::LeaderEpoch(current_leader) },
-        );
-        Self { machine, planner: Planner::new(PlannerOptions::default()), epoch: Epoch(1) }
+        Self {
+            machine: machine_with_leader(at),
+            planner: Planner::new(PlannerOptions::default()),
+            epoch: Epoch(1),
+        }
     }
 
     fn commit(&mut self, at: Timestamp, body: Operation) {
@@ -72,9 +49,7 @@ impl World {
     }
 
     fn put(&mut self, at: Timestamp, name: &str, definition: Arc<Definition>) {
-        let name = ScheduleName::parse(name).unwrap();
-        let write_target = WriteTarget { name, condition: Precondition::None, request: request() };
-        let body = self.planner.put(&self.machine, at, write_target, definition).unwrap();
+        let body = self.planner.put(&self.machine, at, write_target(name), definition).unwrap();
         self.commit(at, body);
     }
 
@@ -115,9 +90,7 @@ fn instant(text: &str) -> Timestamp {
 #[test]
 fn a_year_of_missed_seconds_is_counted_and_only_a_bounded_number_fires() {
     let (start, now) = (instant("2025-01-01T00:00:00Z"), instant("2026-01-01T00:00:00Z"));
-    for spec in
-        [cron("* * * * * *", "UTC"), Spec::Every { every: Span::from_secs(1), anchor: Timestamp::EPOCH }]
-    {
+    for spec in [cron("* * * * * *", "UTC"), every(1)] {
         let mut world = World::at(start);
         world.put(start, "job", definition(spec, unlimited(CatchUpMode::All)));
         let tick = world.tick(now).unwrap();
@@ -166,9 +139,8 @@ fn an_invalid_spec_makes_only_its_own_schedule_errored() {
 fn a_tick_is_a_bounded_batch_and_the_rest_follows_at_once() {
     let start = instant("2026-01-01T00:00:00Z");
     let mut world = World::at(start);
-    let every = Spec::Every { every: Span::from_secs(10), anchor: Timestamp::EPOCH };
     for n in 0..4_000 {
-        world.put(start, &format!("job-{n}"), definition(every.clone(), CatchUp::default()));
+        world.put(start, &format!("job-{n}"), definition(every(10), CatchUp::default()));
     }
     let now = start + Span::from_secs(10);
     let sizes: Vec<usize> = std::iter::from_fn(|| world.tick(now)).map(|tick| tick.on_time.len()).collect();
@@ -178,10 +150,6 @@ fn a_tick_is_a_bounded_batch_and_the_rest_follows_at_once() {
 /// Plans every kind of write for one moment. Returns each with its name.
 fn plans(world: &mut World, at: Timestamp) -> Vec<(&'static str, Option<Operation>)> {
     let (machine, planner) = (&world.machine, &mut world.planner);
-    let write_target = |name: &str| {
-        let name = ScheduleName::parse(name).unwrap();
-        WriteTarget { name, condition: Precondition::None, request: request() }
-    };
     let (spec, new) = (cron("*/20 * * * * *", "UTC"), ScheduleName::parse("new").unwrap());
     let edited = definition(spec.clone(), CatchUp::default());
     let set = BulkWrite {
@@ -208,16 +176,10 @@ fn plans(world: &mut World, at: Timestamp) -> Vec<(&'static str, Option<Operatio
 fn a_prepared_command_equals_a_later_plan_or_is_discarded() {
     let start = instant("2026-01-01T00:00:00Z");
     let mut world = World::at(start);
-    for (name, every) in [("job", 10), ("other", 3_600), ("paused", 15)] {
-        let spec = Spec::Every { every: Span::from_secs(every), anchor: Timestamp::EPOCH };
-        world.put(start, name, definition(spec, CatchUp::default()));
+    for (name, seconds) in [("job", 10), ("other", 3_600), ("paused", 15)] {
+        world.put(start, name, definition(every(seconds), CatchUp::default()));
     }
-    let paused = WriteTarget {
-        name: ScheduleName::parse("paused").unwrap(),
-        condition: Precondition::None,
-        request: request(),
-    };
-    let pause = world.planner.pause(&world.machine, start, paused, PauseOptions::default());
+    let pause = world.planner.pause(&world.machine, start, write_target("paused"), PauseOptions::default());
     world.commit(start, pause);
     let planned_at = start + Span::from_millis(2_500);
     let planned = plans(&mut world, planned_at);

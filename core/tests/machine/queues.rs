@@ -4,7 +4,7 @@
 //! `CASES=500 cargo test -p campanile-core --test core_tests machine::queues` runs more cases, `SEED=n` repeats a run. Each failure prints
 //! its seed.
 
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, unreachable_pub)]
+#![allow(unreachable_pub)]
 
 mod naive;
 
@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::{
-    CancelFiring, Command, DeleteQueue, ExtendLease, IdempotencyKey, LeaderEpoch, LeaseFromQueue, LeaseOps,
-    Operation, PauseQueue, Precondition, PutQueue, RequestMeta, ResumeQueue, SettleAttempt,
+    CancelFiring, Command, DeleteQueue, ExtendLease, IdempotencyKey, LeaseFromQueue, LeaseOps, Operation,
+    PauseQueue, Precondition, PutQueue, RequestMeta, ResumeQueue, SettleAttempt,
 };
 use campanile_core::definition::{
     Definition, Policy, QueueTarget, RetryPolicy, ScheduleName, Target, WorkerLabels,
@@ -24,15 +24,15 @@ use campanile_core::format::Since;
 use campanile_core::id::{AttemptNumber, Epoch, LogIndex, NodeId, Term};
 use campanile_core::invariant;
 use campanile_core::machine::Machine;
-use campanile_core::plan::{Planner, PlannerOptions, WriteTarget};
+use campanile_core::plan::{Planner, PlannerOptions};
 use campanile_core::query;
 use campanile_core::queue::{QueueSettings, Rate};
 use campanile_core::reply::{DecidedFiring, LeaseError, LeaseOpsResult, LeasedFiring, Reply, SettleResult};
 use campanile_core::snapshot::MachineSnapshot;
-use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
 
 use crate::world::Dice;
+use crate::world::values::{every, leader_epoch, request, write_target};
 use naive::{Item, Naive};
 
 const QUEUES: [&str; 2] = ["q", "p"];
@@ -73,13 +73,7 @@ impl Simulation {
             schedules: Vec::new(),
             requests: Vec::new(),
         };
-        simulation.commit(Operation::LeaderEpoch(LeaderEpoch {
-            node: NodeId(1),
-            incarnation: 1,
-            term: Term(1),
-            ledger: None,
-            leaderless_since: None,
-        }));
+        simulation.commit(leader_epoch(NodeId(1), Term(1)));
         for index in 0..8 {
             simulation.put(index);
         }
@@ -92,14 +86,13 @@ impl Simulation {
         let (queue, key) = (QUEUES[index % 2], KEYS[self.dice.below(4) as usize]);
         let priority = self.dice.below(3) as i8 - 1;
         let target = Target::Queue(Arc::new(QueueTarget::new(queue, priority)));
-        let every = Spec::Every { every: Span::from_secs(86_400 * 300), anchor: Timestamp::EPOCH };
         let retry = RetryPolicy { max_attempts: 1_000, ..RetryPolicy::default() };
         let definition = Definition {
             concurrency_key: key.map(Into::into),
             policy: Arc::new(Policy { retry, ..Policy::default() }),
-            ..Definition::new(vec![every], target)
+            ..Definition::new(vec![every(86_400 * 300)], target)
         };
-        let write_target = write_target(&name);
+        let write_target = write_target(name.as_str());
         let body = self.planner.put(&self.machine, self.now, write_target, Arc::new(definition)).unwrap();
         self.commit(body);
         self.schedules.push((name, queue, priority, key));
@@ -140,7 +133,8 @@ impl Simulation {
     fn fire(&mut self) {
         let index = self.dice.below(8) as usize;
         let (name, queue, priority, key) = self.schedules[index].clone();
-        let planned = self.planner.trigger(&self.machine, self.now, write_target(&name), Default::default());
+        let planned =
+            self.planner.trigger(&self.machine, self.now, write_target(name.as_str()), Default::default());
         let Some(body) = planned else { return };
         let Reply::Fired(DecidedFiring { id, .. }) = self.commit(body).0 else {
             panic!("seed {}: expected a firing", self.seed)
@@ -250,7 +244,7 @@ impl Simulation {
 
     fn set_queue(&mut self) {
         let queue = QUEUES[self.dice.below(2) as usize];
-        let (name, request) = (Arc::from(queue), RequestMeta { origin: None, by: "ann".into(), key: None });
+        let (name, request) = (Arc::from(queue), request());
         let body = match self.dice.below(8) {
             0 => Operation::PauseQueue(PauseQueue { name, note: "".into(), request }),
             1 | 2 => Operation::ResumeQueue(ResumeQueue { name, request }),
@@ -280,8 +274,7 @@ impl Simulation {
 
     fn cancel(&mut self) {
         let Some(item) = self.any(|_| true) else { return };
-        let request = RequestMeta { origin: None, by: "ann".into(), key: None };
-        self.commit(Operation::CancelFiring(CancelFiring { firing: item.id, request }));
+        self.commit(Operation::CancelFiring(CancelFiring { firing: item.id, request: request() }));
         self.naive.end(item.id);
     }
 
@@ -324,9 +317,4 @@ fn settings(dice: &mut Dice) -> QueueSettings {
         rate: dice.one_in(2).then_some(rate),
         namespaces: Since::default(),
     }
-}
-
-fn write_target(name: &ScheduleName) -> WriteTarget {
-    let request = RequestMeta { origin: None, by: "ann".into(), key: None };
-    WriteTarget { name: name.clone(), condition: Precondition::None, request }
 }

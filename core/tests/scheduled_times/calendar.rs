@@ -1,12 +1,13 @@
 //! Compares what a calendar excludes with a plain check of the wall clock at every second, and tests the limits of a
 //! calendar.
-#![allow(clippy::expect_used)]
 
 use campanile_core::calendar::{Calendar, CalendarError, MAX_ENTRIES, date_text, parse_date};
-use campanile_core::cron::{local_text, parse_timestamp, timestamp_text};
+use campanile_core::cron::{local_text, timestamp_text};
 use campanile_core::time::Timestamp;
 use proptest::prelude::*;
 use proptest::sample::select;
+
+use super::at;
 
 /// Zones in which some days start at 01:00, occur partly twice, or are missing.
 const ZONES: &[&str] = &[
@@ -20,10 +21,6 @@ const ZONES: &[&str] = &[
     "Pacific/Kwajalein",
     "Australia/Lord_Howe",
 ];
-
-fn at(text: &str) -> Timestamp {
-    parse_timestamp(text).expect("a timestamp")
-}
 
 fn calendar_with(dates: &[&str], spans: &[(&str, &str)]) -> Calendar {
     Calendar {

@@ -1,13 +1,13 @@
 //! Compares the cron search with a reference that checks every second, for random specs, zones and times.
 //!
 //! The seed is printed. `SEED=` repeats a run, `CASES=` sets the number of cases. A failing case is shrunk and printed.
-#![allow(clippy::expect_used, clippy::unwrap_used)]
 
 use std::iter::successors;
 
+use super::{parse_if_it_fires, second, time_and_effect};
 use crate::scheduled_times::cron_reference::{Reference, ZONES, changes, spec};
 use crate::seed::seed_and_cases;
-use campanile_core::cron::{Cron, CronSpec, DstEffect, Occurrence, known_zone};
+use campanile_core::cron::{Cron, DstEffect, known_zone};
 use campanile_core::time::Timestamp;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
@@ -51,30 +51,6 @@ fn windows() -> impl Strategy<Value = Window> {
             Window { zone, after, until: after + length, millis }
         },
     )
-}
-
-fn parse(spec: &Reference) -> Option<Cron> {
-    let text = spec.text();
-    let Reference { zone, day_match, dst_gap, dst_overlap, .. } = *spec;
-    match Cron::parse(&CronSpec {
-        text: text.as_str().into(),
-        time_zone: zone.into(),
-        day_match,
-        dst_gap,
-        dst_overlap,
-    }) {
-        Ok(cron) => Some(cron),
-        Err(error) if error.detail.contains("never fires") => None,
-        Err(error) => panic!("{text}: {error:?}"),
-    }
-}
-
-fn second(second: i64) -> Timestamp {
-    Timestamp::from_millis(second * 1000)
-}
-
-fn time_and_effect(found: Occurrence) -> (i64, DstEffect) {
-    (found.at.as_millis() / 1000, found.note)
 }
 
 /// Compares next, prev and count in the window with the expected result of each second.
@@ -127,7 +103,7 @@ fn the_search_agrees_with_a_check_of_every_second() {
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &bytes));
     let result = runner.run(&(spec(), windows()), |(spec, window)| {
         let spec = Reference { zone: window.zone, ..spec };
-        let Some(cron) = parse(&spec) else { return Ok(()) };
+        let Some(cron) = parse_if_it_fires(&spec.cron_spec()) else { return Ok(()) };
         compare(&cron, &spec.text(), &window, &spec.scheduled_times(window.after, window.until))
     });
     if let Err(error) = result {

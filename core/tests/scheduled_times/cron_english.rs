@@ -1,11 +1,13 @@
 //! Two cron specs with the same English description have the same next 1,000 scheduled times, from any start.
 //!
 //! The seed is printed. `SEED=` repeats a run, `CASES=` sets the number of spec families.
-#![allow(clippy::expect_used, clippy::print_stderr, reason = "the test prints its seed")]
+#![allow(clippy::print_stderr, reason = "the test prints its seed")]
 
 use std::collections::BTreeMap;
 
+use super::parse_if_it_fires;
 use crate::seed::seed_and_cases;
+use crate::world::Dice;
 use campanile_core::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap, parse_timestamp};
 use campanile_core::time::{Span, Timestamp};
 
@@ -67,64 +69,16 @@ const WEEKDAYS: [&[&str]; 5] = [
     &["0,6", "6-7", "SAT,SUN"],
 ];
 
-/// A cron spec that owns its text.
-#[derive(Debug, Clone)]
-struct Spec {
-    text: String,
-    zone: &'static str,
-    day_match: DayMatch,
-    dst_gap: DstGap,
-    dst_overlap: DstOverlap,
-}
-
-impl Spec {
-    fn parse(&self) -> Option<Cron> {
-        let Self { text, zone, day_match, dst_gap, dst_overlap } = self;
-        let spec = CronSpec {
-            text: text.as_str().into(),
-            time_zone: (*zone).into(),
-            day_match: *day_match,
-            dst_gap: *dst_gap,
-            dst_overlap: *dst_overlap,
-        };
-        match Cron::parse(&spec) {
-            Ok(cron) => Some(cron),
-            Err(error) if error.detail.contains("never fires") => None,
-            Err(error) => panic!("{text}: {error:?}"),
-        }
-    }
-}
-
-/// SplitMix64: small, and every seed is good.
-struct Dice(u64);
-
-impl Dice {
-    fn roll(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, end: u64) -> u64 {
-        self.roll() % end
-    }
-
-    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.below(choices.len() as u64) as usize]
-    }
-}
-
 /// Returns specs with similar spellings: each field from one set of spellings, with any options.
-fn family(dice: &mut Dice) -> Vec<Spec> {
+fn family(dice: &mut Dice) -> Vec<CronSpec> {
     let fields = [&SECONDS[..], &MINUTES, &HOURS, &DATES, &MONTHS, &WEEKDAYS].map(|sets| dice.pick(sets));
     let zones = [dice.pick(&ZONES), dice.pick(&ZONES)];
     (0..24)
         .map(|_| {
             let [second, minute, hour, date, month, weekday] = fields.map(|spellings| dice.pick(spellings));
-            Spec {
-                text: format!("{second}{minute} {hour} {date} {month} {weekday}"),
-                zone: dice.pick(&zones),
+            CronSpec {
+                text: format!("{second}{minute} {hour} {date} {month} {weekday}").into(),
+                time_zone: dice.pick(&zones).into(),
                 day_match: dice.pick(&[DayMatch::Any, DayMatch::Any, DayMatch::All]),
                 dst_gap: dice.pick(&[DstGap::RunAfter, DstGap::Skip]),
                 dst_overlap: dice.pick(&[DstOverlap::First, DstOverlap::Second, DstOverlap::Both]),
@@ -150,10 +104,10 @@ fn starts(dice: &mut Dice) -> [Timestamp; 3] {
 }
 
 /// Checks all specs with equal descriptions against each other. Returns how many specs shared a description.
-fn compare(specs: &[Spec], starts: &[Timestamp]) -> usize {
-    let mut by_description: BTreeMap<String, Vec<(&Spec, Cron)>> = BTreeMap::new();
+fn compare(specs: &[CronSpec], starts: &[Timestamp]) -> usize {
+    let mut by_description: BTreeMap<String, Vec<(&CronSpec, Cron)>> = BTreeMap::new();
     for spec in specs {
-        if let Some(cron) = spec.parse() {
+        if let Some(cron) = parse_if_it_fires(spec) {
             by_description.entry(cron.describe()).or_default().push((spec, cron));
         }
     }
@@ -177,7 +131,7 @@ fn compare(specs: &[Spec], starts: &[Timestamp]) -> usize {
 #[test]
 fn specs_with_equal_descriptions_have_the_same_next_thousand_times() {
     let (seed, families) = seed_and_cases("cron_english", 40);
-    let mut dice = Dice(seed);
+    let mut dice = Dice::new(seed);
     let mut shared = 0;
     for _ in 0..families {
         let specs = family(&mut dice);
@@ -189,7 +143,7 @@ fn specs_with_equal_descriptions_have_the_same_next_thousand_times() {
 
 #[test]
 fn similar_specs_with_different_times_have_different_descriptions() {
-    let specs: Vec<Spec> = [
+    let specs: Vec<CronSpec> = [
         ("0 0 13 * 5", DayMatch::Any),
         ("0 0 13 * 5", DayMatch::All),
         ("0 0 13 * +5", DayMatch::Any),
@@ -203,18 +157,12 @@ fn similar_specs_with_different_times_have_different_descriptions() {
     ]
     .into_iter()
     .flat_map(|(text, day_match)| {
-        ["UTC", "Europe/Berlin"].map(|zone| Spec {
-            text: text.to_owned(),
-            zone,
-            day_match,
-            dst_gap: DstGap::RunAfter,
-            dst_overlap: DstOverlap::First,
-        })
+        ["UTC", "Europe/Berlin"].map(|zone| CronSpec { day_match, ..CronSpec::new(text, zone) })
     })
     .collect();
     compare(&specs, &[parse_timestamp("2026-01-01T00:00:00Z").expect("a timestamp")]);
     let description = |text: &str| {
-        let spec = specs.iter().find(|spec| spec.text == text).and_then(Spec::parse);
+        let spec = specs.iter().find(|spec| &*spec.text == text).and_then(parse_if_it_fires);
         spec.map(|cron| cron.describe())
     };
     assert_eq!(

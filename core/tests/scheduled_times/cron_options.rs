@@ -1,5 +1,4 @@
 //! Options for time changes and day fields, and the note on each scheduled time.
-#![allow(clippy::expect_used)]
 
 use campanile_core::cron::{
     Cron, CronSpec, DayMatch, DstClass, DstEffect, DstGap, DstOverlap, parse_timestamp, timestamp_text,
@@ -8,13 +7,7 @@ use campanile_core::cron::{known_zone, local_text, tzdb_version};
 use campanile_core::time::Timestamp;
 
 fn berlin() -> CronSpec {
-    CronSpec {
-        text: "30 2 * * *".into(),
-        time_zone: "Europe/Berlin".into(),
-        day_match: DayMatch::Any,
-        dst_gap: DstGap::RunAfter,
-        dst_overlap: DstOverlap::First,
-    }
+    CronSpec::new("30 2 * * *", "Europe/Berlin")
 }
 
 /// Returns the next times after `after` as `time note`. Asserts that the backward search finds the same.

@@ -2,37 +2,13 @@
 //! `prev` and `count` agree with each other at any time.
 //!
 //! proptest prints the seed and the smallest failing case. PROPTEST_CASES=20000 runs more cases.
-#![allow(clippy::expect_used, clippy::unwrap_used)]
 
+use super::{parse_if_it_fires, second, time_and_effect};
 use crate::scheduled_times::cron_reference::{Reference, ZONES, changes, spec};
-use campanile_core::cron::{Cron, CronSpec, DayMatch, DstClass, DstEffect, DstGap, DstOverlap, Occurrence};
+use campanile_core::cron::{Cron, CronSpec, DstClass, DstEffect, DstGap};
 use campanile_core::time::Timestamp;
 use proptest::prelude::*;
 use proptest::test_runner::FileFailurePersistence;
-
-fn parse(spec: &Reference) -> Option<Cron> {
-    let text = spec.text();
-    let cron = Cron::parse(&CronSpec {
-        text: text.as_str().into(),
-        time_zone: spec.zone.into(),
-        day_match: spec.day_match,
-        dst_gap: spec.dst_gap,
-        dst_overlap: spec.dst_overlap,
-    });
-    match cron {
-        Ok(cron) => Some(cron),
-        Err(error) if error.detail.contains("never fires") => None,
-        Err(error) => panic!("{text}: {error:?}"),
-    }
-}
-
-fn second(second: i64) -> Timestamp {
-    Timestamp::from_millis(second * 1000)
-}
-
-fn time_and_effect(found: Occurrence) -> (i64, DstEffect) {
-    (found.at.as_millis() / 1000, found.note)
-}
 
 /// Returns all matches in (`after`, `until`], found by `next`.
 fn walk(cron: &Cron, after: i64, until: i64) -> Vec<(i64, DstEffect)> {
@@ -75,7 +51,7 @@ proptest! {
     #[test]
     fn searches_and_counts_match_the_reference_around_time_changes(spec in spec(), (zone, after, until) in window()) {
         let spec = Reference { zone, ..spec };
-        let Some(cron) = parse(&spec) else { return Ok(()) };
+        let Some(cron) = parse_if_it_fires(&spec.cron_spec()) else { return Ok(()) };
         let expected = spec.scheduled_times(after, until);
         prop_assert_eq!(&walk(&cron, after, until), &expected, "next, {}", spec.text());
         prop_assert_eq!(&walk_back(&cron, after, until), &expected, "prev, {}", spec.text());
@@ -85,7 +61,7 @@ proptest! {
     #[test]
     fn next_prev_and_count_agree_anywhere(spec in spec(), zone in 0..ZONES.len(), millis in -2_000_000_000_000_i64..8_000_000_000_000) {
         let spec = Reference { zone: ZONES[zone], ..spec };
-        let Some(cron) = parse(&spec) else { return Ok(()) };
+        let Some(cron) = parse_if_it_fires(&spec.cron_spec()) else { return Ok(()) };
         let at = Timestamp::from_millis(millis);
         let next = cron.next(at).expect("something in the next 400 years");
         let prev = cron.prev(at).expect("something in the last 400 years");
@@ -103,7 +79,7 @@ proptest! {
     #[test]
     fn every_found_time_matches_or_was_moved_out_of_a_gap(spec in spec(), (zone, after, _) in window(), far in -1_500_000_000_000_i64..1_500_000_000_000, near in any::<bool>()) {
         let spec = Reference { zone, ..spec };
-        let Some(cron) = parse(&spec) else { return Ok(()) };
+        let Some(cron) = parse_if_it_fires(&spec.cron_spec()) else { return Ok(()) };
         let mut at = Timestamp::from_millis(if near { after * 1000 + far.rem_euclid(1000) } else { far });
         for _ in 0..20 {
             let found = cron.next(at).expect("something in the next 400 years");
@@ -124,7 +100,7 @@ proptest! {
     #[test]
     fn counts_add_up_over_years(spec in spec(), zone in 0..ZONES.len(), mut cuts in prop::array::uniform3(-2_000_000_000_000_i64..8_000_000_000_000)) {
         let spec = Reference { zone: ZONES[zone], ..spec };
-        let Some(cron) = parse(&spec) else { return Ok(()) };
+        let Some(cron) = parse_if_it_fires(&spec.cron_spec()) else { return Ok(()) };
         cuts.sort_unstable();
         let [first, middle, last] = cuts.map(Timestamp::from_millis);
         prop_assert_eq!(cron.count(first, middle) + cron.count(middle, last), cron.count(first, last));
@@ -132,16 +108,9 @@ proptest! {
 
     #[test]
     fn arbitrary_texts_and_times_never_panic(text in "[-*0-9/,LW#?+@a-zA-Z \\t\\PC]{0,40}", zone in "\\PC{0,20}", millis in any::<i64>()) {
-        let spec = |text: &str, time_zone: &str| CronSpec {
-            text: text.into(),
-            time_zone: time_zone.into(),
-            day_match: DayMatch::Any,
-            dst_gap: DstGap::RunAfter,
-            dst_overlap: DstOverlap::First,
-        };
         let at = Timestamp::from_millis(millis);
-        prop_assert!(Cron::parse(&spec("0 0 * * *", &zone)).is_err());
-        if let Ok(cron) = Cron::parse(&spec(&text, "Europe/Berlin")) {
+        prop_assert!(Cron::parse(&CronSpec::new("0 0 * * *", &zone)).is_err());
+        if let Ok(cron) = Cron::parse(&CronSpec::new(&text, "Europe/Berlin")) {
             let _ = (cron.next(at), cron.prev(at), cron.warnings(at), cron.describe());
         }
     }

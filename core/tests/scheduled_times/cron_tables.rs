@@ -1,21 +1,9 @@
 //! Tables of expected results: next scheduled times of reported and of random specs, and specs that are rejected.
 //!
 //! The rows are data (`tests/data`), so a new report needs one more line and no code.
-#![allow(clippy::expect_used)]
 
 use campanile_core::cron::{Cron, CronError, CronErrorKind, CronSpec, parse_timestamp, timestamp_text};
-use campanile_core::cron::{DayMatch, DstGap, DstOverlap};
 use campanile_core::time::Timestamp;
-
-fn spec(text: &str, time_zone: &str) -> CronSpec {
-    CronSpec {
-        text: text.into(),
-        time_zone: time_zone.into(),
-        day_match: DayMatch::default(),
-        dst_gap: DstGap::default(),
-        dst_overlap: DstOverlap::default(),
-    }
-}
 
 /// One row: id, cron text, zone, the time to search from, and the expected times.
 struct Row<'a> {
@@ -33,7 +21,8 @@ fn rows(table: &str) -> Vec<Row<'_>> {
             let [id, text, time_zone, after, instants] = cells[..] else { panic!("five cells in {line:?}") };
             Row {
                 id,
-                cron: Cron::parse(&spec(text, time_zone)).unwrap_or_else(|error| panic!("{id}: {error:?}")),
+                cron: Cron::parse(&CronSpec::new(text, time_zone))
+                    .unwrap_or_else(|error| panic!("{id}: {error:?}")),
                 after: parse_timestamp(after).expect(after),
                 instants: instants.split(' ').map(|text| parse_timestamp(text).expect(text)).collect(),
             }
@@ -116,7 +105,7 @@ fn refused() -> Vec<(String, CronError)> {
             let text = text.replace("\\n", "\n").replace("\\t", "\t");
             let (cron, zone) =
                 if kind == "zone" { ("0 0 * * *", text.as_str()) } else { (text.as_str(), "UTC") };
-            let error = Cron::parse(&spec(cron, zone)).expect_err(line);
+            let error = Cron::parse(&CronSpec::new(cron, zone)).expect_err(line);
             let expected = if kind == "zone" { CronErrorKind::Zone } else { CronErrorKind::Cron };
             assert_eq!(error.kind, expected, "{line}");
             (text, error)

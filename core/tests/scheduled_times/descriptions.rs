@@ -3,7 +3,7 @@
 //! `cron_english` and `rrule_properties` test cron specs and rules alone. Here they are mixed with intervals, single
 //! times, unions and exclusions. `SEED=n` sets the seed.
 
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout)]
+#![allow(clippy::disallowed_methods, clippy::print_stdout)]
 
 use std::collections::BTreeMap;
 

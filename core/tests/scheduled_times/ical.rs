@@ -1,5 +1,4 @@
 //! Parses iCalendar files as common programs write them, damaged files, and random text.
-#![allow(clippy::expect_used)]
 
 use campanile_core::calendar::{Calendar, date_text};
 use campanile_core::cron::{parse_timestamp, timestamp_text};

@@ -1,5 +1,4 @@
 //! Tables of the times to which `if_excluded` moves excluded ones. Each row is also searched backwards, and counted.
-#![allow(clippy::unwrap_used)]
 
 use campanile_core::calendar::parse_date;
 use campanile_core::cron::{CronError, parse_timestamp, timestamp_text};

@@ -1,5 +1,4 @@
 //! Compares recurrence rules with a reference that checks every day, and `next`, `prev` and `count` with each other.
-#![allow(clippy::expect_used, clippy::cast_possible_truncation)]
 
 use crate::scheduled_times::rrule_reference::{Every, Plain, instants};
 use campanile_core::cron::{DstGap, DstOverlap};

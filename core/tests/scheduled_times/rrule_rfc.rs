@@ -1,6 +1,5 @@
 //! The examples of RFC 5545 section 3.8.5.3 with a frequency of daily or lower, and the dates printed there
 //! (America/New_York).
-#![allow(clippy::expect_used)]
 
 use campanile_core::cron::{DstGap, DstOverlap, local_text};
 use campanile_core::rrule::{RRuleSpec, Rule};

@@ -1,9 +1,10 @@
 //! Recurrence rules: descriptions, errors with their columns, warnings, ends, and time changes.
-#![allow(clippy::expect_used)]
 
-use campanile_core::cron::{CronErrorKind, DstGap, DstOverlap, parse_timestamp, timestamp_text};
+use campanile_core::cron::{CronErrorKind, DstGap, DstOverlap, timestamp_text};
 use campanile_core::rrule::{RRuleSpec, Rule};
 use campanile_core::time::Timestamp;
+
+use super::at;
 
 fn berlin() -> RRuleSpec {
     RRuleSpec {
@@ -21,10 +22,6 @@ fn rule(text: &str) -> RRuleSpec {
 
 fn parse(spec: &RRuleSpec) -> Rule {
     Rule::parse(spec).unwrap_or_else(|error| panic!("{}: {error}", spec.rule))
-}
-
-fn at(text: &str) -> Timestamp {
-    parse_timestamp(text).expect("a timestamp")
 }
 
 fn walk(spec: &RRuleSpec, after: &str, most: usize) -> Vec<String> {

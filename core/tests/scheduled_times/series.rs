@@ -1,12 +1,10 @@
 //! Properties of unions with exclusions and windows: `count` agrees with a walk by `next`, and no search returns an
 //! excluded time.
 
-#![allow(clippy::unwrap_used, clippy::disallowed_methods)]
-
 use std::sync::Arc;
 
 use campanile_core::calendar::{Calendar, parse_date};
-use campanile_core::cron::{DayMatch, DstGap, DstOverlap, parse_timestamp};
+use campanile_core::cron::{DstGap, DstOverlap, parse_timestamp};
 use campanile_core::id::LogIndex;
 use campanile_core::occurrences::{CalendarLookup, NoCalendars, Occurrences, ParseCache};
 use campanile_core::spec::{CronSpec, Exclusion, RRuleSpec, Spec, Window};
@@ -14,18 +12,13 @@ use campanile_core::time::{Span, Timestamp};
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
-fn cron(text: &str, time_zone: &str) -> CronSpec {
-    CronSpec {
-        text: text.into(),
-        time_zone: time_zone.into(),
-        day_match: DayMatch::Any,
-        dst_gap: DstGap::RunAfter,
-        dst_overlap: DstOverlap::First,
-    }
+use crate::world::values::cron;
+
+fn cron_exclusion(text: &str, time_zone: &str) -> Exclusion {
+    Exclusion::Cron(Box::new(CronSpec::new(text, time_zone)))
 }
 
 fn specs() -> impl Strategy<Value = Vec<Spec>> {
-    let spec = |text, zone| Spec::Cron(Box::new(cron(text, zone)));
     let every =
         |secs, anchor| Spec::Every { every: Span::from_secs(secs), anchor: Timestamp::from_millis(anchor) };
     let rule = Spec::RRule(Box::new(RRuleSpec {
@@ -36,11 +29,11 @@ fn specs() -> impl Strategy<Value = Vec<Spec>> {
         dst_overlap: DstOverlap::Both,
     }));
     let all = vec![
-        spec("*/7 * * * *", "UTC"),
-        spec("30 2 * * *", "Europe/Berlin"),
-        spec("0 * * * * *", "America/New_York"),
-        spec("*/5 1-3 * * *", "Europe/Berlin"),
-        spec("15 */2 * * SUN", "Australia/Lord_Howe"),
+        cron("*/7 * * * *", "UTC"),
+        cron("30 2 * * *", "Europe/Berlin"),
+        cron("0 * * * * *", "America/New_York"),
+        cron("*/5 1-3 * * *", "Europe/Berlin"),
+        cron("15 */2 * * SUN", "Australia/Lord_Howe"),
         every(90, 0),
         every(3_600, 250),
         every(1, 500),
@@ -54,9 +47,9 @@ fn specs() -> impl Strategy<Value = Vec<Spec>> {
 fn exclusions() -> impl Strategy<Value = Vec<Exclusion>> {
     let dates: Box<[i32]> = [parse_date("2026-03-28").unwrap(), parse_date("2026-03-29").unwrap()].into();
     let all = vec![
-        Exclusion::Cron(Box::new(cron("* 2 * * *", "Europe/Berlin"))),
-        Exclusion::Cron(Box::new(cron("0-29 * * * * *", "UTC"))),
-        Exclusion::Cron(Box::new(cron("* * 28 3 *", "America/New_York"))),
+        cron_exclusion("* 2 * * *", "Europe/Berlin"),
+        cron_exclusion("0-29 * * * * *", "UTC"),
+        cron_exclusion("* * 28 3 *", "America/New_York"),
         Exclusion::Dates { dates: dates.clone(), time_zone: None },
         Exclusion::Dates { dates, time_zone: Some("Asia/Tokyo".into()) },
         Exclusion::Calendar { name: "spans".into(), time_zone: None },
@@ -191,7 +184,7 @@ proptest! {
     fn the_counts_of_two_half_years_add_up_to_the_whole(
         exclude in exclusions(), cut in instant(), text in select(vec!["* * * * * *", "*/3 */2 * * *"])
     ) {
-        let specs = [Spec::Cron(Box::new(cron(text, "Europe/Berlin"))), Spec::Cron(Box::new(cron("0 0 * * *", "UTC")))];
+        let specs = [cron(text, "Europe/Berlin"), cron("0 0 * * *", "UTC")];
         let series = series(&specs, &exclude, Window::default());
         let (after, until) = (cut - Span::from_secs(15_552_000), cut + Span::from_secs(15_552_000));
         prop_assert_eq!(series.count(after, cut) + series.count(cut, until), series.count(after, until));
@@ -207,7 +200,7 @@ fn five_field_exclusions_cover_a_minute_and_six_field_exclusions_a_second() {
         ("0 0 25 12 *", "2026-12-24T23:01:00Z"),
         ("0 0 0 25 12 *", "2026-12-24T23:00:01Z"),
     ] {
-        let exclude = [Exclusion::Cron(Box::new(cron(text, "Europe/Berlin")))];
+        let exclude = [cron_exclusion(text, "Europe/Berlin")];
         let series = series(&every_second, &exclude, Window::default());
         let last = series.next(after).unwrap().at;
         assert_eq!(last, parse_timestamp("2026-12-24T22:59:59Z").unwrap(), "{text}");
@@ -218,7 +211,7 @@ fn five_field_exclusions_cover_a_minute_and_six_field_exclusions_a_second() {
 
 #[test]
 fn an_excluded_date_uses_the_zone_of_the_spec_unless_it_has_its_own() {
-    let daily = [Spec::Cron(Box::new(cron("30 0 * * *", "Europe/Berlin")))];
+    let daily = [cron("30 0 * * *", "Europe/Berlin")];
     let date: Box<[i32]> = [parse_date("2026-12-25").unwrap()].into();
     let after = parse_timestamp("2026-12-24T12:00:00Z").unwrap();
     for (time_zone, next) in [
@@ -234,8 +227,8 @@ fn an_excluded_date_uses_the_zone_of_the_spec_unless_it_has_its_own() {
 
 #[test]
 fn a_search_ends_if_every_time_is_excluded() {
-    let specs = [Spec::Cron(Box::new(cron("0 12 * * *", "UTC")))];
-    let exclude = [Exclusion::Cron(Box::new(cron("* 12 * * *", "UTC")))];
+    let specs = [cron("0 12 * * *", "UTC")];
+    let exclude = [cron_exclusion("* 12 * * *", "UTC")];
     let series = Occurrences::from_specs(
         &specs,
         &exclude,
@@ -253,8 +246,7 @@ fn a_search_ends_if_every_time_is_excluded() {
 #[test]
 fn a_search_finds_the_next_time_after_many_excluded_seconds() {
     let specs = [Spec::Every { every: Span::from_secs(6), anchor: Timestamp::EPOCH }];
-    let series =
-        series(&specs, &[Exclusion::Cron(Box::new(cron("*/3 * 0-22 * * *", "UTC")))], Window::default());
+    let series = series(&specs, &[cron_exclusion("*/3 * 0-22 * * *", "UTC")], Window::default());
     let first = parse_timestamp("2026-03-27T23:00:00Z").unwrap();
     let midnight = parse_timestamp("2026-03-27T00:00:00Z").unwrap();
     assert_eq!(series.next(midnight).map(|found| found.at), Some(first));
@@ -264,9 +256,8 @@ fn a_search_finds_the_next_time_after_many_excluded_seconds() {
 
 #[test]
 fn alternating_exclusions_leave_only_uncovered_times() {
-    let every_second = [Spec::Cron(Box::new(cron("* * * * * *", "UTC")))];
-    let exclude =
-        ["*/2 * 0-22 * * *", "1-59/2 * 0-22 * * *"].map(|text| Exclusion::Cron(Box::new(cron(text, "UTC"))));
+    let every_second = [cron("* * * * * *", "UTC")];
+    let exclude = ["*/2 * 0-22 * * *", "1-59/2 * 0-22 * * *"].map(|text| cron_exclusion(text, "UTC"));
     let series = series(&every_second, &exclude, Window::default());
     let midnight = parse_timestamp("2026-03-27T00:00:00Z").unwrap();
     let first = parse_timestamp("2026-03-27T23:00:00Z").unwrap();
@@ -277,7 +268,7 @@ fn alternating_exclusions_leave_only_uncovered_times() {
 
 #[test]
 fn the_error_for_a_missing_calendar_names_the_exclusion() {
-    let specs = [Spec::Cron(Box::new(cron("0 12 * * *", "UTC")))];
+    let specs = [cron("0 12 * * *", "UTC")];
     let missing = Exclusion::Calendar { name: "nowhere".into(), time_zone: None };
     let error =
         Occurrences::from_specs(&specs, &[missing], Window::default(), &Spans, &mut ParseCache::default())

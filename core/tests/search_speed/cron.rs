@@ -1,27 +1,17 @@
 //! Limits of processor time for queries on cron specs. The limits are wide, for slow machines; `--nocapture` prints the measured
 //! times.
-#![allow(clippy::expect_used, clippy::print_stderr)]
+#![allow(clippy::print_stderr)]
 
 use std::hint::black_box;
 use std::time::Duration;
 
-use campanile_core::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap, parse_timestamp};
+use campanile_core::cron::{Cron, CronSpec, DstGap, parse_timestamp};
 use campanile_core::occurrences::ParseCache;
 use campanile_core::time::{Span, Timestamp};
 
 use crate::stopwatch::Stopwatch;
 
 const YEAR: Span = Span::from_secs(365 * 86_400);
-
-fn spec(text: &str, time_zone: &str) -> CronSpec {
-    CronSpec {
-        text: text.into(),
-        time_zone: time_zone.into(),
-        day_match: DayMatch::Any,
-        dst_gap: DstGap::RunAfter,
-        dst_overlap: DstOverlap::First,
-    }
-}
 
 fn start() -> Timestamp {
     parse_timestamp("2026-12-01T00:00:00Z").expect("a timestamp")
@@ -37,7 +27,7 @@ fn each(times: u32, mut run: impl FnMut()) -> Duration {
 #[test]
 fn a_year_of_every_second_is_counted_in_milliseconds() {
     for (text, zone) in [("* * * * * *", "Europe/Berlin"), ("0-59 0-59 0-23 * * *", "Africa/Casablanca")] {
-        let cron = Cron::parse(&spec(text, zone)).expect("parses");
+        let cron = Cron::parse(&CronSpec::new(text, zone)).expect("parses");
         let took = each(10, || {
             black_box(cron.count(start(), start() + YEAR));
         });
@@ -49,7 +39,7 @@ fn a_year_of_every_second_is_counted_in_milliseconds() {
 #[test]
 fn the_next_instant_is_found_in_microseconds() {
     for text in ["*/5 * * * *", "30 2 * * *", "* * * * * *", "0 9 15W * *", "0 0 29 2 *"] {
-        let cron = Cron::parse(&spec(text, "Europe/Berlin")).expect("parses");
+        let cron = Cron::parse(&CronSpec::new(text, "Europe/Berlin")).expect("parses");
         let mut at = start();
         let took = each(1_000, || at = cron.next(at).map_or(start(), |found| found.at));
         eprintln!("next of {text}: {took:?}");
@@ -61,7 +51,7 @@ fn the_next_instant_is_found_in_microseconds() {
 fn the_rarest_texts_are_searched_in_milliseconds() {
     for text in ["0 0 29 2 +6#5", "0 0 29 2 +1L", "30 2 29 2,3 +0", "0 0 29W 2 +5#4", "59 59 23 29W 2 +MONL"]
     {
-        let spec = CronSpec { dst_gap: DstGap::Skip, ..spec(text, "Europe/Berlin") };
+        let spec = CronSpec { dst_gap: DstGap::Skip, ..CronSpec::new(text, "Europe/Berlin") };
         let cron = Cron::parse(&spec).expect("parses");
         // The longest gap between two matches is forty years, because 2100 and 2200 have no leap day.
         let walked = std::iter::successors(cron.next(start()), |found| cron.next(found.at));
@@ -77,7 +67,7 @@ fn the_rarest_texts_are_searched_in_milliseconds() {
         eprintln!("{text}: next {forwards:?}, prev {backwards:?} over {years} years");
         assert!(forwards.max(backwards) < Duration::from_millis(50), "{text}: {forwards:?}, {backwards:?}");
     }
-    let rare = Cron::parse(&spec("0 0 29 2 +6#5", "Europe/Berlin")).expect("parses");
+    let rare = Cron::parse(&CronSpec::new("0 0 29 2 +6#5", "Europe/Berlin")).expect("parses");
     let found = rare.next(parse_timestamp("2076-03-01T00:00:00Z").expect("a timestamp"));
     assert_eq!(found.map(|found| found.at), parse_timestamp("2116-02-28T23:00:00Z"));
 }
@@ -97,7 +87,7 @@ fn specs_that_never_fire_are_rejected_in_milliseconds() {
         "*/30 2 25-31 3 +0",
         "* * 2 29 3 +SUN",
     ] {
-        let spec = CronSpec { dst_gap: DstGap::Skip, ..spec(text, "Europe/Berlin") };
+        let spec = CronSpec { dst_gap: DstGap::Skip, ..CronSpec::new(text, "Europe/Berlin") };
         let error = Cron::parse(&spec).expect_err(text);
         assert!(error.detail.contains("never fires"), "{text}: {error:?}");
         let took = each(10, || {
@@ -111,11 +101,11 @@ fn specs_that_never_fire_are_rejected_in_milliseconds() {
 #[test]
 fn a_text_is_parsed_in_microseconds() {
     let read = each(1_000, || {
-        black_box(Cron::parse(&spec("30 2 * * 1-5", "Europe/Berlin")).expect("parses"));
+        black_box(Cron::parse(&CronSpec::new("30 2 * * 1-5", "Europe/Berlin")).expect("parses"));
     });
     let mut cache = ParseCache::default();
     let cached = each(1_000, || {
-        black_box(cache.cron(&spec("30 2 * * 1-5", "Europe/Berlin")).expect("parses"));
+        black_box(cache.cron(&CronSpec::new("30 2 * * 1-5", "Europe/Berlin")).expect("parses"));
     });
     eprintln!("parse: {read:?}, cached: {cached:?}");
     assert!(read < Duration::from_millis(2), "{read:?}");
@@ -128,7 +118,7 @@ fn descriptions_that_depend_on_time_changes_take_milliseconds() {
         ("0,30 9-17 * * *", "Europe/Berlin"),
         ("0,30 9-17 * * *", "Africa/Casablanca"),
     ] {
-        let cron = Cron::parse(&spec(text, zone)).expect("parses");
+        let cron = Cron::parse(&CronSpec::new(text, zone)).expect("parses");
         let took = each(10, || {
             black_box(cron.describe());
         });

@@ -1,6 +1,6 @@
 //! Limits of processor time for queries on recurrence rules. The limits are wide, for slow machines; `--nocapture` prints the
 //! measured times.
-#![allow(clippy::expect_used, clippy::print_stderr)]
+#![allow(clippy::print_stderr)]
 
 use std::hint::black_box;
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::transcripts::transcript::script;
-use campanile_core::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap};
+use campanile_core::cron::{Cron, CronSpec};
 
 /// Creates a test for each name. The name begins with the id of its report, which is also the name of the transcript.
 macro_rules! reports {
@@ -74,14 +74,7 @@ fn b062_months_without_that_day_are_refused() {
 
 fn assert_refused(texts: &[&str]) {
     for text in texts {
-        let text = CronSpec {
-            text: (*text).into(),
-            time_zone: "UTC".into(),
-            day_match: DayMatch::default(),
-            dst_gap: DstGap::default(),
-            dst_overlap: DstOverlap::default(),
-        };
-        assert!(Cron::parse(&text).is_err(), "{}", text.text);
+        assert!(Cron::parse(&CronSpec::new(text, "UTC")).is_err(), "{text}");
     }
 }
 

@@ -8,37 +8,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::seed::seeds;
 use crate::transcripts::transcript::Runner;
+use crate::world::Dice;
 use campanile_core::cron::timestamp_text;
 use campanile_core::firing::{ConcurrencyGroup, Firing, FiringId, Phase};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::time::{Span, Timestamp};
-
-/// Seeded randomness (SplitMix64), so that a seed repeats a run.
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % bound
-    }
-
-    fn pick<'a>(&mut self, choices: &[&'a str]) -> &'a str {
-        choices[self.below(choices.len() as u64) as usize]
-    }
-}
-
-fn seeds() -> Vec<u64> {
-    let number = |name| std::env::var(name).ok().and_then(|text: String| text.parse::<u64>().ok());
-    match (number("SEED"), number("SEEDS")) {
-        (Some(seed), _) => vec![seed],
-        (None, count) => (1..=count.unwrap_or(100)).collect(),
-    }
-}
 
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 /// Modes that keep firings from running together.
@@ -46,9 +23,9 @@ const EXCLUSIVE_MODES: [&str; 5] = ["skip", "queue_one", "queue_all", "replace",
 
 #[test]
 fn firings_never_wait_without_a_reason_or_overlap_against_the_rules() {
-    for seed in seeds() {
+    for seed in seeds(100) {
         println!("seed {seed}");
-        let mut dice = Dice(seed);
+        let mut dice = Dice::new(seed);
         // Half of the runs never use `allow`. In these, two firings that run together are an error.
         let may_overlap = dice.below(2) == 0;
         let mut runner = Runner::default();

@@ -5,7 +5,7 @@
 //! the ledger. A failure is shrunk to a short script for `testscripts/`.
 //!
 //! `SEQUENCES=100000` runs more of them, `SEED=7` begins with that seed, and `make random` builds the test with optimization.
-#![allow(clippy::print_stdout, clippy::disallowed_types)]
+#![allow(clippy::print_stdout)]
 
 mod generate;
 mod shrink;

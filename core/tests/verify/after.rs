@@ -6,11 +6,11 @@ use campanile_core::definition::{After, ScheduleName};
 use campanile_core::event::Event;
 use campanile_core::format::{FormatVersion, Since};
 use campanile_core::machine::Machine;
-use campanile_core::plan::WriteTarget;
 use campanile_core::verify::ViolationKind;
 
 use crate::verify::ledger::{Ledger, verify};
-use crate::verify::sample_ledger::{Story, every, from_specs, s, write_target};
+use crate::verify::sample_ledger::{Story, every, from_specs, s};
+use crate::world::values::write_target;
 
 /// `a` succeeds at 10 s and `b` at 15 s. Then `report` starts. Returns the ledger, and the indexes of the two joins.
 fn story() -> (Ledger, [usize; 2]) {
@@ -23,12 +23,7 @@ fn story() -> (Ledger, [usize; 2]) {
         waits_for_last: Since(false),
     }));
     for (own, definition) in [("b", every(15)), ("report", Arc::new(report))] {
-        let put = story.planner.put(
-            &story.machine,
-            s(2),
-            WriteTarget { name: name(own), ..write_target() },
-            definition,
-        );
+        let put = story.planner.put(&story.machine, s(2), write_target(own), definition);
         story.commit(s(2), put.unwrap());
     }
     [10, 11, 15, 16, 20, 21].into_iter().for_each(|at| story.tick_and_work(s(at)));

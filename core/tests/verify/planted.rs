@@ -3,19 +3,17 @@
 use std::sync::Arc;
 
 use campanile_core::command::{Operation, WriteCheckpoint};
-use campanile_core::cron::{DayMatch, DstGap, DstOverlap, timestamp_text};
-use campanile_core::definition::ScheduleName;
+use campanile_core::cron::timestamp_text;
 use campanile_core::event::Event;
 use campanile_core::firing::FiringId;
 use campanile_core::occurrences::{NoCalendars, Occurrences, ParseCache};
-use campanile_core::plan::WriteTarget;
-use campanile_core::spec::{CronSpec, Spec};
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::{MAX_VIOLATIONS, Scope, Verifier, Violation, ViolationKind};
 
 use crate::verify::ledger::{push_all, verify, verify_in};
 use crate::verify::plant::{PLANTED, find, fire_in_pause, fired, started};
-use crate::verify::sample_ledger::{Story, every, from_specs, s, write_target};
+use crate::verify::sample_ledger::{Story, every, from_specs, s};
+use crate::world::values::{self, cron, write_target};
 
 #[test]
 fn every_injected_violation_is_named() {
@@ -151,8 +149,7 @@ fn a_partial_ledger_has_phantoms_unless_it_is_marked_as_partial() {
 #[test]
 fn a_schedule_is_unverified_until_its_checkpoint() {
     let mut story = Story::begin(every(10));
-    let b = WriteTarget { name: ScheduleName::parse("b").unwrap(), ..write_target() };
-    let put = story.planner.put(&story.machine, s(2), b, every(10)).unwrap();
+    let put = story.planner.put(&story.machine, s(2), write_target("b"), every(10)).unwrap();
     story.commit(s(2), put);
     story.tick_and_work(s(10));
     story.commit(s(15), Operation::WriteCheckpoint(WriteCheckpoint { after: None, most: 1 }));
@@ -177,16 +174,7 @@ fn a_schedule_is_unverified_until_its_checkpoint() {
 
 #[test]
 fn long_skips_have_the_same_count_as_single_steps() {
-    let cron = |text: &str, zone: &str| {
-        Spec::Cron(Box::new(CronSpec {
-            text: text.into(),
-            time_zone: zone.into(),
-            day_match: DayMatch::Any,
-            dst_gap: DstGap::RunAfter,
-            dst_overlap: DstOverlap::First,
-        }))
-    };
-    let second = Spec::Every { every: Span::from_secs(1), anchor: Timestamp::EPOCH };
+    let second = values::every(1);
     for specs in [
         vec![second.clone()],
         vec![cron("*/7 * * * * *", "Europe/Berlin")],

@@ -4,20 +4,19 @@
 use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
-use campanile_core::command::{
-    BeginAttempt, Command, LeaderEpoch, LeaseOps, Operation, Precondition, RequestMeta, SettleAttempt,
-};
+use campanile_core::command::{BeginAttempt, Command, LeaseOps, Operation, SettleAttempt};
 use campanile_core::cron::parse_timestamp;
-use campanile_core::definition::{Definition, ScheduleName, Target, Webhook};
+use campanile_core::definition::{Definition, Target, Webhook};
 use campanile_core::event::LedgerDigest;
 use campanile_core::id::{AttemptNumber, Epoch, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
-use campanile_core::plan::{PauseOptions, Planner, PlannerOptions, ResumeFrom, WriteTarget};
+use campanile_core::plan::{PauseOptions, Planner, PlannerOptions, ResumeFrom};
 use campanile_core::query;
 use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
 
 use crate::verify::ledger::Ledger;
+use crate::world::values::{self, leader_epoch, write_target};
 
 /// A machine, its leader, and the rows so far.
 pub struct Story {
@@ -34,20 +33,11 @@ pub fn s(seconds: u64) -> Timestamp {
 }
 
 pub fn every(seconds: u64) -> Arc<Definition> {
-    let every = Spec::Every { every: Span::from_secs(seconds), anchor: Timestamp::EPOCH };
-    from_specs(vec![every])
+    from_specs(vec![values::every(seconds)])
 }
 
 pub fn from_specs(specs: Vec<Spec>) -> Arc<Definition> {
     Arc::new(Definition::new(specs, Target::Webhook(Box::new(Webhook::new("http://receiver")))))
-}
-
-pub fn write_target() -> WriteTarget {
-    WriteTarget {
-        name: ScheduleName::parse("a").unwrap(),
-        condition: Precondition::None,
-        request: RequestMeta { origin: None, by: "ann".into(), key: None },
-    }
 }
 
 impl Story {
@@ -73,9 +63,9 @@ impl Story {
     pub fn complete() -> Ledger {
         let mut story = Self::begin(every(10));
         [10, 20, 30].into_iter().for_each(|at| story.tick_and_work(s(at)));
-        let pause = story.planner.pause(&story.machine, s(35), write_target(), PauseOptions::default());
+        let pause = story.planner.pause(&story.machine, s(35), write_target("a"), PauseOptions::default());
         story.commit(s(35), pause);
-        let resume = story.planner.resume(&story.machine, s(65), write_target(), ResumeFrom::Now);
+        let resume = story.planner.resume(&story.machine, s(65), write_target("a"), ResumeFrom::Now);
         story.commit(s(65), resume);
         story.tick_and_work(s(70));
         story.lead(s(75));
@@ -83,25 +73,22 @@ impl Story {
         story.tick_and_work(s(130));
         let nothing = crate::verify::ledger::NoPast;
         let ahead =
-            story.planner.set_watermark(&story.machine, s(135), write_target(), s(165), &nothing).unwrap();
+            story.planner.set_watermark(&story.machine, s(135), write_target("a"), s(165), &nothing).unwrap();
         story.commit(s(135), ahead);
         story.tick_and_work(s(170));
         let trigger =
-            story.planner.trigger(&story.machine, s(172), write_target(), Default::default()).unwrap();
+            story.planner.trigger(&story.machine, s(172), write_target("a"), Default::default()).unwrap();
         story.commit(s(172), trigger);
         story.put(s(175), every(20));
         story.tick_and_work(s(180));
-        let delete = story.planner.delete(&story.machine, s(205), write_target());
+        let delete = story.planner.delete(&story.machine, s(205), write_target("a"));
         story.commit(s(205), delete);
         story.rows
     }
 
     pub fn lead(&mut self, at: Timestamp) {
         self.term += 1;
-        let node = NodeId(self.term);
-        let term = Term(self.term);
-        let current_leader = LeaderEpoch { node, incarnation: 1, term, ledger: None, leaderless_since: None };
-        self.commit(at, Operation::LeaderEpoch(current_leader));
+        self.commit(at, leader_epoch(NodeId(self.term), Term(self.term)));
         self.epoch = Epoch(self.machine.applied().0);
     }
 
@@ -112,7 +99,7 @@ impl Story {
     }
 
     pub fn put(&mut self, at: Timestamp, definition: Arc<Definition>) {
-        let put = self.planner.put(&self.machine, at, write_target(), definition).unwrap();
+        let put = self.planner.put(&self.machine, at, write_target("a"), definition).unwrap();
         self.commit(at, put);
     }
 

@@ -10,18 +10,10 @@ use campanile_core::plan::PlannerOptions;
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::{Report, Scope, Verifier};
 
+use crate::seed::seeds;
 use crate::verify::ledger::{Ledger, ledger_of, push_all, verify, verify_in};
 use crate::verify::wide::wide;
 use crate::world::{Dice, World, history};
-
-/// Returns the seeds of this run: a fixed range, more by `SEEDS`, or one by `SEED`.
-fn seeds(default_count: u64) -> Vec<u64> {
-    let number = |name| std::env::var(name).ok().and_then(|text: String| text.parse::<u64>().ok());
-    match (number("SEED"), number("SEEDS")) {
-        (Some(seed), _) => vec![seed],
-        (None, count) => (1..=count.unwrap_or(default_count)).collect(),
-    }
-}
 
 fn random_ledger(seed: u64) -> Ledger {
     // Every other cluster has a very short failover grace, and a low catch-up limit.

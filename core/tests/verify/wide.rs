@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use campanile_core::calendar::Calendar;
-use campanile_core::command::{Operation, Precondition, PutCalendar, RequestMeta, WriteCheckpoint};
+use campanile_core::command::{Operation, Precondition, PutCalendar, WriteCheckpoint};
 use campanile_core::definition::{
     AfterCompletion, CatchUp, CatchUpMode, Definition, Jitter, Overlap, Policy,
 };
 use campanile_core::spec::{Exclusion, Spec, Window};
 use campanile_core::time::{Span, Timestamp};
 
+use crate::world::values::request;
 use crate::world::{Dice, OperationKind, UserOperation, history};
 
 const CALENDARS: [&str; 2] = ["hours", "days"];
@@ -61,7 +62,7 @@ fn put_calendar(name: &str, at: Timestamp, dice: &mut Dice) -> OperationKind {
         name: name.into(),
         calendar: Arc::new(calendar),
         condition: Precondition::None,
-        request: RequestMeta { origin: None, by: "ann".into(), key: None },
+        request: request(),
     })))
 }
 

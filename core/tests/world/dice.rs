@@ -16,6 +16,10 @@ impl Dice {
         (z ^ (z >> 31)) % bound
     }
 
+    pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len() as u64) as usize]
+    }
+
     pub fn one_in(&mut self, chances: u64) -> bool {
         self.below(chances) == 0
     }

@@ -2,22 +2,21 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{Operation, PauseQueue, Precondition, PutQueue, RequestMeta, ResumeQueue};
-use campanile_core::cron::{DayMatch, DstGap, DstOverlap};
+use campanile_core::command::{Operation, PauseQueue, Precondition, PutQueue, ResumeQueue};
 use campanile_core::definition::{
     Action, CatchUp, Deadline, Definition, Delivery, Overlap, Policy, QueueTarget, RetryPolicy, ScheduleName,
     Target, Webhook,
 };
 use campanile_core::format::Since;
 use campanile_core::queue::{QueueSettings, Rate};
-use campanile_core::spec::{CronSpec, Spec};
 use campanile_core::time::{Span, Timestamp};
 
 use super::Dice;
 use super::past_times::PastOperation;
+use super::values::{cron, every, request};
 
-/// The queues of the world.
 pub const QUEUES: [&str; 2] = ["q", "p"];
+const ZONE: &str = "Europe/Berlin";
 
 /// A user operation, and when it happens.
 pub struct UserOperation {
@@ -60,7 +59,7 @@ fn name(dice: &mut Dice) -> ScheduleName {
 }
 
 fn queue(dice: &mut Dice) -> Operation {
-    let request = RequestMeta { origin: None, by: "ann".into(), key: None };
+    let request = request();
     let name = Arc::from(QUEUES[dice.below(2) as usize]);
     match dice.below(5) {
         0 => Operation::PauseQueue(PauseQueue { name, note: "".into(), request }),
@@ -79,12 +78,11 @@ fn queue(dice: &mut Dice) -> Operation {
 }
 
 fn definition(dice: &mut Dice) -> Arc<Definition> {
-    let every = |secs| Spec::Every { every: Span::from_secs(secs), anchor: Timestamp::EPOCH };
     let specs = match dice.below(4) {
         0 => vec![every(1 + dice.below(20))],
-        1 => vec![cron("*/7 * * * * *")],
-        2 => vec![cron("*/1 2,3 * * *")],
-        _ => vec![every(13), cron("30 * * * * *")],
+        1 => vec![cron("*/7 * * * * *", ZONE)],
+        2 => vec![cron("*/1 2,3 * * *", ZONE)],
+        _ => vec![every(13), cron("30 * * * * *", ZONE)],
     };
     let in_queue = dice.one_in(2);
     // Firings in a queue have a deadline, so that a paused queue does not grow until the end of the run.
@@ -125,14 +123,4 @@ fn action(dice: &mut Dice) -> Option<Box<Action>> {
         }
         _ => None,
     }
-}
-
-fn cron(text: &str) -> Spec {
-    Spec::Cron(Box::new(CronSpec {
-        text: text.into(),
-        time_zone: "Europe/Berlin".into(),
-        day_match: DayMatch::Any,
-        dst_gap: DstGap::RunAfter,
-        dst_overlap: DstOverlap::First,
-    }))
 }

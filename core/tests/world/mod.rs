@@ -1,34 +1,32 @@
 //! A simulated cluster that executes a history of user operations, with random leaders, ticks, restarts and clock
 //! steps.
 
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, unreachable_pub)]
+#![allow(unreachable_pub)]
 
-mod decided;
 mod dice;
 mod history;
 mod past_times;
+pub mod values;
 mod work;
 
 use std::collections::BTreeMap;
 
 use campanile_core::attempt::Holder;
-use campanile_core::command::{Command, LeaderEpoch, Operation, Precondition, RequestMeta};
+use campanile_core::command::{Command, Operation};
 use campanile_core::event::{AfterAttempt, Event, EventRow};
 use campanile_core::firing::FiringResult;
 use campanile_core::format::FormatVersion;
 use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
 use campanile_core::invariant;
 use campanile_core::machine::Machine;
-use campanile_core::plan::{PauseOptions, Planner, PlannerOptions, ResumeFrom, WriteTarget};
+use campanile_core::plan::{PauseOptions, Planner, PlannerOptions, ResumeFrom};
 use campanile_core::reply::{Rejection, Reply};
 use campanile_core::time::{Span, Timestamp};
 
-pub use decided::Decided;
-use decided::decided;
 pub use dice::Dice;
-pub use history::OperationKind;
-pub use history::{UserOperation, history};
+pub use history::{OperationKind, UserOperation, history};
 use past_times::Fired;
+use values::{leader_epoch, write_target};
 use work::Leases;
 
 /// A machine, its log and ledger, and whether faults occur (`rough`).
@@ -86,12 +84,6 @@ impl World {
         }
     }
 
-    /// Executes all operations, then runs one more minute. Returns every decision.
-    pub fn decisions_after(&mut self, history: &[UserOperation]) -> Vec<Decided> {
-        self.run(history);
-        decided(&self.rows)
-    }
-
     /// Executes all operations, then runs one more minute.
     pub fn run(&mut self, history: &[UserOperation]) {
         self.now = history[0].at - Span::from_secs(1);
@@ -139,14 +131,8 @@ impl World {
 
     fn become_leader(&mut self) {
         self.term += 1;
-        let current_leader = LeaderEpoch {
-            node: NodeId(1 + self.dice.below(3)),
-            incarnation: 1,
-            term: Term(self.term),
-            ledger: None,
-            leaderless_since: None,
-        };
-        let command = self.command(Operation::LeaderEpoch(current_leader));
+        let node = NodeId(1 + self.dice.below(3));
+        let command = self.command(leader_epoch(node, Term(self.term)));
         self.commit(command);
         self.epoch = Epoch(self.machine.applied().0);
         self.planner = Planner::new(self.options);
@@ -172,11 +158,7 @@ impl World {
         self.now = operation.at;
         loop {
             let at = self.log_time();
-            let write_target = WriteTarget {
-                name: operation.name.clone(),
-                condition: Precondition::None,
-                request: RequestMeta { origin: None, by: "ann".into(), key: None },
-            };
+            let write_target = write_target(operation.name.as_str());
             let body = match &operation.kind {
                 OperationKind::Put(definition) => {
                     self.planner.put(&self.machine, at, write_target, definition.clone()).unwrap()

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::backfill::BackfillPlan;
-use campanile_core::command::{Operation, RequestMeta, StepBackfill};
+use campanile_core::command::{Operation, StepBackfill};
 use campanile_core::definition::Overlap;
 use campanile_core::event::{Event, EventRow};
 use campanile_core::firing::FiringId;
@@ -13,6 +13,7 @@ use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError, WriteTarge
 use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
 
+use super::values::request;
 use super::{Dice, World};
 
 /// Every firing in the ledger.
@@ -104,8 +105,7 @@ impl World {
             PastOperation::Rerun => {
                 let uid = self.machine.named(&write_target.name).ok_or(PlanError::NoSchedule)?.uid;
                 let firing = self.fired.any_of(uid, &mut self.dice).ok_or(PlanError::NotFired)?;
-                let request = RequestMeta { origin: None, by: "ann".into(), key: None };
-                self.planner.rerun(&self.machine, firing, FiringOverrides::default(), request, &self.fired)
+                self.planner.rerun(&self.machine, firing, FiringOverrides::default(), request(), &self.fired)
             }
             PastOperation::SkipAhead(by) => {
                 self.planner.set_watermark(&self.machine, at, write_target, at + *by, &self.fired)

@@ -1,9 +1,7 @@
 //! A reference implementation of cron that checks every second with jiff's civil types. It shares no code with the
 //! tested search, so both would need the same bug to agree on a wrong result.
-#![allow(clippy::expect_used, clippy::unwrap_used)]
-#![allow(dead_code, reason = "each test uses only a part of the reference")]
 
-use campanile_core::cron::{DayMatch, DstEffect, DstGap, DstOverlap};
+use campanile_core::cron::{CronSpec, DayMatch, DstEffect, DstGap, DstOverlap};
 use jiff::civil::DateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
@@ -75,6 +73,12 @@ impl Reference {
             fields[5].insert(0, '+');
         }
         fields.join(" ").trim_start().to_owned()
+    }
+
+    /// Returns the same spec as input for the tested search.
+    pub(crate) fn cron_spec(&self) -> CronSpec {
+        let Self { zone, day_match, dst_gap, dst_overlap, .. } = *self;
+        CronSpec { text: self.text().into(), time_zone: zone.into(), day_match, dst_gap, dst_overlap }
     }
 
     /// Returns whether the wall clock at this second matches, ignoring time changes.

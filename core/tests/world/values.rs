@@ -1,0 +1,35 @@
+//! Specs and parts of commands that many tests need.
+
+use campanile_core::command::{LeaderEpoch, Operation, Precondition, RequestMeta};
+use campanile_core::definition::ScheduleName;
+use campanile_core::id::{NodeId, Term};
+use campanile_core::plan::WriteTarget;
+use campanile_core::spec::{CronSpec, Spec};
+use campanile_core::time::{Span, Timestamp};
+
+pub fn cron(text: &str, time_zone: &str) -> Spec {
+    Spec::Cron(Box::new(CronSpec::new(text, time_zone)))
+}
+
+pub fn every(seconds: u64) -> Spec {
+    Spec::Every { every: Span::from_secs(seconds), anchor: Timestamp::EPOCH }
+}
+
+/// Returns a request of the user `ann`, without an idempotency key.
+pub fn request() -> RequestMeta {
+    RequestMeta { origin: None, by: "ann".into(), key: None }
+}
+
+/// Returns the target of a write to this schedule, without a precondition.
+pub fn write_target(name: &str) -> WriteTarget {
+    WriteTarget {
+        name: ScheduleName::parse(name).unwrap(),
+        condition: Precondition::None,
+        request: request(),
+    }
+}
+
+/// Returns the operation with which a leader begins its epoch.
+pub fn leader_epoch(node: NodeId, term: Term) -> Operation {
+    Operation::LeaderEpoch(LeaderEpoch { node, incarnation: 1, term, ledger: None, leaderless_since: None })
+}
