@@ -1,5 +1,4 @@
 //! The peer port under attack, and behind a slow or forwarding network.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::convert::Infallible;
 use std::sync::Arc;

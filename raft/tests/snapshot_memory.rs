@@ -1,6 +1,6 @@
 //! Measures the extra memory for a snapshot of 100,000 schedules. It has its own file, because it measures the whole
 //! process. Without `/proc`, the test checks nothing.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::fs;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! A cluster in one process, with real transport on loopback and real files. Every wait has a deadline.
-#![allow(clippy::unwrap_used, clippy::expect_used, dead_code, unreachable_pub)]
+#![allow(unreachable_pub)]
 
 pub mod proxy;
 pub mod store;
@@ -51,7 +51,6 @@ pub enum Disk {
     Sled,
 }
 
-/// A test cluster.
 pub struct Cluster {
     dir: TempDir,
     disk: Disk,
@@ -179,7 +178,6 @@ impl Cluster {
         &self.addresses[node]
     }
 
-    /// Returns the options of a node.
     pub fn options(&mut self, node: usize) -> Options {
         let clock = Arc::clone(&self.clock);
         let now = Arc::new(move || Timestamp::from_millis(clock.load(Ordering::Relaxed)));
@@ -311,8 +309,8 @@ impl Cluster {
 
     /// Commits `count` commands that each write one ledger row. Returns the last applied index.
     pub async fn rows(&self, count: usize) -> LogIndex {
-        let request = RequestMeta { origin: None, by: "test".into(), key: None };
-        let admit = AdmitNode { peer_address: "nowhere:1".into(), api_address: "".into(), request };
+        let admit =
+            AdmitNode { peer_address: "nowhere:1".into(), api_address: "".into(), request: request() };
         let (admit, mut last) = (Operation::AdmitNode(admit), LogIndex(0));
         for _ in 0..count {
             let (reply, applied) = self.commit(&admit).await;
@@ -380,9 +378,19 @@ pub async fn hello(dialer: &PeerClient, address: &str, node: u64) -> Result<Hell
     response.map(|bytes| message::decode(&bytes).unwrap())
 }
 
+pub fn request() -> RequestMeta {
+    RequestMeta { origin: None, by: "test".into(), key: None }
+}
+
 /// Plans a tick that decides nothing.
 pub fn tick(_: Timestamp, _: &campanile_core::machine::Machine) -> Option<Operation> {
     Some(Operation::Tick(Tick::default()))
+}
+
+/// Waits until a node must stop. Returns the reason.
+pub async fn fatal_reason(node: &Consensus) -> String {
+    let mut fatal = node.fatal();
+    within(fatal.wait_for(Option::is_some)).await.unwrap().clone().unwrap()
 }
 
 /// Waits for the future. Fails the test after [`DEADLINE`].

@@ -10,7 +10,6 @@ use campanile_storage::log::{Bounds, Entry, LogReader, LogStore};
 /// Called by the store.
 pub type Hook = Arc<dyn Fn() + Send + Sync>;
 
-/// A store with its hooks.
 pub struct Hooked {
     pub store: Box<dyn LogStore>,
     pub on_sync: Hook,

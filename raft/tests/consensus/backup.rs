@@ -1,5 +1,4 @@
 //! Backs up a cluster, and starts another cluster from the backup.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::fs;
 use std::io::Write;

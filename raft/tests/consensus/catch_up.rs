@@ -1,10 +1,9 @@
 //! A follower catches up over a slow link, and receives only what it lacks.
-#![allow(clippy::unwrap_used)]
 
 use std::future::ready;
 use std::sync::Arc;
 
-use campanile_core::command::{AdmitNode, Operation, RequestMeta};
+use campanile_core::command::{AdmitNode, Operation};
 use campanile_raft::transport::handshake::Credentials;
 use campanile_raft::transport::network::{Body, Network, Request, RequestFailed, Response, full_body};
 use campanile_raft::transport::pool::HttpPool;
@@ -13,8 +12,9 @@ use campanile_raft::{ClusterSecret, Consensus, Options, TransferProgress};
 use campanile_storage::ledger::Head;
 use futures_util::future::{BoxFuture, join_all};
 
+use super::short_logs;
 use crate::cluster::proxy::Proxy;
-use crate::cluster::{Cluster, Disk, poll, short_lease, tick, within};
+use crate::cluster::{Cluster, Disk, poll, request, short_lease, tick, within};
 
 /// Half a megabit per second, in bytes.
 const SLOW: u32 = 65_000;
@@ -53,7 +53,7 @@ impl Setup {
             let admit = AdmitNode {
                 peer_address: "x".repeat(ROW as usize).into(),
                 api_address: "".into(),
-                request: RequestMeta { origin: None, by: "test".into(), key: None },
+                request: request(),
             };
             let (_, proposer) = self.cluster.leader().await;
             // After a change of the leader, the loop repeats it.
@@ -104,10 +104,6 @@ impl Setup {
         assert_eq!(rows.base(), Head::default(), "it has all rows");
         follower.ledger().generation()
     }
-}
-
-fn short_logs(options: &mut Options) {
-    (options.snapshot_every_entries, options.keep_entries) = (50, 5);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

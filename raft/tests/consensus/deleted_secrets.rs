@@ -1,12 +1,11 @@
 //! After a secret is deleted, its text is in no file of any node, even if a node was down in the meantime.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::cluster::{Cluster, Disk, poll, within};
-use campanile_core::command::{DeleteSecret, Operation, Precondition, PutSecret, RequestMeta};
+use crate::cluster::{Cluster, Disk, poll, request, within};
+use campanile_core::command::{DeleteSecret, Operation, Precondition, PutSecret};
 use campanile_core::reply::Reply;
 use campanile_core::secret::SecretText;
 use campanile_core::time::Span;
@@ -17,14 +16,13 @@ async fn commit(cluster: &Cluster, body: &Operation) {
 }
 
 async fn put(cluster: &Cluster, name: &str, text: &str, keep_previous: Span) {
-    let (text, request) = (SecretText::new(text), RequestMeta { origin: None, by: "test".into(), key: None });
+    let (text, request) = (SecretText::new(text), request());
     let put = PutSecret { name: name.into(), text, keep_previous, condition: Precondition::None, request };
     commit(cluster, &Operation::PutSecret(put)).await;
 }
 
 async fn delete(cluster: &Cluster, name: &str) {
-    let request = RequestMeta { origin: None, by: "test".into(), key: None };
-    let delete = DeleteSecret { name: name.into(), condition: Precondition::None, request };
+    let delete = DeleteSecret { name: name.into(), condition: Precondition::None, request: request() };
     commit(cluster, &Operation::DeleteSecret(delete)).await;
 }
 

@@ -1,9 +1,8 @@
 //! Ledger comparison: a node whose ledger differs from the majority stops, reports the first difference, and rejoins
 //! without data.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use crate::cluster::tamper::tamper;
-use crate::cluster::{Cluster, Disk, poll, short_lease, within};
+use crate::cluster::{Cluster, Disk, fatal_reason, poll, short_lease, within};
 use campanile_core::command::Operation;
 use campanile_core::event::LedgerDigest;
 use campanile_core::id::LogIndex;
@@ -39,8 +38,7 @@ async fn diverge(cluster: &mut Cluster, node: usize, at: LogIndex) {
 
 /// Waits until a node stops with an error. Returns the reason.
 async fn stopped(cluster: &mut Cluster, node: usize) -> String {
-    let mut fatal = cluster.nodes[&node].fatal();
-    let reason = within(fatal.wait_for(Option::is_some)).await.unwrap().clone().unwrap();
+    let reason = fatal_reason(&cluster.nodes[&node]).await;
     within(cluster.nodes.remove(&node).unwrap().stop()).await;
     reason
 }

@@ -1,6 +1,6 @@
 //! Ledger rows about the cluster itself: membership changes and outages. Also tests retention on all nodes.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
+use super::short_logs_and_segments;
 use crate::cluster::{Cluster, Disk, poll, within};
 use campanile_core::command::{Operation, TruncateLedger, WriteCheckpoint};
 use campanile_core::event::{Event, EventRow};
@@ -8,7 +8,6 @@ use campanile_core::format::FormatVersion;
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
-use campanile_raft::Options;
 use campanile_raft::versioned;
 use campanile_storage::ledger::Position;
 
@@ -39,12 +38,6 @@ async fn write_checkpoint(cluster: &Cluster) -> LogIndex {
     );
     let (leader, _) = cluster.leader().await;
     cluster.nodes[&leader].machine().keeping().restated.last().unwrap().from
-}
-
-fn short_logs(options: &mut Options) {
-    options.snapshot_every_entries = 50;
-    options.keep_entries = 5;
-    options.ledger.segment_bytes = 2_000;
 }
 
 /// Returns the oldest visible row. Asserts that it is the same on all running nodes.
@@ -104,7 +97,7 @@ async fn an_outage_is_recorded_after_all_nodes_were_down_but_not_after_a_transfe
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_deleted_by_retention_stay_deleted_on_every_node() {
-    let mut cluster = Cluster::started_with(3, Disk::Sled, short_logs).await;
+    let mut cluster = Cluster::started_with(3, Disk::Sled, short_logs_and_segments).await;
     cluster.rows(120).await;
     let (leader, _) = cluster.leader().await;
     let away = (0..3).find(|node| *node != leader).unwrap();

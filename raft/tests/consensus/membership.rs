@@ -1,20 +1,13 @@
 //! Bootstrap, joining and leaving; wiped and damaged disks; and snapshots for nodes that were down.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
+use super::short_logs_and_segments;
 use crate::cluster::{Cluster, Disk, dialer, hello, poll, short_lease, within};
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_raft::transport::auth::ANY_NODE;
 use campanile_raft::transport::client::{CallError, PeerClient};
-use campanile_raft::{Consensus, MembershipError, Options, StartError};
+use campanile_raft::{Consensus, MembershipError, StartError};
 use campanile_storage::ledger::{Ledger, Options as LedgerOptions};
 use futures_util::FutureExt;
-
-/// Sets frequent snapshots and a short log.
-fn short_logs(options: &mut Options) {
-    options.snapshot_every_entries = 50;
-    options.keep_entries = 5;
-    options.ledger.segment_bytes = 2_000;
-}
 
 /// Waits until the leader has purged its log beyond this entry.
 async fn purged_beyond(cluster: &Cluster, index: LogIndex) {
@@ -111,7 +104,7 @@ async fn a_wiped_node_rejoins_with_a_new_id_and_replaces_its_old_one() {
 /// The snapshot is sent in pieces, and the slow node catches up to the same log index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_down_for_long_receives_a_snapshot_with_its_ledger() {
-    let mut cluster = Cluster::started_with(3, Disk::Sled, short_logs).await;
+    let mut cluster = Cluster::started_with(3, Disk::Sled, short_logs_and_segments).await;
     cluster.rows(20).await;
     let (leader, _) = cluster.leader().await;
     let away = (0..3).find(|node| *node != leader).unwrap();
@@ -142,7 +135,7 @@ async fn a_node_that_was_down_for_long_receives_a_snapshot_with_its_ledger() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_node_receives_a_snapshot_if_the_log_was_purged() {
-    let mut cluster = Cluster::started_with(3, Disk::Memory, short_logs).await;
+    let mut cluster = Cluster::started_with(3, Disk::Memory, short_logs_and_segments).await;
     purged_beyond(&cluster, LogIndex(10)).await;
     let (leader, _) = cluster.leader().await;
     let victim = (0..3).find(|node| *node != leader).unwrap();

@@ -1,5 +1,4 @@
 //! What a new leader may conclude from the votes that it got.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::{Arc, Mutex};
 

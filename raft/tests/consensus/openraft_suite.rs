@@ -1,5 +1,4 @@
 //! Runs openraft's own storage test suite on sled and in memory.
-#![allow(clippy::unwrap_used)]
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,9 +1,8 @@
 //! Nodes with empty disks whose list of peers is outdated: it names no node that has the data of the cluster.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::ops::Range;
 
-use crate::cluster::{Cluster, Disk, dialer, hello, poll, short_lease, within};
+use crate::cluster::{Cluster, Disk, dialer, fatal_reason, hello, poll, short_lease, within};
 use campanile_core::id::NodeId;
 use campanile_core::state::FIRST_JOINED_NODE;
 use campanile_raft::identity::{Identity, Origin};
@@ -142,9 +141,9 @@ async fn a_first_founder_stops_if_it_finds_a_cluster_that_it_does_not_belong_to(
     let reason = match cluster.try_start(0).await {
         Ok(()) => {
             let founder = cluster.nodes.remove(&0).unwrap();
-            let reason = within(founder.fatal().wait_for(Option::is_some)).await.unwrap().clone();
+            let reason = fatal_reason(&founder).await;
             within(founder.stop()).await;
-            reason.unwrap()
+            reason
         }
         Err(error) => error.to_string(),
     };

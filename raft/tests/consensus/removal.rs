@@ -1,9 +1,9 @@
 //! Removed nodes: each detects its removal and stops for good, and the other nodes continue.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::time::Duration;
 
-use crate::cluster::{Cluster, Disk, dialer, poll, short_lease, within};
+use super::short_logs;
+use crate::cluster::{Cluster, Disk, dialer, fatal_reason, poll, short_lease, within};
 use campanile_core::id::NodeId;
 use campanile_raft::transport::auth::ANY_NODE;
 use campanile_raft::transport::client::Target;
@@ -12,12 +12,6 @@ use campanile_raft::transport::message::{self, JoinRequest, JoinResponse, KnownM
 use campanile_raft::transport::{Purpose, path};
 use campanile_raft::{Options, Peer, REMOVED, StartError};
 use campanile_storage::ledger::Digest;
-
-/// Short logs, so that a node that was down cannot learn of its removal from the log alone.
-fn short_logs(options: &mut Options) {
-    options.snapshot_every_entries = 50;
-    options.keep_entries = 5;
-}
 
 /// Removes a node through the leader. Returns its id.
 async fn remove(cluster: &Cluster, node: NodeId) {
@@ -28,8 +22,7 @@ async fn remove(cluster: &Cluster, node: NodeId) {
 /// Waits until a node stops. Asserts that it refuses to start again, every time.
 async fn stops_for_good(cluster: &mut Cluster, node: usize) {
     let consensus = cluster.nodes.remove(&node).unwrap();
-    let mut fatal = consensus.fatal();
-    assert_eq!(within(fatal.wait_for(Option::is_some)).await.unwrap().as_deref(), Some(REMOVED));
+    assert_eq!(fatal_reason(&consensus).await, REMOVED);
     assert!(consensus.is_removed());
     within(consensus.stop()).await;
     for _ in 0..2 {
@@ -64,6 +57,7 @@ async fn a_removed_follower_stops_and_rejoins_with_an_empty_disk() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_removed_while_it_is_down_stops_when_it_is_started() {
+    // Short logs, so that a node that was down cannot learn of its removal from the log alone.
     let mut cluster = Cluster::started_with(3, Disk::Memory, short_logs).await;
     cluster.ticks(3).await;
     let (leader, _) = cluster.leader().await;

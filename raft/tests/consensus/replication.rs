@@ -1,5 +1,4 @@
 //! Three nodes in one process: elections, proposals, reads, forwarding and failover.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::sync::Arc;
 use std::time::Duration;

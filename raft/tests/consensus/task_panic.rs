@@ -1,5 +1,4 @@
 //! A node stops if its consensus task panics, as a follower, as the leader, and alone.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
 //! A leader whose clock is ahead must not commit timestamps later than the limit from the other nodes, not even when it
 //! becomes leader. Also tests the tzdb version and the clock that peers exchange.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::sync::Arc;
 use std::time::Duration;

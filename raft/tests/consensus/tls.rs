@@ -1,15 +1,15 @@
 //! TLS between nodes: which peers are refused, which certificate files, and how a running cluster changes both.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::short_logs;
 use crate::cluster::proxy::Proxy;
 use crate::cluster::tls::{Authority, HOSTS};
-use crate::cluster::{Cluster, dialer, hello, poll, short_lease, within};
+use crate::cluster::{Cluster, dialer, hello, poll, request, short_lease, within};
 use bytes::Bytes;
-use campanile_core::command::{AdmitNode, Operation, RequestMeta};
+use campanile_core::command::{AdmitNode, Operation};
 use campanile_raft::tls::{CertificateFiles, CertificateStore, PeerTls};
 use campanile_raft::transport::auth::{ANY_NODE, PeerAuth};
 use campanile_raft::transport::client::{PeerClient, Target};
@@ -190,11 +190,7 @@ async fn nodes_change_to_tls_one_after_the_other_while_the_others_commit() {
 /// Commits a command with this text, which every node writes to its ledger.
 async fn commit(cluster: &Cluster, text: &str) {
     let (_, proposer) = cluster.leader().await;
-    let admit = AdmitNode {
-        peer_address: text.into(),
-        api_address: "".into(),
-        request: RequestMeta { origin: None, by: "test".into(), key: None },
-    };
+    let admit = AdmitNode { peer_address: text.into(), api_address: "".into(), request: request() };
     // The leader may have changed. The text is committed more than once.
     let _ = within(proposer.propose(cluster.now(), |_, _| Some(Operation::AdmitNode(admit)))).await;
 }
@@ -206,7 +202,7 @@ async fn payloads_in_traffic(uses_tls: bool) -> [bool; 3] {
     if !uses_tls {
         cluster.tls.clear();
     }
-    cluster.tune = |options| (options.snapshot_every_entries, options.keep_entries) = (50, 5);
+    cluster.tune = short_logs;
     let proxies = cluster.record_traffic().await;
     let has_recorded = |text: &str| proxies.iter().any(|proxy| proxy.has_recorded(text));
     cluster.start_all().await;

@@ -1,9 +1,8 @@
 //! A bug leaves a state whose snapshot cannot be loaded. No node loses data for it.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 
-use campanile_core::command::{Command, Operation, Precondition, RequestMeta, SetLimits};
+use campanile_core::command::{Command, Operation, Precondition, SetLimits};
 use campanile_core::definition::{Definition, QueueTarget, ScheduleName, Target};
 use campanile_core::format::{FormatVersion, Needs};
 use campanile_core::machine::Machine;
@@ -15,15 +14,11 @@ use campanile_raft::{Options, StartError, versioned};
 use campanile_storage::snapshot::SnapshotDir;
 use campanile_storage::{Kind, StorageError};
 
-use crate::cluster::{Cluster, Disk, poll, within};
+use crate::cluster::{Cluster, Disk, poll, request, within};
 
 async fn commit(cluster: &Cluster, plan: impl FnOnce(Timestamp, &Machine) -> Operation + Send + 'static) {
     let (_, proposer) = cluster.leader().await;
     within(proposer.propose(cluster.now(), |at, machine| Some(plan(at, machine)))).await.unwrap();
-}
-
-fn request() -> RequestMeta {
-    RequestMeta { origin: None, by: "test".into(), key: None }
 }
 
 fn snapshots(cluster: &Cluster) -> SnapshotDir {

@@ -1,15 +1,14 @@
 //! If the disk or the consensus of a node hangs, the watchdogs end its part in the cluster, even if openraft notices
 //! nothing.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use crate::cluster::store::{Hook, Hooked};
-use crate::cluster::{Cluster, Disk, poll, short_lease, tick, within};
+use crate::cluster::{Cluster, Disk, fatal_reason, poll, short_lease, tick, within};
 use campanile_core::id::NodeId;
-use campanile_raft::{Consensus, Options, WatchdogLimits};
+use campanile_raft::{Options, WatchdogLimits};
 
 /// Blocks the syncs of a node while it is closed.
 #[derive(Clone, Default)]
@@ -63,12 +62,6 @@ async fn started(limits: WatchdogLimits, tune: fn(&mut Options)) -> (Cluster, Ga
 
 const NEVER: WatchdogLimits = WatchdogLimits { disk_step_down: None, disk_stop: None, quorum_leases: None };
 
-/// Waits until a node must stop. Returns the reason.
-async fn reason(node: &Consensus) -> String {
-    let mut fatal = node.fatal();
-    within(fatal.wait_for(Option::is_some)).await.unwrap().clone().unwrap()
-}
-
 async fn end(mut cluster: Cluster, gates: &Gates) {
     gates.open();
     for consensus in std::mem::take(&mut cluster.nodes).into_values() {
@@ -97,7 +90,7 @@ async fn a_leader_whose_disk_hangs_steps_down_and_then_stops() {
         hung.proposer().borrow().is_none(),
         "it no longer proposes, even if openraft still considers it the leader"
     );
-    assert_eq!(reason(hung).await, "the disk hangs: a write to the log has not completed for 6 s");
+    assert_eq!(fatal_reason(hung).await, "the disk hangs: a write to the log has not completed for 6 s");
     assert!(hung.proposer().borrow().is_none());
     drop(pending);
     gates.open();
@@ -120,7 +113,7 @@ async fn a_leader_stops_if_no_quorum_acknowledges_it() {
     // its vote.
     let successor = NodeId(others[0] as u64 + 1);
     poll(|| async { cluster.nodes[&leader].transfer(successor).await.ok() }).await;
-    let reason = reason(&cluster.nodes[&leader]).await;
+    let reason = fatal_reason(&cluster.nodes[&leader]).await;
     assert!(reason.starts_with("consensus is stuck: no quorum has answered this node for "), "{reason}");
     assert_eq!(cluster.nodes[&leader].status().watchdogs.consensus_stops, 1);
     end(cluster, &gates).await;

@@ -1,5 +1,5 @@
 //! Measures the ledger size of a firing: `cargo test -p campanile-raft --test raft_tests formats::firing_bytes -- --nocapture`.
-#![allow(clippy::unwrap_used, clippy::print_stderr)]
+#![allow(clippy::print_stderr)]
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
 use campanile_core::event::{AfterAttempt, Event, EventRow};

@@ -2,7 +2,6 @@
 //! change.
 //!
 //! The values were derived from the description of the formats, not copied from the output.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -20,6 +19,8 @@ use openraft::raft::{
     AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
     VoteRequest, VoteResponse,
 };
+
+use super::{hex, unhex};
 
 const VOTE: &str = "0101000300000000000000020000000000000001";
 const LOG_ID: &str = "03010003000000000000000700000000000000";
@@ -68,16 +69,8 @@ const HEADER: &str = "0601000103000000000000000900000000000000010300000000000000
      0800000000000000687474703a2f2f6102000000000000000300000000000000623a3100000000000000002d00000000\
      000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000";
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn bytes(hex: &str) -> Bytes {
-    (0..hex.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
-        .collect::<Vec<_>>()
-        .into()
+    unhex(hex).into()
 }
 
 fn vote() -> Vote {

@@ -1,6 +1,5 @@
 //! Checks that the state machine still writes and applies each released format version exactly. Its files in `data/`
 //! never change.
-#![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
 mod layout;
 mod limits;
