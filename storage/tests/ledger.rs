@@ -1,6 +1,6 @@
 //! The public behaviour of the ledger: append, read, truncate, drop, replace, and recovery. Also its index, its
 //! archives, and the snapshot files.
-#![allow(clippy::unwrap_used, clippy::print_stderr, clippy::print_stdout)]
+#![allow(clippy::print_stderr)]
 
 mod append;
 mod archive;
@@ -16,7 +16,7 @@ mod kill;
 mod retention;
 mod snapshot_files;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use campanile_storage::{
     history::KeyExtractor,
@@ -101,4 +101,20 @@ fn contents(rows: &[Row]) -> Vec<(u64, u32, Vec<u8>)> {
 fn expected(indexes: std::ops::Range<u64>) -> Vec<(u64, u32, Vec<u8>)> {
     let rows = |index| entry(index).into_iter().zip(0..).map(move |(body, n)| (index, n, body));
     indexes.flat_map(rows).collect()
+}
+
+/// Rewrites a file with changed bytes.
+fn change(file: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = std::fs::read(file).unwrap();
+    change(&mut bytes);
+    std::fs::write(file, bytes).unwrap();
+}
+
+/// Returns the files in `dir` with this extension, oldest first.
+fn files_with_extension(dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let mut found: Vec<_> =
+        files.filter(|file| file.extension().is_some_and(|own| own == extension)).collect();
+    found.sort();
+    found
 }

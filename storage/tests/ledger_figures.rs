@@ -1,7 +1,7 @@
 //! Measures the ledger: `ROWS=3000000 cargo test --release -p campanile-storage --test storage_tests ledger_figures:: -- --nocapture`.
 //!
 //! Without `ROWS`, does a small run, which checks that the measurement works.
-#![allow(clippy::unwrap_used, clippy::print_stderr)]
+#![allow(clippy::print_stderr)]
 
 use std::{
     path::Path,

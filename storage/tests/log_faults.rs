@@ -4,8 +4,6 @@
 //! the full sweep (`make crash-tests`). `SEED=n` repeats the random choices, but the timing of a real machine differs.
 //! One test removes the `fdatasync` and asserts that the same power cuts then lose data.
 
-#![allow(clippy::unwrap_used)]
-
 mod child;
 pub(crate) mod history;
 mod ledger;

@@ -1,5 +1,4 @@
 //! Archives: written data reads back unchanged, and every change of the bytes is detected and reported.
-#![allow(clippy::unwrap_used)]
 
 use std::io::{self, Write};
 

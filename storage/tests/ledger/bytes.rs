@@ -10,7 +10,7 @@ const HEADER: usize = 59;
 
 /// Creates a closed ledger in one segment with the entries 1 to 29, one of them with many rows. Returns its file and
 /// all rows.
-fn one_segment(dir: &Path) -> (std::path::PathBuf, Vec<Row>) {
+fn one_segment(dir: &Path) -> (PathBuf, Vec<Row>) {
     let path = dir.join("ledger");
     let options =
         Options { segment_bytes: 1 << 20, maintenance: MaintenanceMode::Inline, ..Options::default() };

@@ -1,7 +1,5 @@
 //! The ledger cuts a torn tail, but reports damage before the last completed `sync`.
 
-use std::path::PathBuf;
-
 use campanile_storage::{
     StorageError,
     ledger::{ChainErrorKind, RecordError},
@@ -39,17 +37,7 @@ fn newest(path: &Path) -> PathBuf {
 }
 
 fn segments(path: &Path) -> Vec<PathBuf> {
-    let files = std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
-    let mut found: Vec<_> =
-        files.filter(|file| file.extension().is_some_and(|ext| ext == "segment")).collect();
-    found.sort();
-    found
-}
-
-fn change(file: &Path, change: impl FnOnce(&mut Vec<u8>)) {
-    let mut bytes = std::fs::read(file).unwrap();
-    change(&mut bytes);
-    std::fs::write(file, bytes).unwrap();
+    files_with_extension(path, "segment")
 }
 
 #[test]

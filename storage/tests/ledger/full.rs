@@ -13,7 +13,7 @@ const BLOCKS: u32 = 64;
 /// Appends until an append fails. Only does so as the child process of the test below, which limits the file size.
 #[test]
 fn child_that_appends_until_the_disk_is_full() {
-    let Some(dir) = std::env::var_os(DIR).map(std::path::PathBuf::from) else { return };
+    let Some(dir) = std::env::var_os(DIR).map(PathBuf::from) else { return };
     let options =
         Options { segment_bytes: u32::MAX / 2, maintenance: MaintenanceMode::Inline, ..Options::default() };
     let mut ledger = Ledger::open(&dir.join("ledger"), options).unwrap();

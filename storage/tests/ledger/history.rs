@@ -1,5 +1,4 @@
 //! The history index of a ledger: its search results, also with missing, damaged or foreign index files.
-#![allow(clippy::unwrap_used, clippy::print_stderr)]
 
 mod files;
 mod scan;

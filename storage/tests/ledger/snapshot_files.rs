@@ -1,12 +1,13 @@
 //! Snapshot files: saving, reading, cleanup, damage, and golden bytes.
-#![allow(clippy::unwrap_used)]
 
-use std::{os::unix::fs::PermissionsExt, path::Path};
+use std::os::unix::fs::PermissionsExt;
 
 use campanile_storage::{
     CodecError, Kind, StorageError,
     snapshot::{SnapshotDir, SnapshotFile},
 };
+
+use super::change;
 
 fn loaded(file: Option<SnapshotFile>) -> Option<SnapshotFile<Vec<u8>>> {
     file.map(|file| file.load().unwrap())
@@ -19,12 +20,6 @@ fn image(index: u64) -> SnapshotFile<Vec<u8>> {
 fn save(images: &SnapshotDir, index: u64) {
     let SnapshotFile { meta, body, .. } = image(index);
     images.save(index, &meta, &body).unwrap();
-}
-
-fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
-    let mut bytes = std::fs::read(path).unwrap();
-    change(&mut bytes);
-    std::fs::write(path, bytes).unwrap();
 }
 
 #[test]

@@ -2,8 +2,6 @@
 //!
 //! Each case opens a log, acts, and checks again after reopening. `log_faults` tests crashes.
 
-#![allow(clippy::unwrap_used)]
-
 use bytes::Bytes;
 use campanile_storage::{
     StorageError,
@@ -11,10 +9,11 @@ use campanile_storage::{
 };
 use proptest::{collection::vec, prelude::*};
 
+use super::{entries, entry};
+
 /// Opens the same log again. The caller has dropped the previous one.
 type Open = dyn Fn() -> Box<dyn LogStore>;
 
-/// One test case.
 type Case = fn(&Open);
 
 fn on_sled(case: Case) {
@@ -63,14 +62,6 @@ suite!(
     purged_entries_cannot_be_truncated,
     the_largest_entries_can_be_written_and_read,
 );
-
-fn entry(index: u64) -> Entry {
-    (index, Bytes::from(format!("entry {index}")))
-}
-
-fn entries(range: std::ops::Range<u64>) -> Vec<Entry> {
-    range.map(entry).collect()
-}
 
 /// Appends the entries one by one, so that each has its own key.
 fn append_separately(log: &mut dyn LogStore, range: std::ops::Range<u64>) {

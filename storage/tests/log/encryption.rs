@@ -1,7 +1,5 @@
 //! Log entries are encrypted: their text is in no file, and after the purge the old bytes cannot be decrypted.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{fs, path::Path};
 
 use bytes::Bytes;

@@ -2,15 +2,12 @@
 //!
 //! A change here is a change of the format: it needs a new format number, and a reader for the old one.
 
-#![allow(clippy::unwrap_used)]
-
-use std::{
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::path::Path;
 
 use bytes::Bytes;
 use campanile_storage::log::{LogStore, SledLog};
+
+use super::raw;
 
 /// Keys and values as hexadecimal text, in the order of the keys.
 const GOLDEN: [(&str, &str); 6] = [
@@ -43,18 +40,6 @@ fn the_keys_and_values_on_disk_never_change() {
     log.sync().unwrap();
     drop(log);
     assert_eq!(rows(dir.path()), GOLDEN.map(|(key, value)| (key.to_owned(), value.to_owned())));
-}
-
-/// Opens the database itself. After a log is dropped, its last thread can hold the lock for a moment.
-fn raw(dir: &Path) -> sled::Db {
-    let deadline = Instant::now() + Duration::from_secs(5);
-    loop {
-        match sled::Config::new().path(dir).segment_size(8 << 20).open() {
-            Ok(db) => return db,
-            Err(error) => assert!(Instant::now() < deadline, "{error}"),
-        }
-        std::thread::yield_now();
-    }
 }
 
 fn rows(dir: &Path) -> Vec<(String, String)> {

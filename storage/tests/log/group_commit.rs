@@ -2,8 +2,6 @@
 //!
 //! Most tests run the writer step by step, so they are deterministic. Only the last ones use its thread.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::{Arc, Mutex, mpsc};
 
 use bytes::Bytes;
@@ -12,6 +10,7 @@ use campanile_storage::{
     log::{Entry, Limits, Log, LogStore, MemoryDisk, MemoryLog, OnDurable, SledLog, Writer},
 };
 
+use super::{entries, entry};
 use crate::log_faults::history::{self, History, mix};
 
 /// The results that the callbacks received, in order.
@@ -31,14 +30,6 @@ impl Results {
     fn take(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().unwrap())
     }
-}
-
-fn entry(index: u64) -> Entry {
-    (index, Bytes::from(format!("entry {index}")))
-}
-
-fn entries(range: std::ops::Range<u64>) -> Vec<Entry> {
-    range.map(entry).collect()
 }
 
 fn open(disk: &MemoryDisk) -> (Log, Writer) {

@@ -1,18 +1,14 @@
 //! Opens a sled log in directories with unexpected contents.
 
-#![allow(clippy::unwrap_used)]
-
-use std::{
-    fs,
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::fs;
 
 use bytes::Bytes;
 use campanile_storage::{
     StorageError,
     log::{LogStore, SledLog},
 };
+
+use super::raw;
 
 #[test]
 fn an_existing_empty_directory_becomes_a_log() {
@@ -145,16 +141,4 @@ fn files_of_an_interrupted_creation_are_removed() {
     fs::write(aside.join("conf"), "segment_si").unwrap();
     drop(SledLog::open(&path).unwrap());
     assert!(!aside.exists());
-}
-
-/// Opens the database itself. After a log is dropped, its last thread can hold the lock for a moment.
-fn raw(dir: &Path) -> sled::Db {
-    let deadline = Instant::now() + Duration::from_secs(5);
-    loop {
-        match sled::Config::new().path(dir).segment_size(8 << 20).open() {
-            Ok(db) => return db,
-            Err(error) => assert!(Instant::now() < deadline, "{error}"),
-        }
-        std::thread::yield_now();
-    }
 }

@@ -121,7 +121,6 @@ impl Model {
 /// The history so far: `model` contains the first `steps` operations.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct History {
-    /// The seed of the history.
     pub(crate) seed: u64,
     /// Number of operations in the model.
     pub(crate) steps: u64,

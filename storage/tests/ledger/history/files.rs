@@ -5,14 +5,11 @@ use std::{fs, path::PathBuf};
 use campanile_storage::ledger::{Head, Install};
 
 use super::*;
+use crate::ledger::files_with_extension;
 
 /// The index files in `dir`, oldest first.
 fn files(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir.join("ledger")).unwrap().map(|entry| entry.unwrap().path());
-    let mut found: Vec<_> =
-        entries.filter(|path| path.extension().is_some_and(|extension| extension == "index")).collect();
-    found.sort();
-    found
+    files_with_extension(&dir.join("ledger"), "index")
 }
 
 /// Creates a closed ledger with the entries 1 to 599, with an index file for each segment but the last.
