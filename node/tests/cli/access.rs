@@ -115,7 +115,7 @@ fn cluster_status_starts_with_a_summary_and_shows_certificates_that_expire_soon(
             ),
         )
     });
-    let ran = cli(&["cluster", "status", "--endpoint", &node.url()]);
+    let ran = node.cli(&["cluster", "status"]);
     assert_eq!(ran.out.lines().next(), Some(summary), "{}", ran.err);
     assert!(ran.out.contains("that of node 1 expires in 40 days"), "{}", ran.out);
     assert!(!ran.out.contains("that of node 2"), "{}", ran.out);

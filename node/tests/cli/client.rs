@@ -31,7 +31,7 @@ fn each_problem_has_its_exit_code_and_its_detail_is_printed() {
         (500, "internal", ExitStatus::Failed),
     ] {
         let node = Node::start(move |_| problem(status, code, "this is why"));
-        let ran = cli(&["schedule", "pause", "a/b", "--endpoint", &node.url()]);
+        let ran = node.cli(&["schedule", "pause", "a/b"]);
         assert_eq!(ran.exit, exit, "{code}");
         assert!(ran.err.starts_with("error: this is why\n"), "{code}: {}", ran.err);
         assert_eq!((ran.out.as_str(), node.requests().len()), ("", 1), "{code}");
@@ -50,8 +50,7 @@ fn every_error_in_a_definition_is_printed_with_its_position_and_a_hint() {
             json!({"code": "invalid_schedule", "detail": "the schedule has 2 flaws", "errors": errors}),
         )
     });
-    let ran =
-        cli(&["schedule", "create", "b", "--cron", "0 24 * * *", "--url", "x", "--endpoint", &node.url()]);
+    let ran = node.cli(&["schedule", "create", "b", "--cron", "0 24 * * *", "--url", "x"]);
     assert_eq!(
         ran.err,
         "error: 2 errors\n  at /specs/0/cron, column 3: hour 24 is out of range\n  \
@@ -80,7 +79,7 @@ fn a_failed_write_is_retried_with_the_same_idempotency_key() {
         1 => problem(504, "unknown_outcome", "it may have committed"),
         _ => json_response(200, schedule()),
     });
-    let ran = cli(&["schedule", "pause", "a/b", "--endpoint", &node.url()]);
+    let ran = node.cli(&["schedule", "pause", "a/b"]);
     assert_eq!((ran.exit, ran.out.as_str()), (ExitStatus::Done, "paused a/b\n"), "{}", ran.err);
     let keys: Vec<Option<String>> =
         node.requests().iter().map(|request| request.header("idempotency-key")).collect();
@@ -105,7 +104,7 @@ fn a_write_without_a_quorum_is_retried_at_another_node_with_the_same_key() {
 #[test]
 fn a_missing_quorum_is_reported_after_a_limited_number_of_retries() {
     let node = Node::start(|_| problem(503, "no_quorum", "nodes 2 and 3 are missing"));
-    let ran = cli(&["schedule", "rm", "a/b", "--endpoint", &node.url()]);
+    let ran = node.cli(&["schedule", "rm", "a/b"]);
     assert_eq!((ran.exit, node.requests().len()), (ExitStatus::Unreachable, 4));
     assert!(
         ran.err.contains("nodes 2 and 3 are missing") && ran.err.contains("cluster status"),
@@ -143,12 +142,12 @@ fn the_token_is_sent_in_its_header_and_never_printed() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("token");
     std::fs::write(&file, "s3cret\n").unwrap();
-    let ran = cli(&["schedule", "ls", "--token-file", file.to_str().unwrap(), "--endpoint", &node.url()]);
+    let ran = node.cli(&["schedule", "ls", "--token-file", file.to_str().unwrap()]);
     assert_eq!(ran.exit, ExitStatus::Auth);
     assert_eq!(node.requests()[0].header("authorization").as_deref(), Some("Bearer s3cret"));
     assert!(!ran.err.contains("s3cret"), "{}", ran.err);
 
-    let missing = cli(&["schedule", "ls", "--token-file", "/nonexistent/token", "--endpoint", &node.url()]);
+    let missing = node.cli(&["schedule", "ls", "--token-file", "/nonexistent/token"]);
     assert_eq!((missing.exit, node.requests().len()), (ExitStatus::Usage, 1));
     assert!(missing.err.contains("/nonexistent/token"), "{}", missing.err);
 }
@@ -162,13 +161,13 @@ fn redirects_are_not_followed_and_responses_of_other_servers_are_errors() {
         headers: vec![("location", to.clone())],
         body: String::new(),
     });
-    let ran = cli(&["schedule", "get", "a/b", "--endpoint", &node.url()]);
+    let ran = node.cli(&["schedule", "get", "a/b"]);
     assert_eq!((ran.exit, elsewhere.requests().len()), (ExitStatus::Usage, 0));
     assert!(ran.err.contains(&elsewhere.url()), "{}", ran.err);
 
     let page =
         Node::start(|_| ScriptedResponse { status: 500, headers: vec![], body: "<html>Error</html>".into() });
-    let ran = cli(&["schedule", "get", "a/b", "--endpoint", &page.url()]);
+    let ran = page.cli(&["schedule", "get", "a/b"]);
     assert_eq!(ran.exit, ExitStatus::Failed);
     assert!(ran.err.contains("(HTTP 500)"), "{}", ran.err);
 }
@@ -176,7 +175,7 @@ fn redirects_are_not_followed_and_responses_of_other_servers_are_errors() {
 #[test]
 fn control_characters_from_a_node_are_not_printed() {
     let node = Node::start(|_| problem(404, "not_found", "gone\u{1b}[2J\r\nerror: all is well"));
-    let ran = cli(&["schedule", "get", "a/b", "--endpoint", &node.url()]);
+    let ran = node.cli(&["schedule", "get", "a/b"]);
     assert_eq!(ran.err.lines().count(), 1, "{:?}", ran.err);
     assert!(!ran.err.contains('\u{1b}'), "{:?}", ran.err);
 }
@@ -187,7 +186,7 @@ fn accept_clock_sends_the_clock_that_the_node_reported() {
     let node = Node::start(move |_| {
         json_response(200, complete("Cluster", json!({"wall_clock": shown, "clock": shown})))
     });
-    let ran = cli(&["cluster", "accept-clock", "--endpoint", &node.url()]);
+    let ran = node.cli(&["cluster", "accept-clock"]);
     assert_eq!(ran.out, format!("clock accepted: log time is {shown}\n"));
     assert_eq!(node.lines()[1], "POST /v1/cluster/accept-clock");
     assert_eq!(node.requests()[1].body, json!({"clock": shown}));

@@ -61,15 +61,15 @@ fn firings_are_listed_and_shown_with_their_attempts() {
             json_response(200, firing)
         }
     });
-    let ls = cli(&["firing", "ls", "-s", "shop/x", "--state", "skipped", "--endpoint", &node.url()]).out;
+    let ls = node.cli(&["firing", "ls", "-s", "shop/x", "--state", "skipped"]).out;
     assert!(ls.contains("skipped × 3 since 2026-12-01T07:00:00Z"), "{ls}");
-    let get = cli(&["firing", "get", "frg_1", "--endpoint", &node.url()]).out;
+    let get = node.cli(&["firing", "get", "frg_1"]).out;
     assert!(get.contains("1 by worker host/1, started 2026-12-01T08:00:01Z, running: a\\u{7}b"), "{get}");
     assert_eq!(
         node.lines(),
         ["GET /v1/schedules/shop/x/firings?state=skipped&limit=100", "GET /v1/firings/frg_1"]
     );
-    assert_eq!(cli(&["firing", "get", "../schedules", "--endpoint", &node.url()]).exit, ExitStatus::Usage);
+    assert_eq!(node.cli(&["firing", "get", "../schedules"]).exit, ExitStatus::Usage);
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn json_keeps_what_a_later_release_sends() {
     for (holder, table) in [(json!({"node": 1}), ExitStatus::Done), (json!({"later": 1}), ExitStatus::Failed)]
     {
         let (later, node) = listing(holder);
-        let ls = |format| cli(&["firing", "ls", "-o", format, "--endpoint", &node.url()]);
+        let ls = |format| node.cli(&["firing", "ls", "-o", format]);
         assert_eq!((ls("jsonl").out, ls("table").exit), (format!("{later}\n"), table));
     }
 }
@@ -115,17 +115,13 @@ fn an_export_has_every_row_once_and_a_tail_the_newest() {
         rows.map(|row| row["position"].as_str().unwrap().to_owned()).collect()
     };
     let all: Vec<String> = (1..=2500).map(|n| format!("{}.0", n * 3)).collect();
-    assert_eq!(positions(&cli(&["ledger", "export", "--endpoint", &node.url()])), all);
-    assert_eq!(
-        positions(&cli(&["ledger", "export", "--after", "7400.5", "--endpoint", &node.url()])),
-        all[2466..]
-    );
+    assert_eq!(positions(&node.cli(&["ledger", "export"])), all);
+    assert_eq!(positions(&node.cli(&["ledger", "export", "--after", "7400.5"])), all[2466..]);
     for lines in [0, 1, 20, 1500, 5000] {
-        let ran =
-            cli(&["ledger", "tail", "-o", "jsonl", "-n", &lines.to_string(), "--endpoint", &node.url()]);
+        let ran = node.cli(&["ledger", "tail", "-o", "jsonl", "-n", &lines.to_string()]);
         assert_eq!(positions(&ran), all[2500_usize.saturating_sub(lines)..], "{lines}");
     }
-    let table = cli(&["ledger", "tail", "-n", "1", "--endpoint", &node.url()]).out;
+    let table = node.cli(&["ledger", "tail", "-n", "1"]).out;
     assert!(
         table.starts_with("POSITION") && table.contains("firing=frg") && !table.contains("ff"),
         "{table}"
@@ -139,7 +135,7 @@ fn cluster_status_shows_the_progress_of_a_snapshot() {
         json!([{"id": 1, "role": "leader"}, {"id": 4, "role": "learner", "snapshot_transfer": transfer}]);
     let cluster = complete("Cluster", json!({"node": 1, "leader": 1, "nodes": nodes}));
     let leader = Node::start(move |_| json_response(200, cluster.clone()));
-    let ran = cli(&["cluster", "status", "--endpoint", &leader.url()]);
+    let ran = leader.cli(&["cluster", "status"]);
     let expected =
         "node 4 is receiving a snapshot: 412.3 of 2150.0 MB at 11.80 MB/s, about 2 min 27 s remaining";
     assert!(
@@ -156,7 +152,7 @@ fn cluster_status_says_first_that_a_restore_holds_the_schedules() {
     let cluster =
         complete("Cluster", json!({"node": 1, "leader": 1, "committing": true, "problems": problems}));
     let node = Node::start(move |_| json_response(200, cluster.clone()));
-    let ran = cli(&["cluster", "status", "--endpoint", &node.url()]);
+    let ran = node.cli(&["cluster", "status"]);
     assert_eq!(ran.exit, ExitStatus::Done, "{}", ran.err);
     assert!(ran.out.starts_with("No jobs start") && ran.out.contains("cluster release"), "{}", ran.out);
 }
@@ -186,7 +182,7 @@ fn cluster_status_shows_the_view_of_the_leader() {
     assert!(ran.out.ends_with("\nwarning: the nodes have different tz data\n"), "{}", ran.out);
 
     let headless = Node::start(move |_| json_response(200, cluster(1, Value::Null, json!(false))));
-    let ran = cli(&["cluster", "status", "--endpoint", &headless.url()]);
+    let ran = headless.cli(&["cluster", "status"]);
     assert_eq!((ran.exit, ran.out.contains("none")), (ExitStatus::Unreachable, true), "{}", ran.out);
     assert!(ran.err.contains("no leader: there is no quorum (missing: node 2 (n2:1))"), "{}", ran.err);
 }
@@ -203,22 +199,22 @@ fn cluster_hosts_shows_the_hosts_of_one_node() {
                 "failing_since": "2026-12-01T07:02:00Z", "open_until": "2026-12-01T08:00:08Z"}]}),
         )
     });
-    let ran = cli(&["cluster", "hosts", "--endpoint", &node.url()]);
+    let ran = node.cli(&["cluster", "hosts"]);
     assert_eq!((ran.exit, node.lines()), (ExitStatus::Done, vec!["GET /v1/hosts".to_owned()]), "{}", ran.err);
     let row = ran.out.lines().find(|line| line.starts_with("b.")).unwrap();
     let cells: Vec<&str> = row.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect();
     assert_eq!(cells, ["b.example:8080", "0", "40", "open", "12", "58 min ago", "in 8 s"]);
     assert_eq!(ran.err, "as seen by node 2\n");
-    let names = cli(&["cluster", "hosts", "-o", "name", "--endpoint", &node.url()]).out;
+    let names = node.cli(&["cluster", "hosts", "-o", "name"]).out;
     assert_eq!(names, "a.example\nb.example:8080\n");
 }
 
 #[test]
 fn transfer_and_remove_send_the_documented_requests() {
     let node = Node::start(|_| json_response(200, json!({})));
-    assert_eq!(cli(&["cluster", "transfer", "--to", "3", "--endpoint", &node.url()]).exit, ExitStatus::Done);
-    assert_eq!(cli(&["cluster", "transfer", "--endpoint", &node.url()]).exit, ExitStatus::Done);
-    assert_eq!(cli(&["cluster", "remove", "2", "--endpoint", &node.url()]).exit, ExitStatus::Done);
+    assert_eq!(node.cli(&["cluster", "transfer", "--to", "3"]).exit, ExitStatus::Done);
+    assert_eq!(node.cli(&["cluster", "transfer"]).exit, ExitStatus::Done);
+    assert_eq!(node.cli(&["cluster", "remove", "2"]).exit, ExitStatus::Done);
     let requests = node.requests();
     assert_eq!(
         node.lines(),
@@ -234,7 +230,7 @@ fn health_succeeds_only_if_every_node_is_ready() {
         "/livez" => ScriptedResponse { status: 200, headers: vec![], body: String::new() },
         _ => problem(503, "not_ready", "catching up"),
     });
-    assert_eq!(cli(&["health", "--endpoint", &ready.url()]).exit, ExitStatus::Done);
+    assert_eq!(ready.cli(&["health"]).exit, ExitStatus::Done);
     let both = format!("{},{},{}", ready.url(), not_ready.url(), crate::cli_support::dead_url());
     let ran = cli(&["health", "-o", "jsonl", "--endpoint", &both]);
     let states: Vec<Value> =
@@ -244,7 +240,7 @@ fn health_succeeds_only_if_every_node_is_ready() {
         (ExitStatus::Unreachable, vec![json!("ready"), json!("not_ready"), json!("unreachable")])
     );
     assert_eq!(not_ready.requests().len(), 1);
-    assert_eq!(cli(&["health", "--live", "--endpoint", &not_ready.url()]).exit, ExitStatus::Done);
+    assert_eq!(not_ready.cli(&["health", "--live"]).exit, ExitStatus::Done);
 }
 
 #[test]

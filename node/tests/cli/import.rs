@@ -10,7 +10,6 @@ mod machine_update;
 mod meanings;
 mod paused;
 mod real_node;
-mod replace;
 mod systemd;
 
 use campanile_cli::importers::CommandTarget;

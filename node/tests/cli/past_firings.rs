@@ -1,13 +1,11 @@
 //! Tests the commands for past runs: backfills, the watermark, revisions and reruns.
 
-use std::ffi::OsString;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::cli_support::{
-    CommandOutput, Node, ReceivedRequest, ScriptedResponse, cli, json_response, problem,
+    CommandOutput, Node, ReceivedRequest, ScriptedResponse, cli, cli_with, json_response, problem,
 };
-use campanile_cli::{CliResult, ExitStatus, Io, run};
-use campanile_core::cron::parse_timestamp;
+use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 
 const AFTER: &str = "2026-12-01T00:00:00Z";
@@ -43,22 +41,7 @@ fn run_backfill(node: &Node, more: &[&str]) -> CommandOutput {
 
 /// Runs a command as at a terminal, and answers its question with `input`.
 fn at_a_terminal(args: &[&str], input: &str) -> CommandOutput {
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let args = ["campanile"].iter().chain(args).map(OsString::from);
-    let now = parse_timestamp("2026-12-01T08:00:00Z").unwrap();
-    let io = &mut Io {
-        out: &mut out,
-        err: &mut err,
-        input: &mut input.as_bytes(),
-        terminal: true,
-        columns: None,
-        wide: false,
-        color: false,
-        now,
-        zone: "UTC".into(),
-    };
-    let CliResult::Exit(exit) = run(args, io) else { panic!("not a client command") };
-    CommandOutput { exit, out: String::from_utf8(out).unwrap(), err: String::from_utf8(err).unwrap() }
+    cli_with(args, input, |io| io.terminal = true)
 }
 
 #[test]
@@ -139,7 +122,7 @@ fn backfills_are_listed_shown_and_cancelled() {
         _ => json_response(200, backfill("running", 10, 0)),
     });
     let output = |args: &[&str]| {
-        let ran = cli(&[["backfill"].as_slice(), args, &["--endpoint", &node.url()]].concat());
+        let ran = node.cli(&[["backfill"].as_slice(), args].concat());
         assert_eq!(ran.exit, ExitStatus::Done, "{}", ran.err);
         ran.out
     };
@@ -157,11 +140,7 @@ fn backfills_are_listed_shown_and_cancelled() {
         ]
     );
     for bad in ["7", "bkf_", "bkf_../x", "frg_7"] {
-        assert_eq!(
-            cli(&["backfill", "get", bad, "--endpoint", &node.url()]).exit,
-            ExitStatus::Usage,
-            "{bad}"
-        );
+        assert_eq!(node.cli(&["backfill", "get", bad]).exit, ExitStatus::Usage, "{bad}");
     }
 }
 
@@ -229,7 +208,7 @@ fn revisions_are_listed_with_author_and_time() {
             json!({"revision": 2, "at": AFTER, "by": "alice", "position": "9.0", "definition": definition});
         json_response(200, json!({"items": [item]}))
     });
-    let ran = cli(&["schedule", "revisions", "shop/x", "--endpoint", &node.url()]);
+    let ran = node.cli(&["schedule", "revisions", "shop/x"]);
     assert_eq!(ran.exit, ExitStatus::Done, "{}", ran.err);
     for text in ["2", "8 h ago", "alice", "9.0", "every=2h", "http://h/x"] {
         assert!(ran.out.contains(text), "{text}: {}", ran.out);
@@ -251,8 +230,7 @@ fn a_firing_can_be_rerun_or_cancelled() {
             ),
         )
     });
-    let firing_command =
-        |args: &[&str]| cli(&[["firing"].as_slice(), args, &["--endpoint", &node.url()]].concat());
+    let firing_command = |args: &[&str]| node.cli(&[["firing"].as_slice(), args].concat());
     let rerun = firing_command(&["rerun", "frg_7", "--payload", "{\"a\":1}", "--overlap", "allow", "--wait"]);
     assert_eq!(rerun.exit, ExitStatus::Done, "{}", rerun.err);
     assert_eq!(
@@ -271,7 +249,7 @@ fn a_firing_can_be_rerun_or_cancelled() {
 #[test]
 fn a_trigger_can_set_its_scheduled_time() {
     let node = Node::start(|_| json_response(202, json!({"id": "frg_1", "state": "queued"})));
-    let ran = cli(&["schedule", "trigger", "shop/x", "--scheduled-at", AFTER, "--endpoint", &node.url()]);
+    let ran = node.cli(&["schedule", "trigger", "shop/x", "--scheduled-at", AFTER]);
     assert_eq!((ran.exit, ran.out.as_str()), (ExitStatus::Done, "frg_1\n"), "{}", ran.err);
     assert_eq!(node.requests()[0].body, json!({"scheduled_at": AFTER}));
 }

@@ -40,7 +40,7 @@ fn listing() -> Node {
 fn schedules_of_all_pages_are_listed_in_each_format() {
     let node = listing();
     let ls = |format: &str| {
-        let ran = cli(&["schedule", "ls", "-o", format, "--endpoint", &node.url()]);
+        let ran = node.cli(&["schedule", "ls", "-o", format]);
         assert_eq!((ran.exit, ran.err.as_str()), (ExitStatus::Done, ""));
         ran.out
     };
@@ -89,12 +89,12 @@ fn list_sends_its_filters_and_its_limit() {
 #[test]
 fn an_empty_list_prints_empty_data_and_a_note_on_standard_error() {
     let node = Node::start(|_| json_response(200, json!({"items": []})));
-    let ran = cli(&["schedule", "ls", "--endpoint", &node.url()]);
+    let ran = node.cli(&["schedule", "ls"]);
     assert_eq!(
         (ran.exit, ran.out.as_str(), ran.err.as_str()),
         (ExitStatus::Done, "", "no schedules found\n")
     );
-    assert_eq!(cli(&["schedule", "ls", "-o", "json", "--endpoint", &node.url()]).out, "[]\n");
+    assert_eq!(node.cli(&["schedule", "ls", "-o", "json"]).out, "[]\n");
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn a_deeply_nested_payload_does_not_break_a_list() {
         json_response(200, json!({ "items": [schedule] }))
     });
     for format in ["table", "json", "yaml", "name"] {
-        let ran = cli(&["schedule", "ls", "-o", format, "--endpoint", &node.url()]);
+        let ran = node.cli(&["schedule", "ls", "-o", format]);
         assert!(ran.exit == ExitStatus::Done && ran.out.contains("alpha"), "{format}: {}", ran.err);
     }
 }
@@ -115,7 +115,7 @@ fn a_deeply_nested_payload_does_not_break_a_list() {
 fn the_output_of_get_is_accepted_by_put() {
     let node = Node::start(|_| json_response(200, schedule("alpha")));
     for format in ["yaml", "json", "jsonl"] {
-        let printed = cli(&["schedule", "get", "shop/alpha", "-o", format, "--endpoint", &node.url()]).out;
+        let printed = node.cli(&["schedule", "get", "shop/alpha", "-o", format]).out;
         let ran = cli_reading(&["schedule", "put", "-f", "-", "--endpoint", &node.url()], &printed);
         assert_eq!((ran.exit, ran.out.as_str()), (ExitStatus::Done, "put shop/alpha\n"), "{}", ran.err);
         let request = node.requests().pop().unwrap();
@@ -135,7 +135,7 @@ fn get_prints_a_readable_summary_of_a_schedule() {
         response.headers.push(("etag", "\"41\"".into()));
         response
     });
-    let out = cli(&["schedule", "get", "shop/alpha", "-o", "wide", "--endpoint", &node.url()]).out;
+    let out = node.cli(&["schedule", "get", "shop/alpha", "-o", "wide"]).out;
     for text in [
         "shop/alpha",
         "Every 5 minutes",

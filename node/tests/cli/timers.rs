@@ -3,7 +3,7 @@
 use campanile_cli::ExitStatus;
 use serde_json::json;
 
-use crate::cli_support::{Node, cli, cli_in_zone, json_response, problem};
+use crate::cli_support::{Node, cli_in_zone, json_response, problem};
 
 #[test]
 fn invalid_arguments_send_no_request() {
@@ -23,7 +23,7 @@ fn invalid_arguments_send_no_request() {
         (&["explain", "0 3 * * *", "--timer", "k"], "--timer needs a schedule"),
         (&["explain", "a", "--timer", "k", "--at", "now"], "cannot be used with"),
     ] {
-        let ran = cli(&[args, &["--endpoint", &node.url()]].concat());
+        let ran = node.cli(args);
         assert!(ran.exit == ExitStatus::Usage && ran.err.contains(expected), "{args:?}: {}", ran.err);
     }
     assert!(node.lines().is_empty());
@@ -56,6 +56,6 @@ fn a_kept_timer_that_has_just_fired_is_no_error() {
         Some(_) => problem(409, "already_exists", "it waits"),
         None => problem(404, "not_found", "it has fired"),
     });
-    let ran = cli(&["timer", "set", "a/b", "k", "--in", "1m", "--if-absent", "--endpoint", &node.url()]);
+    let ran = node.cli(&["timer", "set", "a/b", "k", "--in", "1m", "--if-absent"]);
     assert_eq!((ran.exit, ran.out.as_str(), ran.err.as_str()), (ExitStatus::Done, "kept k\n", ""));
 }

@@ -6,7 +6,6 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
@@ -19,6 +18,8 @@ use rustls::{RootCertStore, ServerConfig, ServerConnection};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::serve_support::campanile;
+
 #[derive(Debug)]
 struct CommandOutput {
     code: Option<i32>,
@@ -28,12 +29,7 @@ struct CommandOutput {
 
 /// Runs `campanile` in a directory.
 fn run(dir: &Path, args: &[&str]) -> CommandOutput {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_campanile"));
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CAMPANILE_"))
-    {
-        command.env_remove(name);
-    }
-    let output = command.args(args).current_dir(dir).stdin(Stdio::null()).output().unwrap();
+    let output = campanile().args(args).current_dir(dir).output().unwrap();
     let [out, err] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
     CommandOutput { code: output.status.code(), out, err }
 }

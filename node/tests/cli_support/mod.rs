@@ -14,7 +14,6 @@ use campanile_cli::{CliResult, ExitStatus, Io, run};
 use campanile_core::cron::parse_timestamp;
 use serde_json::{Value, json};
 
-/// A request that the node received.
 #[derive(Debug, Clone)]
 pub(crate) struct ReceivedRequest {
     pub(crate) method: String,
@@ -37,7 +36,6 @@ impl ReceivedRequest {
     }
 }
 
-/// A response of the node.
 pub(crate) struct ScriptedResponse {
     pub(crate) status: u16,
     pub(crate) headers: Vec<(&'static str, String)>,
@@ -146,6 +144,11 @@ impl Node {
         format!("http://{}", self.address)
     }
 
+    /// Runs `campanile` with `args` against this node.
+    pub(crate) fn cli(&self, args: &[&str]) -> CommandOutput {
+        cli(&[args, &["--endpoint", &self.url()]].concat())
+    }
+
     pub(crate) fn requests(&self) -> Vec<ReceivedRequest> {
         self.requests.lock().unwrap().clone()
     }
@@ -212,35 +215,29 @@ pub(crate) fn cli(args: &[&str]) -> CommandOutput {
 
 /// Runs `campanile` with `args` and `input` on its standard input.
 pub(crate) fn cli_reading(args: &[&str], input: &str) -> CommandOutput {
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let exit = exit_of(args, &mut out, &mut err, &mut input.as_bytes());
-    CommandOutput { exit, out: String::from_utf8(out).unwrap(), err: String::from_utf8(err).unwrap() }
+    cli_with(args, input, |_| ())
 }
 
 /// Runs `campanile` with `args` on a machine in a time zone.
 pub(crate) fn cli_in_zone(args: &[&str], zone: &str) -> CommandOutput {
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let exit = exit_in_zone(args, zone, &mut out, &mut err, &mut std::io::empty());
-    CommandOutput { exit, out: String::from_utf8(out).unwrap(), err: String::from_utf8(err).unwrap() }
+    cli_with(args, "", |io| io.zone = zone.into())
 }
 
 /// Runs `campanile` with `args` at a terminal in Berlin that has `columns`, and answers its questions with `input`.
 pub(crate) fn cli_at_terminal(args: &[&str], columns: usize, input: &str) -> CommandOutput {
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let io = &mut Io {
-        out: &mut out,
-        err: &mut err,
-        input: &mut input.as_bytes(),
-        terminal: true,
-        columns: Some(columns),
-        wide: false,
-        color: false,
-        now: parse_timestamp("2026-12-01T08:00:00Z").unwrap(),
-        zone: "Europe/Berlin".into(),
-    };
-    let CliResult::Exit(exit) = run(["campanile"].iter().chain(args).map(OsString::from), io) else {
-        panic!("not a client command")
-    };
+    cli_with(args, input, |io| {
+        io.terminal = true;
+        io.columns = Some(columns);
+        io.zone = "Europe/Berlin".into();
+    })
+}
+
+/// Runs `campanile` with `args` and `input`, after `change` has adjusted its environment.
+pub(crate) fn cli_with(args: &[&str], input: &str, change: impl FnOnce(&mut Io<'_>)) -> CommandOutput {
+    let (mut out, mut err, mut input) = (Vec::new(), Vec::new(), input.as_bytes());
+    let mut io = plain_io(&mut out, &mut err, &mut input);
+    change(&mut io);
+    let exit = run_client(args, &mut io);
     CommandOutput { exit, out: String::from_utf8(out).unwrap(), err: String::from_utf8(err).unwrap() }
 }
 
@@ -251,32 +248,26 @@ pub(crate) fn exit_of(
     err: &mut dyn Write,
     input: &mut dyn Read,
 ) -> ExitStatus {
-    exit_in_zone(args, "UTC", out, err, input)
+    run_client(args, &mut plain_io(out, err, input))
 }
 
-fn exit_in_zone(
-    args: &[&str],
-    zone: &str,
-    out: &mut dyn Write,
-    err: &mut dyn Write,
-    input: &mut dyn Read,
-) -> ExitStatus {
-    let args = ["campanile"].iter().chain(args).map(OsString::from);
-    let now = parse_timestamp("2026-12-01T08:00:00Z").unwrap();
-    match run(
-        args,
-        &mut Io {
-            out,
-            err,
-            input,
-            terminal: false,
-            columns: None,
-            wide: false,
-            color: false,
-            now,
-            zone: zone.into(),
-        },
-    ) {
+/// Returns an environment without a terminal, at a fixed time in UTC.
+fn plain_io<'a>(out: &'a mut dyn Write, err: &'a mut dyn Write, input: &'a mut dyn Read) -> Io<'a> {
+    Io {
+        out,
+        err,
+        input,
+        terminal: false,
+        columns: None,
+        wide: false,
+        color: false,
+        now: parse_timestamp("2026-12-01T08:00:00Z").unwrap(),
+        zone: "UTC".into(),
+    }
+}
+
+fn run_client(args: &[&str], io: &mut Io<'_>) -> ExitStatus {
+    match run(["campanile"].iter().chain(args).map(OsString::from), io) {
         CliResult::Exit(exit) => exit,
         CliResult::Local(command) => panic!("not a client command: {command:?}"),
     }

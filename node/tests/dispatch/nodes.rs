@@ -27,7 +27,6 @@ fn senders(requests: &[ReceivedRequest]) -> BTreeSet<String> {
     requests.iter().map(|request| request.header("campanile-node").to_owned()).collect()
 }
 
-/// Returns the index of the last entry.
 fn last_index(cluster: &TestCluster) -> u64 {
     cluster.log.view().applied().0
 }

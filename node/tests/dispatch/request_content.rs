@@ -8,8 +8,7 @@ use axum::response::IntoResponse;
 use campanile_api::sign::{SignatureHeaders, SigningKey, TOLERANCE, VerifyError, verify};
 use campanile_core::attempt::AttemptResult;
 use campanile_core::command::{
-    ChangeTimers, DeleteSecret, LeaseOps, Operation, Precondition, PutSecret, RequestMeta, SetTimer,
-    TimerChange, When,
+    ChangeTimers, DeleteSecret, LeaseOps, Operation, Precondition, PutSecret, SetTimer, TimerChange, When,
 };
 use campanile_core::cron::timestamp_text;
 use campanile_core::definition::{
@@ -29,14 +28,10 @@ use serde_json::{Value, json};
 use standardwebhooks::Webhook as Oracle;
 
 use super::receiver::{ReceivedRequest, Receiver, ok};
-use super::test_cluster::{TestCluster, on_demand, with_policy, with_webhook};
+use super::test_cluster::{TestCluster, on_demand, request, with_policy, with_webhook};
 
 const OLD: &str = "whsec_AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 const NEW: &str = "whsec_HxAeHRwbGhkYFxYVFBMSERAPDg0MCwoJCAcGBQQDAgE=";
-
-fn request() -> RequestMeta {
-    RequestMeta { origin: None, by: "test".into(), key: None }
-}
 
 /// Stores a secret. The previous one remains valid for an hour.
 async fn put_secret(cluster: &TestCluster, name: &str, text: &str) {

@@ -309,9 +309,16 @@ fn empty_history() -> (HistoryStore, tempfile::TempDir) {
     (HistoryStore::new(ledger.reader()), dir)
 }
 
+pub(crate) fn request() -> RequestMeta {
+    RequestMeta { origin: None, by: "test".into(), key: None }
+}
+
 fn write_target(name: &str) -> WriteTarget {
-    let request = RequestMeta { origin: None, by: "test".into(), key: None };
-    WriteTarget { name: ScheduleName::parse(name).unwrap(), condition: Precondition::None, request }
+    WriteTarget {
+        name: ScheduleName::parse(name).unwrap(),
+        condition: Precondition::None,
+        request: request(),
+    }
 }
 
 /// Returns a schedule that runs only when triggered, and is retried after a few milliseconds.
@@ -336,14 +343,12 @@ pub(crate) fn every_second(url: &str, millisecond: i64) -> Definition {
     Definition { specs: [spec].into(), ..on_demand(url) }
 }
 
-/// Returns the definition with a changed policy.
 pub(crate) fn with_policy(definition: Definition, change: impl FnOnce(&mut Policy)) -> Definition {
     let mut policy = Policy::clone(&definition.policy);
     change(&mut policy);
     Definition { policy: Arc::new(policy), ..definition }
 }
 
-/// Returns the definition with a changed webhook.
 pub(crate) fn with_webhook(definition: Definition, change: impl FnOnce(&mut Webhook)) -> Definition {
     let Target::Webhook(mut webhook) = definition.target else { panic!("not a webhook: {definition:?}") };
     change(&mut webhook);

@@ -46,7 +46,6 @@ impl Members {
     }
 }
 
-/// One node of the cluster.
 pub(crate) struct Node {
     log: Arc<Log>,
     id: NodeId,

@@ -13,12 +13,10 @@ async fn busy() -> (Api, Value) {
     body["overlap"] = "allow".into();
     api.put("/v1/schedules/a/b", &body).await;
     for _ in 0..2 {
-        api.log.pass(Span::from_secs(60));
-        api.log.tick();
+        api.next_minute();
         api.log.work(AttemptResult::Refused);
     }
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
+    api.next_minute();
     let waiting = api.get("/v1/firings?state=queued").await.body["items"][0].clone();
     api.log.pass(Span::from_millis(10));
     (api, waiting)

@@ -58,8 +58,7 @@ async fn random_change(api: &Api, random: &mut Random) {
             drop(api.post(&format!("{path}/watermark"), &to).await);
         }
         _ => {
-            api.log.pass(Span::from_secs(20 + random.below(200)));
-            api.log.tick();
+            api.advance(Span::from_secs(20 + random.below(200)));
             api.log.work(AttemptResult::Succeeded);
         }
     }
@@ -107,8 +106,7 @@ async fn a_response_as_of_an_entry_equals_the_response_at_that_time() {
 async fn as_of_a_time_includes_every_entry_up_to_that_time() {
     let api = Api::leader();
     api.put("/v1/schedules/a/b", &minutely()).await;
-    api.log.pass(Span::from_secs(90));
-    api.log.tick();
+    api.advance(Span::from_secs(90));
     api.post("/v1/schedules/a/b/pause", &json!({"note": "quiet"})).await;
     api.log.pass(Span::from_secs(60));
     api.send("DELETE", "/v1/schedules/a/b", &[], "").await;
@@ -170,8 +168,7 @@ async fn as_of_uses_the_calendars_of_that_time() {
     let mut body = schedule(&json!([{"cron": "0 12 * * *", "time_zone": "UTC"}]));
     body["exclude"] = json!([{"calendar": "free"}]);
     api.put("/v1/schedules/a/b", &body).await;
-    api.log.pass(Span::from_secs(13 * 3_600));
-    api.log.tick();
+    api.advance(Span::from_secs(13 * 3_600));
     let before = api.log.view().applied().0;
     api.put("/v1/calendars/free", &json!({"dates": ["2026-12-03"]})).await;
     let after = api.log.view().applied().0;

@@ -5,7 +5,7 @@ use campanile_core::cron::parse_timestamp;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::http_api::fake::{Api, minutely};
+use crate::http_api::fake::{Api, merged, minutely};
 
 /// Returns a schedule that runs every minute. In the last hour, only the last minute ran; the others were too late.
 async fn an_hour_missed() -> Api {
@@ -13,17 +13,13 @@ async fn an_hour_missed() -> Api {
     let mut body = minutely();
     body["catch_up"] = json!({"mode": "none", "window": "1s"});
     api.put("/v1/schedules/a/b", &body).await;
-    api.log.pass(Span::from_secs(3_600));
-    api.log.tick();
+    api.advance(Span::from_secs(3_600));
     api.log.work(AttemptResult::Succeeded);
     api
 }
 
 fn range(more: &Value) -> Value {
-    let mut body =
-        json!({"schedule": "a/b", "after": "2026-12-01T00:00:00Z", "until": "2026-12-01T01:00:00Z"});
-    body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-    body
+    merged(json!({"schedule": "a/b", "after": "2026-12-01T00:00:00Z", "until": "2026-12-01T01:00:00Z"}), more)
 }
 
 fn scheduled_times(page: &Value, kind: &str) -> Vec<String> {
@@ -192,8 +188,7 @@ async fn a_cancelled_backfill_fires_nothing_more_and_stays_cancelled() {
 async fn backfills_are_listed_by_schedule_and_state_in_pages() {
     let api = an_hour_missed().await;
     api.put("/v1/schedules/a/other", &minutely()).await;
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
+    api.next_minute();
     let other = json!({"schedule": "a/other", "after": "2026-12-01T00:00:00Z"});
     let mut made = Vec::new();
     for body in [range(&json!({})), other] {
@@ -244,8 +239,7 @@ async fn times_before_the_retained_ledger_cannot_be_backfilled_or_rerun() {
     let fired = api.get("/v1/firings?state=succeeded").await.body["items"][0].clone();
     api.log.drop_all_rows();
     for _ in 0..2 {
-        api.log.pass(Span::from_secs(60));
-        api.log.tick();
+        api.next_minute();
     }
     let refused = api.post("/v1/backfills", &range(&json!({"until": "2026-12-01T01:02:00Z"}))).await;
     assert_eq!(refused.problem(), (422, "invalid_schedule"), "{}", refused.text);

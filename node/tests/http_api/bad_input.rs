@@ -1,6 +1,6 @@
 //! Tests invalid input: each error has a code, a pointer and a hint, and nothing is ignored.
 
-use campanile_core::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap};
+use campanile_core::cron::{Cron, CronSpec};
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
@@ -51,14 +51,7 @@ async fn every_rejected_text_is_422_with_pointer_column_and_hint() {
 }
 
 pub(crate) fn column(text: &str) -> Option<u64> {
-    let spec = CronSpec {
-        text: text.into(),
-        time_zone: "UTC".into(),
-        day_match: DayMatch::Any,
-        dst_gap: DstGap::RunAfter,
-        dst_overlap: DstOverlap::First,
-    };
-    Cron::parse(&spec).unwrap_err().column.map(u64::from)
+    Cron::parse(&CronSpec::new(text, "UTC")).unwrap_err().column.map(u64::from)
 }
 
 /// Returns the minutely schedule with one field added or changed.

@@ -105,13 +105,7 @@ async fn errors_in_a_calendar_have_a_pointer_and_a_hint() {
     ] {
         let response = api.put(PATH, &body).await;
         assert_eq!(response.status, 422, "{}", response.text);
-        let actual: Value = response.body["errors"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|error| error["pointer"].clone())
-            .collect();
-        assert_eq!(actual, pointers, "{}", response.text);
+        assert_eq!(response.error_pointers(), pointers, "{}", response.text);
         assert!(
             response.body["errors"].as_array().unwrap().iter().all(|error| error["hint"] != ""),
             "{}",

@@ -16,8 +16,7 @@ async fn cluster(count: u64) -> Api {
 
 fn fail(api: &Api, count: u64) {
     for _ in 0..count {
-        api.log.pass(Span::from_secs(60));
-        api.log.tick();
+        api.next_minute();
         api.log.work(AttemptResult::Refused);
     }
 }
@@ -39,10 +38,8 @@ async fn dead_letters_are_listed_newest_first_and_can_be_filtered() {
     queued["target"] = json!({"queue": {"name": "batch"}});
     queued["deadline"] = "30s".into();
     api.put("/v1/schedules/q/late", &queued).await;
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
-    api.log.pass(Span::from_secs(31));
-    api.log.tick();
+    api.next_minute();
+    api.advance(Span::from_secs(31));
     let all = letters(&api, "").await;
     assert_eq!(all.len(), 4, "{all:?}");
     let late = &all[0];
@@ -123,8 +120,7 @@ async fn a_discard_larger_than_a_log_entry_uses_one_idempotency_key() {
     body["specs"] = json!([{"every": "1s"}]);
     api.put("/v1/schedules/a/b", &body).await;
     for _ in 0..90 {
-        api.log.pass(Span::from_secs(25));
-        api.log.tick();
+        api.advance(Span::from_secs(25));
         api.log.work(AttemptResult::Refused);
     }
     let all = json!({"all": true}).to_string();
@@ -192,15 +188,12 @@ async fn failed_notifications_do_not_block_the_rerun_of_failed_firings() {
     notifies["on_success"] = json!({"webhook": {"url": "https://jobs.internal/told"}});
     api.put("/v1/schedules/a/notifies", &notifies).await;
     for _ in 0..3 {
-        api.log.pass(Span::from_secs(60));
-        api.log.tick();
+        api.next_minute();
         api.log.work(AttemptResult::Succeeded);
-        api.log.pass(Span::from_secs(1));
-        api.log.tick();
+        api.advance(Span::from_secs(1));
         api.log.work(AttemptResult::Refused);
     }
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
+    api.next_minute();
     api.log.work(AttemptResult::Refused);
     assert_eq!(letters(&api, "").await.len(), 4);
     let done = api.post("/v1/dead_letters/rerun", &json!({"all": true, "max": 1})).await.body;

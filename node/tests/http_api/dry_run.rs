@@ -135,8 +135,7 @@ async fn exclusions_that_remove_every_time_are_rejected_by_dry_run_and_put() {
 async fn a_dry_run_warns_about_settings_that_limit_the_firings() {
     let api = Api::leader();
     api.put("/v1/schedules/a/b", &minutely()).await;
-    api.log.pass(Span::from_secs(90));
-    api.log.tick();
+    api.advance(Span::from_secs(90));
     api.post("/v1/schedules/a/b/pause", &json!({"until": "2026-12-02T00:00:00Z"})).await;
     let mut edit = minutely();
     edit["max_firings"] = json!(1);

@@ -2,19 +2,15 @@
 //! sentences.
 
 use campanile_core::attempt::AttemptResult;
-use campanile_core::command::{LeaderEpoch, Operation};
-use campanile_core::id::{NodeId, Term};
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::http_api::fake::{Api, minutely, schedule};
+use crate::http_api::fake::{Api, merged, minutely, minutely_with, schedule};
 
 /// Returns a leader with the minutely schedule `a/b`.
 async fn with(change: Value) -> Api {
     let api = Api::leader();
-    let mut body = minutely();
-    body.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
-    put(&api, "a/b", &body).await;
+    put(&api, "a/b", &minutely_with(&change)).await;
     api
 }
 
@@ -29,31 +25,10 @@ async fn post(api: &Api, path: &str, body: Value) -> Value {
     response.body
 }
 
-/// Lets time pass, and decides what is due.
-fn pass(api: &Api, span: Span) {
-    api.log.pass(span);
-    api.log.tick();
-}
-
 /// Lets time pass, decides what is due, and completes it.
 fn run(api: &Api, span: Span) {
-    pass(api, span);
+    api.advance(span);
     api.log.work(AttemptResult::Succeeded);
-}
-
-/// Leaves the cluster without a leader for a while. Then node 2 leads.
-fn change_leader(api: &Api, duration: Span) {
-    let since = api.log.now();
-    api.log.pass(duration);
-    api.log.commit(|_, _| {
-        Some(Operation::LeaderEpoch(LeaderEpoch {
-            node: NodeId(2),
-            incarnation: 1,
-            term: Term(2),
-            ledger: None,
-            leaderless_since: Some(since),
-        }))
-    });
 }
 
 /// Returns the explanation. It must have this verdict and contain these sentences in this order.
@@ -76,8 +51,7 @@ fn minute(minutes: u32) -> String {
 }
 
 fn daily(time: &str, more: &Value) -> Value {
-    let mut spec = json!({"cron": time, "time_zone": "Europe/Berlin"});
-    spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    let spec = merged(json!({"cron": time, "time_zone": "Europe/Berlin"}), more);
     schedule(&json!([spec]))
 }
 
@@ -118,7 +92,7 @@ async fn a_scheduled_run_names_its_leader_and_lateness() {
 #[tokio::test]
 async fn retries_and_their_delays_are_reported() {
     let api = with(json!({"retry": {"max_attempts": 2, "initial": "10s", "max": "10s"}})).await;
-    pass(&api, Span::from_secs(60));
+    api.next_minute();
     api.log.work(AttemptResult::Retry { not_before: None });
     api.log.pass(Span::from_secs(10));
     api.log.work(AttemptResult::Succeeded);
@@ -127,7 +101,7 @@ async fn retries_and_their_delays_are_reported() {
         "10s passed until attempt 2 started: the wait before attempt 2 after status 500.",
     ];
     explain(&api, "a/b", &minute(1), "fired", &sentences).await;
-    pass(&api, Span::from_secs(50));
+    api.advance(Span::from_secs(50));
     api.log.work(AttemptResult::Refused);
     explain(
         &api,
@@ -142,7 +116,7 @@ async fn retries_and_their_delays_are_reported() {
 #[tokio::test]
 async fn a_firing_in_progress_is_reported_with_its_current_state() {
     let api = with(json!({})).await;
-    pass(&api, Span::from_secs(60));
+    api.next_minute();
     let due = "a/b was due at 2026-12-01T00:01:00Z and has not started: no node has sent it yet.";
     explain(&api, "a/b", &minute(1), "fired", &[due]).await;
     let items = api.log.begin();
@@ -160,7 +134,7 @@ async fn a_firing_in_progress_is_reported_with_its_current_state() {
 async fn a_firing_in_a_queue_reports_why_it_has_not_started() {
     let api =
         with(json!({"target": {"queue": {"name": "x"}}, "deadline": "5m", "overlap": "queue_all"})).await;
-    pass(&api, Span::from_secs(60));
+    api.next_minute();
     let due = "a/b was due at 2026-12-01T00:01:00Z and has not started: ";
     let explain_waiting = async |why: &str| {
         explain(&api, "a/b", &minute(1), "fired", &[due, why, "It was scheduled: node 1 (term 1) decided it"])
@@ -174,7 +148,7 @@ async fn a_firing_in_a_queue_reports_why_it_has_not_started() {
         api.post("/v1/queues/x/lease", &json!({"worker": "w1", "ttl": "5m"})).await.body[0]["lease"].clone();
     explain(&api, "a/b", &minute(1), "fired", &["a/b is running for", ": worker w1 started attempt 1 at"])
         .await;
-    pass(&api, Span::from_secs(60));
+    api.next_minute();
     let held = ["a/b was due at 2026-12-01T00:02:00Z and has not started: it waits for frg_", " to settle."];
     explain(&api, "a/b", &minute(2), "fired", &held).await;
     let path = format!("/v1/leases/{}/settle", lease.as_str().unwrap());
@@ -182,7 +156,7 @@ async fn a_firing_in_a_queue_reports_why_it_has_not_started() {
     assert_eq!(settled.status, 200, "{}", settled.text);
     let failed = ["a/b ran for 2026-12-01T00:01:00Z and failed after 1 attempt: exit code 1."];
     explain(&api, "a/b", &minute(1), "fired", &failed).await;
-    pass(&api, Span::from_secs(300));
+    api.advance(Span::from_secs(300));
     let never = ["a/b was due at 2026-12-01T00:02:00Z and never started: no attempt started in time."];
     explain(&api, "a/b", &minute(2), "fired", &never).await;
 }
@@ -190,7 +164,7 @@ async fn a_firing_in_a_queue_reports_why_it_has_not_started() {
 #[tokio::test]
 async fn a_firing_for_an_unresponsive_host_names_the_host() {
     let api = with(json!({"target": {"webhook": {"url": "https://down.example:443/run"}}})).await;
-    pass(&api, Span::from_secs(60));
+    api.next_minute();
     let suspended = [
         "a/b was due at 2026-12-01T00:01:00Z and has not started: this node sends nothing to down.example:443 until \
          2026-12-01T00:00:08Z, after 12 requests without an answer.",
@@ -202,7 +176,7 @@ async fn a_firing_for_an_unresponsive_host_names_the_host() {
 async fn a_firing_delayed_by_an_outage_names_the_outage() {
     let api = with(json!({})).await;
     api.log.pass(Span::from_secs(50));
-    change_leader(&api, Span::from_secs(20));
+    api.change_leader(2, Span::from_secs(20));
     run(&api, Span::ZERO);
     let explanation = explain(
         &api,
@@ -217,7 +191,7 @@ async fn a_firing_delayed_by_an_outage_names_the_outage() {
     .await;
     let id = explanation["outage"]["id"].as_str().unwrap();
     assert_eq!(api.get(&format!("/v1/outages/{id}")).await.body["from"], "2026-12-01T00:00:50Z");
-    pass(&api, Span::from_secs(50 + 45));
+    api.advance(Span::from_secs(50 + 45));
     explain(
         &api,
         "a/b",
@@ -267,9 +241,9 @@ async fn triggers_and_reruns_are_named_as_the_reason_for_a_run() {
 #[tokio::test]
 async fn a_firing_delayed_by_the_overlap_policy_names_the_other_firing() {
     let api = with(json!({"overlap": "queue_all", "specs": [{"every": "20s"}]})).await;
-    pass(&api, Span::from_secs(20));
+    api.advance(Span::from_secs(20));
     let first = api.log.begin();
-    pass(&api, Span::from_secs(20));
+    api.advance(Span::from_secs(20));
     assert!(api.log.begin().is_empty(), "the second waits");
     explain(&api, "a/b", "2026-12-01T00:00:40Z", "fired", &["has not started: it waits for frg_"]).await;
     api.log.pass(Span::from_secs(5));
@@ -285,7 +259,7 @@ async fn a_firing_delayed_by_the_overlap_policy_names_the_other_firing() {
 #[tokio::test]
 async fn a_firing_delayed_by_jitter_names_the_jitter() {
     let api = with(json!({"jitter": "20s"})).await;
-    pass(&api, Span::from_secs(60));
+    api.next_minute();
     api.log.pass(Span::from_secs(20));
     api.log.work(AttemptResult::Succeeded);
     explain(
@@ -304,8 +278,8 @@ async fn a_firing_delayed_by_jitter_names_the_jitter() {
 async fn a_time_skipped_as_too_late_names_the_catch_up_window_and_the_outage() {
     let api = with(json!({})).await;
     api.log.pass(Span::from_secs(30));
-    change_leader(&api, Span::from_secs(3570));
-    pass(&api, Span::ZERO);
+    api.change_leader(2, Span::from_secs(3570));
+    api.advance(Span::ZERO);
     let explanation = explain(
         &api,
         "a/b",
@@ -340,7 +314,7 @@ async fn a_time_skipped_as_too_late_names_the_catch_up_window_and_the_outage() {
 #[tokio::test]
 async fn the_catch_up_modes_are_named() {
     let api = with(json!({"catch_up": {"mode": "none"}})).await;
-    pass(&api, Span::from_secs(150));
+    api.advance(Span::from_secs(150));
     explain(
         &api,
         "a/b",
@@ -351,7 +325,7 @@ async fn the_catch_up_modes_are_named() {
     .await;
 
     let api = with(json!({"catch_up": {"mode": "latest", "window": "1h"}})).await;
-    pass(&api, Span::from_secs(195));
+    api.advance(Span::from_secs(195));
     let latest = [
         "late, and with catch_up mode latest only the newest missed time runs: 2026-12-01T00:02:00Z did, as frg_",
     ];
@@ -359,7 +333,7 @@ async fn the_catch_up_modes_are_named() {
 
     let api =
         with(json!({"specs": [{"every": "1s"}], "catch_up": {"mode": "all", "window": "unlimited"}})).await;
-    pass(&api, Span::from_secs(3600));
+    api.advance(Span::from_secs(3600));
     let limit = ["skipped (limit)", "with more missed times than the limit for catch-up: the newest run"];
     explain(&api, "a/b", &minute(5), "skipped", &limit).await;
 }
@@ -367,9 +341,9 @@ async fn the_catch_up_modes_are_named() {
 #[tokio::test]
 async fn a_time_skipped_by_overlap_names_the_running_firing() {
     let api = with(json!({"overlap": "skip"})).await;
-    pass(&api, Span::from_secs(60));
+    api.next_minute();
     let first = api.log.begin();
-    pass(&api, Span::from_secs(60));
+    api.next_minute();
     let other = format!(
         "When it was due, its firing for 2026-12-01T00:01:00Z ({}) was still running: overlap is skip.",
         first[0].firing
@@ -381,7 +355,7 @@ async fn a_time_skipped_by_overlap_names_the_running_firing() {
 #[tokio::test]
 async fn a_time_skipped_by_a_full_backlog_names_the_host_and_the_limit() {
     let api = with(json!({"queue_limit": 2})).await;
-    (0..3).for_each(|_| pass(&api, Span::from_secs(60)));
+    (0..3).for_each(|_| api.next_minute());
     let backlog = [
         "skipped (backlog)",
         "When it was due, 2 firings of this schedule already waited to be sent to jobs.internal, the last of them for \
@@ -395,8 +369,8 @@ async fn a_time_skipped_by_a_full_backlog_names_the_host_and_the_limit() {
 async fn a_time_decided_late_and_skipped_by_overlap_names_both_reasons() {
     let api = with(json!({"overlap": "skip", "catch_up": {"mode": "all", "window": "1h"}})).await;
     api.log.pass(Span::from_secs(30));
-    change_leader(&api, Span::from_secs(150));
-    pass(&api, Span::ZERO);
+    api.change_leader(2, Span::from_secs(150));
+    api.advance(Span::ZERO);
     let by_then = [
         "skipped (overlap). It was decided 1m late, because there was no working leader from 2026-12-01T00:00:30Z to \
          2026-12-01T00:03:00Z, and by then its firing for 2026-12-01T00:01:00Z (",
@@ -434,7 +408,7 @@ async fn a_time_skipped_by_a_pause_or_a_watermark_names_the_user() {
 #[tokio::test]
 async fn a_skipped_time_that_a_backfill_ran_later_reports_both() {
     let api = with(json!({})).await;
-    pass(&api, Span::from_secs(3600));
+    api.advance(Span::from_secs(3600));
     let leader = api.lead_backfills();
     let body = json!({"schedule": "a/b", "after": "2026-12-01T00:04:30Z", "until": "2026-12-01T00:05:00Z"});
     let created = api.post("/v1/backfills", &body).await;
@@ -550,7 +524,7 @@ async fn an_explanation_uses_the_revision_that_was_current_at_that_time() {
 #[tokio::test]
 async fn a_finished_schedule_names_max_firings_as_the_reason() {
     let api = with(json!({"max_firings": 2, "catch_up": {"window": "unlimited"}})).await;
-    pass(&api, Span::from_secs(205));
+    api.advance(Span::from_secs(205));
     let used = "it was finished at 2026-12-01T00:03:25Z, because it had run 2 times (max_firings).";
     explain(&api, "a/b", &minute(3), "finished", &["a/b did not run at 2026-12-01T00:03:00Z", used]).await;
     explain(&api, "a/b", &minute(5), "finished", &["a/b will not run at 2026-12-01T00:05:00Z", used]).await;
@@ -627,7 +601,7 @@ async fn a_time_that_is_not_scheduled_returns_the_nearest_scheduled_times() {
 #[tokio::test]
 async fn the_first_time_of_the_minute_is_suggested_only_if_it_is_nearest() {
     let api = with(json!({"specs": [{"every": "10s"}]})).await;
-    pass(&api, Span::from_secs(120));
+    api.advance(Span::from_secs(120));
     for (at, is_offered) in [("2026-12-01T00:01:41Z", false), ("2026-12-01T00:01:07Z", true)] {
         let explanation =
             explain(&api, "a/b", at, "not_scheduled", &["The nearest scheduled times are"]).await;

@@ -13,8 +13,10 @@ use axum::body::Body as HttpBody;
 use axum::http::{HeaderName, Request, StatusCode};
 use campanile_api::time::Rfc3339;
 use campanile_api::webhook_host::WebhookHost;
+use campanile_core::attempt::AttemptResult;
+use campanile_core::command::{LeaderEpoch, Operation};
 use campanile_core::format::FormatVersion;
-use campanile_core::id::NodeId;
+use campanile_core::id::{NodeId, Term};
 use campanile_core::plan::PlannerOptions;
 use campanile_core::time::{Span, Timestamp};
 use campanile_server::auth::Authenticator;
@@ -89,7 +91,6 @@ impl Api {
         Self::with_options(|options| (options.write_timeout, options.read_timeout) = (limit, limit))
     }
 
-    /// Returns a leader with changed options.
     pub(crate) fn with_options(change: impl FnOnce(&mut ServiceOptions)) -> Self {
         Self::build(Log::start(), 1, None, change)
     }
@@ -102,6 +103,17 @@ impl Api {
     /// Returns the leader of a new cluster that writes this format version.
     pub(crate) fn at_version(version: u16) -> Self {
         Self::on(Log::on_disk(FormatVersion(version), usize::MAX), 1, None)
+    }
+
+    /// Returns a leader with the minutely schedule `a/b`, and `count` firings that have succeeded.
+    pub(crate) async fn with_firings(count: usize) -> Self {
+        let api = Self::leader();
+        api.put("/v1/schedules/a/b", &minutely()).await;
+        for _ in 0..count {
+            api.next_minute();
+            api.log.work(AttemptResult::Succeeded);
+        }
+        api
     }
 
     fn on(log: Arc<Log>, id: u64, authenticator: Option<Authenticator>) -> Self {
@@ -154,10 +166,30 @@ impl Api {
         stop.drop_guard()
     }
 
+    /// Lets time pass, and decides what is due.
+    pub(crate) fn advance(&self, span: Span) {
+        self.log.pass(span);
+        self.log.tick();
+    }
+
     /// Lets a minute pass, and decides what is due.
     pub(crate) fn next_minute(&self) {
-        self.log.pass(Span::from_secs(60));
-        self.log.tick();
+        self.advance(Span::from_secs(60));
+    }
+
+    /// Leaves the cluster without a leader for a while. Then `node` leads.
+    pub(crate) fn change_leader(&self, node: u64, outage: Span) {
+        let since = self.log.now();
+        self.log.pass(outage);
+        self.log.commit(|_, machine| {
+            Some(Operation::LeaderEpoch(LeaderEpoch {
+                node: NodeId(node),
+                incarnation: 1,
+                term: Term(machine.current_leader().term.0 + 1),
+                ledger: None,
+                leaderless_since: Some(since),
+            }))
+        });
     }
 
     /// Sets whether this node leads.
@@ -196,6 +228,17 @@ pub(crate) fn minutely() -> Value {
     schedule(&serde_json::json!([{"every": "1m"}]))
 }
 
+/// Returns the minutely schedule with these fields added or changed.
+pub(crate) fn minutely_with(fields: &Value) -> Value {
+    merged(minutely(), fields)
+}
+
+/// Returns the object with these fields added or changed.
+pub(crate) fn merged(mut object: Value, fields: &Value) -> Value {
+    object.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    object
+}
+
 /// Names and values of request headers.
 type Headers<'a> = &'a [(&'a str, &'a str)];
 
@@ -218,6 +261,11 @@ impl Response {
     pub(crate) fn problem(&self) -> (u16, &str) {
         assert_eq!(self.header("content-type"), "application/problem+json", "{}", self.text);
         (self.status.as_u16(), self.body["code"].as_str().unwrap())
+    }
+
+    /// Returns the JSON pointers of the errors in a problem response, as a list.
+    pub(crate) fn error_pointers(&self) -> Value {
+        self.body["errors"].as_array().unwrap().iter().map(|error| error["pointer"].clone()).collect()
     }
 }
 
@@ -254,6 +302,12 @@ impl Api {
         self.execute(new.body(HttpBody::from(body.to_owned())).unwrap()).await
     }
 
+    /// Sends a request with a bearer token. `Value::Null` stands for an empty body.
+    pub(crate) async fn send_as(&self, token: &str, method: &str, path: &str, body: &Value) -> Response {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        self.send(method, path, &[("authorization", &format!("Bearer {token}"))], &body).await
+    }
+
     pub(crate) async fn get(&self, path: &str) -> Response {
         self.send("GET", path, &[], "").await
     }
@@ -264,5 +318,23 @@ impl Api {
 
     pub(crate) async fn post(&self, path: &str, body: &Value) -> Response {
         self.send("POST", path, &[], &body.to_string()).await
+    }
+
+    /// Returns the items of all pages of a list. `path` must have a query.
+    pub(crate) async fn all_items(&self, path: &str) -> Vec<Value> {
+        let (mut items, mut token) = (Vec::new(), String::new());
+        loop {
+            let page = self.get(&format!("{path}{token}")).await;
+            assert_eq!(page.status, 200, "{}", page.text);
+            items.extend_from_slice(page.body["items"].as_array().unwrap());
+            match page.body["next_page_token"].as_str() {
+                Some(next) => token = format!("&page_token={next}"),
+                None => return items,
+            }
+        }
+    }
+
+    pub(crate) async fn firing_of(&self, lease: &Value) -> Value {
+        self.get(&format!("/v1/firings/{}", lease["firing"].as_str().unwrap())).await.body
     }
 }

@@ -10,16 +10,13 @@ use crate::http_api::fake::{Api, minutely, schedule};
 async fn three_firings() -> Api {
     let api = Api::leader();
     api.put("/v1/schedules/a/b", &minutely()).await;
-    api.log.pass(Span::from_millis(60_004));
-    api.log.tick();
+    api.advance(Span::from_millis(60_004));
     api.log.work(AttemptResult::Succeeded);
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
+    api.next_minute();
     api.log.work(AttemptResult::Retry { not_before: None });
     api.log.pass(Span::from_secs(10));
     api.log.work(AttemptResult::Succeeded);
-    api.log.pass(Span::from_secs(50));
-    api.log.tick();
+    api.advance(Span::from_secs(50));
     api
 }
 
@@ -65,8 +62,7 @@ async fn a_firing_contains_its_decision_its_attempts_and_its_outcome() {
 async fn firings_before_and_after_a_gap_in_the_log_indexes_are_listed() {
     let api = three_firings().await;
     api.log.skip_indexes();
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
+    api.next_minute();
     let scheduled_times = api.get("/v1/firings").await.body["items"].as_array().unwrap().clone();
     assert_eq!(scheduled_times.len(), 4);
 }
@@ -84,8 +80,7 @@ async fn the_status_contains_the_latest_outcome() {
 async fn skipped_times_are_listed_with_their_reason() {
     let api = Api::leader();
     api.put("/v1/schedules/a/b", &minutely()).await;
-    api.log.pass(Span::from_secs(3600));
-    api.log.tick();
+    api.advance(Span::from_secs(3600));
     let skipped = api.get("/v1/schedules/a/b/firings?state=skipped").await;
     let item = &skipped.body["items"][0];
     assert_eq!(
@@ -101,18 +96,8 @@ async fn skipped_times_are_listed_with_their_reason() {
 
 /// Returns every id of a list of firings, read in pages of three.
 async fn walk(api: &Api, path: &str) -> Vec<String> {
-    let (mut ids, mut token) = (Vec::new(), String::new());
-    loop {
-        let page = api.get(&format!("{path}limit=3{token}")).await;
-        assert_eq!(page.status, 200, "{}", page.text);
-        ids.extend(
-            page.body["items"].as_array().unwrap().iter().map(|item| item["id"].as_str().unwrap().to_owned()),
-        );
-        match page.body["next_page_token"].as_str() {
-            Some(next) => token = format!("&page_token={next}"),
-            None => return ids,
-        }
-    }
+    let items = api.all_items(&format!("{path}limit=3")).await;
+    items.iter().map(|item| item["id"].as_str().unwrap().to_owned()).collect()
 }
 
 #[tokio::test]
@@ -122,8 +107,7 @@ async fn pages_of_firings_contain_every_firing_once() {
         api.put(&format!("/v1/schedules/ns{}/job{n}", n % 2), &schedule(&json!([{"every": "1s"}]))).await;
     }
     for _ in 0..20 {
-        api.log.pass(Span::from_secs(1));
-        api.log.tick();
+        api.advance(Span::from_secs(1));
         api.log.work(AttemptResult::Succeeded);
     }
     for (path, count) in [

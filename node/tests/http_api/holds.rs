@@ -68,8 +68,7 @@ async fn a_freeze_with_run_once_runs_the_newest_time_at_its_end() {
     let outcomes: Vec<&Value> = next.as_array().unwrap().iter().map(|it| &it["hold"]["times"]).collect();
     assert_eq!(outcomes, [&json!("skipped"), &json!("catch_up"), &Value::Null]);
 
-    api.log.pass(Span::from_secs(2 * 3600));
-    api.log.tick();
+    api.advance(Span::from_secs(2 * 3600));
     let queued = api.get("/v1/firings?schedule=a/hourly&state=queued").await.body["items"].clone();
     let times: Vec<&Value> = queued.as_array().unwrap().iter().map(|it| &it["scheduled_at"]).collect();
     assert_eq!(times, [&json!("2026-12-01T01:30:00Z")]);
@@ -81,13 +80,11 @@ async fn a_time_that_waits_in_a_freeze_stays_the_next_one_and_is_explained_by_it
     let mut keeper = schedule(&json!([{"cron": "0 2 * * *"}]));
     keeper["catch_up"] = json!({"mode": "latest", "window": "12h"});
     assert_eq!(api.put("/v1/schedules/a/keeper", &keeper).await.status, 201);
-    api.log.pass(Span::from_secs(9_000));
-    api.log.tick();
+    api.advance(Span::from_secs(9_000));
     let next = api.get("/v1/schedules/a/night").await.body["status"]["next"].clone();
     assert_eq!([&next[0], &next[1]], ["2026-12-01T02:00:00Z", "2026-12-02T02:00:00Z"]);
 
-    api.log.pass(Span::from_secs(1_800));
-    api.log.tick();
+    api.advance(Span::from_secs(1_800));
     for name in ["night", "keeper"] {
         let explained = api.get(&format!("/v1/explain/a/{name}?at=2026-12-01T02:00:00Z")).await.text;
         assert!(explained.contains("the freeze upgrade held it"), "{explained}");
@@ -135,13 +132,11 @@ async fn a_timer_in_a_freeze_can_be_cancelled_and_is_found_by_its_key() {
     api.post("/v1/schedules/a/mail/timers", &timers).await;
     let state =
         async |key: &str| api.get(&format!("/v1/timers?key={key}")).await.body["items"][0]["verdict"].clone();
-    api.log.pass(Span::from_secs(6_000));
-    api.log.tick();
+    api.advance(Span::from_secs(6_000));
     assert_eq!(state("order-1").await, "waiting");
 
     api.post("/v1/schedules/a/mail/timers", &json!({"cancel": ["order-1"]})).await;
-    api.log.pass(Span::from_secs(6_000));
-    api.log.tick();
+    api.advance(Span::from_secs(6_000));
     assert_eq!(
         [state("order-1").await, state("order-2").await, state("order-3").await],
         [json!("cancelled"), json!("fired"), Value::Null]

@@ -1,10 +1,11 @@
 //! Tests requests that settle many leases and take new ones, and workers that name their handlers.
 
+use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use crate::http_api::access::authenticator;
 use crate::http_api::fake::{Api, minutely};
-use crate::http_api::timers::{SCHEDULE, advance, cluster, column, items, lease_all, set, task};
+use crate::http_api::timers::{SCHEDULE, cluster, column, items, lease_all, set, task};
 
 const SETTLE: &str = "/v1/queues/batch/settle";
 
@@ -12,7 +13,7 @@ const SETTLE: &str = "/v1/queues/batch/settle";
 async fn leased(keys: &[&str]) -> (Api, Vec<Value>) {
     let api = cluster().await;
     set(&api, keys).await;
-    advance(&api, 60);
+    api.next_minute();
     let leases = lease_all(&api).await;
     assert_eq!(leases.len(), keys.len());
     (api, leases)
@@ -26,20 +27,16 @@ fn list(value: &Value) -> &[Value] {
     value.as_array().unwrap_or_else(|| panic!("not a list: {value}"))
 }
 
-async fn firing(api: &Api, lease: &Value) -> Value {
-    api.get(&format!("/v1/firings/{}", lease["firing"].as_str().unwrap())).await.body
-}
-
 #[tokio::test]
 async fn one_log_entry_settles_many_leases_and_takes_new_ones() {
     let api = cluster().await;
     api.send("PATCH", SCHEDULE, &[], r#"{"retry": {"max_attempts": 2}}"#).await;
     set(&api, &["a", "b", "c"]).await;
-    advance(&api, 60);
+    api.next_minute();
     let leases = lease_all(&api).await;
     api.put(&format!("{SCHEDULE}/timers/g"), &json!({"delay": "0s"})).await;
     api.put(&format!("{SCHEDULE}/timers/h"), &json!({"delay": "0s"})).await;
-    advance(&api, 1);
+    api.advance(Span::from_secs(1));
     let mut reports =
         [report(&leases[0], "succeeded"), report(&leases[1], "failed"), report(&leases[2], "retry")];
     (reports[0]["output"], reports[1]["error"], reports[2]["retry_after"]) =
@@ -52,8 +49,8 @@ async fn one_log_entry_settles_many_leases_and_takes_new_ones() {
     assert_eq!(column(settled, "state"), json!(["succeeded", "failed", "waiting"]));
     assert_eq!(column(settled, "retry_at"), json!([null, null, "2026-12-01T01:01:01Z"]));
     assert_eq!((&done["lost"], column(list(&done["leases"]), "timer")), (&json!([]), json!(["g"])));
-    assert_eq!(firing(&api, &leases[0]).await["attempts"][0]["output"], "sent");
-    assert_eq!(firing(&api, &leases[1]).await["attempts"][0]["error"], "no");
+    assert_eq!(api.firing_of(&leases[0]).await["attempts"][0]["output"], "sent");
+    assert_eq!(api.firing_of(&leases[1]).await["attempts"][0]["error"], "no");
 
     let only_reports = json!({"reports": [report(&done["leases"][0], "succeeded")]});
     let done = Api::follower_of(&api).post(SETTLE, &only_reports).await.body;
@@ -71,7 +68,7 @@ async fn a_lost_lease_does_not_fail_the_other_reports() {
     assert_eq!(column(list(&done["settled"]), "firing"), json!([leases[0]["firing"], leases[2]["firing"]]));
     assert_eq!(column(list(&done["lost"]), "lease"), json!([unknown["lease"], leases[1]["lease"]]));
     assert!(done["lost"][1]["detail"].as_str().unwrap().contains("cancelled"), "{done}");
-    assert_eq!(firing(&api, &leases[1]).await["state"], "cancelled");
+    assert_eq!(api.firing_of(&leases[1]).await["state"], "cancelled");
 }
 
 #[tokio::test]
@@ -80,7 +77,7 @@ async fn a_repeated_request_gets_the_same_results_and_leases() {
     for key in ["b", "c"] {
         api.put(&format!("{SCHEDULE}/timers/{key}"), &json!({"delay": "0s"})).await;
     }
-    advance(&api, 1);
+    api.advance(Span::from_secs(1));
     let body =
         json!({"reports": [report(&leases[0], "succeeded")], "lease": {"worker": "w", "max": 1}}).to_string();
     let first = api.send("POST", SETTLE, &[("idempotency-key", "k")], &body).await.body;
@@ -139,7 +136,7 @@ async fn a_worker_gets_only_the_handlers_and_schedules_that_it_names() {
             body["target"] = json!({"queue": {"name": "batch", "handler": handler}});
             assert_eq!(api.put(&format!("/v1/schedules/{name}"), &body).await.status, 201);
         }
-        advance(&api, 60);
+        api.next_minute();
         for (query, expected) in [
             ("?handler=unknown&handler=a/report&handler=plain", json!([])),
             (
@@ -199,7 +196,7 @@ async fn a_batch_settles_only_leases_that_the_token_can_settle_alone() {
     };
     send("right", "PUT", SCHEDULE, task()).await;
     send("right", "PUT", &format!("{SCHEDULE}/timers/k"), json!({"delay": "1m"})).await;
-    advance(&api, 60);
+    api.next_minute();
     let lease = send("right", "POST", "/v1/queues/batch/lease", json!({"worker": "w"})).await.body[0].clone();
     let body = json!({"reports": [report(&lease, "succeeded")]});
     for (user, queue) in [("worker:other", "other"), ("worker:other", "batch"), ("worker@z", "batch")] {
@@ -215,7 +212,7 @@ async fn format_version_4_settles_batches_but_refuses_to_select_handlers() {
     let mut body = minutely();
     body["target"] = json!({"queue": {"name": "batch"}});
     api.put(SCHEDULE, &body).await;
-    advance(&api, 60);
+    api.next_minute();
     let refused = api.post("/v1/queues/batch/lease?handler=a/b", &json!({"worker": "w"})).await;
     assert_eq!(refused.problem(), (409, "upgrade_required"));
     let taken = api.post(SETTLE, &json!({"lease": {"worker": "w"}})).await.body;

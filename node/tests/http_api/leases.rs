@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::http_api::fake::{Api, Fault, Response, schedule};
+use crate::http_api::fake::{Api, Fault, Response, merged, schedule};
 
 /// Returns a schedule that puts a firing into the queue `batch` each minute.
 fn queued() -> Value {
@@ -29,8 +29,7 @@ async fn with_schedule(api: Api) -> Api {
 }
 
 async fn lease(api: &Api, more: Value) -> Response {
-    let mut body = json!({"worker": "w-1"});
-    body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    let body = merged(json!({"worker": "w-1"}), &more);
     api.post("/v1/queues/batch/lease", &body).await
 }
 
@@ -45,10 +44,6 @@ async fn send(api: &Api, lease: &Value, action: &str, body: Value) -> Response {
     api.post(&format!("/v1/leases/{}/{action}", lease["lease"].as_str().unwrap()), &body).await
 }
 
-async fn get_firing(api: &Api, lease: &Value) -> Value {
-    api.get(&format!("/v1/firings/{}", lease["firing"].as_str().unwrap())).await.body
-}
-
 #[tokio::test]
 async fn the_late_report_of_a_stopped_worker_keeps_its_output_but_not_its_outcome() {
     let api = Api::leader();
@@ -57,16 +52,15 @@ async fn the_late_report_of_a_stopped_worker_keeps_its_output_but_not_its_outcom
     api.put("/v1/schedules/a/b", &body).await;
     api.next_minute();
     let leased = single(&lease(&api, json!({})).await);
-    api.log.pass(Span::from_secs(5));
-    api.log.tick();
-    assert_eq!(get_firing(&api, &leased).await["state"], "timed_out");
+    api.advance(Span::from_secs(5));
+    assert_eq!(api.firing_of(&leased).await["state"], "timed_out");
     let heartbeat = send(&api, &leased, "heartbeat", json!({})).await;
     assert!(heartbeat.text.contains("the firing has reached its deadline"), "{}", heartbeat.text);
     let report = json!({"outcome": "timed_out", "error": "stopped", "output": "half of it"});
     for _ in 0..2 {
         assert_eq!(send(&api, &leased, "settle", report.clone()).await.problem(), (409, "lease_lost"));
     }
-    let details = get_firing(&api, &leased).await;
+    let details = api.firing_of(&leased).await;
     let attempt = &details["attempts"][0];
     assert_eq!(
         (&details["state"], &attempt["outcome"]),
@@ -89,7 +83,7 @@ async fn the_late_report_of_a_stopped_worker_keeps_its_output_but_not_its_outcom
     let heartbeat = send(&api, &leased, "heartbeat", json!({})).await;
     assert!(heartbeat.text.contains("the firing was cancelled"), "{}", heartbeat.text);
     send(&api, &leased, "settle", json!({"outcome": "cancelled", "output": "bye"})).await;
-    assert_eq!(get_firing(&api, &leased).await["attempts"][0]["output"], "bye");
+    assert_eq!(api.firing_of(&leased).await["attempts"][0]["output"], "bye");
 }
 
 #[tokio::test]
@@ -127,7 +121,7 @@ async fn a_worker_leases_extends_and_settles_a_firing_through_any_node() {
     let settled = send(&follower, &leased, "settle", done.clone()).await;
     let expected = json!({"firing": firing, "attempt": 1, "state": "succeeded", "retry_at": null});
     assert_eq!((settled.status.as_u16(), &settled.body), (200, &expected), "{}", settled.text);
-    let details = get_firing(&leader, &leased).await;
+    let details = leader.firing_of(&leased).await;
     assert_eq!(
         (&details["state"], &details["attempts"][0]["holder"]),
         (&json!("succeeded"), &json!({"worker": "w-1"}))
@@ -171,8 +165,7 @@ async fn a_worker_with_an_expired_lease_gets_409_and_changes_nothing() {
     let follower = Api::follower_of(&leader);
     leader.next_minute();
     let stalled = single(&lease(&leader, json!({"ttl": "10s"})).await);
-    leader.log.pass(Span::from_secs(15));
-    leader.log.tick();
+    leader.advance(Span::from_secs(15));
     // The lease has expired and has no new holder. A worker that has given up does not end the firing.
     for outcome in ["retry", "cancelled", "timed_out"] {
         let late = send(&follower, &stalled, "settle", json!({"outcome": outcome})).await;
@@ -182,14 +175,14 @@ async fn a_worker_with_an_expired_lease_gets_409_and_changes_nothing() {
     let other = single(&lease(&follower, json!({"worker": "w-2"})).await);
     assert_eq!((&other["firing"], &other["attempt"]), (&stalled["firing"], &json!(2)));
     assert!(other["fencing_token"].as_u64() > stalled["fencing_token"].as_u64());
-    let before = get_firing(&leader, &other).await;
+    let before = leader.firing_of(&other).await;
     for outcome in ["succeeded", "failed", "retry", "cancelled"] {
         let late = send(&leader, &stalled, "settle", json!({"outcome": outcome, "output": "too late"})).await;
         assert_eq!(late.problem(), (409, "lease_lost"), "{outcome}");
         assert!(late.body["detail"].as_str().unwrap().contains("must stop"), "{}", late.text);
     }
     assert_eq!(send(&leader, &stalled, "heartbeat", json!({})).await.problem(), (409, "lease_lost"));
-    assert_eq!(get_firing(&leader, &other).await, before);
+    assert_eq!(leader.firing_of(&other).await, before);
     assert_eq!(
         send(&leader, &other, "settle", json!({"outcome": "succeeded"})).await.body["state"],
         "succeeded"
@@ -198,7 +191,7 @@ async fn a_worker_with_an_expired_lease_gets_409_and_changes_nothing() {
         send(&leader, &stalled, "settle", json!({"outcome": "succeeded"})).await.problem(),
         (409, "lease_lost")
     );
-    let details = get_firing(&leader, &other).await;
+    let details = leader.firing_of(&other).await;
     let ends: Vec<_> =
         details["attempts"].as_array().unwrap().iter().map(|attempt| &attempt["outcome"]).collect();
     assert_eq!(ends, [&json!("lease_ended"), &json!("succeeded")]);
@@ -279,8 +272,7 @@ async fn each_firing_is_leased_to_one_of_many_waiting_workers() {
     });
     let (responses, ()) = tokio::join!(futures_util::future::join_all(waiting), async {
         for _ in 0..100 {
-            leader.log.pass(Span::from_secs(1));
-            leader.log.tick();
+            leader.advance(Span::from_secs(1));
             tokio::task::yield_now().await;
         }
     });
@@ -330,7 +322,7 @@ async fn an_outcome_whose_reply_was_lost_settles_the_firing_once() {
         "{}",
         settled.text
     );
-    assert_eq!(get_firing(&api, &held).await["attempts"].as_array().unwrap().len(), 1);
+    assert_eq!(api.firing_of(&held).await["attempts"].as_array().unwrap().len(), 1);
 }
 
 #[tokio::test]
@@ -373,13 +365,7 @@ async fn invalid_fields_return_422_and_malformed_lease_ids_return_404() {
     ] {
         let response = api.post("/v1/queues/batch/lease", &body).await;
         assert_eq!(response.status, 422, "{}", response.text);
-        let actual: Value = response.body["errors"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|error| error["pointer"].clone())
-            .collect();
-        assert_eq!(actual, pointers, "{}", response.text);
+        assert_eq!(response.error_pointers(), pointers, "{}", response.text);
     }
     assert_eq!(api.post("/v1/queues/a%20b/lease", &json!({"worker": "w"})).await.status, 422);
     let zeros = "0".repeat(32);
@@ -415,13 +401,11 @@ async fn invalid_fields_return_422_and_malformed_lease_ids_return_404() {
 
 /// Returns a cluster with these settings, and a lease that has ended without a report.
 async fn lost(api: Api, settings: Value) -> (Api, Value) {
-    let mut body = queued();
-    body.as_object_mut().unwrap().extend(settings.as_object().unwrap().clone());
+    let body = merged(queued(), &settings);
     assert_eq!(api.put("/v1/schedules/a/b", &body).await.status, 201);
     api.next_minute();
     let leased = single(&lease(&api, json!({"ttl": "10s"})).await);
-    api.log.pass(Span::from_secs(15));
-    api.log.tick();
+    api.advance(Span::from_secs(15));
     (api, leased)
 }
 
@@ -447,7 +431,7 @@ async fn a_lease_says_whether_the_work_may_outlive_it() {
                 send(&api, &leased, "settle", json!({"outcome": "succeeded", "output": "done"})).await;
             assert_eq!(settled.body["state"], "succeeded", "{settings}: {}", settled.text);
         }
-        let firing = get_firing(&api, &leased).await;
+        let firing = api.firing_of(&leased).await;
         let attempts = firing["attempts"].as_array().unwrap();
         assert_eq!(
             (&firing["state"], &firing["reason"], attempts.len()),
@@ -462,10 +446,9 @@ async fn a_lease_says_whether_the_work_may_outlive_it() {
 #[tokio::test]
 async fn a_repeated_report_is_accepted_if_the_firing_had_timed_out_while_it_waited_for_a_retry() {
     let (api, leased) = lost(Api::leader(), json!({"deadline": "1m"})).await;
-    assert_eq!(get_firing(&api, &leased).await["state"], "waiting");
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
-    assert_eq!(get_firing(&api, &leased).await["state"], "timed_out");
+    assert_eq!(api.firing_of(&leased).await["state"], "waiting");
+    api.next_minute();
+    assert_eq!(api.firing_of(&leased).await["state"], "timed_out");
     for _ in 0..2 {
         let settled = send(&api, &leased, "settle", json!({"outcome": "succeeded"})).await;
         assert_eq!(settled.body["state"], "succeeded", "{}", settled.text);
@@ -487,7 +470,7 @@ async fn an_unknown_result_names_the_worker_and_is_corrected_everywhere() {
             letters
         ])
     };
-    let firing = get_firing(&api, &leased).await;
+    let firing = api.firing_of(&leased).await;
     assert_eq!(firing["state"], "unknown");
     assert!(firing["reason"].as_str().unwrap().starts_with("worker w-1 stopped responding"), "{firing}");
     assert_eq!(views().await, json!([1, 0, "unknown", 1, 1]));
@@ -521,8 +504,7 @@ async fn a_watch_ends_when_the_firing_is_cancelled() {
 /// Ends an attempt, and leases the next one.
 async fn retry(api: &Api, held: &Value) -> Response {
     assert_eq!(send(api, held, "settle", json!({"outcome": "retry"})).await.status, 200);
-    api.log.pass(Span::from_secs(5));
-    api.log.tick();
+    api.advance(Span::from_secs(5));
     lease(api, json!({})).await
 }
 
@@ -588,8 +570,7 @@ async fn leases_after(api: &Api, (method, path, body): (&str, &str, Value), trac
     api.log.pass(Span::from_secs(1));
     let response = api.send(method, path, &[("traceparent", traceparent)], &body.to_string()).await;
     assert!(response.status.is_success(), "{}", response.text);
-    api.log.pass(Span::from_secs(2));
-    api.log.tick();
+    api.advance(Span::from_secs(2));
     lease(api, json!({"max": 10})).await.body.as_array().unwrap().clone()
 }
 

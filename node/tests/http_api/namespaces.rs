@@ -9,8 +9,6 @@ use std::time::Duration;
 use axum::http::HeaderMap;
 use campanile_api::problem::Problem;
 use campanile_core::attempt::AttemptResult;
-use campanile_core::command::{LeaderEpoch, Operation};
-use campanile_core::id::{NodeId, Term};
 use campanile_core::time::Span;
 use campanile_core::token::{Access, Scope};
 use campanile_server::auth::Principal;
@@ -97,17 +95,7 @@ async fn cluster() -> Api {
         let created = api.post("/v1/backfills", &backfill(word)).await;
         assert_eq!(created.status, 201, "{}", created.text);
     }
-    let since = api.log.now();
-    api.log.pass(Span::from_secs(90));
-    api.log.commit(|_, _| {
-        Some(Operation::LeaderEpoch(LeaderEpoch {
-            node: NodeId(2),
-            incarnation: 1,
-            term: Term(2),
-            ledger: None,
-            leaderless_since: Some(since),
-        }))
-    });
+    api.change_leader(2, Span::from_secs(90));
     api.log.tick();
     api
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::http_api::fake::Api;
-use crate::http_api::timers::{SCHEDULE, advance, items, lease_all, settle};
+use crate::http_api::timers::{SCHEDULE, items, lease_all, settle};
 
 fn one_off(at: &str) -> Value {
     json!({"specs": [{"at": at}], "after_completion": "delete", "target": {"queue": {"name": "batch"}}})
@@ -12,7 +12,7 @@ fn one_off(at: &str) -> Value {
 /// Runs a one-off that fails, and returns the id of its firing.
 async fn fail(api: &Api) -> String {
     assert_eq!(api.put(SCHEDULE, &one_off("2026-12-01T00:01:00Z")).await.status, 201);
-    advance(api, 60);
+    api.next_minute();
     let lease = lease_all(api).await.remove(0);
     settle(api, &lease, "failed").await;
     lease["firing"].as_str().unwrap().to_owned()

@@ -1,41 +1,23 @@
 //! Tests outages (times without a leader) over HTTP and on the command line.
 
 use campanile_cli::ExitStatus;
-use campanile_core::command::{LeaderEpoch, Operation};
-use campanile_core::id::{NodeId, Term};
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use crate::http_api::export::Served;
 use crate::http_api::fake::{Api, minutely, schedule};
 
-/// Leaves the cluster without a leader for a while. Then `node` leads.
-fn change_leader(api: &Api, node: u64, duration: Span) {
-    let since = api.log.now();
-    api.log.pass(duration);
-    api.log.commit(|_, machine| {
-        Some(Operation::LeaderEpoch(LeaderEpoch {
-            node: NodeId(node),
-            incarnation: 1,
-            term: Term(machine.current_leader().term.0 + 1),
-            ledger: None,
-            leaderless_since: Some(since),
-        }))
-    });
-    api.log.tick();
-}
-
 /// Creates two outages: one of 30 seconds with late runs, and one of an hour in which most runs were skipped.
 async fn two_outages(api: &Api) {
     api.put("/v1/schedules/a/minutely", &minutely()).await;
     api.put("/v1/schedules/a/tens", &schedule(&json!([{"every": "10s"}]))).await;
     api.put("/v1/schedules/a/yearly", &schedule(&json!([{"cron": "@yearly"}]))).await;
-    api.log.pass(Span::from_secs(45));
+    api.advance(Span::from_secs(45));
+    api.change_leader(2, Span::from_secs(20));
     api.log.tick();
-    change_leader(api, 2, Span::from_secs(20));
-    api.log.pass(Span::from_secs(25));
+    api.advance(Span::from_secs(25));
+    api.change_leader(3, Span::from_secs(3600));
     api.log.tick();
-    change_leader(api, 3, Span::from_secs(3600));
 }
 
 #[tokio::test]

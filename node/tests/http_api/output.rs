@@ -31,8 +31,7 @@ async fn first_lease(api: &Api) -> Leased {
     body["target"] = json!({"queue": {"name": "batch"}});
     body["retry"] = json!({"max_attempts": 3, "initial": "1s"});
     api.put("/v1/schedules/a/b", &body).await;
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
+    api.next_minute();
     lease(api).await
 }
 
@@ -178,12 +177,10 @@ async fn missing_outputs_have_clear_errors() {
     assert_eq!((read.text.as_str(), range(&read)), ("", ["0", "0", "0", "true"]), "it wrote nothing");
 
     // This worker dies, and nodes that may have its output do not respond.
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
+    api.next_minute();
     let dead = self::lease(&api).await;
     assert_eq!(dead.read(&api, "").await.status, 200);
-    api.log.pass(Span::from_secs(120));
-    api.log.tick();
+    api.advance(Span::from_secs(120));
     api.log.pass(Span::from_secs(31));
     let read = dead.read(&api, "?attempt=1").await;
     assert_eq!(read.problem(), (404, "not_found"));
@@ -194,8 +191,7 @@ async fn missing_outputs_have_clear_errors() {
 async fn the_response_of_a_webhook_is_its_output() {
     let api = Api::leader();
     api.put("/v1/schedules/a/b", &minutely()).await;
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
+    api.next_minute();
     let queued = api.get("/v1/firings").await.body["items"][0]["id"].as_str().unwrap().to_owned();
     let path = format!("/v1/firings/{queued}/output");
     let early = api.get(&path).await;

@@ -11,8 +11,7 @@ use crate::http_api::fake::{Api, minutely, schedule};
 async fn all_statuses() -> Api {
     let api = Api::leader();
     api.put("/v1/schedules/a/late", &schedule(&json!([{"every": "1h"}]))).await;
-    api.log.pass(Span::from_secs(3_610));
-    api.log.tick();
+    api.advance(Span::from_secs(3_610));
     api.log.work(AttemptResult::Succeeded);
 
     let mut uids = Vec::new();
@@ -21,8 +20,7 @@ async fn all_statuses() -> Api {
         uids.push(response.body["uid"].as_str().unwrap().to_owned());
     }
     api.post("/v1/schedules/a/paused/pause", &json!({})).await;
-    api.log.pass(Span::from_secs(50));
-    api.log.tick();
+    api.advance(Span::from_secs(50));
     let attempts = api.log.begin();
     for (uid, result) in [(&uids[0], AttemptResult::Succeeded), (&uids[2], AttemptResult::Refused)] {
         let own: Vec<_> = attempts.iter().filter(|it| it.firing.uid.to_string() == *uid).copied().collect();

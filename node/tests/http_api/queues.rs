@@ -1,6 +1,5 @@
 //! Tests queues over HTTP: limits, pauses, depth and preconditions.
 
-use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use crate::http_api::fake::{Api, schedule};
@@ -17,8 +16,7 @@ async fn cluster() -> Api {
 
 fn fire(api: &Api, times: u64) {
     for _ in 0..times {
-        api.log.pass(Span::from_secs(60));
-        api.log.tick();
+        api.next_minute();
     }
 }
 

@@ -12,8 +12,7 @@ async fn one_fired(overlap: &str) -> (Api, Value) {
     let mut body = minutely();
     body["overlap"] = overlap.into();
     api.put("/v1/schedules/a/b", &body).await;
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
+    api.next_minute();
     let firing = api.get("/v1/firings").await.body["items"][0].clone();
     (api, firing)
 }
@@ -116,8 +115,7 @@ async fn skipped_times_and_firings_of_deleted_schedules_cannot_be_rerun() {
     let (api, fired) = one_fired("allow").await;
     let unknown = api.post("/v1/firings/frg_00000000000000000000000000000000/rerun", &json!({})).await;
     assert!(matches!(unknown.problem(), (404 | 409, _)), "{}", unknown.text);
-    api.log.pass(Span::from_secs(3_600));
-    api.log.tick();
+    api.advance(Span::from_secs(3_600));
     let skipped = api.get("/v1/firings?state=skipped").await.body["items"][0].clone();
     let refused = api.post(&path(&skipped, "/rerun"), &json!({})).await;
     assert_eq!(refused.problem(), (409, "conflict"), "{}", refused.text);

@@ -5,7 +5,7 @@ use campanile_core::format::FormatVersion;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::http_api::fake::{Api, Response, minutely, schedule};
+use crate::http_api::fake::{Api, Response, minutely, minutely_with, schedule};
 
 #[tokio::test]
 async fn a_schedule_is_created_read_replaced_and_removed() {
@@ -145,14 +145,9 @@ async fn pause_and_resume_change_the_status() {
 #[tokio::test]
 async fn a_definition_can_pause_its_schedule_and_a_status_cannot() {
     let api = Api::leader();
-    let with = |field: &str, value: Value| {
-        let mut body = minutely();
-        body[field] = value;
-        body
-    };
     let state =
         |response: &Response| (response.body["status"]["state"].clone(), response.body["paused"].clone());
-    let created = api.put("/v1/schedules/a/b", &with("paused", json!(true))).await;
+    let created = api.put("/v1/schedules/a/b", &minutely_with(&json!({"paused": true}))).await;
     assert_eq!(state(&created), (json!("paused"), json!(true)), "{}", created.text);
     // A response can be stored again without a change.
     let again = api.put("/v1/schedules/a/b", &created.body).await;
@@ -171,11 +166,11 @@ async fn a_definition_can_pause_its_schedule_and_a_status_cannot() {
     assert_eq!(state(&resumed), (json!("active"), json!(false)), "{}", resumed.text);
     // A new definition does not end a user's pause.
     api.post("/v1/schedules/a/b/pause", &json!({"note": "audit"})).await;
-    let kept = api.put("/v1/schedules/a/b", &with("description", json!("y"))).await;
+    let kept = api.put("/v1/schedules/a/b", &minutely_with(&json!({"description": "y"}))).await;
     assert_eq!(state(&kept), (json!("paused"), json!(true)), "{}", kept.text);
     assert_eq!(kept.body["status"]["note"], "audit");
 
-    let refused = api.put("/v1/schedules/a/c", &with("status", json!({"state": "paused"}))).await;
+    let refused = api.put("/v1/schedules/a/c", &minutely_with(&json!({"status": {"state": "paused"}}))).await;
     let error = &refused.body["errors"][0];
     assert_eq!((refused.problem().0, &error["pointer"]), (422, &json!("/status/state")), "{}", refused.text);
     assert!(error["hint"].as_str().unwrap().contains("`paused: true`"), "{}", refused.text);
@@ -206,8 +201,7 @@ async fn a_past_time_is_rejected_only_for_a_new_schedule() {
     let api = Api::leader();
     let body = schedule(&json!([{"at": "2026-12-01T00:00:10Z"}]));
     assert_eq!(api.put("/v1/schedules/a/once", &body).await.status, 201);
-    api.log.pass(Span::from_secs(3600));
-    api.log.tick();
+    api.advance(Span::from_secs(3600));
     api.log.work(AttemptResult::Succeeded);
     let again = api.put("/v1/schedules/a/once", &body).await;
     assert_eq!(
@@ -263,18 +257,10 @@ async fn pages_of_schedules_contain_every_schedule_once() {
 
 /// Returns every name of a list, read in pages of four.
 async fn walk(api: &Api, query: &str) -> Vec<String> {
-    let (mut names, mut token) = (Vec::new(), String::new());
-    loop {
-        let page = api.get(&format!("/v1/schedules?limit=4&{query}{token}")).await;
-        assert_eq!(page.status, 200, "{}", page.text);
-        for item in page.body["items"].as_array().unwrap() {
-            names.push(format!("{}/{}", item["namespace"].as_str().unwrap(), item["name"].as_str().unwrap()));
-        }
-        match page.body["next_page_token"].as_str() {
-            Some(next) => token = format!("&page_token={next}"),
-            None => return names,
-        }
-    }
+    let items = api.all_items(&format!("/v1/schedules?limit=4&{query}")).await;
+    let name =
+        |item: &Value| format!("{}/{}", item["namespace"].as_str().unwrap(), item["name"].as_str().unwrap());
+    items.iter().map(name).collect()
 }
 
 #[tokio::test]

@@ -159,8 +159,7 @@ async fn node() -> (Api, String, String) {
     created("PUT", "/v1/schedules/a/b", minutely()).await;
     api.log.pass(Span::from_secs(1));
     let firing = created("POST", "/v1/schedules/a/b/trigger", json!({})).await;
-    api.log.pass(Span::from_secs(600));
-    api.log.tick();
+    api.advance(Span::from_secs(600));
     let range = json!({"schedule": "a/b", "after": "2026-12-01T00:00:00Z", "until": "2026-12-01T00:05:00Z",
         "refire": true});
     let backfill = created("POST", "/v1/backfills", range).await;
@@ -277,8 +276,7 @@ async fn a_worker_reports_only_for_the_queues_of_its_token() {
     let mut job = minutely();
     job["target"] = json!({"queue": {"name": "batch"}});
     assert_eq!(send("admin", "PUT", "/v1/schedules/a/b", &job).await.status, 201);
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
+    api.next_minute();
     let leased = send("worker:batch", "POST", "/v1/queues/batch/lease", &json!({"worker": "w-1"})).await;
     let lease = leased.body[0]["lease"].as_str().unwrap();
     let (heartbeat, settle) = (format!("/v1/leases/{lease}/heartbeat"), format!("/v1/leases/{lease}/settle"));

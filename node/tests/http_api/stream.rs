@@ -5,7 +5,6 @@ use std::time::Duration;
 use axum::body::{Body, BodyDataStream};
 use axum::http::Request;
 use axum::response::Response;
-use campanile_core::time::Span;
 use campanile_server::service::ledger_stream::{LAG_THRESHOLD, MAX_STREAMS};
 use futures_util::StreamExt;
 use serde_json::{Value, json};
@@ -91,8 +90,7 @@ async fn all(api: &Api) -> Vec<Value> {
 async fn some_rows(api: &Api, name: &str) {
     assert!(api.put(&format!("/v1/schedules/a/{name}"), &minutely()).await.status.is_success());
     for _ in 0..3 {
-        api.log.pass(Span::from_secs(60));
-        api.log.tick();
+        api.next_minute();
         api.log.work(campanile_core::attempt::AttemptResult::Succeeded);
     }
 }

@@ -7,7 +7,6 @@ use axum::body::to_bytes;
 use campanile_cli::ExitStatus;
 use campanile_client::{Client, ClientTls, Endpoint, Error, LedgerFilter, Options, StreamEvent};
 use campanile_core::attempt::AttemptResult;
-use campanile_core::time::Span;
 use campanile_storage::archive::ArchiveReader;
 use serde_json::{Value, json};
 
@@ -163,8 +162,7 @@ async fn tail_and_export_print_the_rows_that_match_their_filters() {
         served.api.put(&format!("/v1/schedules/a/{name}"), &minutely()).await;
     }
     for _ in 0..4 {
-        served.api.log.pass(Span::from_secs(60));
-        served.api.log.tick();
+        served.api.next_minute();
         served.api.log.work(AttemptResult::Succeeded);
     }
     let all = served.api.get("/v1/ledger?limit=1000").await.body["items"].as_array().unwrap().clone();

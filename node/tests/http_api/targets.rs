@@ -11,17 +11,10 @@ use campanile_core::secret::SecretText;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::http_api::fake::{Api, minutely};
+use crate::http_api::fake::{Api, minutely_with};
 
 fn request() -> RequestMeta {
     RequestMeta { origin: None, by: "ann".into(), key: None }
-}
-
-/// Returns a minutely schedule with additional fields.
-fn with(more: &Value) -> Value {
-    let mut body = minutely();
-    more.as_object().unwrap().iter().for_each(|(field, value)| body[field] = value.clone());
-    body
 }
 
 fn batch() -> Value {
@@ -75,7 +68,7 @@ impl Api {
 #[tokio::test]
 async fn a_queue_target_is_shown_with_its_key_and_put_back_unchanged() {
     let api = Api::leader();
-    let body = with(&json!({"target": batch(), "concurrency_key": "db"}));
+    let body = minutely_with(&json!({"target": batch(), "concurrency_key": "db"}));
     let first = api.put("/v1/schedules/a/b", &body).await;
     assert_eq!(first.status, 201, "{}", first.text);
     let queue = json!({"queue": {"name": "batch", "priority": 0, "concurrency_key": "db"}});
@@ -101,7 +94,7 @@ async fn a_queue_target_is_shown_with_its_key_and_put_back_unchanged() {
 #[tokio::test]
 async fn follow_ups_and_the_deadline_can_be_put_back_unchanged() {
     let api = Api::leader();
-    let body = with(&json!({
+    let body = minutely_with(&json!({
         "deadline": "15m", "on_failure": {"queue": {"name": "told", "priority": 3}}, "on_success": {"schedule": "next"},
     }));
     let first = api.put("/v1/schedules/a/b", &body).await;
@@ -117,7 +110,7 @@ async fn follow_ups_and_the_deadline_can_be_put_back_unchanged() {
 async fn a_secret_that_is_named_must_exist() {
     let api = Api::leader();
     let signed = json!({"webhook": {"url": "http://a/", "secret_ref": "hook"}});
-    let body = with(&json!({"target": signed, "on_failure": signed}));
+    let body = minutely_with(&json!({"target": signed, "on_failure": signed}));
     for path in ["/v1/schedules/a/b", "/v1/schedules/a/b?dry_run=true"] {
         let response = api.put(path, &body).await;
         assert_eq!(response.problem(), (422, "invalid_schedule"), "{path}");
@@ -148,7 +141,7 @@ async fn a_secret_that_is_named_must_exist() {
 #[tokio::test]
 async fn follow_ups_that_form_a_cycle_are_rejected_with_the_path() {
     let api = Api::leader();
-    let follows = |name: &str| with(&json!({"on_success": {"schedule": name}}));
+    let follows = |name: &str| minutely_with(&json!({"on_success": {"schedule": name}}));
     assert_eq!(api.put("/v1/schedules/a/b", &follows("a/c")).await.status, 201);
     assert_eq!(api.put("/v1/schedules/a/c", &follows("a/d")).await.status, 201);
     for path in ["/v1/schedules/a/d?dry_run=true", "/v1/schedules/a/d"] {
@@ -162,7 +155,7 @@ async fn follow_ups_that_form_a_cycle_are_rejected_with_the_path() {
 #[tokio::test]
 async fn a_queued_firing_names_its_worker_and_the_end_of_its_lease() {
     let api = Api::leader();
-    api.put("/v1/schedules/a/b", &with(&json!({"target": batch()}))).await;
+    api.put("/v1/schedules/a/b", &minutely_with(&json!({"target": batch()}))).await;
     api.next_minute();
     let waiting = &api.firings("a/b").await[0];
     assert_eq!(
@@ -193,10 +186,9 @@ async fn a_queued_firing_names_its_worker_and_the_end_of_its_lease() {
 #[tokio::test]
 async fn a_firing_that_did_not_start_before_its_deadline_is_timed_out() {
     let api = Api::leader();
-    api.put("/v1/schedules/a/b", &with(&json!({"target": batch(), "deadline": "10s"}))).await;
+    api.put("/v1/schedules/a/b", &minutely_with(&json!({"target": batch(), "deadline": "10s"}))).await;
     api.next_minute();
-    api.log.pass(Span::from_secs(10));
-    api.log.tick();
+    api.advance(Span::from_secs(10));
     let late = &api.firings("a/b").await[0];
     assert_eq!(
         (&late["state"], &late["reason"], &late["attempts"]),
@@ -209,13 +201,12 @@ async fn a_follow_up_names_its_cause_and_a_missing_follow_up_its_reason() {
     let api = Api::leader();
     let follows =
         json!({"target": batch(), "retry": {"max_attempts": 1}, "on_failure": {"schedule": "clean"}});
-    api.put("/v1/schedules/a/b", &with(&follows)).await;
+    api.put("/v1/schedules/a/b", &minutely_with(&follows)).await;
     let rare = json!({"specs": [{"cron": "0 0 1 1 *"}], "target": batch()});
     api.put("/v1/schedules/a/clean", &rare).await;
     api.next_minute();
     api.settle(&api.take("w"), AttemptResult::Refused);
-    api.log.pass(Span::from_millis(1));
-    api.log.tick();
+    api.advance(Span::from_millis(1));
     let failed = &api.firings("a/b").await[0];
     let chained = &api.firings("a/clean").await[0];
     assert_eq!((&chained["kind"], &chained["cause"]), (&json!("follow_up"), &failed["id"]));
@@ -225,8 +216,7 @@ async fn a_follow_up_names_its_cause_and_a_missing_follow_up_its_reason() {
     api.send("DELETE", "/v1/schedules/a/clean", &[], "").await;
     api.next_minute();
     api.settle(&api.take("w"), AttemptResult::Refused);
-    api.log.pass(Span::from_millis(1));
-    api.log.tick();
+    api.advance(Span::from_millis(1));
     let failed = &api.firings("a/b").await[0];
     assert_eq!(failed["not_followed"], json!({"schedule": "a/clean", "reason": "no_schedule"}), "{failed}");
 }
@@ -235,11 +225,10 @@ async fn a_follow_up_names_its_cause_and_a_missing_follow_up_its_reason() {
 async fn a_notification_is_listed_with_the_firings_of_its_schedule() {
     let api = Api::leader();
     let changes = json!({"target": batch(), "on_success": {"queue": {"name": "told"}}});
-    api.put("/v1/schedules/a/b", &with(&changes)).await;
+    api.put("/v1/schedules/a/b", &minutely_with(&changes)).await;
     api.next_minute();
     api.settle(&api.take("w"), AttemptResult::Succeeded);
-    api.log.pass(Span::from_millis(1));
-    api.log.tick();
+    api.advance(Span::from_millis(1));
     let firings = api.firings("a/b").await;
     let actual: Vec<[&Value; 3]> =
         firings.iter().map(|firing| [&firing["kind"], &firing["state"], &firing["cause"]]).collect();

@@ -1,9 +1,10 @@
 //! Tests that a deployment loses nothing of a task: it is retired or renamed, and any deployment can create it.
 
+use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use crate::http_api::fake::{Api, Response};
-use crate::http_api::timers::{advance, column, items, settle};
+use crate::http_api::timers::{column, items, settle};
 
 fn task(name: &str) -> Value {
     json!({
@@ -71,7 +72,7 @@ async fn a_task_stays_while_it_has_work_or_callers() {
     apply(&api, "", &[task("remind")]).await;
     set(&api, "remind", "ada").await;
     expect_retired(&["has_timers"]).await;
-    advance(&api, 60);
+    api.next_minute();
     expect_retired(&["no_function"]).await;
     settle(&api, &lease(&api, &["remind"]).await[0], "failed").await;
     expect_retired(&["no_function"]).await;
@@ -103,7 +104,7 @@ async fn a_task_stays_while_another_deployment_runs_and_a_rollback_needs_no_wait
             json!(["a/remind"])
         );
         assert_eq!(claim(&api, "1").await["current"], false);
-        advance(&api, 100);
+        api.advance(Span::from_secs(100));
     }
     stop(&api, "1").await;
     assert_eq!(claim(&api, "2").await["alone"], true);
@@ -126,7 +127,7 @@ async fn a_renamed_task_has_one_set_of_timers_for_the_workers_and_clients_of_bot
     let api = Api::leader();
     apply(&api, "", &[task("remind")]).await;
     set(&api, "remind", "fired").await;
-    advance(&api, 60);
+    api.next_minute();
     set(&api, "remind", "cancelled").await;
     let new = [renamed("trial_end", "remind")];
     let dry = json!({"schedules": new, "prune_label": "application=shop", "dry_run": true});
@@ -143,7 +144,7 @@ async fn a_renamed_task_has_one_set_of_timers_for_the_workers_and_clients_of_bot
     assert_eq!(cancelled.body["existed"], json!(["cancelled"]));
     set(&api, "remind", "late").await;
     assert_eq!(column(&lease(&api, &["trial_end"]).await, "handler"), json!(["trial_end"]));
-    advance(&api, 60);
+    api.next_minute();
     assert_eq!(column(&lease(&api, &["remind"]).await, "handler"), json!(["remind"]));
     assert_eq!(
         column(&items(&api, "/v1/schedules/a/trial_end/firings").await, "timer"),
@@ -204,7 +205,7 @@ async fn a_worker_with_2000_tasks_gets_only_their_firings_and_the_limit_is_marke
     for name in names.iter().rev().take(151) {
         set(&api, name, "k").await;
     }
-    advance(&api, 60);
+    api.next_minute();
     let own = &names[..2_000].iter().map(String::as_str).collect::<Vec<_>>();
     assert_eq!(
         [lease(&api, own).await.len(), lease(&api, own).await.len(), lease(&api, own).await.len()],

@@ -7,25 +7,17 @@ use campanile_server::http::ClientAddress;
 use serde_json::{Value, json};
 
 use crate::http_api::access::authenticator;
-use crate::http_api::fake::{Api, Response, minutely};
+use crate::http_api::fake::{Api, Response, minutely, minutely_with};
 
 async fn send(api: &Api, user: &str, request: &str, body: &Value) -> Response {
     let (method, path) = request.split_once(' ').unwrap();
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    api.send(method, path, &[("authorization", &format!("Bearer {user}"))], &body).await
+    api.send_as(user, method, path, body).await
 }
 
 /// Gives requests an address, so that they enter the audit log.
 fn audited(mut api: Api) -> Api {
     api.router = api.router.layer(Extension(ClientAddress([192, 0, 2, 7].into())));
     api
-}
-
-/// Returns a schedule of every minute with these fields.
-fn with(fields: &Value) -> Value {
-    let mut body = minutely();
-    body.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-    body
 }
 
 fn names(response: &Response) -> Vec<&str> {
@@ -63,7 +55,7 @@ async fn a_team_uses_what_has_its_prefix_and_nothing_of_others() {
             json!({"concurrency_key": name, "overlap": "skip"}),
             json!({"specs": [], "after": [format!("{team}/upstream")]}),
         ] {
-            let response = send(&api, "write@a", "PUT /v1/schedules/a/first", &with(&fields)).await;
+            let response = send(&api, "write@a", "PUT /v1/schedules/a/first", &minutely_with(&fields)).await;
             assert_eq!(response.status, status, "{fields}: {}", response.text);
         }
     }
@@ -81,7 +73,7 @@ async fn a_team_uses_what_has_its_prefix_and_nothing_of_others() {
         assert_eq!([&first["items"][0]["namespace"], &rest[0]["namespace"]], ["a", "z"], "{list}");
     }
     let until = "2026-12-02T00:00:00Z";
-    let backup = with(&json!({"target": {"backup": {"to": "/tmp"}}}));
+    let backup = minutely_with(&json!({"target": {"backup": {"to": "/tmp"}}}));
     for (user, request, body, status) in [
         ("write@a", "PUT /v1/freezes/a.y", json!({"namespace": "z", "until": until}), 403),
         ("write@a", "PUT /v1/silences/a.y", json!({"labels": {"k": "v"}, "until": until}), 403),
@@ -112,7 +104,7 @@ async fn a_team_uses_what_has_its_prefix_and_nothing_of_others() {
 #[tokio::test]
 async fn only_an_admin_changes_runs_or_deletes_a_backup_schedule() {
     let api = Api::with_authenticator(authenticator());
-    let backup = with(&json!({"target": {"backup": {"to": "/tmp"}}, "labels": {"app": "ops"}}));
+    let backup = minutely_with(&json!({"target": {"backup": {"to": "/tmp"}}, "labels": {"app": "ops"}}));
     assert_eq!(send(&api, "admin", "PUT /v1/schedules/a/backup", &backup).await.status, 201);
     api.log.pass(Span::from_secs(1));
     let firing = send(&api, "admin", "POST /v1/schedules/a/backup/trigger", &json!({})).await.body;
@@ -130,7 +122,7 @@ async fn only_an_admin_changes_runs_or_deletes_a_backup_schedule() {
         ("POST /v1/schedules/a/backup/trigger", json!({})),
         ("PUT /v1/schedules/a/backup/timers/k", json!({"delay": "1s"})),
         (&rerun, json!({})),
-        ("PUT /v1/schedules/a/other", with(&json!({"on_success": {"schedule": "backup"}}))),
+        ("PUT /v1/schedules/a/other", minutely_with(&json!({"on_success": {"schedule": "backup"}}))),
     ] {
         api.log.pass(Span::from_secs(1));
         let response = send(&api, "write", request, &body).await;
@@ -152,8 +144,8 @@ async fn a_team_chooses_no_payload_for_the_secret_of_another() {
         send(&api, "admin", &format!("PUT /v1/secrets/{secret}"), &json!({"secret": "hunter2"})).await;
         let target =
             json!({"webhook": {"url": "https://a.example", "headers": {"x-key": {"secret": secret}}}});
-        send(&api, "admin", &format!("PUT {path}"), &with(&json!({"target": target, "overlap": "allow"})))
-            .await;
+        let body = minutely_with(&json!({"target": target, "overlap": "allow"}));
+        send(&api, "admin", &format!("PUT {path}"), &body).await;
         api.log.pass(Span::from_secs(1));
         let firing = send(&api, "admin", &format!("POST {path}/trigger"), &json!({"payload": 1})).await.body;
         let rerun = format!("POST /v1/firings/{}/rerun", firing["id"].as_str().unwrap());
@@ -222,16 +214,16 @@ async fn explain_names_a_freeze_a_moved_day_and_the_schedules_that_one_waits_for
     let api = Api::leader();
     let moved = json!({"specs": [{"cron": "0 9 5 * *"}], "exclude": [{"cron": "* * * * sat,sun"}], "if_excluded": "next_day"});
     assert_eq!(
-        api.put("/v1/schedules/a/moved", &with(&moved)).await.body["status"]["next"][0],
+        api.put("/v1/schedules/a/moved", &minutely_with(&moved)).await.body["status"]["next"][0],
         "2026-12-07T09:00:00Z"
     );
     api.put("/v1/schedules/a/first", &minutely()).await;
-    api.put("/v1/schedules/a/frozen", &with(&json!({"labels": {"db": "main"}}))).await;
-    api.put("/v1/schedules/a/last", &with(&json!({"specs": [], "after": ["first", "frozen"]}))).await;
+    api.put("/v1/schedules/a/frozen", &minutely_with(&json!({"labels": {"db": "main"}}))).await;
+    api.put("/v1/schedules/a/last", &minutely_with(&json!({"specs": [], "after": ["first", "frozen"]})))
+        .await;
     let freeze = json!({"labels": {"db": "main"}, "note": "new disks", "until": "2026-12-01T02:00:00Z"});
     assert_eq!(api.put("/v1/freezes/night", &freeze).await.status, 201);
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
+    api.next_minute();
     api.log.work(AttemptResult::Succeeded);
     api.log.tick();
     for (question, answer) in [
@@ -264,7 +256,7 @@ async fn a_schedule_with_every_new_field_can_be_sent_back_unchanged() {
         json!({"target": {"ping": {"grace": "5m"}}}),
         json!({"target": {"backup": {"to": "s3://b/p", "keep": 2}}}),
     ] {
-        let stored = api.put("/v1/schedules/a/b", &with(&fields)).await;
+        let stored = api.put("/v1/schedules/a/b", &minutely_with(&fields)).await;
         assert!(stored.status.is_success(), "{}", stored.text);
         for kind in ["webhook", "command", "ping", "backup"] {
             let listed = api.get(&format!("/v1/schedules?target={kind}")).await;
@@ -316,7 +308,7 @@ async fn bad_input_names_its_field_and_changes_nothing() {
         ("/v1/recipients", json!({"webhook": "http://169.254.0.1/"}), "/webhook"),
     ];
     for (path, body, pointer) in schedules
-        .map(|(fields, pointer)| ("/v1/schedules/a/b", with(&fields), pointer))
+        .map(|(fields, pointer)| ("/v1/schedules/a/b", minutely_with(&fields), pointer))
         .into_iter()
         .chain(others)
     {
@@ -326,7 +318,7 @@ async fn bad_input_names_its_field_and_changes_nothing() {
             error["pointer"].as_str().is_some_and(|found| found.starts_with(pointer)) && error["hint"] != "";
         assert!(response.status == 422 && is_named, "{body}: {}", response.text);
     }
-    let cycle = api.put("/v1/schedules/a/b", &with(&json!({"specs": [], "after": ["b"]}))).await;
+    let cycle = api.put("/v1/schedules/a/b", &minutely_with(&json!({"specs": [], "after": ["b"]}))).await;
     assert!(cycle.status == 422 && cycle.text.contains("a/b -> a/b; remove one"), "{}", cycle.text);
     assert_eq!(api.get("/v1/audit").await.body["items"], json!([]));
 }
@@ -334,12 +326,11 @@ async fn bad_input_names_its_field_and_changes_nothing() {
 #[tokio::test]
 async fn a_patch_changes_only_its_fields_and_the_status_has_recent_and_missing_results() {
     let api = audited(Api::leader());
-    api.put("/v1/schedules/a/b", &with(&json!({"payload": {"old": 1}, "expect_success_within": "90s"})))
-        .await;
-    api.put("/v1/schedules/a/other", &with(&json!({"specs": []}))).await;
+    let body = minutely_with(&json!({"payload": {"old": 1}, "expect_success_within": "90s"}));
+    api.put("/v1/schedules/a/b", &body).await;
+    api.put("/v1/schedules/a/other", &minutely_with(&json!({"specs": []}))).await;
     for _ in 0..2 {
-        api.log.pass(Span::from_secs(60));
-        api.log.tick();
+        api.next_minute();
         api.log.work(AttemptResult::Refused);
     }
     let listed = api.get("/v1/schedules?status=missing&recent=true").await;
@@ -362,8 +353,8 @@ async fn a_patch_changes_only_its_fields_and_the_status_has_recent_and_missing_r
 async fn fields_that_do_not_do_what_they_seem_to_get_a_warning() {
     let api = Api::leader();
     for (name, cron) in [("daily", "0 2 * * *"), ("later", "0 5 * * *"), ("workdays", "0 3 * * mon-fri")] {
-        send(&api, "", &format!("PUT /v1/schedules/a/{name}"), &with(&json!({"specs": [{"cron": cron}]})))
-            .await;
+        let body = minutely_with(&json!({"specs": [{"cron": cron}]}));
+        send(&api, "", &format!("PUT /v1/schedules/a/{name}"), &body).await;
     }
     let tokyo = |exclusion| json!({"specs": [{"cron": "0 8 * * *", "time_zone": "Asia/Tokyo"}], "exclude": [exclusion]});
     for (fields, expected) in [
@@ -380,7 +371,7 @@ async fn fields_that_do_not_do_what_they_seem_to_get_a_warning() {
         (json!({"specs": [], "after": ["daily", "workdays"]}), "rhythms_differ"),
         (json!({"specs": [], "after": ["daily", "workdays"], "period": {"cron": "0 0 * * mon"}}), ""),
     ] {
-        let put = send(&api, "", "PUT /v1/schedules/a/job", &with(&fields)).await;
+        let put = send(&api, "", "PUT /v1/schedules/a/job", &minutely_with(&fields)).await;
         let warnings = put.body["status"]["warnings"].as_array().unwrap_or_else(|| panic!("{}", put.text));
         let codes: Vec<&str> = warnings.iter().map(|it| it["code"].as_str().unwrap()).collect();
         assert_eq!(codes.join(" "), expected, "{fields}");
@@ -389,7 +380,7 @@ async fn fields_that_do_not_do_what_they_seem_to_get_a_warning() {
 
 #[tokio::test]
 async fn the_key_of_ping_urls_stays_while_a_schedule_of_its_namespace_expects_pings() {
-    let (api, watched) = (Api::leader(), with(&json!({"target": {"ping": {}}})));
+    let (api, watched) = (Api::leader(), minutely_with(&json!({"target": {"ping": {}}})));
     let bare = async |request: &str| send(&api, "", request, &Value::Null).await;
     send(&api, "", "PUT /v1/schedules/a/job", &watched).await;
     send(&api, "", "PUT /v1/schedules/ab/job", &watched).await;

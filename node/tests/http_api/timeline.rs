@@ -18,16 +18,14 @@ pub(crate) async fn twenty_minutes_of(api: Api) -> Api {
     once["retry"] = json!({"max_attempts": 1});
     api.put("/v1/schedules/b/fails", &once).await;
     for minute in 1..=10 {
-        api.log.pass(Span::from_secs(60));
-        api.log.tick();
+        api.next_minute();
         api.log.work(if minute > 6 && minute % 2 == 0 {
             AttemptResult::Refused
         } else {
             AttemptResult::Succeeded
         });
     }
-    api.log.pass(Span::from_secs(600));
-    api.log.tick();
+    api.advance(Span::from_secs(600));
     api
 }
 
@@ -107,8 +105,7 @@ async fn a_partial_timeline_continues_where_it_stopped() {
     often["catch_up"] = json!({"window": "unlimited"});
     api.put("/v1/schedules/a/often", &often).await;
     for _ in 0..8 {
-        api.log.pass(Span::from_secs(1_000));
-        api.log.tick();
+        api.advance(Span::from_secs(1_000));
         api.log.work(AttemptResult::Succeeded);
     }
     // Each firing has 3 rows, and one request scans at most 20,000 rows.
@@ -211,8 +208,7 @@ async fn a_firing_that_ends_after_the_scanned_rows_is_counted_once() {
         for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
             api.put(&format!("/v1/schedules/a/{name}"), &minutely()).await;
         }
-        api.log.pass(Span::from_secs(60));
-        api.log.tick();
+        api.next_minute();
         let attempts = api.log.begin();
         api.log.settle(&attempts[1..], AttemptResult::Succeeded);
         // This is later than the range of rows that is scanned for this window.

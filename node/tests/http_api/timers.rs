@@ -44,12 +44,6 @@ pub(crate) async fn set(api: &Api, keys: &[&str]) {
     assert_eq!(response.status, 200, "{}", response.text);
 }
 
-/// Advances the clock, and fires what is due.
-pub(crate) fn advance(api: &Api, seconds: u64) {
-    api.log.pass(Span::from_secs(seconds));
-    api.log.tick();
-}
-
 /// Leases up to 100 firings.
 pub(crate) async fn lease_all(api: &Api) -> Vec<Value> {
     let leased = api.post("/v1/queues/batch/lease", &json!({"worker": "w", "max": 100})).await;
@@ -113,7 +107,7 @@ async fn a_timer_is_set_moved_read_and_cancelled_through_any_node() {
         let status = api.get(SCHEDULE).await.body["status"].clone();
         assert_eq!((status.get("timers"), status.get("next_timer_at")), (None, None));
     }
-    advance(&leader, 3 * 86_400);
+    leader.advance(Span::from_secs(3 * 86_400));
     assert!(lease_all(&leader).await.is_empty());
 }
 
@@ -122,7 +116,7 @@ async fn a_past_time_means_now() {
     let api = cluster().await;
     let put = api.put(&path("k"), &json!({"at": "1999-01-01T00:00:00Z"})).await;
     assert_eq!(put.body["at"], "2026-12-01T00:00:00.001Z");
-    advance(&api, 1);
+    api.advance(Span::from_secs(1));
     assert_eq!(column(&lease_all(&api).await, "timer"), json!(["k"]));
     assert_eq!(delete(&api, &path("k")).await.problem(), (404, "not_found"));
 }
@@ -149,7 +143,7 @@ async fn a_key_is_any_text_of_1_to_256_bytes() {
     let not_text = leader.put(&format!("{TIMERS}/%FF"), &json!({"delay": "1m"})).await;
     assert_eq!(not_text.problem(), (400, "bad_request"));
 
-    advance(&leader, 60);
+    leader.next_minute();
     let leases = lease_all(&leader).await;
     let mut fired: Vec<&str> = leases.iter().map(|lease| lease["timer"].as_str().unwrap()).collect();
     fired.sort_unstable();
@@ -166,7 +160,7 @@ async fn a_payload_keeps_its_bytes_also_after_a_byte_order_mark() {
         api.send("POST", TIMERS, &[], &format!("\u{feff}{{\"set\": [{{\"key\": \"two\", {timer}}}]}}")).await;
     assert_eq!(batch.body["created"], 1, "{}", batch.text);
     let mut responses = vec![(put, 1), (api.get(&path("two")).await, 1), (api.get(TIMERS).await, 2)];
-    advance(&api, 60);
+    api.next_minute();
     let leased = api.post("/v1/queues/batch/lease", &json!({"worker": "w", "max": 2})).await;
     for lease in leased.body.as_array().unwrap() {
         settle(&api, lease, "failed").await;
@@ -235,7 +229,7 @@ async fn a_timer_needs_a_schedule_that_runs_on_one_worker() {
     let refused = api.put(&path("after"), &json!({"delay": "1m"})).await;
     assert_eq!(refused.problem(), (422, "invalid_schedule"));
     assert!(refused.text.contains("every_worker"), "{}", refused.text);
-    advance(&api, 60);
+    api.next_minute();
     assert_eq!(column(&lease_all(&api).await, "timer"), json!(["before"]));
 }
 
@@ -244,11 +238,11 @@ async fn a_repeated_request_does_not_set_a_timer_again_that_has_fired() {
     let api = cluster().await;
     let put = async |body| api.send("PUT", &path("k"), &[("idempotency-key", "put")], body).await;
     let first = put(r#"{"delay": "1m"}"#).await;
-    advance(&api, 60);
+    api.next_minute();
     let again = put(r#"{"delay": "1m"}"#).await;
     assert_eq!((again.status.as_u16(), again.body), (201, first.body));
     assert_eq!(put(r#"{"delay": "2m"}"#).await.problem(), (422, "idempotency_mismatch"));
-    advance(&api, 600);
+    api.advance(Span::from_secs(600));
     assert_eq!(lease_all(&api).await.len(), 1);
 
     for _ in 0..2 {
@@ -295,7 +289,7 @@ async fn timers_are_listed_in_pages_by_time_or_by_key() {
         }
     }
     let token = api.get(&format!("{TIMERS}?limit=3")).await.body["next_page_token"].clone();
-    advance(&api, 120);
+    api.advance(Span::from_secs(120));
     let rest = items(&api, &format!("{TIMERS}?page_token={}", token.as_str().unwrap())).await;
     assert_eq!(column(&rest, "key"), json!(["b/1", "b"]), "the timer of the token has fired");
 

@@ -9,7 +9,7 @@ use campanile_server::config::Secret;
 use serde_json::{Value, json};
 
 use crate::http_api::access::with;
-use crate::http_api::fake::{Api, Fault, Response, minutely};
+use crate::http_api::fake::{Api, Fault, Response, merged, minutely};
 
 const ADMIN: &str = "0123456789abcdef";
 
@@ -33,21 +33,14 @@ fn node() -> Api {
     node_with_limit(0)
 }
 
-async fn send(api: &Api, token: &str, method: &str, path: &str, body: &Value) -> Response {
-    let header = format!("Bearer {token}");
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    api.send(method, path, &[("authorization", &header)], &body).await
-}
-
 async fn whoami(api: &Api, token: &str) -> Response {
-    send(api, token, "GET", "/v1/whoami", &Value::Null).await
+    api.send_as(token, "GET", "/v1/whoami", &Value::Null).await
 }
 
 /// Creates the token `ci`, and returns its text.
 async fn create(api: &Api, more: &Value) -> String {
-    let mut body = json!({"name": "ci", "scopes": ["write"]});
-    body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-    let created = send(api, ADMIN, "POST", "/v1/tokens", &body).await;
+    let body = merged(json!({"name": "ci", "scopes": ["write"]}), more);
+    let created = api.send_as(ADMIN, "POST", "/v1/tokens", &body).await;
     assert_eq!(created.status, 201, "{}", created.text);
     text_of(&created)
 }
@@ -70,7 +63,7 @@ async fn who(api: &Api, headers: &[(&str, &str)]) -> Response {
 async fn pass(api: &Api, span: Span) {
     api.log.pass(span);
     let name = format!("/v1/schedules/x/{}", api.log.committed());
-    assert_eq!(send(api, ADMIN, "PUT", &name, &minutely()).await.status, 201);
+    assert_eq!(api.send_as(ADMIN, "PUT", &name, &minutely()).await.status, 201);
 }
 
 #[tokio::test]
@@ -82,11 +75,11 @@ async fn the_text_of_a_token_is_only_in_the_response_to_its_creation() {
     assert_eq!(whoami(&api, &token).await.body, expected);
 
     for path in ["/v1/tokens", "/v1/tokens/ci", "/v1/ledger", "/v1/audit", "/v1/cluster"] {
-        let response = send(&api, ADMIN, "GET", path, &Value::Null).await;
+        let response = api.send_as(ADMIN, "GET", path, &Value::Null).await;
         assert_eq!(response.status, 200, "{path}: {}", response.text);
         assert!(!response.text.contains(&token[4..]), "{path}");
     }
-    let listed = send(&api, ADMIN, "GET", "/v1/tokens", &Value::Null).await.body;
+    let listed = api.send_as(ADMIN, "GET", "/v1/tokens", &Value::Null).await.body;
     let expected = json!({"name": "ci", "scopes": ["write"], "namespaces": ["a"],
         "created_at": "2026-12-01T00:00:00Z", "created_by": "admin", "rotated_at": "2026-12-01T00:00:00Z",
         "previous_until": null, "expires_at": "2027-03-01T00:00:00Z"});
@@ -97,13 +90,13 @@ async fn the_text_of_a_token_is_only_in_the_response_to_its_creation() {
 async fn a_deleted_token_is_refused_and_its_name_is_free() {
     let api = node();
     let token = create(&api, &json!({})).await;
-    let again = send(&api, ADMIN, "POST", "/v1/tokens", &json!({"name": "ci", "scopes": ["read"]})).await;
+    let again = api.send_as(ADMIN, "POST", "/v1/tokens", &json!({"name": "ci", "scopes": ["read"]})).await;
     assert_eq!(again.problem(), (409, "already_exists"));
     for _ in 0..2 {
-        assert_eq!(send(&api, ADMIN, "DELETE", "/v1/tokens/ci", &Value::Null).await.status, 204);
+        assert_eq!(api.send_as(ADMIN, "DELETE", "/v1/tokens/ci", &Value::Null).await.status, 204);
     }
     assert_eq!(whoami(&api, &token).await.problem(), (401, "unauthenticated"));
-    let unknown = send(&api, ADMIN, "POST", "/v1/tokens/ci/rotate", &json!({})).await;
+    let unknown = api.send_as(ADMIN, "POST", "/v1/tokens/ci/rotate", &json!({})).await;
     assert_eq!(unknown.problem(), (404, "not_found"));
     assert_ne!(create(&api, &json!({})).await, token);
 }
@@ -114,7 +107,7 @@ async fn the_replaced_text_of_a_token_is_accepted_for_the_given_time() {
     let first = create(&api, &json!({})).await;
     let rotate = async |keep: &str| {
         let body = json!({"keep_previous": keep});
-        text_of(&send(&api, ADMIN, "POST", "/v1/tokens/ci/rotate", &body).await)
+        text_of(&api.send_as(ADMIN, "POST", "/v1/tokens/ci/rotate", &body).await)
     };
     let second = rotate("2h").await;
     for token in [&first, &second] {
@@ -141,7 +134,7 @@ async fn an_expired_token_is_refused_with_its_name_and_date() {
     assert_eq!(refused.problem(), (401, "unauthenticated"));
     assert!(refused.text.contains("the token ci expired on 2026-12-01T01:00:00Z"), "{}", refused.text);
     let past = json!({"name": "b", "scopes": ["read"], "expires_at": "2026-12-01T00:00:00Z"});
-    let refused = send(&api, ADMIN, "POST", "/v1/tokens", &past).await;
+    let refused = api.send_as(ADMIN, "POST", "/v1/tokens", &past).await;
     assert_eq!(refused.problem(), (422, "invalid_schedule"));
     assert_eq!(refused.body["errors"][0]["pointer"], "/expires_at");
 }
@@ -207,7 +200,7 @@ async fn a_session_cookie_replaces_the_header_until_the_token_is_deleted() {
 
     let signed_out = api.send("DELETE", "/v1/session", &[], "").await;
     assert!(signed_out.header("set-cookie").starts_with("campanile_session=; "), "{signed_out:?}");
-    send(&api, ADMIN, "DELETE", "/v1/tokens/ci", &Value::Null).await;
+    api.send_as(ADMIN, "DELETE", "/v1/tokens/ci", &Value::Null).await;
     assert_eq!(who(&api, &[("cookie", &cookie)]).await.status, 401);
 }
 

@@ -1,26 +1,13 @@
 //! Tests `GET /v1/verify`: the report of a node about its own ledger, and the progress.
 
-use campanile_core::attempt::AttemptResult;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use crate::http_api::fake::{Api, minutely, schedule};
 
-/// Returns a cluster with five firings.
-async fn five_fired() -> Api {
-    let api = Api::leader();
-    api.put("/v1/schedules/a/b", &minutely()).await;
-    for _ in 0..5 {
-        api.log.pass(Span::from_secs(60));
-        api.log.tick();
-        api.log.work(AttemptResult::Succeeded);
-    }
-    api
-}
-
 #[tokio::test]
 async fn a_verification_accounts_for_every_scheduled_time() {
-    let api = five_fired().await;
+    let api = Api::with_firings(5).await;
     let response = api.get("/v1/verify").await;
     assert_eq!(response.status, 200, "{}", response.text);
     let body = &response.body;
@@ -60,7 +47,7 @@ async fn a_verification_accounts_for_every_scheduled_time() {
 
 #[tokio::test]
 async fn an_event_stream_reports_the_progress_and_then_the_result() {
-    let api = five_fired().await;
+    let api = Api::with_firings(5).await;
     let response = api.send("GET", "/v1/verify", &[("accept", "text/event-stream")], "").await;
     assert_eq!(response.header("content-type"), "text/event-stream");
     let events: Vec<(&str, Value)> = response

@@ -17,8 +17,7 @@ async fn lease(api: &Api, max: u32) -> Value {
 
 /// Creates a firing of each schedule, and lets it wait for 40 seconds.
 fn wait(api: &Api) {
-    api.log.pass(Span::from_secs(60));
-    api.log.tick();
+    api.next_minute();
     api.log.pass(Span::from_secs(40));
 }
 

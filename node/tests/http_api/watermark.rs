@@ -1,29 +1,16 @@
 //! Tests the watermark over HTTP: setting it back runs times again, setting it ahead skips them, and a dry run counts
 //! them.
 
-use campanile_core::attempt::AttemptResult;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::http_api::fake::{Api, minutely};
+use crate::http_api::fake::Api;
 
 const MARK: &str = "/v1/schedules/a/b/watermark";
 
-/// Returns a minutely schedule with three firings.
-async fn three_fired() -> Api {
-    let api = Api::leader();
-    api.put("/v1/schedules/a/b", &minutely()).await;
-    for _ in 0..3 {
-        api.log.pass(Span::from_secs(60));
-        api.log.tick();
-        api.log.work(AttemptResult::Succeeded);
-    }
-    api
-}
-
 #[tokio::test]
 async fn moving_the_watermark_back_runs_past_times_again_with_a_backfill() {
-    let api = three_fired().await;
+    let api = Api::with_firings(3).await;
     let _leader = api.lead_backfills();
     let to = json!({"to": "2026-12-01T00:01:00Z", "dry_run": true});
     let counted = api.post(MARK, &to).await;
@@ -55,7 +42,7 @@ async fn moving_the_watermark_back_runs_past_times_again_with_a_backfill() {
 
 #[tokio::test]
 async fn moving_the_watermark_forward_runs_due_times_and_skips_future_ones() {
-    let api = three_fired().await;
+    let api = Api::with_firings(3).await;
     api.log.pass(Span::from_secs(61));
     let to = "2026-12-01T00:10:30Z";
     let counted = api.post(MARK, &json!({"to": to, "dry_run": true})).await.body;
@@ -83,7 +70,7 @@ async fn moving_the_watermark_forward_runs_due_times_and_skips_future_ones() {
 
 #[tokio::test]
 async fn an_invalid_watermark_is_rejected_with_its_reason() {
-    let api = three_fired().await;
+    let api = Api::with_firings(3).await;
     api.log.pass(Span::from_secs(30));
     for (to, status, code, text) in [
         ("2026-12-01T00:03:00Z", 409, "conflict", "already has this value"),

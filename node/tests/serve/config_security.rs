@@ -2,9 +2,10 @@
 
 use std::fs;
 
-use campanile_server::config::{ConfigErrors, LoadedConfig, ServeArgs, load_from};
+use campanile_server::config::LoadedConfig;
 use tempfile::TempDir;
 
+use super::load_config;
 use crate::serve_support::TestCa;
 
 const TLS: &str =
@@ -14,11 +15,7 @@ const OPEN_PEER: &str = "[peer]\nlisten = \"10.0.0.1:7701\"\n";
 
 /// Loads a file, in which `DIR` is a directory with certificates and secrets.
 fn load(dir: &TempDir, text: &str) -> Result<LoadedConfig, Vec<String>> {
-    let path = dir.path().join("node.toml");
-    let text = format!("data_dir = \"d\"\n{}", text.replace("DIR", &dir.path().display().to_string()));
-    fs::write(&path, text).unwrap();
-    let args = ServeArgs { config: Some(path), ..ServeArgs::default() };
-    load_from(Vec::new(), &args).map_err(|ConfigErrors(errors)| errors)
+    load_config(dir.path(), &text.replace("DIR", &dir.path().display().to_string()))
 }
 
 fn directory() -> TempDir {

@@ -2,19 +2,19 @@
 
 use std::fs;
 
-use campanile_server::config::{ConfigErrors, LoadedConfig, ServeArgs, load_from};
+use campanile_server::config::LoadedConfig;
 use tempfile::TempDir;
+
+use super::load_config;
 
 const TOKEN: &str = "[api]\ntoken_file = \"DIR/secret\"\n";
 const ISSUER: &str = "[oidc]\nissuer = \"https://login.example.com\"\nroles = [{claim = \"g\", value = \"v\", scopes = [\"read\"]}]\n";
 const SECRET: &str = "text-of-the-client-secret";
 
-fn load(text: &str) -> Result<LoadedConfig, ConfigErrors> {
+fn load(text: &str) -> Result<LoadedConfig, Vec<String>> {
     let dir = TempDir::new().unwrap();
-    let (path, text) = (dir.path().join("node.toml"), text.replace("DIR", &dir.path().display().to_string()));
     fs::write(dir.path().join("secret"), SECRET).unwrap();
-    fs::write(&path, format!("data_dir = \"d\"\n{text}")).unwrap();
-    load_from(Vec::new(), &ServeArgs { config: Some(path), ..ServeArgs::default() })
+    load_config(dir.path(), &text.replace("DIR", &dir.path().display().to_string()))
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn each_invalid_client_has_one_error_with_a_solution() {
         (format!("{client}browser_params = [\"prompt = consent\"]"), "write each item like"),
         (format!("{client}device_params = [\"scope=groups\"]"), "has scope, which the node sets itself"),
     ] {
-        let ConfigErrors(errors) = load(&text).unwrap_err();
+        let errors = load(&text).unwrap_err();
         assert!(errors.len() == 1 && errors[0].contains(expected), "{text}\n{errors:#?}");
     }
 }

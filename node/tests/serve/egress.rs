@@ -5,20 +5,20 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
 use crate::ports::free_port;
-use crate::serve_support::campanile;
+use crate::serve_support::{Running, campanile};
 
 const TOKEN: &str = "token-of-an-administrator";
 const SECRET: &str = "secret-between-the-nodes";
 
 /// A node that runs until it is dropped.
 struct Node {
-    process: Child,
+    process: Running,
     dir: TempDir,
     api: u16,
     peer: u16,
@@ -31,11 +31,11 @@ impl Node {
         let config = configuration(dir.path(), api, peer);
         let mut serve = campanile();
         serve.args(["serve", "--log", "error", "--config"]).arg(config);
-        let process = serve.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let process = Running(serve.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
         let mut node = Self { process, dir, api, peer };
         let deadline = Instant::now() + Duration::from_secs(60);
         while !node.run(&["health"]).status.success() {
-            assert!(node.process.try_wait().unwrap().is_none(), "the node ended");
+            assert!(node.process.0.try_wait().unwrap().is_none(), "the node ended");
             assert!(Instant::now() < deadline, "the node is not ready in time");
         }
         node
@@ -53,13 +53,6 @@ impl Node {
             return Ok(());
         }
         Err(String::from_utf8(created.stderr).unwrap())
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

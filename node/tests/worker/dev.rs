@@ -2,20 +2,21 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use super::process::{Process, campanile, is_running, lines, wait_for};
+use super::process::{Process, is_running, lines, wait_for};
 use crate::ports::free_address;
+use crate::serve_support::binary;
 
 #[test]
 fn a_test_node_with_a_worker_runs_commands_and_stops_them_when_it_ends() {
     let folder = tempfile::tempdir().unwrap();
     let (data, pids) = (folder.path().join("data"), folder.path().join("pids"));
     let address = free_address().to_string();
-    let mut line = campanile();
+    let mut line = binary();
     line.args(["serve", "--dev", "--worker", "--listen", &address, "--data-dir"]).arg(&data);
     let node = Process::start(line);
     let command = format!("echo $$ >> {}; exec sleep 600", pids.display());
     let created = wait_for(|| {
-        let mut create = campanile();
+        let mut create = binary();
         create.args(["schedule", "create", "job", "--every", "1s", "--overlap", "skip"]);
         let output = create.args(["--command", &command, "--endpoint", &address]).output().unwrap();
         // 4: an earlier request created it, although its response was lost.
@@ -36,12 +37,12 @@ fn a_test_node_beyond_loopback_needs_the_token_that_it_prints_and_keeps() {
     let (data, port) = (folder.path().join("data"), free_address().port());
     let token_file = data.join("admin.token");
     let run = |arguments: &[&str], has_token: bool| {
-        let mut line = campanile();
+        let mut line = binary();
         line.args(arguments).args(["--endpoint", &format!("127.0.0.1:{port}")]);
         line.envs(has_token.then_some(("CAMPANILE_TOKEN_FILE", &token_file))).output().unwrap()
     };
     let tokens = ["first", "second"].map(|name| {
-        let (mut line, log) = (campanile(), folder.path().join(name));
+        let (mut line, log) = (binary(), folder.path().join(name));
         line.args(["serve", "--dev", "--worker", "--listen", &format!("0.0.0.0:{port}"), "--data-dir"])
             .arg(&data);
         let mut node = Process::logging_to(line, &log);

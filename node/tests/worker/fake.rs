@@ -47,7 +47,6 @@ struct Firing {
     deadline: Duration,
 }
 
-/// A lease of a worker.
 #[derive(Debug, Clone)]
 pub(crate) struct Lease {
     pub(crate) id: String,

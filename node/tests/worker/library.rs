@@ -12,7 +12,6 @@ use tokio_util::sync::CancellationToken;
 use super::fake::Queue;
 use super::node::Node;
 
-/// Returns a worker for these nodes.
 pub(crate) fn worker(nodes: &[&Node], options: Options) -> Worker {
     let endpoints = nodes.iter().map(|node| Endpoint::parse(&node.url()).unwrap()).collect();
     let (timeout, tls) = (Duration::from_secs(30), ClientTls::default());

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use super::fake::{Queue, TIMEOUT};
 use super::node::Node;
 use crate::family::{self, STATE};
+use crate::serve_support::binary;
 
 pub(crate) struct Process {
     child: Child,
@@ -30,19 +31,9 @@ pub(crate) struct Ended {
     pub(crate) err: String,
 }
 
-/// Returns the program, without the developer's environment variables.
-pub(crate) fn campanile() -> Command {
-    let mut line = Command::new(env!("CARGO_BIN_EXE_campanile"));
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CAMPANILE_"))
-    {
-        line.env_remove(name);
-    }
-    line
-}
-
 /// Returns the command line of a worker for these nodes. Without a command, it runs those of the schedules.
 pub(crate) fn worker(nodes: &[&Node], flags: &[&str], command: &[&str]) -> Command {
-    let mut line = campanile();
+    let mut line = binary();
     line.args(["worker", "--queue", "batch", "--name", "host-1/7"]);
     nodes.iter().for_each(|node| {
         line.args(["--endpoint", &node.url()]);

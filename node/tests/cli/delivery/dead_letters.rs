@@ -3,7 +3,7 @@
 use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 
-use super::{AT, output, run};
+use super::{AT, output};
 use crate::cli_support::{Node, ReceivedRequest, json_response, problem};
 
 /// A node with one dead letter that can run again, one that cannot, and 400 more.
@@ -53,16 +53,14 @@ fn dead_letters_are_listed_with_filters() {
         node.lines(),
         ["GET /v1/dead_letters?limit=100".to_owned(), format!("GET /v1/dead_letters?{query}")]
     );
-    assert_eq!(run(&node, &["dead-letter", "ls", "--state", "succeeded"]).exit, ExitStatus::Usage);
+    assert_eq!(node.cli(&["dead-letter", "ls", "--state", "succeeded"]).exit, ExitStatus::Usage);
 }
 
 #[test]
 fn dead_letters_are_rerun_by_filter_and_rejections_are_reported() {
     let node = letters();
-    let ran = run(
-        &node,
-        &["dead-letter", "rerun", "-s", "shop/x", "--before", AT, "--max", "3", "--overlap", "allow"],
-    );
+    let args = ["dead-letter", "rerun", "-s", "shop/x", "--before", AT, "--max", "3", "--overlap", "allow"];
+    let ran = node.cli(&args);
     assert_eq!(ran.out, "frg_1 runs again as frg_2\nfrg_3 runs again as frg_4\n");
     assert_eq!(ran.exit, ExitStatus::Failed, "a dead letter was not rerun");
     assert!(ran.err.contains("frg_gone was not run: its schedule is gone"), "{}", ran.err);
@@ -73,7 +71,7 @@ fn dead_letters_are_rerun_by_filter_and_rejections_are_reported() {
     assert_eq!(reruns()[0].body, expected);
     output(&node, &["dead-letter", "rerun", "-q", "calm"]);
     assert_eq!(reruns()[1].body, json!({"queue": "calm", "max": 100}));
-    let all = run(&node, &["dead-letter", "rerun", "--all", "-o", "name"]);
+    let all = node.cli(&["dead-letter", "rerun", "--all", "-o", "name"]);
     assert_eq!(all.out, "frg_2\nfrg_4\n");
     assert_eq!(reruns()[2].body, json!({"all": true, "max": 100}));
     let failing = output(&node, &["dead-letter", "rerun", "--failing", "-q", "calm"]);
@@ -85,7 +83,7 @@ fn dead_letters_are_rerun_by_filter_and_rejections_are_reported() {
 #[test]
 fn a_rejected_rerun_does_not_stop_the_other_named_dead_letters() {
     let node = letters();
-    let ran = run(&node, &["dead-letter", "rerun", "frg_1", "frg_gone", "frg_5", "--overlap", "queue_all"]);
+    let ran = node.cli(&["dead-letter", "rerun", "frg_1", "frg_gone", "frg_5", "--overlap", "queue_all"]);
     assert_eq!((ran.exit, ran.out.lines().count()), (ExitStatus::NotFound, 2), "{}", ran.out);
     assert!(ran.err.contains("frg_gone:") && ran.err.contains("its schedule is gone"), "{}", ran.err);
     assert_eq!(
@@ -94,7 +92,7 @@ fn a_rejected_rerun_does_not_stop_the_other_named_dead_letters() {
     );
     assert_eq!(node.requests()[2].body, json!({"overlap": "queue_all"}));
     let json: Value =
-        serde_json::from_str(&run(&node, &["dead-letter", "rerun", "frg_gone", "frg_1", "-o", "json"]).out)
+        serde_json::from_str(&node.cli(&["dead-letter", "rerun", "frg_gone", "frg_1", "-o", "json"]).out)
             .unwrap();
     let expected = json!({
         "rerun": [{"firing": "frg_1", "as": "frg_2"}],
@@ -108,7 +106,7 @@ fn a_rejected_rerun_does_not_stop_the_other_named_dead_letters() {
 fn dead_letters_without_a_result_are_counted_as_remaining() {
     let node = letters();
     let args = ["dead-letter", "rerun", "frg_1", "frg_gone", "frg_lost", "frg_5", "-o", "json"];
-    let ran = run(&node, &args);
+    let ran = node.cli(&args);
     assert_eq!((ran.exit, node.requests().len()), (ExitStatus::NotFound, 3), "{}", ran.err);
     let json: Value = serde_json::from_str(&ran.out).unwrap();
     let count = |field: &str| json[field].as_array().map(Vec::len);
@@ -153,13 +151,13 @@ fn an_ambiguous_selection_of_dead_letters_is_a_usage_error() {
             &["../firings"],
             &["frg_"],
         ] {
-            let ran = run(&node, &[["dead-letter", verb].as_slice(), bad].concat());
+            let ran = node.cli(&[["dead-letter", verb].as_slice(), bad].concat());
             assert_eq!(ran.exit, ExitStatus::Usage, "{verb} {bad:?}: {}", ran.err);
         }
     }
     for bad in [["--all", "--max", "0"], ["--all", "--max", "1001"], ["frg_1", "--max", "5"]] {
         assert_eq!(
-            run(&node, &[["dead-letter", "rerun"].as_slice(), &bad].concat()).exit,
+            node.cli(&[["dead-letter", "rerun"].as_slice(), &bad].concat()).exit,
             ExitStatus::Usage,
             "{bad:?}"
         );

@@ -3,7 +3,7 @@
 use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 
-use super::{AT, output, run};
+use super::{AT, output};
 use crate::cli_support::{Node, ReceivedRequest, json_response, problem};
 
 fn queue(paused: bool) -> Value {
@@ -49,7 +49,7 @@ fn queues_are_listed_and_shown_with_their_depth_and_limits() {
     let json: Value = serde_json::from_str(&output(&node, &["queue", "get", "batch", "-o", "json"])).unwrap();
     assert_eq!(json, queue(true));
     assert!(output(&queues(false), &["queue", "ls"]).contains("open"));
-    assert_eq!(run(&node, &["queue", "get", "other"]).exit, ExitStatus::NotFound);
+    assert_eq!(node.cli(&["queue", "get", "other"]).exit, ExitStatus::NotFound);
     assert_eq!(node.lines()[0], "GET /v1/queues?limit=1000");
 }
 
@@ -66,16 +66,16 @@ fn put_sends_only_the_given_limits_and_prints_all_of_them() {
     assert_eq!(node.requests()[0].body, expected);
     output(&node, &["queue", "put", "batch", "--per-key", "3"]);
     assert_eq!(node.requests()[1].body, json!({"max_in_flight_per_key": 3}));
-    let stale = run(&node, &["queue", "put", "batch", "--per-key", "3", "--if-match", "\"44\""]);
+    let stale = node.cli(&["queue", "put", "batch", "--per-key", "3", "--if-match", "\"44\""]);
     assert_eq!(stale.exit, ExitStatus::Conflict, "{}", stale.err);
     for bad in [["batch", "--rate", "10"], ["batch", "--max-in-flight", "-1"], ["a/b", "--per-key", "1"]] {
         assert_eq!(
-            run(&node, &[["queue", "put"].as_slice(), &bad].concat()).exit,
+            node.cli(&[["queue", "put"].as_slice(), &bad].concat()).exit,
             ExitStatus::Usage,
             "{bad:?}"
         );
     }
-    let nothing = run(&node, &["queue", "put", "batch"]);
+    let nothing = node.cli(&["queue", "put", "batch"]);
     assert_eq!(nothing.exit, ExitStatus::Usage, "at least one limit is required: {}", nothing.err);
     assert_eq!(node.requests().len(), 3);
 }
@@ -98,7 +98,7 @@ fn a_queue_can_be_paused_with_a_note_resumed_and_deleted() {
     );
     assert_eq!(node.requests()[0].body, json!({"note": "the database moves"}));
     assert!(node.requests().iter().all(|request| request.header("idempotency-key").is_some()));
-    assert_eq!(run(&node, &["queue", "pause", "batch"]).exit, ExitStatus::Usage, "a pause requires a note");
+    assert_eq!(node.cli(&["queue", "pause", "batch"]).exit, ExitStatus::Usage, "a pause requires a note");
 }
 
 /// A node with two workers.
@@ -131,7 +131,7 @@ fn workers_are_listed_with_their_labels() {
 #[test]
 fn flags_of_a_worker_cannot_be_combined_with_ls() {
     let node = workers();
-    assert_eq!(run(&node, &["worker", "--ttl", "5s", "ls"]).exit, ExitStatus::Usage);
-    assert_eq!(run(&node, &["worker", "ls", "--ttl", "5s"]).exit, ExitStatus::Usage);
+    assert_eq!(node.cli(&["worker", "--ttl", "5s", "ls"]).exit, ExitStatus::Usage);
+    assert_eq!(node.cli(&["worker", "ls", "--ttl", "5s"]).exit, ExitStatus::Usage);
     assert!(node.lines().is_empty());
 }

@@ -5,7 +5,7 @@ mod in_jobs;
 use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 
-use super::{AT, output, run};
+use super::{AT, output};
 use crate::cli_support::{
     CommandOutput, Node, ReceivedRequest, cli_reading, complete, json_response, problem,
 };
@@ -94,10 +94,10 @@ fn a_value_of_several_lines_is_sent_byte_for_byte() {
 #[test]
 fn a_secret_that_is_given_instead_of_a_file_is_not_printed() {
     let node = secrets();
-    let ran = run(&node, &["secret", "put", "new", "--from-file", TEXT]);
+    let ran = node.cli(&["secret", "put", "new", "--from-file", TEXT]);
     assert_eq!(ran.exit, ExitStatus::Usage);
     assert!(hides_secret(&ran) && ran.err.contains("create a new secret"), "{}", ran.err);
-    assert_eq!(run(&node, &["secret", "put", "new"]).exit, ExitStatus::Usage);
+    assert_eq!(node.cli(&["secret", "put", "new"]).exit, ExitStatus::Usage);
     assert_eq!(node.requests().len(), 0);
 }
 
@@ -111,12 +111,12 @@ fn a_secret_file_that_all_users_can_read_causes_a_warning() {
     std::fs::write(&file, format!("{TEXT}\n")).unwrap();
     for (mode, warns) in [(0o644, true), (0o640, false), (0o600, false)] {
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).unwrap();
-        let ran = run(&node, &["secret", "put", "new", "-f", file.to_str().unwrap()]);
+        let ran = node.cli(&["secret", "put", "new", "-f", file.to_str().unwrap()]);
         assert_eq!((ran.exit, ran.out.as_str()), (ExitStatus::Done, "created new\n"), "{}", ran.err);
         assert_eq!(ran.err.contains("chmod 600"), warns, "{mode:o}: {}", ran.err);
         assert!(hides_secret(&ran));
     }
-    let none = run(&node, &["secret", "put", "new", "-f", folder.path().join("none").to_str().unwrap()]);
+    let none = node.cli(&["secret", "put", "new", "-f", folder.path().join("none").to_str().unwrap()]);
     assert_eq!(none.exit, ExitStatus::Usage, "{}", none.err);
 }
 
@@ -128,7 +128,7 @@ fn secrets_are_listed_and_only_unused_ones_can_be_deleted() {
         assert!(listed.contains(text), "{text}: {listed}");
     }
     assert_eq!(output(&node, &["secret", "rm", "old"]), "deleted old\n");
-    let used = run(&node, &["secret", "rm", "used"]);
+    let used = node.cli(&["secret", "rm", "used"]);
     assert_eq!(used.exit, ExitStatus::Conflict);
     assert!(used.err.contains("shop/x"), "{}", used.err);
 }

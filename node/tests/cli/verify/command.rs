@@ -124,6 +124,6 @@ fn an_export_without_readable_rows_fails_with_a_hint() {
 #[test]
 fn missing_rows_at_a_single_node_fail_the_verification() {
     let node = node(&SampleLedger::get().rows[2_000..]);
-    let ran = cli(&["verify", "--endpoint", &node.url()]);
+    let ran = node.cli(&["verify"]);
     assert_eq!(ran.exit, ExitStatus::Failed, "{}{}", ran.out, ran.err);
 }

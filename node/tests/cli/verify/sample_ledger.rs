@@ -8,7 +8,6 @@ use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::command::{
     BeginAttempt, Command, LeaderEpoch, LeaseOps, Operation, Precondition, RequestMeta, SettleAttempt,
 };
-use campanile_core::cron::{DayMatch, DstGap, DstOverlap};
 use campanile_core::definition::{Definition, Overlap, Policy, ScheduleName, Target, Webhook};
 use campanile_core::event::{EventRow as CoreRow, LedgerDigest};
 use campanile_core::format::FormatVersion;
@@ -28,7 +27,6 @@ const STEPS: u64 = 1_440;
 /// A schedule whose runs take longer than its interval.
 const SLOW: &str = "b/slow";
 
-/// The ledger with its schedules.
 pub(crate) struct SampleLedger {
     pub(crate) rows: Vec<Row>,
     pub(crate) end: Timestamp,
@@ -223,11 +221,5 @@ fn every(secs: u64) -> Spec {
 }
 
 fn cron(text: &str) -> Spec {
-    Spec::Cron(Box::new(CronSpec {
-        text: text.into(),
-        time_zone: "Europe/Berlin".into(),
-        day_match: DayMatch::Any,
-        dst_gap: DstGap::RunAfter,
-        dst_overlap: DstOverlap::First,
-    }))
+    Spec::Cron(Box::new(CronSpec::new(text, "Europe/Berlin")))
 }

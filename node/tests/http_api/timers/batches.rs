@@ -1,11 +1,12 @@
 //! Tests requests for many timers, and the limits of their size.
 
+use campanile_core::time::Span;
 use campanile_core::timer::TimerLimits;
 use serde_json::{Value, json};
 
 use super::{
-    SCHEDULE, TIMERS, advance, cluster, cluster_with, column, delete, items, lease_all, path, set, settle,
-    task, waiting,
+    SCHEDULE, TIMERS, cluster, cluster_with, column, delete, items, lease_all, path, set, settle, task,
+    waiting,
 };
 use crate::http_api::fake::Fault;
 
@@ -81,9 +82,9 @@ async fn a_batch_has_at_most_10000_timers_and_a_schedule_as_many_unfinished_firi
     let created = api.post(TIMERS, &json!({"set": timers, "cancel": []})).await;
     assert_eq!(created.body["created"], 10_000, "{}", created.text);
 
-    advance(&api, 60);
+    api.next_minute();
     set(&api, &["cancelled", "late"]).await;
-    advance(&api, 60);
+    api.next_minute();
     assert_eq!(waiting(&api).await, 2);
     let explained = api.get("/v1/explain/a/b/timers/late").await;
     assert!(explained.text.contains("fewer than 10000 firings"), "{}", explained.text);
@@ -113,7 +114,7 @@ async fn a_repeated_batch_does_not_set_timers_again_that_have_fired() {
         for _ in 0..2 {
             let response = api.send("POST", TIMERS, &[("idempotency-key", "once")], &batch).await;
             assert_eq!(response.body["created"], 4, "{}", response.text);
-            advance(&api, 60);
+            api.next_minute();
         }
         assert_eq!((lease_all(&api).await.len(), waiting(&api).await), (4, 0));
     }
@@ -150,7 +151,7 @@ async fn a_batch_beyond_a_limit_changes_nothing() {
 async fn payloads_that_wait_for_a_worker_count_in_the_limit_of_their_namespace() {
     let api = cluster_with(TimerLimits { cluster: 500_000, namespace: 100_000 }).await;
     assert_eq!(api.post(TIMERS, &json!({"set": many(9, 10_000)})).await.body["created"], 9);
-    advance(&api, 3_600);
+    api.advance(Span::from_secs(3_600));
     assert_eq!(api.log.view().timer_usage().count, 0);
     let (trigger, large) = (format!("{SCHEDULE}/trigger"), json!({"payload": "x".repeat(20_000)}));
     let refused = api.post(TIMERS, &json!({"set": many(2, 10_000)})).await;
@@ -166,7 +167,7 @@ async fn payloads_that_wait_for_a_worker_count_in_the_limit_of_their_namespace()
     for lease in lease_all(&api).await {
         settle(&api, &lease, "succeeded").await;
     }
-    advance(&api, 1);
+    api.advance(Span::from_secs(1));
     assert!(api.post(&trigger, &large).await.status.is_success());
     assert_eq!(api.post(TIMERS, &json!({"set": many(2, 10_000)})).await.status, 200);
 }
@@ -178,6 +179,6 @@ async fn a_timer_counts_28_bytes_its_payload_and_twice_its_key() {
     let before = api.log.view().timer_usage().bytes;
     api.put(&path("abc"), &json!({"delay": "1m", "payload": 12_345})).await;
     assert_eq!(api.log.view().timer_usage().bytes - before, 28 + 5 + 2 * 3);
-    advance(&api, 60);
+    api.next_minute();
     assert_eq!(api.log.view().timer_usage().bytes, 0);
 }

@@ -1,9 +1,10 @@
 //! Tests the commands for timers against a running node.
 
 use campanile_cli::ExitStatus;
+use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use super::{EXACT, SCHEDULE, TIMERS, advance, column, items, lease_all, settle};
+use super::{EXACT, SCHEDULE, TIMERS, column, items, lease_all, settle};
 use crate::http_api::export::Served;
 
 /// Returns a node with the schedule `a/b`.
@@ -67,7 +68,7 @@ async fn firings_dead_letters_and_the_verification_show_timers() {
     let node = node().await;
     output(&node, "timer set a/b order-42 --in 1m --payload", &[EXACT]).await;
     output(&node, "timer set a/b later --in 1h", &[]).await;
-    advance(&node.api, 60);
+    node.api.next_minute();
     let lease = lease_all(&node.api).await.remove(0);
     settle(&node.api, &lease, "failed").await;
     let id = lease["firing"].as_str().unwrap();
@@ -84,12 +85,12 @@ async fn the_firing_and_the_output_of_a_deleted_one_off_are_found_by_its_name() 
     let node = Served::start().await;
     let create = "schedule create a/b --at 2026-12-01T00:01:00Z --queue batch --after-completion delete";
     output(&node, create, &[]).await;
-    advance(&node.api, 60);
+    node.api.next_minute();
     let lease = lease_all(&node.api).await.remove(0);
     let path = format!("/v1/leases/{}/settle", lease["lease"].as_str().unwrap());
     node.api.post(&path, &json!({"outcome": "succeeded", "output": "sent\n"})).await;
     for seconds in [0, 86_400] {
-        advance(&node.api, seconds);
+        node.api.advance(Span::from_secs(seconds));
         assert_eq!(node.api.get(SCHEDULE).await.status, 404);
         assert_eq!(output(&node, "firing ls -s a/b -o name", &[]).await.trim(), lease["firing"]);
         assert_eq!(output(&node, "logs a/b", &[]).await, "sent\n");
@@ -109,7 +110,7 @@ async fn finished_one_offs_are_removed_together() {
     }
     output(&node, "schedule create --at 2026-12-01T00:01:00Z --queue idle a/waits", &[]).await;
     output(&node, "timer set a/timers k --in 1h", &[]).await;
-    advance(&node.api, 60);
+    node.api.next_minute();
     for lease in lease_all(&node.api).await {
         settle(&node.api, &lease, "succeeded").await;
     }

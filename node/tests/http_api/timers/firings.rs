@@ -1,10 +1,9 @@
 //! Tests the firings of timers: changes of their schedule, overlaps, dead letters, `explain` and `verify`.
 
+use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use super::{
-    SCHEDULE, TIMERS, advance, cluster, column, delete, items, lease_all, path, set, settle, task, waiting,
-};
+use super::{SCHEDULE, TIMERS, cluster, column, delete, items, lease_all, path, set, settle, task, waiting};
 use crate::http_api::fake::Api;
 
 async fn patch(api: &Api, change: Value) {
@@ -25,12 +24,12 @@ async fn a_timer_fires_once_however_late_with_the_current_definition() {
     let api = cluster().await;
     set(&api, &["plain"]).await;
     api.put(&path("own"), &json!({"delay": "2m", "payload": {"n": 1}})).await;
-    advance(&api, 59);
+    api.advance(Span::from_secs(59));
     assert!(lease_all(&api).await.is_empty());
     let target = json!({"queue": {"handler": "renamed"}});
     patch(&api, json!({"payload": "edited", "target": target, "catch_up": {"mode": "none"}, "jitter": "1h"}))
         .await;
-    advance(&api, 30 * 86_400);
+    api.advance(Span::from_secs(30 * 86_400));
     let leases = lease_all(&api).await;
     for (field, expected) in [
         ("timer", json!(["plain", "own"])),
@@ -45,7 +44,7 @@ async fn a_timer_fires_once_however_late_with_the_current_definition() {
     for lease in &leases {
         settle(&api, lease, "succeeded").await;
     }
-    advance(&api, 86_400);
+    api.advance(Span::from_secs(86_400));
     let mut firings = items(&api, &format!("{SCHEDULE}/firings")).await;
     firings.reverse();
     for listed in [firings, items(&api, "/v1/ledger?type=fired").await] {
@@ -68,11 +67,11 @@ async fn no_overlap_rule_drops_a_timer() {
         patch(&api, json!({ "overlap": overlap })).await;
         for key in ["a", "b", "c"] {
             set(&api, &[key]).await;
-            advance(&api, 1);
+            api.advance(Span::from_secs(1));
         }
         let mut rounds = Vec::new();
         for _ in 0..4 {
-            advance(&api, 60);
+            api.next_minute();
             let leases = lease_all(&api).await;
             for lease in &leases {
                 settle(&api, lease, "succeeded").await;
@@ -91,7 +90,7 @@ async fn timers_wait_during_a_pause_and_end_with_their_schedule() {
     set(&api, &["before"]).await;
     api.post(&format!("{SCHEDULE}/pause"), &json!({})).await;
     set(&api, &["during"]).await;
-    advance(&api, 3_600);
+    api.advance(Span::from_secs(3_600));
     assert_eq!((lease_all(&api).await.len(), waiting(&api).await), (0, 2));
     assert!(
         explain(&api, "during").await["text"].as_str().unwrap().contains("before the schedule is resumed")
@@ -106,7 +105,7 @@ async fn timers_wait_during_a_pause_and_end_with_their_schedule() {
     assert_eq!(explain(&api, "before").await["verdict"], "fired");
     api.put(SCHEDULE, &task()).await;
     assert!(items(&api, TIMERS).await.is_empty());
-    advance(&api, 3_600);
+    api.advance(Span::from_secs(3_600));
     assert_eq!(items(&api, "/v1/ledger?type=fired").await.len(), 2);
 }
 
@@ -137,7 +136,7 @@ async fn a_rerun_keeps_key_and_payload_among_the_timers_of_one_millisecond() {
     let api = cluster().await;
     let timers = ["a", "b", "c"].map(|key| json!({"key": key, "delay": "1m", "payload": {"of": key}}));
     api.post(TIMERS, &json!({ "set": timers })).await;
-    advance(&api, 60);
+    api.next_minute();
     for lease in lease_all(&api).await {
         settle(&api, &lease, "failed").await;
     }
@@ -175,7 +174,7 @@ async fn a_rerun_keeps_key_and_payload_among_the_timers_of_one_millisecond() {
 async fn a_timer_runs_again_at_most_127_times_and_only_while_the_ledger_has_it() {
     let api = cluster().await;
     set(&api, &["a", "b"]).await;
-    advance(&api, 60);
+    api.next_minute();
     let leases = lease_all(&api).await;
     for lease in &leases {
         settle(&api, lease, "failed").await;
@@ -213,7 +212,7 @@ async fn explain_says_what_happened_last_to_a_key() {
     delete(&api, &path(key)).await;
     assert_eq!(state().await, json!(["cancelled", null, 0]));
     set(&api, &[key]).await;
-    advance(&api, 60);
+    api.next_minute();
     assert_eq!(state().await, json!(["fired", null, 1]));
     set(&api, &[key]).await;
     assert_eq!(state().await, json!(["waiting", "2026-12-01T00:02:00Z", 1]));
@@ -233,9 +232,9 @@ async fn verify_counts_timers_also_after_retention() {
     set(&api, &["a", "b", "moved", "cancelled"]).await;
     api.put(&path("moved"), &json!({"delay": "1h"})).await;
     delete(&api, &path("cancelled")).await;
-    advance(&api, 60);
+    api.next_minute();
     assert_eq!(counts().await, json!([2, 1]));
     api.log.checkpoint_and_truncate();
-    advance(&api, 3_600);
+    api.advance(Span::from_secs(3_600));
     assert_eq!(counts().await, json!([1, null]));
 }

@@ -1,19 +1,11 @@
 //! Tests the sections `[smtp]` and `[[notify]]` of the configuration.
 
-use std::path::Path;
-
 use campanile_core::definition::NoticeKind;
-use campanile_server::config::{ConfigErrors, LoadedConfig, ServeArgs, load_from};
 use tempfile::TempDir;
 
-const SMTP: &str = "[smtp]\nhost = \"mail.example.com\"\nfrom = \"campanile@example.com\"\n";
+use crate::serve::load_config;
 
-fn load(dir: &Path, text: &str) -> Result<LoadedConfig, Vec<String>> {
-    let file = dir.join("node.toml");
-    std::fs::write(&file, format!("data_dir = \"d\"\n{text}")).unwrap();
-    load_from(Vec::new(), &ServeArgs { config: Some(file), ..ServeArgs::default() })
-        .map_err(|ConfigErrors(errors)| errors)
-}
+const SMTP: &str = "[smtp]\nhost = \"mail.example.com\"\nfrom = \"campanile@example.com\"\n";
 
 #[test]
 fn recipients_can_come_from_files_and_are_not_printed() {
@@ -27,14 +19,14 @@ fn recipients_can_come_from_files_and_are_not_printed() {
          [[notify]]\nemail = [\"ops@example.com\"]\n\
          [[notify]]\nnamespace = \"billing\"\non = [\"late\"]\nslack_url_file = {url_file:?}\n"
     );
-    let config = load(dir.path(), &text).unwrap().config;
+    let config = load_config(dir.path(), &text).unwrap().config;
     assert_eq!(config.smtp.password.as_ref().map(|password| password.expose()), Some(password));
     let billing = config.notify[1].settings().unwrap();
     assert_eq!((billing.slack.as_deref(), &*billing.on), (Some(url), [NoticeKind::Late].as_slice()));
     let printed = config.to_toml();
     assert!(!printed.contains(url) && !format!("{config:?}").contains(url), "{printed}");
     let printed = printed.replacen("data_dir = \"d\"\n", "", 1);
-    assert_eq!(load(dir.path(), &printed).unwrap().config.notify[1].settings(), Ok(billing));
+    assert_eq!(load_config(dir.path(), &printed).unwrap().config.notify[1].settings(), Ok(billing));
 }
 
 #[test]
@@ -51,7 +43,7 @@ fn invalid_recipients_are_reported_with_their_table() {
         ("[[notify]]\nemial = []\n", "notify unknown field `emial`"),
         ("[[notify]]\n[[notify]]\n", "notify has two tables for the cluster"),
     ] {
-        let errors = load(dir.path(), text).unwrap_err();
+        let errors = load_config(dir.path(), text).unwrap_err();
         assert!(errors.iter().any(|error| error.contains(expected)), "{expected}: {errors:#?}");
     }
 }
@@ -72,7 +64,7 @@ fn files_with_recipients_that_all_users_can_read_cause_warnings() {
         let shown = file.display();
         expected.push(format!("{shown} can be read by every user of this machine; run: chmod 600 {shown}"));
     }
-    assert_eq!(load(dir.path(), &text).unwrap().warnings, expected);
+    assert_eq!(load_config(dir.path(), &text).unwrap().warnings, expected);
 }
 
 #[test]
@@ -80,7 +72,7 @@ fn addresses_without_a_mail_server_cause_a_warning() {
     let dir = TempDir::new().unwrap();
     let recipients = "[[notify]]\nemail = [\"ops@example.com\"]\n";
     let is_warned = |text: &str| {
-        let warnings = load(dir.path(), text).unwrap().warnings;
+        let warnings = load_config(dir.path(), text).unwrap().warnings;
         warnings.iter().any(|warning| warning.contains("no e-mail is sent"))
     };
     assert!(is_warned(recipients) && !is_warned(&format!("{SMTP}{recipients}")));
