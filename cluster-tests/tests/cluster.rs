@@ -2,7 +2,7 @@
 //!
 //! The feature `long` adds tests that build the product again, with a known bug (`make test-all`).
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr)]
+#![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod at_most_once;
 mod backfill_failover;
@@ -32,3 +32,32 @@ mod teams;
 mod timers;
 mod write_forwarding;
 mod wrong_disks;
+
+use std::collections::BTreeSet;
+
+use campanile_cluster_tests::api::Api;
+use serde_json::Value;
+
+/// Sends a PUT that must succeed, and returns the body of the response.
+async fn put(api: &Api, path: &str, body: &Value) -> Value {
+    let response = api.put(path, body).await.unwrap();
+    assert!(response.is_success(), "{path}: {}", response.body);
+    response.body
+}
+
+/// Returns the names of the schedules that one node has in the namespace `written`.
+async fn written_schedules(api: &Api) -> BTreeSet<String> {
+    let mut there = BTreeSet::new();
+    let mut token = String::new();
+    loop {
+        let path = format!("/v1/schedules?namespace=written&limit=1000{token}");
+        let reply = api.get(&path).await.unwrap();
+        assert_eq!(reply.status, 200, "{}", reply.body);
+        let items = reply.body["items"].as_array().unwrap();
+        there.extend(items.iter().map(|item| format!("written/{}", item["name"].as_str().unwrap())));
+        match reply.body["next_page_token"].as_str() {
+            Some(next) => token = format!("&page_token={next}"),
+            None => return there,
+        }
+    }
+}

@@ -2,7 +2,7 @@
 //!
 //! If one of these tests fails, the product has broken a promise. Change the product, never a frozen file.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr)]
+#![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod command_line;
 mod configuration;

@@ -4,7 +4,7 @@
 //! its output with the state of the cluster. They need Python 3.11 and Node.js 20 with npm. If a language is missing,
 //! it is skipped with a message; in CI it is an error.
 
-#![allow(clippy::unwrap_used, clippy::print_stderr)]
+#![allow(clippy::print_stderr)]
 
 mod language;
 mod process;

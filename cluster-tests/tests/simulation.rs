@@ -1,6 +1,6 @@
 //! A few seeds of the simulation for `make test`, and more for `make test-long`. See `docs/development/simulation.md`.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::ops::Range;
 

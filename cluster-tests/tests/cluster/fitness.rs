@@ -15,6 +15,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 
+use super::put;
+
 const WITHIN: Duration = Duration::from_secs(60);
 const OLD_KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 const NEW_KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
@@ -93,11 +95,6 @@ impl Site {
         assert!(status.stdout.contains(" unfit "), "{status}");
         logs(&self.cluster, odd, "this node is not ready").await;
     }
-}
-
-async fn put(api: &Api, path: &str, body: &Value) {
-    let response = api.put(path, body).await.unwrap();
-    assert!(response.is_success(), "{path}: {}", response.body);
 }
 
 async fn ready(cluster: &Cluster, node: usize, query: &str) -> ApiResponse {

@@ -12,6 +12,8 @@ use campanile_cluster_tests::receiver::{Receiver, now};
 use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
 
+use super::written_schedules;
+
 const WRITERS: usize = 12;
 /// Number of acknowledged writes before the nodes are killed.
 const ENOUGH: usize = 300;
@@ -87,20 +89,8 @@ async fn write_until_killed(cluster: &mut Cluster, receiver: &Receiver, round: u
 }
 
 async fn assert_all_there(api: &Api, names: &[String]) {
-    let mut there = Vec::new();
-    let mut token = String::new();
-    loop {
-        let path = format!("/v1/schedules?namespace=written&limit=1000{token}");
-        let reply = api.get(&path).await.unwrap();
-        assert_eq!(reply.status, 200, "{}", reply.body);
-        let items = reply.body["items"].as_array().unwrap();
-        there.extend(items.iter().map(|item| format!("written/{}", item["name"].as_str().unwrap())));
-        match reply.body["next_page_token"].as_str() {
-            Some(next) => token = format!("&page_token={next}"),
-            None => break,
-        }
-    }
-    let lost: Vec<&String> = names.iter().filter(|name| !there.contains(name)).collect();
+    let there = written_schedules(api).await;
+    let lost: Vec<&String> = names.iter().filter(|name| !there.contains(*name)).collect();
     assert!(
         lost.is_empty(),
         "{}: {} of {} acknowledged writes are gone: {lost:?}",

@@ -50,12 +50,6 @@ impl Inbox {
     }
 }
 
-async fn put(api: &Api, path: &str, body: Value) -> Value {
-    let response = api.put(path, &body).await.unwrap();
-    assert!(response.is_success(), "{path}: {}", response.body);
-    response.body
-}
-
 async fn post(api: &Api, path: &str) -> Value {
     let response = api.post(path, &serde_json::json!({})).await.unwrap();
     assert!(response.is_success(), "{path}: {}", response.body);

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use campanile_cluster_tests::api::Api;
 use campanile_cluster_tests::cluster::FIRST_ASSIGNED_ID;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::ledger_reader::{Ledger, Row};
@@ -14,6 +13,8 @@ use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::{binary, schedule_fixtures, wait::wait_for};
 use serde_json::Value;
 use tokio::task::JoinHandle;
+
+use crate::cluster::written_schedules;
 
 /// Each fires every second.
 const SCHEDULES: u64 = 10;
@@ -182,7 +183,7 @@ impl Harness {
         let acknowledged = self.acknowledged.lock().unwrap().clone();
         assert!(acknowledged.len() > 100, "the run has too few acknowledged writes");
         for node in self.cluster.node_numbers() {
-            let there = names(&self.cluster.api(node)).await;
+            let there = written_schedules(&self.cluster.api(node)).await;
             let lost: Vec<_> = acknowledged.iter().filter(|name| !there.contains(*name)).collect();
             assert!(lost.is_empty(), "node {node}: {} acknowledged writes are missing: {lost:?}", lost.len());
         }
@@ -219,22 +220,5 @@ impl Harness {
             assert_eq!(held.len(), wanted.len(), "the ledger of node {node} has other rows");
         }
         eprintln!("{} rows up to {}.{}, the same on each node", wanted.len(), end.index, end.n);
-    }
-}
-
-/// Returns the schedules of the writers on one node.
-async fn names(api: &Api) -> std::collections::BTreeSet<String> {
-    let mut there = std::collections::BTreeSet::new();
-    let mut token = String::new();
-    loop {
-        let path = format!("/v1/schedules?namespace=written&limit=1000{token}");
-        let reply = api.get(&path).await.unwrap();
-        assert_eq!(reply.status, 200, "{}", reply.body);
-        let items = reply.body["items"].as_array().unwrap();
-        there.extend(items.iter().map(|item| format!("written/{}", item["name"].as_str().unwrap())));
-        match reply.body["next_page_token"].as_str() {
-            Some(next) => token = format!("&page_token={next}"),
-            None => return there,
-        }
     }
 }

@@ -8,7 +8,8 @@ use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::seed::Seed;
 use serde_json::json;
 
-use super::{put, run};
+use super::run;
+use crate::cluster::put;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_schedule_keeps_its_newest_backups() {
@@ -17,7 +18,7 @@ async fn a_schedule_keeps_its_newest_backups() {
     let schedule =
         |to| json!({"specs": [], "target": {"backup": {"to": to, "keep": 2}}, "retry": {"max_attempts": 1}});
     fs::write(folder.path().join("own.campanile"), "").unwrap();
-    put(&api, "/v1/schedules/ops/backup", schedule(folder.path().to_owned())).await;
+    put(&api, "/v1/schedules/ops/backup", &schedule(folder.path().to_owned())).await;
     let mut written = Vec::new();
     for _ in 0..3 {
         // Names have whole seconds.
@@ -36,7 +37,7 @@ async fn a_schedule_keeps_its_newest_backups() {
     let metrics = api.get("/metrics").await.unwrap().body;
     assert!(metrics.as_str().unwrap().lines().any(|line| line.starts_with("campanile_backup_age_seconds ")));
 
-    put(&api, "/v1/schedules/ops/backup", schedule(folder.path().join("not-mounted"))).await;
+    put(&api, "/v1/schedules/ops/backup", &schedule(folder.path().join("not-mounted"))).await;
     let error = run(&api, "ops/backup", "failed").await["attempts"][0]["error"].to_string();
     assert!(error.contains("cannot write to") && error.contains("not-mounted"), "{error}");
 }

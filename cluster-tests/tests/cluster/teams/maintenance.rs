@@ -10,7 +10,8 @@ use campanile_core::cron::{parse_timestamp, timestamp_text};
 use campanile_core::time::{Span, Timestamp};
 use serde_json::{Value, json};
 
-use super::{Inbox, WITHIN, post, put, run, until};
+use super::{Inbox, WITHIN, post, run, until};
+use crate::cluster::put;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_runs_in_a_freeze_and_nothing_is_sent_in_a_silence_through_a_failover() {
@@ -19,19 +20,19 @@ async fn nothing_runs_in_a_freeze_and_nothing_is_sent_in_a_silence_through_a_fai
     let api = cluster.api(leader % 3 + 1);
     let schedule = |specs: Value, path: &str| json!({"specs": specs, "target": {"webhook": {"url": receiver.url(path)}}});
     ["/broken", "/mended"].into_iter().for_each(|path| receiver.set_behavior(path, Behavior::Status(400)));
-    put(&api, "/v1/recipients", json!({"webhook": format!("{}/people", inbox.url)})).await;
+    put(&api, "/v1/recipients", &json!({"webhook": format!("{}/people", inbox.url)})).await;
     for (name, specs) in [
         ("db/tick", json!([{"every": "1s"}])),
         ("db/paused", json!([])),
         ("web/broken", json!([])),
         ("web/mended", json!([])),
     ] {
-        put(&api, &format!("/v1/schedules/{name}"), schedule(specs, &name[name.find('/').unwrap()..])).await;
+        put(&api, &format!("/v1/schedules/{name}"), &schedule(specs, &name[name.find('/').unwrap()..])).await;
     }
     post(&api, "/v1/schedules/db/paused/pause").await;
     let far = timestamp_text(now() + Span::from_secs(3600));
-    put(&api, "/v1/silences/quiet", json!({"namespace": "web", "until": far})).await;
-    let from = time(&put(&api, "/v1/freezes/night", json!({"namespace": "db", "until": far})).await["from"]);
+    put(&api, "/v1/silences/quiet", &json!({"namespace": "web", "until": far})).await;
+    let from = time(&put(&api, "/v1/freezes/night", &json!({"namespace": "db", "until": far})).await["from"]);
 
     let trigger = post(&api, "/v1/schedules/db/tick/trigger").await;
     run(&api, "web/broken", "failed").await;
@@ -42,8 +43,8 @@ async fn nothing_runs_in_a_freeze_and_nothing_is_sent_in_a_silence_through_a_fai
     run(&api, "web/mended", "succeeded").await;
     // Longer than a message waits for further events.
     let end = now() + Span::from_secs(12);
-    put(&api, "/v1/silences/quiet", json!({"namespace": "web", "until": timestamp_text(end)})).await;
-    put(&api, "/v1/freezes/night", json!({"namespace": "db", "until": timestamp_text(end)})).await;
+    put(&api, "/v1/silences/quiet", &json!({"namespace": "web", "until": timestamp_text(end)})).await;
+    put(&api, "/v1/freezes/night", &json!({"namespace": "db", "until": timestamp_text(end)})).await;
     cluster.spawn(leader);
 
     let message = wait_for("a message", WITHIN, async || inbox.bodies("/people").pop()).await;

@@ -9,7 +9,8 @@ use campanile_core::cron::timestamp_text;
 use campanile_core::time::Span;
 use serde_json::json;
 
-use super::{WITHIN, post, put, until};
+use super::{WITHIN, post, until};
+use crate::cluster::put;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pings_become_firings_and_a_missing_one_fails() {
@@ -22,7 +23,7 @@ async fn pings_become_firings_and_a_missing_one_fails() {
         put(
             &api,
             &format!("/v1/schedules/shop/{name}"),
-            json!({"specs": specs, "target": {"ping": {"grace": grace}}}),
+            &json!({"specs": specs, "target": {"ping": {"grace": grace}}}),
         )
         .await;
     }

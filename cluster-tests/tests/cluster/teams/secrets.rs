@@ -10,7 +10,8 @@ use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::wait_for;
 use serde_json::json;
 
-use super::{Inbox, WITHIN, put, run};
+use super::{Inbox, WITHIN, run};
+use crate::cluster::put;
 
 const SECRET: &str = "planted-4f9c2e71b0d3";
 /// Prints the secret whole, and in two writes that the worker uploads separately.
@@ -31,9 +32,9 @@ async fn a_planted_secret_is_nowhere_in_clear() {
         cluster.command(&["worker", "--spool", &location("spool"), "--output-archive", &location("archive")]);
     let _worker = Process::start(worker, Path::new(&location("worker.log"))).unwrap();
 
-    put(&api, "/v1/secrets/shop.db", json!({"secret": SECRET})).await;
-    put(&api, "/v1/secrets/shop.chat", json!({"secret": format!("{}/{SECRET}", inbox.url)})).await;
-    put(&api, "/v1/recipients/shop", json!({"webhook": {"secret": "shop.chat"}})).await;
+    put(&api, "/v1/secrets/shop.db", &json!({"secret": SECRET})).await;
+    put(&api, "/v1/secrets/shop.chat", &json!({"secret": format!("{}/{SECRET}", inbox.url)})).await;
+    put(&api, "/v1/recipients/shop", &json!({"webhook": {"secret": "shop.chat"}})).await;
     let command =
         json!({"command": {"run": COMMAND, "env": {"PROOF": proof, "PASSWORD": {"secret": "shop.db"}}}});
     let webhook = json!({"webhook": {"url": format!("{}/echo", inbox.url), "headers": {"Authorization": {"secret": "shop.db"}}}});
@@ -62,7 +63,7 @@ async fn a_planted_secret_is_nowhere_in_clear() {
     ] {
         let schedule =
             json!({"specs": [], "target": target, "retry": {"max_attempts": 1}, "on_failure": follow_up});
-        put(&api, &format!("/v1/schedules/{name}"), schedule).await;
+        put(&api, &format!("/v1/schedules/{name}"), &schedule).await;
         let id = run(&api, name, "failed").await["id"].as_str().unwrap().to_owned();
         let logs = run_to_end(cluster.command(&["logs", &id]));
         assert!(logs.stdout.contains(&shown), "{logs}");
