@@ -12,13 +12,7 @@ struct CrateUsage {
     inside: &'static [&'static str],
 }
 
-/// Everything except `core`, `storage` and `node/api`, which have no async code.
-const ASYNC_CODE: &[&str] =
-    &["raft/", "node/cli/", "node/client/", "node/server/", "node/src/", "node/tests/", "cluster-tests/"];
-
 const RESTRICTED_CRATES: &[CrateUsage] = &[
-    CrateUsage { krate: "tokio", inside: ASYNC_CODE },
-    CrateUsage { krate: "tokio_util", inside: ASYNC_CODE },
     CrateUsage { krate: "croner", inside: &["core/src/recurrence/cron", "core/tests/scheduled_times/cron_"] },
     CrateUsage {
         krate: "jiff",

@@ -5,7 +5,7 @@ use std::fs;
 use tempfile::TempDir;
 
 use crate::tree::Tree;
-use crate::{core_dependencies, crate_usage, doc_links, file_rules, module_cycles};
+use crate::{crate_dependencies, crate_usage, doc_links, file_rules, module_cycles};
 
 const CORE: &str = "[package]\nname = \"campanile-core\"\n[dependencies]\nserde.workspace = true\n";
 
@@ -22,7 +22,7 @@ fn tree(files: &[(&str, &str)]) -> Tree {
 
 fn all_findings(tree: &Tree) -> Vec<String> {
     [
-        core_dependencies::findings(tree),
+        crate_dependencies::findings(tree),
         crate_usage::findings(tree),
         file_rules::headers(tree),
         file_rules::unfinished(tree),
@@ -52,19 +52,23 @@ fn a_correct_tree_has_no_finding() {
 }
 
 #[test]
-fn forbidden_dependencies_of_core_are_found_in_every_section() {
+fn forbidden_dependencies_are_found_in_every_section() {
     let injected = [
-        "[dependencies]\ntokio = \"1\"\n",
-        "[dev-dependencies]\ntokio = \"1\"\n",
-        "[dependencies]\nregex = \"1\"\n",
-        "[dependencies]\ncampanile-storage.workspace = true\n",
-        "[dependencies]\nserde = { package = \"tokio\", version = \"1\" }\n",
-        "[target.'cfg(unix)'.dependencies]\nsled = \"0.34\"\n",
-        "[build-dependencies]\nopenraft = \"0.10\"\n",
+        ("core", "[dependencies]\ntokio = \"1\"\n"),
+        ("core", "[dev-dependencies]\ntokio = \"1\"\n"),
+        ("core", "[dependencies]\nregex = \"1\"\n"),
+        ("core", "[dependencies]\ncampanile-storage.workspace = true\n"),
+        ("storage", "[dependencies]\ncampanile-core.workspace = true\n"),
+        ("storage", "[dependencies]\nstate = { package = \"campanile-core\", path = \"../core\" }\n"),
+        ("raft", "[target.'cfg(unix)'.dependencies]\nsled = \"0.34\"\n"),
+        ("raft", "[dependencies]\ncampanile.workspace = true\n"),
+        ("node", "[build-dependencies]\nopenraft = \"0.10\"\n"),
+        ("node", "[dev-dependencies]\ncampanile-cluster-tests.workspace = true\n"),
+        ("utils", "[dependencies]\n"),
     ];
-    for text in injected {
-        let findings = core_dependencies::findings(&tree(&[("core/Cargo.toml", text)]));
-        assert_eq!(findings.len(), 1, "{text}{findings:?}");
+    for (folder, text) in injected {
+        let findings = crate_dependencies::findings(&tree(&[(&format!("{folder}/Cargo.toml"), text)]));
+        assert_eq!(findings.len(), 1, "{folder}: {text}{findings:?}");
     }
 }
 
@@ -76,8 +80,6 @@ fn a_crate_that_is_used_outside_of_its_module_is_found() {
         ("storage/src/ledger.rs", "fn f() { sled::open(p); }"),
         ("core/src/plan.rs", "fn f(at: jiff::Timestamp) {}"),
         ("node/server/src/service.rs", "use {std::fmt, axum::Router};"),
-        ("storage/src/log.rs", "use tokio::sync::Mutex;"),
-        ("raft/src/log.rs", "use sled::Db;"),
         ("raft/src/consensus.rs", "use axum::Router;"),
         ("node/server/src/leader.rs", "fn f() { std::time::SystemTime::now(); }"),
         ("node/server/src/leader/ticker.rs", "use campanile_cluster_tests::model;"),

@@ -1,15 +1,15 @@
-//! Checks the source tree: the dependencies of `core`, where third-party crates may be used, module cycles, file
+//! Checks the source tree: dependencies between crates, where third-party crates may be used, module cycles, file
 //! headers and links. `make test` runs it.
 //!
 //! The checks read `Cargo.toml` and `.rs` files as text, so the code need not compile, only close its brackets. Each check
-//! is tested on a small tree with one violation. Style is checked by rustfmt and clippy, and the layers of crates by cargo-deny.
+//! is tested on a small tree with one violation. Style is checked by rustfmt and clippy.
 //!
 //! Each violation is one line: the location, what is wrong, and what to do.
 
 #![cfg(test)]
 #![allow(clippy::unwrap_used)]
 
-mod core_dependencies;
+mod crate_dependencies;
 mod crate_usage;
 mod detects_violations;
 mod determinism;
@@ -34,8 +34,8 @@ fn assert_clean(findings: &[String]) {
 }
 
 #[test]
-fn core_depends_only_on_pure_crates() {
-    assert_clean(&core_dependencies::findings(&this_tree()));
+fn crates_depend_only_on_lower_layers() {
+    assert_clean(&crate_dependencies::findings(&this_tree()));
 }
 
 #[test]
