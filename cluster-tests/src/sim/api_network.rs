@@ -87,7 +87,7 @@ impl ApiNetwork {
             return Err(String::from_utf8_lossy(&response.body).into_owned());
         }
         let (file, taken_at) = (response.body, self.moment());
-        let opened = OpenedBackup::open(&file);
+        let opened = OpenedBackup::open(&file, self.sim_nodes[node].settings().capacities);
         let index = opened.as_ref().map_or(0, OpenedBackup::index);
         self.trace.note("backup", &[node as u64, index], || format!("machine {node} up to entry {index}"));
         self.history().backups.push(Backup { node, taken_at, file, opened });

@@ -1,5 +1,6 @@
 //! Opens a backup as `campanile restore` and `campanile verify` do.
 
+use campanile_core::capacity::Capacities;
 use campanile_core::event::EventRow;
 use campanile_core::machine::Machine;
 use campanile_core::verify::Scope;
@@ -17,8 +18,8 @@ pub struct OpenedBackup {
 
 impl OpenedBackup {
     /// Reads a whole file, and verifies its hash chain and its scheduled times. The error says why it cannot be
-    /// restored, or what the verifier has found.
-    pub fn open(file: &[u8]) -> Result<Self, String> {
+    /// restored, or what the verifier has found. The file does not store the `capacities` of its cluster.
+    pub fn open(file: &[u8], capacities: Capacities) -> Result<Self, String> {
         let mut reader = BackupReader::open(file).map_err(|error| error.to_string())?;
         let mut rows = Vec::new();
         let read = reader.rows(|page, _| {
@@ -30,7 +31,8 @@ impl OpenedBackup {
         let rows = rows.map_err(|problem| problem.detail)?;
 
         let source = ArchiveSource::open(file, file.len() as u64).map_err(|error| error.to_string())?;
-        let verified = verify(source, Scope::default(), |_| true).map_err(|error| error.to_string())?;
+        let scope = Scope { capacities, ..Scope::default() };
+        let verified = verify(source, scope, |_| true).map_err(|error| error.to_string())?;
         match verified.is_clean() {
             true => Ok(Self { machine: reader.machine().clone(), rows }),
             false => Err(format!("verify finds {:?}", verified.report().violations)),

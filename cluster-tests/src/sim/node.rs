@@ -150,6 +150,10 @@ impl SimNode {
         &self.0.disk
     }
 
+    pub fn settings(&self) -> &NodeSettings {
+        &self.0.environment.settings
+    }
+
     pub fn clock(&self) -> &'static NodeClock {
         self.0.clock
     }

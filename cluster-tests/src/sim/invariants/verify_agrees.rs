@@ -35,7 +35,7 @@ impl Invariant for VerifyAgrees {
 }
 
 fn verify(end: &FinalState<'_>) -> Report {
-    let mut verifier = Verifier::new(Scope::default());
+    let mut verifier = Verifier::new(Scope { capacities: *end.machine.capacities(), ..Scope::default() });
     let mut position = RowPosition::default();
     for (index, row) in end.rows {
         let n = if position.index == LogIndex(*index) { position.n + 1 } else { 0 };

@@ -1,5 +1,6 @@
 //! Backups that do not open or differ from the log, and restored clusters that do not continue.
 
+use campanile_core::capacity::Capacities;
 use campanile_core::definition::{Delivery, Policy};
 use campanile_core::event::{Event, EventRow};
 use campanile_core::format::Needs;
@@ -28,7 +29,8 @@ fn with_backup(change: impl FnOnce(OpenedBackup) -> Result<OpenedBackup, String>
 #[test]
 fn a_backup_that_does_not_open_or_differs_from_the_log_is_found() {
     with_backup(Ok).assert_clean();
-    with_backup(|_| OpenedBackup::open(b"no backup")).assert_found(BACKUPS_OPEN, "does not open");
+    with_backup(|_| OpenedBackup::open(b"no backup", Capacities::default()))
+        .assert_found(BACKUPS_OPEN, "does not open");
     let without_row = |position: fn(usize) -> usize| {
         with_backup(|mut backup| {
             backup.rows.remove(position(backup.rows.len()));

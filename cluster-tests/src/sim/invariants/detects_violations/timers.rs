@@ -1,5 +1,6 @@
 //! Violations by timers.
 
+use campanile_core::capacity::Capacities;
 use campanile_core::command::{ChangeTimers, LeaseOps, Operation, SetTimer, TimerChange, When};
 use campanile_core::event::Event;
 use campanile_core::format::{FormatVersion, Since};
@@ -8,6 +9,7 @@ use campanile_core::timer::TimerLimits;
 use super::super::Bounds;
 use super::super::history_builder::{HistoryBuilder, instant, name, queued, request};
 use super::super::timers_fire_once::TimersFireOnce;
+use super::super::verify_agrees::VerifyAgrees;
 
 const PROPERTY: &str = "each timer fires once or is cancelled";
 
@@ -67,4 +69,23 @@ fn a_timer_that_fires_twice_never_or_too_late_is_found() {
     late.moment = 60_000;
     late.commit(Operation::Tick(campanile_core::command::Tick::default()));
     late.assert_found(PROPERTY, "has not fired");
+}
+
+#[test]
+fn an_overdue_timer_is_missing_unless_its_schedule_is_full() {
+    let capacities = Capacities { unfinished: 1, ..Capacities::default() };
+    let mut builder = HistoryBuilder::at_version(FormatVersion::NEWEST, capacities);
+    builder.put("n/a", queued(3_600), None);
+    builder.moment = 2_000;
+    builder.trigger("n/a", None);
+    set(&mut builder);
+    // The verifier judges only up to the last row, and only if the rows have no long gap.
+    for (moment, other) in [(40_000, "n/b"), (80_000, "n/c")] {
+        builder.tick_at(moment);
+        builder.put(other, queued(3_600), None);
+    }
+    assert!(builder.check(&mut VerifyAgrees).is_clean());
+
+    builder.machine = builder.machine.with_capacities(Capacities::default());
+    builder.assert_found("verify agrees", "did not fire the timer");
 }
