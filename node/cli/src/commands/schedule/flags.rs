@@ -196,8 +196,8 @@ struct PolicyArgs {
     /// at_least_once]
     #[arg(long, value_name = "MODE", value_parser = ["at_least_once", "at_most_once"])]
     delivery: Option<String>,
-    /// Maximum number of attempts, with exponential backoff between them. Setting it retries every failure of a
-    /// command, unless --retry-on says otherwise [default: 5]
+    /// Maximum number of attempts, with exponential backoff between them. Without this flag, a failed command is
+    /// retried only after exit code 75, a timeout or a lost worker [default: 5]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     retry: Option<u32>,
     /// Exit codes after which a command is retried: `any`, or a list such as 1,75 [default: 75, or any with
