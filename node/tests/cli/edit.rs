@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use super::real_node::RealNode;
-use crate::cli_support::{Node, cli, complete, json_response};
+use crate::cli_support::{Node, cli, cli_reading, complete, json_response};
 use crate::serve_support;
 use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
@@ -210,6 +210,42 @@ fn flags_can_replace_the_kind_of_the_target_and_of_the_times() {
     assert_eq!((&dependent["specs"], &dependent["after"]), (&json!([]), &json!(["default/other"])));
     let timed = after(&node, "edit a --cron @daily");
     assert_eq!((&timed["specs"][0]["time_zone"], &timed["after"]), (&json!("UTC"), &Value::Null));
+}
+
+#[test]
+fn a_secret_replaces_the_text_of_its_name_and_the_other_way_round() {
+    let node = RealNode::start();
+    let put =
+        cli_reading(&["secret", "put", "default.db", "-f", "-", "--endpoint", &node.url], "a long password");
+    assert_eq!(put.exit, ExitStatus::Done, "{}", put.err);
+    after(&node, "create a --every 1h --command x --env PW=plain --env pw=other");
+    let hidden = &after(&node, "edit a --secret-env PW=default.db")["target"]["command"];
+    assert_eq!(
+        (&hidden["env"], &hidden["secret_env"]),
+        (&json!({"pw": "other"}), &json!({"PW": "default.db"}))
+    );
+    assert_eq!(after(&node, "edit a --env PW=new")["target"]["command"]["env"]["PW"], "new");
+
+    after(&node, "edit a --url http://127.0.0.1:9/ --header x-key:plain");
+    let hidden = after(&node, "edit a --secret-header X-Key=default.db")["target"].to_string();
+    assert!(hidden.contains("default.db") && !hidden.contains("plain"), "{hidden}");
+}
+
+#[test]
+fn retries_that_at_most_once_rules_out_get_a_warning() {
+    let node = RealNode::start();
+    after(&node, "create a --every 1h --command x");
+    for (flags, warns) in [
+        ("--delivery at_most_once", false),
+        ("--retry 5", true),
+        ("--retry 1", false),
+        ("--retry 3", true),
+        ("--delivery at_least_once", false),
+    ] {
+        let ran =
+            node.run(&["schedule", "edit", "a"].into_iter().chain(flags.split(' ')).collect::<Vec<_>>());
+        assert_eq!(ran.err.contains("is not retried"), warns, "{flags}: {}", ran.err);
+    }
 }
 
 #[test]

@@ -166,6 +166,18 @@ fn changed_kind<'a>(flags: &TargetArgs, old: &'a Value) -> Result<&'a str, CliEr
 /// Returns the changed target, which has the given kind.
 fn target(flags: &TargetArgs, kind: &str, old: &Value) -> Value {
     let mut fields = if old[kind].is_object() { old[kind].clone() } else { carried_over(old, kind) };
+    // A variable or header is either a text or a secret, so setting the one replaces the other.
+    for (pairs, other) in [
+        (&flags.env, "secret_env"),
+        (&flags.secret_env, "env"),
+        (&flags.header, "secret_headers"),
+        (&flags.secret_header, "headers"),
+    ] {
+        let is_same = |a: &str, b: &str| if kind == WEBHOOK { a.eq_ignore_ascii_case(b) } else { a == b };
+        if let Some(values) = fields.get_mut(other).and_then(Value::as_object_mut) {
+            values.retain(|old, _| pairs.iter().all(|(new, _)| !is_same(old, new)));
+        }
+    }
     for (_, kinds, field, value) in target_fields(flags, kind) {
         if is_given(&value) && kinds.contains(&kind) {
             fields = merge(fields, &json!({ field: value }));
