@@ -41,6 +41,20 @@ fn a_password_moves_into_a_secret_only_on_request() {
     }
 }
 
+#[test]
+fn an_import_says_where_a_password_stays_readable() {
+    let node = RealNode::start();
+    let import = |more: &[&str]| {
+        let args = [&["import", "crontab", "-", "--apply", "--endpoint", &node.url], more].concat();
+        cli_reading(&args, "PGPASSWORD=hunter2\n0 1 * * * dump --password=hunter3\n").err
+    };
+    import(&[]);
+    let again = import(&["--secrets"]);
+    for part in ["removed, but earlier revisions still show it", "may contain a password"] {
+        assert!(again.contains(part), "{part}: {again}");
+    }
+}
+
 /// An import of one file must not replace the jobs of another machine.
 #[test]
 fn a_schedule_of_another_queue_is_only_replaced_on_request() {

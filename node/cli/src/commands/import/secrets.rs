@@ -114,6 +114,15 @@ impl Secrets {
         let mut names: BTreeMap<(String, String, String), String> = BTreeMap::new();
         for found in schedules {
             let schedule = &found.draft.name;
+            if found.draft.definition.target.command.as_ref().is_some_and(|it| has_inline_secret(&it.run)) {
+                let note = io.paint("36", "note:");
+                io.message(&format!(
+                    "{note} the command of {schedule} may contain a password, and everyone who can read a schedule sees it"
+                ));
+                io.message(
+                    "  hint: set it as a variable of the job instead, which --secrets can store as a secret",
+                );
+            }
             let (plain, refs) = match &mut found.draft.definition.target {
                 Target { command: Some(command), .. } => (&mut command.env, &mut command.secret_env),
                 Target { webhook: Some(webhook), .. } => (&mut webhook.headers, &mut webhook.secret_headers),
@@ -167,14 +176,24 @@ impl Secrets {
     }
 }
 
+/// Returns the settings within a text, such as a URL query, a connection string or a command line.
+fn settings(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    text.split(['?', '&', ';', ' ', '\n']).filter_map(|setting| setting.split_once('='))
+}
+
+/// Returns true if a command line spells out a secret, instead of reading it from a variable or another command.
+fn has_inline_secret(line: &str) -> bool {
+    let is_literal = |value: &str| !value.trim_start_matches('"').starts_with(['$', '`']);
+    settings(line).any(|(name, value)| is_literal(value) && is_named_secret(name, value))
+        || url_passwords(line).any(is_literal)
+}
+
 /// Returns true if the name or the value says that the value is secret.
 fn is_secret(name: &str, value: &str) -> bool {
-    // A value can contain settings of its own, as a URL query, a connection string or a list of options does.
-    let mut settings = value.split(['?', '&', ';', ' ', '\n']).filter_map(|setting| setting.split_once('='));
     let is_jwt = value.starts_with("eyJ") && value.matches('.').count() == 2;
     // `PWD` is the working directory of the shell, not a password.
     (name != "PWD" && is_named_secret(name, value))
-        || settings.any(|(name, value)| is_named_secret(name, value))
+        || settings(value).any(|(name, value)| is_named_secret(name, value))
         || url_passwords(value).next().is_some()
         || TOKENS.iter().any(|start| value.starts_with(start))
         || value.contains("PRIVATE KEY-----")
@@ -231,6 +250,18 @@ mod tests {
             TOKEN_URL=https://u:p@h, GH=ghp_x, ID=eyJh.eyJz.x, PEM=-----BEGIN EC PRIVATE KEY-----, \
             CHAT=https://hooks.slack.com/services/T/B/x";
         assert_eq!(secrets_among(all), Vec::from_iter(all.split(", ")));
+    }
+
+    #[test]
+    fn a_command_line_has_a_secret_only_if_it_spells_it_out() {
+        for line in ["cd /srv && DB_PASSWORD=x ./job", "mysqldump --password=x", "psql postgres://u:x@h/d"] {
+            assert!(has_inline_secret(line), "{line}");
+        }
+        for line in
+            ["TOKEN=$(cat t) job", "job --password=\"$PW\"", "psql postgres://u:$PW@h", "job --mode=full"]
+        {
+            assert!(!has_inline_secret(line), "{line}");
+        }
     }
 
     #[test]

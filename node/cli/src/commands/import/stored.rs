@@ -147,7 +147,7 @@ async fn changes(client: &Client, documents: &[ScheduleManifest]) -> Result<Vec<
             let is_private = ["/env", "/headers"].iter().any(|part| pointer.contains(part))
                 || (pointer.starts_with("/target") && (from.starts_with('{') || to.starts_with('{')));
             let what = match (from, to) {
-                (_, "") if is_private => "removed".to_owned(),
+                (_, "") if is_private => "removed, but earlier revisions still show it".to_owned(),
                 _ if is_private => "changed".to_owned(),
                 (_, "") => format!("{from} removed"),
                 ("", _) => format!("{to} added"),
