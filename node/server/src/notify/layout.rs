@@ -102,7 +102,7 @@ pub(super) fn subject(events: &[NotifyEvent]) -> String {
         ),
     };
     let is_of_one = events.iter().all(|event| event.schedule == first.schedule && event.problem.is_none());
-    let count = |same: &[&NotifyEvent]| match is_of_one {
+    let count = |same: &[&NotifyEvent]| match is_of_one || class(same[0]) == REFUSED {
         true => verb(same[0]).to_owned(),
         false if is_about_workers(same[0]) => section(same).title,
         false => format!("{} {}", same.len(), verb(same[0])),
@@ -266,7 +266,7 @@ fn verb(event: &NotifyEvent) -> &'static str {
     match class(event) {
         "cluster_problem" => "with the cluster",
         "cluster_recovered" => "resolved in the cluster",
-        REFUSED => "with notifications",
+        REFUSED => "notifications fail",
         "failed" => "failed",
         "waiting" | "worker_away" => "waiting for a worker",
         "missing" => "unhealthy",

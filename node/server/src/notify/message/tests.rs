@@ -148,7 +148,7 @@ fn the_subject_starts_with_the_worst_news() {
         of_cluster(NoticeKind::ClusterProblem(Needs), &["notifications by slack to #ops fail (404)"]);
     assert_eq!(
         message([refusal, away("a/x"), away("a/y")]).subject,
-        "worker db-2 is away; 1 with notifications"
+        "worker db-2 is away; notifications fail"
     );
     let both = message([
         to_events(&unsent("a/x", NoticeKind::Failed, 500)),
