@@ -40,9 +40,10 @@ spec:
       terminationGracePeriodSeconds: 3600
       containers:
         - name: worker
-          image: registry.example/campanile-worker
-          # Each pod has another name, so one that is gone is not reported as away.
-          args: [--queue, kubernetes, --concurrency, "20", --ephemeral]
+          image: registry.example/campanile-worker:0.1.0
+          # Each pod has another name, so one that is gone is not reported as away. A run that is stopped needs the
+          # grace period to delete its Job and print the last logs.
+          args: [--queue, kubernetes, --concurrency, "20", --ephemeral, --grace, 45s]
           env:
             - {name: CAMPANILE_ENDPOINT, value: "https://campanile.campanile.svc:7700"}
             - {name: CAMPANILE_TOKEN_FILE, value: /etc/campanile/worker.token}

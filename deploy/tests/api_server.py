@@ -20,10 +20,16 @@ kind: CronJob
 metadata: {name: NAME, namespace: SPACE}
 spec:
   schedule: "0 0 31 2 *"
+  concurrencyPolicy: POLICY
   jobTemplate:
     spec:
       backoffLimit: 0
-      template: {spec: {restartPolicy: OnFailure, nodeName: machine, containers: [{name: main, image: none}]}}
+      template:
+        spec:
+          restartPolicy: OnFailure
+          nodeName: machine
+          initContainers: [{name: sidecar, image: none, restartPolicy: Always}]
+          containers: [{name: main, image: none}]
 """
 # Runs a command as in a pod: the files of the service account are in the folder $1.
 IN_POD = """
@@ -106,9 +112,10 @@ def start_worker(port):
     return env
 
 
-def trigger(name, namespace="shop"):
+def trigger(name, namespace="shop", policy="Allow"):
     """Creates a CronJob, imports it from the API server and starts it. Returns the id of the firing."""
-    kubectl("apply", "--filename=-", input=CRONJOB.replace("NAME", name).replace("SPACE", namespace))
+    cronjob = CRONJOB.replace("NAME", name).replace("SPACE", namespace).replace("POLICY", policy)
+    kubectl("apply", "--filename=-", input=cronjob)
     listed = kubectl("get", "cronjob", name, f"--namespace={namespace}", "--output=yaml")
     lab.campanile("import", "k8s", "-", "--apply", "--strict", "--queue", "kubernetes", input=listed)
     return lab.campanile("schedule", "trigger", f"{namespace}/{name}", "-o", "name").strip()
@@ -127,6 +134,8 @@ def end_pod(firing, code):
     container = {"name": "main", "image": "none", "imageID": "", "ready": False, "restartCount": 0}
     status = {"phase": "Failed" if code else "Succeeded"}
     status["containerStatuses"] = [container | {"state": {"terminated": ended}}]
+    stopped = ended | {"exitCode": 143, "reason": "Error"}
+    status["initContainerStatuses"] = [container | {"name": "sidecar", "state": {"terminated": stopped}}]
     kubectl("patch", pod, "-n", "shop", "--subresource=status", "--type=merge", "-p", json.dumps({"status": status}))
 
 
@@ -150,20 +159,32 @@ def test_cancellation():
     wait_for("the deletion of the Job", lambda: not of_firing("jobs", firing))
 
 
+def start_attempt(env, name, firing, number):
+    variables = env | {"CAMPANILE_FIRING": firing, "CAMPANILE_ATTEMPT": str(number)}
+    return lab.start(f"{name}-{number}", *in_pod("campanile-run-cronjob", "shop", name), env=variables)
+
+
 def test_second_attempt(env):
     """An attempt finds the Job of an earlier one, whose worker has died."""
-
-    def attempt(number):
-        variables = env | {"CAMPANILE_FIRING": "frg_1", "CAMPANILE_ATTEMPT": str(number)}
-        return lab.start(f"attempt-{number}", *in_pod("campanile-run-cronjob", "shop", "works"), env=variables)
-
-    first = attempt(1)
+    first = start_attempt(env, "works", "frg_1", 1)
     jobs = wait_for("the Job", lambda: of_firing("jobs", "frg_1"))
-    second = attempt(2)
-    wait_for("the second attempt", lambda: "labeled" in (lab.folder / "attempt-2.log").read_text())
+    second = start_attempt(env, "works", "frg_1", 2)
+    wait_for("the second attempt", lambda: "labeled" in (lab.folder / "works-2.log").read_text())
     first.terminate()
     assert (first.wait(60), of_firing("jobs", "frg_1")) == (143, jobs), "the old attempt deletes nothing"
     end_pod("frg_1", 0)
+    assert second.wait(60) == 0
+
+
+def test_forbid(env):
+    """A run waits for the Job of another firing, which Campanile has given up if its worker has died."""
+    firing = trigger("alone", policy="Forbid")
+    wait_for("the pod", lambda: of_firing("pods", firing))
+    second = start_attempt(env, "alone", "frg_2", 1)
+    wait_for("the second run", lambda: "forbids concurrent runs" in (lab.folder / "alone-1.log").read_text())
+    assert not of_firing("jobs", "frg_2")
+    end_pod(firing, 0)
+    end_pod("frg_2", 0)
     assert second.wait(60) == 0
 
 
@@ -204,6 +225,7 @@ with Lab() as lab:
     test_results()
     test_cancellation()
     test_second_attempt(env)
+    test_forbid(env)
     test_refused_pod()
     test_changed_configuration()
     print("imported CronJobs run with the shipped role, and a changed configuration restarts the pods")
