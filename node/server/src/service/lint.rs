@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use campanile_api::backup::Destination;
 use campanile_api::schedule::Warning;
 use campanile_core::cron::{Cron, CronWarning, timestamp_text};
-use campanile_core::definition::{
-    After, Definition, Delivery, Jitter, Policy, RetryOn, RetryPolicy, ScheduleName, Target,
-};
+use campanile_core::definition::{After, Definition, Jitter, ScheduleName, Target};
 use campanile_core::follow_up::MAX_FOLLOW_UP_DEPTH;
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
 use campanile_core::period::Period;
@@ -87,16 +85,6 @@ pub(super) fn check_ping_phase(definition: &Definition) -> Option<Warning> {
          expect_success_within"
     );
     Some(warning("ping_phase", &format!("/specs/{index}/every"), message))
-}
-
-/// Warns about retries that `at_most_once` rules out. Imported crontab lines have it without their user choosing it.
-pub(super) fn check_retry(policy: &Policy) -> Option<Warning> {
-    let is_set = policy.retry != RetryPolicy::default() || policy.retry_on != RetryOn::default();
-    (policy.delivery == Delivery::AtMostOnce && is_set && policy.retry.max_attempts > 1).then(|| {
-        let message =
-            "with delivery at_most_once, a failed run is not retried; set delivery to at_least_once";
-        warning("no_effect", "/retry", message.into())
-    })
 }
 
 /// Warns if this node lacks the folder of a backup, which would otherwise show only at its first run. Only a new target

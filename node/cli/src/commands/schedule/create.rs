@@ -59,7 +59,9 @@ pub(super) async fn run(
     }
     let request = ApiRequest::put(draft.path(), draft.to_json()).precondition(Precondition::Absent);
     let response = client.send(&request).await.map_err(|error| explain_conflict(&args.name, error))?;
-    print_stored(io, format, &response.body, "created", &args.name)
+    print_stored(io, format, &response.body, "created", &args.name)?;
+    flags::warn_of_unused_retry(&args.flags, args.name.as_str(), &response.body, io);
+    Ok(())
 }
 
 /// Prints what was `done` to a schedule, when it runs, and its warnings.

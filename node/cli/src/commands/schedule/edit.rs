@@ -24,7 +24,7 @@ use tokio::process::Command;
 
 use super::apply;
 use super::create::print_stored;
-use super::flags::{DefinitionFlags, change};
+use super::flags::{DefinitionFlags, change, warn_of_unused_retry};
 use crate::connection::response::{Summary, read_as};
 use crate::connection::{path_of, without_nulls};
 use crate::input::args;
@@ -122,7 +122,9 @@ async fn edit_with_flags(
     let request = ApiRequest::put_text(path, body, "application/json").precondition(condition);
     let stored = client.send(&request).await?.body;
     let is_same = ["revision", "paused"].iter().all(|field| stored[field] == schedule[field]);
-    print_stored(io, format, &stored, if is_same { "unchanged" } else { "updated" }, &args.name)
+    print_stored(io, format, &stored, if is_same { "unchanged" } else { "updated" }, &args.name)?;
+    warn_of_unused_retry(&args.flags, args.name.as_str(), &stored, io);
+    Ok(())
 }
 
 /// Reads the payload of a schedule as text, because a parsed response has lost the digits of long numbers.

@@ -7,19 +7,21 @@ use campanile_api::definition::ScheduleDefinition;
 use campanile_api::exclusion::Exclusion;
 use campanile_api::payload::Payload;
 use campanile_api::policy::{AnyCode, RetryOnCodes};
+use campanile_api::schedule::Warning;
 use campanile_api::size::ByteSize;
 use campanile_api::spec::Spec;
 use campanile_api::webhook::Webhook;
 use campanile_core::definition::Overlap;
 use campanile_core::time::{Span, Timestamp};
 use clap::{ArgGroup, Args};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::input::args::{Connect, pair, segment, span};
 use crate::input::files::payload;
 use crate::input::time_args::timestamp;
 use crate::terminal::error::CliError;
 use crate::terminal::io::Io;
+use crate::terminal::print::print_warnings;
 use crate::terminal::shell::quote;
 
 /// Flags that set the fields of a schedule. The default value means that no flag was given.
@@ -296,6 +298,14 @@ pub(super) fn check_timeout(args: &DefinitionFlags, connect: &Connect) -> Result
         return Err(CliError::usage("--timeout does not limit the job", hint));
     }
     Ok(())
+}
+
+/// Warns if the stored schedule rules out `--retry`, as an imported crontab line does without its user choosing so.
+pub(super) fn warn_of_unused_retry(args: &DefinitionFlags, name: &str, stored: &Value, io: &mut Io<'_>) {
+    if args.policy.retry.is_some_and(|attempts| attempts > 1) && stored["delivery"] == "at_most_once" {
+        let message = "with at_most_once, a failed run is not retried; set --delivery at_least_once".into();
+        print_warnings(io, name, [&Warning { code: "no_effect".into(), pointer: "/retry".into(), message }]);
+    }
 }
 
 fn exclusions(args: &DefinitionFlags, zone: &str) -> Vec<Exclusion> {
