@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::command::{Operation, UpdateWorkers};
-use campanile_core::definition::{DeliverTo, WorkerSelection};
+use campanile_core::definition::{DeliverTo, WorkerLabels, WorkerSelection};
 use campanile_core::reply::Reply;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
@@ -67,9 +67,13 @@ async fn the_workers_of_all_nodes_are_listed_in_pages() {
 
 /// Changes the list of live workers, as the leader does.
 fn update(api: &Api, added: &[&str], removed: &[&str]) {
+    update_with_labels(api, WorkerLabels::new(), added, removed);
+}
+
+fn update_with_labels(api: &Api, labels: WorkerLabels, added: &[&str], removed: &[&str]) {
     let names = |names: &[&str]| names.iter().map(|name| Arc::from(*name)).collect();
     let selection =
-        Arc::new(WorkerSelection { deliver: DeliverTo::EveryWorker, ..WorkerSelection::default() });
+        Arc::new(WorkerSelection { labels, deliver: DeliverTo::EveryWorker, ..WorkerSelection::default() });
     let body = UpdateWorkers {
         queue: "hosts".into(),
         selection,
@@ -123,6 +127,57 @@ async fn every_worker_gets_a_firing_of_its_own_and_a_rerun_is_for_the_same_worke
     api.next_minute();
     let skipped = api.get("/v1/firings?state=skipped").await.body;
     assert_eq!(skipped["items"][0]["reason"], "no_worker");
+}
+
+/// Fails the next firing of a worker, and returns the path that runs it again.
+async fn fail_on(api: &Api, worker: &str) -> String {
+    let leased = lease(api, worker, json!({})).await;
+    let settle = format!("/v1/leases/{}/settle", leased[0]["lease"].as_str().unwrap());
+    assert_eq!(api.post(&settle, &json!({"outcome": "failed"})).await.status, 200);
+    format!("/v1/firings/{}/rerun", leased[0]["firing"].as_str().unwrap())
+}
+
+/// Replaces the payload and the queue target of the schedule.
+async fn edit(api: &Api, queue: Value) {
+    let mut body = minutely();
+    (body["target"], body["payload"]) = (json!({"queue": queue}), json!("edited"));
+    let put = api.put("/v1/schedules/a/b", &body).await;
+    assert_eq!(put.status, 200, "{}", put.text);
+}
+
+#[tokio::test]
+async fn a_rerun_is_refused_on_a_worker_that_an_edit_has_excluded() {
+    let api = Api::leader();
+    put(&api, &json!({"deliver": "every_worker"})).await;
+    update(&api, &["db", "web"], &[]);
+    api.next_minute();
+    let (on_db, on_web) = (fail_on(&api, "db").await, fail_on(&api, "web").await);
+    edit(&api, json!({"name": "hosts", "deliver": "every_worker", "worker_labels": {"role": "web"}})).await;
+    update_with_labels(&api, WorkerLabels::from([("role".into(), "web".into())]), &["web"], &[]);
+
+    let refused = api.post(&on_db, &json!({})).await;
+    assert_eq!(refused.problem(), (409, "conflict"), "{}", refused.text);
+    assert!(refused.text.contains("its worker db is not among those"), "{}", refused.text);
+    assert_eq!(lease(&api, "db", json!({"role": "db"})).await.len(), 0);
+    assert_eq!(api.post(&on_web, &json!({})).await.body["worker"], "web");
+
+    edit(&api, json!({"name": "other", "deliver": "every_worker"})).await;
+    assert_eq!(api.post(&on_db, &json!({})).await.problem(), (409, "conflict"));
+}
+
+#[tokio::test]
+async fn a_rerun_waits_for_an_absent_worker_if_an_edit_has_kept_the_selection() {
+    let api = Api::leader();
+    put(&api, &json!({"deliver": "every_worker"})).await;
+    update(&api, &["w1"], &[]);
+    api.next_minute();
+    let path = fail_on(&api, "w1").await;
+    update(&api, &[], &["w1"]);
+    edit(&api, json!({"name": "hosts", "deliver": "every_worker"})).await;
+
+    let rerun = api.post(&path, &json!({})).await;
+    assert_eq!(rerun.status, 202, "{}", rerun.text);
+    assert_eq!(lease(&api, "w1", json!({})).await[0]["firing"], rerun.body["id"]);
 }
 
 #[tokio::test]

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use campanile_api::firing::{Firing, RerunPlan, RerunTarget};
 use campanile_api::problem::{Code, Problem};
-use campanile_core::command::{CancelFiring, Operation, Precondition};
-use campanile_core::definition::ScheduleName;
+use campanile_core::command::{CancelFiring, Operation, Precondition, Rerun};
+use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::firing::FiringId;
 use campanile_core::machine::Machine;
 use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError, WriteTarget};
@@ -18,7 +18,7 @@ use super::schedules::{expect_fired, unexpected};
 use super::write::guard::check_payload;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError};
 use super::write_with_history::{FieldPointers, PlanWithHistory, plan_problem};
-use crate::history::{self, NamespaceFilter};
+use crate::history::{self, HistoryStore, NamespaceFilter};
 
 /// Both pointers name `/scheduled_at`, the only time in the body.
 const FIELD_POINTERS: FieldPointers = FieldPointers { from: "/scheduled_at", to: "/scheduled_at" };
@@ -110,14 +110,18 @@ impl Service {
             {
                 return PlanOutcome::Refuse(problem);
             }
-            let kept = match history.firing(machine, id) {
-                Ok(firing) => firing.and_then(|firing| firing.payload).map(|payload| payload.0),
+            let (kept, decided_index) = match history.firing(machine, id) {
+                Ok(Some(firing)) => (firing.payload.map(|payload| payload.0), firing.decided.index),
+                Ok(None) => (None, 0),
                 Err(problem) => return PlanOutcome::Refuse(problem),
             };
             let overrides =
                 FiringOverrides { payload: options.overrides.payload.clone().or(kept), ..options.overrides };
             match planner.rerun(machine, id, overrides, request.clone(), past) {
-                Ok(body) => PlanOutcome::Propose(Box::new(body)),
+                Ok(body) => match check_worker(&history, machine, &body, id, decided_index) {
+                    Ok(()) => PlanOutcome::Propose(Box::new(body)),
+                    Err(problem) => PlanOutcome::Refuse(problem),
+                },
                 Err(PlanError::NotFired) => PlanOutcome::Refuse(no_such_firing(id)),
                 Err(refusal) => PlanOutcome::Refuse(cannot_rerun(&refusal, id)),
             }
@@ -254,6 +258,37 @@ fn first_to_run(
     };
     let force = "to run it anyway, use ignore_upstream (--ignore-upstream)";
     Err(Problem::new(code, format!("{missing} has not succeeded for the period of {id}: {remedy}; {force}")))
+}
+
+/// Refuses a re-run on a worker that an edit may have excluded since the firing `id` was decided. A lease checks only
+/// the name of such a worker, so it would run the new definition without the required labels.
+///
+/// Without such an edit, a worker that is not live is only absent, and the re-run waits for it.
+fn check_worker(
+    history: &HistoryStore,
+    machine: &Machine,
+    planned: &Operation,
+    id: FiringId,
+    decided_index: u64,
+) -> Result<(), Problem> {
+    let Operation::Rerun(Rerun { worker: Some(worker), .. }) = planned else { return Ok(()) };
+    let worker_group = |definition: &Definition| {
+        let target = definition.target.queue_target()?;
+        Some((target.queue.clone(), target.workers.clone()?))
+    };
+    let Some(group) = machine.schedule(id.uid).and_then(|schedule| worker_group(&schedule.definition)) else {
+        return Ok(());
+    };
+    if machine.live_workers(&group).is_some_and(|live| live.contains(worker)) {
+        return Ok(());
+    }
+    let earlier = history.schedule_at(id.uid, decided_index)?.defined;
+    if earlier.and_then(|defined| worker_group(&defined.definition)) == Some(group) {
+        return Ok(());
+    }
+    let why = format!("its worker {worker} is not among those that the schedule selects now");
+    let hint = "trigger the schedule to run it on those, or discard the dead letter";
+    Err(Problem::new(Code::Conflict, format!("firing {id} cannot be repeated: {why}; {hint}")))
 }
 
 fn cannot_rerun(refusal: &PlanError, id: FiringId) -> Problem {
