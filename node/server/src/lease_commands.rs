@@ -8,6 +8,9 @@
 //! A batch is retried until the deadline of each command, unless it was certainly committed. That is safe, because the
 //! commands are idempotent: `apply` accepts one report per attempt, stores the reply to a take or a change of timers,
 //! applies a repeated extension once, and recognizes an attempt that has already begun.
+//!
+//! A node that loses the leadership does not pass on what it has accepted as the leader. If it was paused, the sender
+//! has long since repeated the command elsewhere, and may have told its client that it was refused.
 
 mod submitter;
 
@@ -54,7 +57,17 @@ pub struct LeaseCommands {
 struct PendingCommand {
     work: LeaseOps,
     deadline: Instant,
+    route: Route,
     reply: oneshot::Sender<Result<LeaseOpsResult, NotCommitted>>,
+}
+
+/// Which node may propose a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Route {
+    /// Whichever node leads.
+    AnyLeader,
+    /// Only this node. The command fails if it does not lead.
+    ThisNode,
 }
 
 impl LeaseCommands {
@@ -73,9 +86,18 @@ impl LeaseCommands {
     /// Returns [`NotCommitted::Unknown`] if `deadline` has passed and the commands may have been committed. After any
     /// other error, they were not.
     pub async fn submit(&self, work: LeaseOps, deadline: Instant) -> Result<LeaseOpsResult, NotCommitted> {
+        self.submit_via(Route::AnyLeader, work, deadline).await
+    }
+
+    async fn submit_via(
+        &self,
+        route: Route,
+        work: LeaseOps,
+        deadline: Instant,
+    ) -> Result<LeaseOpsResult, NotCommitted> {
         let (reply, received) = oneshot::channel();
         let stopped = || NotCommitted::Stopped("this node is stopping".into());
-        let send = self.commands.send(PendingCommand { work, deadline, reply });
+        let send = self.commands.send(PendingCommand { work, deadline, route, reply });
         match tokio::time::timeout_at(deadline, send).await {
             Err(_) => return Err(NotCommitted::Busy),
             Ok(sent) => sent.map_err(|_| stopped())?,
@@ -116,15 +138,14 @@ impl LeaseCommands {
         single(result.taken)
     }
 
-    /// Sets and cancels timers.
+    /// Sets and cancels timers, as the leader. The request for that has been forwarded to it, like any other write.
     pub async fn change_timers(
         &self,
         change: ChangeTimers,
         deadline: Instant,
     ) -> Result<Result<TimersChanged, Rejection>, NotCommitted> {
-        let result =
-            self.submit(LeaseOps { timers: Since(vec![change]), ..LeaseOps::default() }, deadline).await?;
-        single(result.timers.0)
+        let work = LeaseOps { timers: Since(vec![change]), ..LeaseOps::default() };
+        single(self.submit_via(Route::ThisNode, work, deadline).await?.timers.0)
     }
 
     /// Begins attempts of this node.
@@ -206,9 +227,19 @@ impl Batch {
 
     /// Removes commands whose deadline has passed, and sends them `error`. Returns `false` if none is left.
     fn expire(&mut self, now: Instant, error: &NotCommitted) -> bool {
-        let (late, left) = self.commands.drain(..).partition(|command| command.deadline <= now);
-        self.commands = left;
-        for command in Vec::from_iter::<Vec<PendingCommand>>(late) {
+        self.fail(error, |command| command.deadline <= now)
+    }
+
+    /// Removes the commands that only this node may propose. `error` is that of the earlier tries. Returns `false` if
+    /// no command is left.
+    fn step_down(&mut self, error: &NotCommitted) -> bool {
+        let not_leader = NotCommitted::NotSent("this node does not lead".into());
+        let error = if matches!(error, NotCommitted::Unknown(_)) { error } else { &not_leader };
+        self.fail(error, |command| command.route == Route::ThisNode)
+    }
+
+    fn fail(&mut self, error: &NotCommitted, is_selected: impl Fn(&PendingCommand) -> bool) -> bool {
+        for command in self.commands.extract_if(.., |command| is_selected(command)) {
             // An error means that the caller no longer waits.
             let _ = command.reply.send(Err(error.clone()));
         }
@@ -295,7 +326,8 @@ mod tests {
         within: u64,
     ) -> (PendingCommand, oneshot::Receiver<Result<LeaseOpsResult, NotCommitted>>) {
         let (reply, receiver) = oneshot::channel();
-        (PendingCommand { work, deadline: Instant::now() + Duration::from_secs(within), reply }, receiver)
+        let deadline = Instant::now() + Duration::from_secs(within);
+        (PendingCommand { work, deadline, route: Route::AnyLeader, reply }, receiver)
     }
 
     fn extends(count: usize) -> LeaseOps {
@@ -353,5 +385,19 @@ mod tests {
         assert!(batch.expire(Instant::now(), &NotCommitted::Busy));
         assert_eq!(first.try_recv().unwrap(), Err(NotCommitted::Busy));
         assert!(second.try_recv().is_err());
+    }
+
+    #[tokio::test]
+    async fn a_former_leader_passes_on_only_its_own_commands() {
+        let unknown = NotCommitted::Unknown("no answer in time".into());
+        let not_sent = NotCommitted::NotSent("this node does not lead".into());
+        for (earlier, expected) in [(unknown.clone(), unknown), (NotCommitted::Busy, not_sent)] {
+            let ((remote, mut reply), (own, _)) = (command(extends(1), 9), command(extends(2), 9));
+            let mut batch = Batch::new(PendingCommand { route: Route::ThisNode, ..remote });
+            batch.add(own).unwrap();
+            assert!(batch.step_down(&earlier));
+            assert_eq!(reply.try_recv().unwrap(), Err(expected));
+            assert_eq!(batch.work().extends.len(), 2);
+        }
     }
 }

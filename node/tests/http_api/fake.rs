@@ -197,6 +197,19 @@ impl Api {
         self.log.set_leader(leads.then(|| self.node.node()));
     }
 
+    /// Lets `successor` lead, as soon as this leader has tried to propose something.
+    pub(crate) async fn depose_during_write(&self, successor: &Self) {
+        const FAULTS: usize = 1_000;
+        self.node.members.connect(successor.node.node(), forwarded_request_handler(&successor.app));
+        loop {
+            self.log.faults.inject(Fault::NotSent, FAULTS);
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            if self.log.faults.clear() < FAULTS {
+                return self.log.elect(successor.node.node().0);
+            }
+        }
+    }
+
     /// Makes the leader accept requests without a response.
     pub(crate) fn silence_leader(&self) {
         self.node.members.connect(NodeId(1), Arc::new(|_| std::future::pending().boxed()));

@@ -325,3 +325,16 @@ async fn format_version_4_refuses_timers_and_handlers() {
     }
     assert_eq!(leader.log.committed(), committed);
 }
+
+#[tokio::test]
+async fn a_former_leader_leaves_the_retry_of_a_timer_to_the_node_that_received_it() {
+    for (query, set, read) in [("", 201, 200), ("?forward=false", 421, 404)] {
+        let leader = cluster().await;
+        let successor = Api::follower_of(&leader);
+        let (path, body) = (format!("{TIMERS}/k{query}"), json!({"delay": "1m"}));
+        let ((), response) =
+            tokio::join!(biased; leader.depose_during_write(&successor), leader.put(&path, &body));
+        assert_eq!(response.status, set, "{}", response.text);
+        assert_eq!(successor.get(&format!("{TIMERS}/k")).await.status, read);
+    }
+}

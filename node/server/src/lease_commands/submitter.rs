@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
-use super::{Batch, PendingCommand};
+use super::{Batch, PendingCommand, Route};
 use crate::clock::Now;
 use crate::cluster_handle::{ClusterHandle, NotCommitted};
 use crate::peer::lease_frame;
@@ -88,7 +88,11 @@ fn refuse_if_too_new(command: PendingCommand, cluster: &dyn ClusterHandle) -> Op
 async fn submit_batch(cluster: &dyn ClusterHandle, clock: &Now, mut batch: Batch) {
     let mut error = NotCommitted::Busy;
     while batch.expire(Instant::now(), &error) {
-        match try_once(cluster, clock, &batch).await {
+        let is_leader = cluster.is_leader();
+        if !is_leader && !batch.step_down(&error) {
+            return;
+        }
+        match try_once(cluster, clock, &batch, is_leader).await {
             Ok(result) => return batch.send_replies(result),
             // If one try may have been committed, the outcome stays unknown, whatever the next error is.
             Err(why) if !matches!(error, NotCommitted::Unknown(_)) => error = why,
@@ -103,10 +107,11 @@ async fn try_once(
     cluster: &dyn ClusterHandle,
     clock: &Now,
     batch: &Batch,
+    is_leader: bool,
 ) -> Result<LeaseOpsResult, NotCommitted> {
     let until = batch.deadline().unwrap_or_else(Instant::now).min(Instant::now() + TRY_TIMEOUT);
     let unknown = || NotCommitted::Unknown("no answer in time".into());
-    if cluster.is_leader() {
+    if is_leader {
         let work = batch.work();
         let proposed = cluster.propose(clock(), Box::new(move |_, _| Some(Operation::LeaseOps(work))));
         let reply = tokio::time::timeout_at(until, proposed).await.map_err(|_| unknown())??;
@@ -157,5 +162,5 @@ async fn submit_remote(
     work: LeaseOps,
     within: Duration,
 ) -> Result<LeaseOpsResult, NotCommitted> {
-    lease_commands.submit(work, Instant::now() + within.min(TRY_TIMEOUT)).await
+    lease_commands.submit_via(Route::ThisNode, work, Instant::now() + within.min(TRY_TIMEOUT)).await
 }

@@ -87,6 +87,10 @@ impl Service {
         let command = ChangeTimers { name: name.clone(), staged, changes, limits, request: caller.request() };
         match self.timer_commands.change_timers(command, caller.deadline).await {
             Ok(changed) => changed.map_err(|rejection| refusal(&name, rejection)),
+            // The node that has received the request repeats it with the next leader.
+            Err(error @ (NotCommitted::NotSent(_) | NotCommitted::Unknown(_))) => {
+                Err(WriteError::NotCommitted(error))
+            }
             Err(error) => Err(self.replica.submit_error(error).await.into()),
         }
     }
