@@ -287,7 +287,7 @@ fn check_worker(
         return Ok(());
     }
     let why = format!("its worker {worker} is not among those that the schedule selects now");
-    let hint = "trigger the schedule to run it on those, or discard the dead letter";
+    let hint = "trigger the schedule to run it on the selected workers, and discard this dead letter";
     Err(Problem::new(Code::Conflict, format!("firing {id} cannot be repeated: {why}; {hint}")))
 }
 
