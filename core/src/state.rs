@@ -313,8 +313,17 @@ impl MachineState {
 
     /// Returns the unfinished firings of one schedule, by scheduled time.
     pub fn live_firings_of(&self, uid: ScheduleUid) -> impl DoubleEndedIterator<Item = &Arc<Firing>> {
+        self.live_firings_until(uid, Timestamp::NEVER)
+    }
+
+    /// Like [`Self::live_firings_of`], for the scheduled times up to and including `until`.
+    pub(crate) fn live_firings_until(
+        &self,
+        uid: ScheduleUid,
+        until: Timestamp,
+    ) -> impl DoubleEndedIterator<Item = &Arc<Firing>> {
         let first = FiringId { uid, scheduled_at: Timestamp::from_millis(i64::MIN), run: RerunNumber(0) };
-        let last = FiringId { uid, scheduled_at: Timestamp::NEVER, run: RerunNumber(u32::MAX) };
+        let last = FiringId { uid, scheduled_at: until, run: RerunNumber(u32::MAX) };
         self.firings.range(first..=last).map(|(_, firing)| firing)
     }
 

@@ -2,6 +2,7 @@
 
 #![allow(clippy::disallowed_methods, unreachable_pub)]
 
+mod backlog_health;
 mod bug_reports;
 mod hold_pairs;
 mod overlap_rules;

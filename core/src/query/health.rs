@@ -43,7 +43,7 @@ pub const LONG_GRACE_PERIOD: Span = Span::from_secs(2 * 3_600);
 /// From this many misses on, the cause is assumed to be persistent, and the short grace period applies. A miss is a
 /// skipped run, a failed attempt, or a run that waits behind another.
 const REPEATED_MISSES: u64 = 3;
-/// The maximum number of firings of a schedule that are read, the oldest first.
+/// The maximum number of firings of a schedule that are read at each end of its backlog.
 const MAX_FIRINGS_READ: usize = 100;
 
 /// The maximum number of schedules that the search for the first cause visits.
@@ -265,11 +265,9 @@ impl HealthContext<'_> {
         if schedule.unfinished == 0 && arrears.is_none() {
             return None;
         }
+        let mut firings = self.sample_firings(schedule);
         // Firings that wait for a ping are left out, because they fail by themselves if it does not come.
-        let firings = self.state.live_firings_of(schedule.uid).take(MAX_FIRINGS_READ).map(|firing| &**firing);
-        let firings: Vec<&Firing> = firings
-            .filter(|firing| !firing.is_notification() && firing.definition.target.ping().is_none())
-            .collect();
+        firings.retain(|firing| !firing.is_notification() && firing.definition.target.ping().is_none());
         let is_idle = firings.is_empty();
         let is_new =
             |trouble: &Trouble| failed_at.is_none_or(|at| is_lost_after(at, schedule, trouble, is_idle));
@@ -278,6 +276,20 @@ impl HealthContext<'_> {
             .or_else(|| self.not_started(schedule, &firings))
             .or_else(|| self.lost(schedule, arrears?.loss?, is_idle).filter(is_new))
             .or_else(|| self.delayed(schedule, &firings, arrears).filter(|it| is_new(it) || has_old_firing()))
+    }
+
+    /// Returns the oldest unfinished firings, and the newest whose grace period can have passed, by scheduled time. The
+    /// oldest alone could all be running or held, and would then hide every later firing that no worker takes.
+    fn sample_firings(&self, schedule: &Schedule) -> Vec<&Firing> {
+        let oldest = self.state.live_firings_of(schedule.uid).take(MAX_FIRINGS_READ);
+        let mut firings: Vec<&Firing> = oldest.map(|firing| &**firing).collect();
+        if let Some(&last) = firings.get(MAX_FIRINGS_READ - 1) {
+            let overdue = self.state.live_firings_until(schedule.uid, self.now - self.grace_period);
+            let newest = overdue.rev().take_while(|firing| firing.id > last.id).take(MAX_FIRINGS_READ);
+            firings.extend(newest.map(|firing| &**firing));
+            firings[MAX_FIRINGS_READ..].reverse();
+        }
+        firings
     }
 
     /// A firing could start, and no worker or node takes it. Waiting for a limit of its queue counts as a miss instead.

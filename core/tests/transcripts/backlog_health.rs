@@ -1,0 +1,39 @@
+//! The health of a schedule that has more unfinished firings than one evaluation reads.
+
+use crate::transcripts::transcript::Runner;
+
+const BACKLOG: usize = 120;
+
+/// Repeats a script within one second. Each trigger needs a millisecond of its own.
+fn burst(second: &str, script: &str) -> String {
+    (0..BACKLOG).map(|millis| format!("clock {second}.{millis:03}\n{script}\n")).collect()
+}
+
+/// Creates a backlog by repeating `older`, and runs `then`. A firing that no worker takes must still be reported after
+/// a minute, even with as many newer firings behind it.
+fn assert_waiting_is_reported(older: &str, then: &str) {
+    let mut runner = Runner::default();
+    let mut run = |script: &str| script.lines().flat_map(|line| runner.execute(line)).collect::<Vec<_>>();
+    run("clock 12:00:00\nleader\nput job queue=q overlap=allow");
+    run(&burst("12:00:01", older));
+    run(then);
+    run("clock 12:01:00\ntrigger job");
+    run(&burst("12:01:30", "trigger job"));
+
+    assert_eq!(run("clock 12:01:59\nhealth"), ["default/job healthy"]);
+    assert_eq!(
+        run("clock 12:02:00\nhealth"),
+        ["default/job unhealthy waiting since 12:01:00 firing=2@12:01:00"]
+    );
+    assert_eq!(runner.machine.live_count(), 2 * BACKLOG + 1);
+}
+
+#[test]
+fn a_backlog_in_a_paused_queue_does_not_hide_a_firing_that_waits_in_another() {
+    assert_waiting_is_reported("trigger job", "pause-queue q\nput job queue=other overlap=allow");
+}
+
+#[test]
+fn running_firings_do_not_hide_one_that_waits() {
+    assert_waiting_is_reported("trigger job\ntake q ttl=5m", "");
+}
