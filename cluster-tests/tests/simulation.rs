@@ -71,6 +71,31 @@ fn random_faults_violate_no_invariant() {
     assert_no_violation(SHORT);
 }
 
+/// A sweep runs all its seeds in one process, which can have only so many open files.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_run_closes_the_files_of_its_killed_nodes() {
+    let deleted_files = || -> Vec<String> {
+        let descriptors = std::fs::read_dir("/proc/self/fd").unwrap();
+        let paths = descriptors.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
+        let paths = paths.map(|path| path.display().to_string());
+        paths.filter(|path| path.contains("campanile-sim") && path.ends_with("(deleted)")).collect()
+    };
+    let plan = Some("10, disk of another cluster, 1, 15; 30, kill, leader, 1".parse().unwrap());
+    let kinds = FaultKind::ALL.to_vec();
+    let report = run(&RunConfig { seed: 1, minutes: 1, verbose: false, kinds, plan, mutant: None });
+    assert!(report.reached.contains_key("foreign disk rejected"), "{:?}", report.reached);
+
+    // Under `cargo test`, other runs share this process, and close their files a little after deleting them.
+    let (mut open, started) = (deleted_files(), std::time::Instant::now());
+    while !open.is_empty() {
+        assert!(started.elapsed().as_secs() < 120, "still open: {open:?}");
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        let still_open = deleted_files();
+        open.retain(|path| still_open.contains(path));
+    }
+}
+
 #[test]
 fn long_random_faults_violate_no_invariant() {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();

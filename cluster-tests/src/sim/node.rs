@@ -121,6 +121,16 @@ struct DiskContents {
     voters: Vec<Vec<NodeId>>,
 }
 
+/// Breaks the reference cycle of a node's forward handler when its process is killed. Otherwise its files would stay
+/// open, and a long sweep would run out of file descriptors.
+struct ForwardHandlerGuard(Consensus);
+
+impl Drop for ForwardHandlerGuard {
+    fn drop(&mut self) {
+        self.0.clear_forward_handler();
+    }
+}
+
 impl SimNode {
     /// Creates a node without a process.
     pub fn new(
@@ -291,15 +301,14 @@ impl SimNode {
         drop(state);
         self.0.environment.net.close_port(&self.0.address);
         self.0.environment.trace.note(how, &[self.0.number as u64], || format!("machine {}", self.0.number));
-        if let Some(running) = running {
-            running.consensus.clear_forward_handler();
-        }
         Some(process)
     }
 
     /// Starts the node, serves, and exits if it must.
     async fn run(self, process: SimProcess) {
-        let end = match self.begin(&process).await {
+        let started = self.begin(&process).await;
+        let _guard = started.as_ref().ok().map(|life| ForwardHandlerGuard(life.consensus().clone()));
+        let end = match started {
             Ok(life) if self.is_foreign() => return self.assert_never_joins(life.consensus()).await,
             Ok(life) => {
                 let mut fatal = life.consensus().fatal();
