@@ -53,7 +53,9 @@ fn watch(running: &Weak<Running>, timeout: Duration) {
         let found = running.lock().unwrap_or_else(PoisonError::into_inner).iter().find_map(late);
         drop(running);
         if let Some(seed) = found {
-            eprintln!("seed {seed}: the world does not end within {timeout:?} of real time: a task spins");
+            eprintln!(
+                "seed {seed}: no result after {timeout:?}: a task spins, or this machine needs a higher SEED_TIMEOUT"
+            );
             std::process::abort();
         }
         std::thread::sleep(Duration::from_millis(500));

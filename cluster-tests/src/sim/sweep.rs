@@ -152,7 +152,7 @@ impl Summary {
         let virtually = (self.runs * self.minutes * 60) as f64;
         let (wall, took) = (self.wall.as_secs_f64(), self.took.as_secs_f64());
         text += &format!(
-            "{} worlds of {} min in {wall:.1} s: {:.0} times real time, {:.0} times on each thread\n",
+            "{} runs of {} min in {wall:.1} s: {:.0} times real time, {:.0} times on each thread\n",
             self.runs,
             self.minutes,
             virtually / wall,
