@@ -10,7 +10,8 @@
 //! applies a repeated extension once, and recognizes an attempt that has already begun.
 //!
 //! A node that loses the leadership does not pass on what it has accepted as the leader. If it was paused, the sender
-//! has long since repeated the command elsewhere, and may have told its client that it was refused.
+//! has long since repeated the command elsewhere, and may have told its client that it was refused. Nor does a leader
+//! retry such a command after an unknown outcome: the sender does, and so knows that there was an earlier try.
 
 mod submitter;
 
@@ -66,7 +67,7 @@ struct PendingCommand {
 enum Route {
     /// Whichever node leads.
     AnyLeader,
-    /// Only this node. The command fails if it does not lead.
+    /// Only this node. The command fails if it does not lead, or if the outcome of a try is unknown.
     ThisNode,
 }
 
@@ -232,7 +233,7 @@ impl Batch {
 
     /// Removes the commands that only this node may propose. `error` is that of the earlier tries. Returns `false` if
     /// no command is left.
-    fn step_down(&mut self, error: &NotCommitted) -> bool {
+    fn fail_forwarded(&mut self, error: &NotCommitted) -> bool {
         let not_leader = NotCommitted::NotSent("this node does not lead".into());
         let error = if matches!(error, NotCommitted::Unknown(_)) { error } else { &not_leader };
         self.fail(error, |command| command.route == Route::ThisNode)
@@ -395,7 +396,7 @@ mod tests {
             let ((remote, mut reply), (own, _)) = (command(extends(1), 9), command(extends(2), 9));
             let mut batch = Batch::new(PendingCommand { route: Route::ThisNode, ..remote });
             batch.add(own).unwrap();
-            assert!(batch.step_down(&earlier));
+            assert!(batch.fail_forwarded(&earlier));
             assert_eq!(reply.try_recv().unwrap(), Err(expected));
             assert_eq!(batch.work().extends.len(), 2);
         }

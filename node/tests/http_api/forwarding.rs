@@ -4,6 +4,7 @@ use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use crate::http_api::fake::{Api, Fault, minutely, schedule};
+use crate::http_api::timers::{SCHEDULE, TIMERS, task};
 
 #[tokio::test]
 async fn a_follower_returns_the_same_responses_to_writes_as_the_leader() {
@@ -92,6 +93,38 @@ async fn a_create_whose_reply_was_lost_does_not_conflict_with_itself() {
     let response =
         api.send("PUT", "/v1/schedules/a/b", &[("if-none-match", "*")], &minutely().to_string()).await;
     assert_eq!(response.status, 201, "{}", response.text);
+}
+
+#[tokio::test]
+async fn a_create_whose_reply_and_key_were_lost_returns_unknown_outcome() {
+    let api = Api::leader();
+    let headers = [("if-none-match", "*"), ("idempotency-key", "once")];
+    for (path, body) in [(SCHEDULE.to_owned(), task()), (format!("{TIMERS}/k"), json!({"delay": "100h"}))] {
+        let (body, mut commits) = (body.to_string(), api.log.changes());
+        api.log.faults.inject(Fault::ReplyLost, 1);
+        // Expiry removes the key as an eviction would.
+        let remove_key = async {
+            commits.changed().await.unwrap();
+            api.log.pass(Span::from_secs(25 * 3_600));
+            api.log.elect(1);
+        };
+        let (response, ()) = tokio::join!(api.send("PUT", &path, &headers, &body), remove_key);
+        assert_eq!(response.problem(), (504, "unknown_outcome"), "{path}");
+        assert_eq!(api.get(&path).await.status, 200, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn a_rejected_retry_is_final_only_if_its_key_cannot_be_evicted() {
+    let (path, body) = (format!("{TIMERS}/k"), r#"{"delay": "1m"}"#);
+    let (key, no_key) = (&[("idempotency-key", "once")][..], &[][..]);
+    for (version, headers, status) in [(6, no_key, 404), (6, key, 504), (5, no_key, 504)] {
+        let api = Api::at_version(version);
+        api.log.faults.inject(Fault::ProposalLost, 1);
+        assert_eq!(api.send("PUT", &path, headers, body).await.status, status, "{version} {headers:?}");
+        assert!(api.log.faults.is_empty());
+        assert_eq!(api.send("PUT", &path, headers, body).await.status, 404, "the client repeats the request");
+    }
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
 
 use super::is_admitted;
-use crate::sim::history::{Call, CallResult, CommittedEntry, SimMillis};
+use crate::sim::history::CommittedEntry;
 
 /// How the keys of clients begin in the log, so that they never match keys that nodes generate.
 pub(super) const CLIENT_PREFIX: &str = "c:";
@@ -70,8 +70,7 @@ pub(super) struct DroppedKeys {
     /// The keys in the table, ordered by expiry.
     held: BTreeSet<(Timestamp, Box<str>)>,
     ends: BTreeMap<Box<str>, Timestamp>,
-    /// The keys that may have been dropped, and the earliest moment for each.
-    dropped: BTreeMap<Box<str>, SimMillis>,
+    dropped: BTreeSet<Box<str>>,
     /// When the cluster reached [`SEPARATE_TABLE_SINCE`].
     upgraded_at: Option<Timestamp>,
 }
@@ -79,14 +78,7 @@ pub(super) struct DroppedKeys {
 impl DroppedKeys {
     /// Returns whether the entries so far may have pushed a key out of the table.
     pub(super) fn may_have_dropped(&self, text: &str) -> bool {
-        self.dropped.contains_key(text)
-    }
-
-    /// Returns whether a call got a conflict after its key was dropped. A node repeats a write whose outcome is unknown.
-    /// Without the key, the second try is a new request, and finds the effect of the first.
-    pub(super) fn may_conflict_with_itself(&self, text: &str, call: &Call) -> bool {
-        let Some((ended, CallResult::Fail(409 | 412, _))) = &call.ended else { return false };
-        self.dropped.get(text).is_some_and(|since| since <= ended)
+        self.dropped.contains(text)
     }
 
     /// Adds the keys of an entry.
@@ -112,9 +104,7 @@ impl DroppedKeys {
             // Removing an expired key is not an eviction. Among keys that expire together, any may have been evicted.
             if end > now {
                 let equal = self.held.iter().take_while(|(other, _)| *other == end);
-                for text in equal.map(|(_, text)| text.clone()).chain([text]) {
-                    self.dropped.entry(text).or_insert(step.seen);
-                }
+                self.dropped.extend(equal.map(|(_, text)| text.clone()).chain([text]));
             }
         }
     }

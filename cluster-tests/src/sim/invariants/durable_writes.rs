@@ -50,9 +50,7 @@ impl Invariant for DurableWrites {
         for (key, calls) in
             of_key.into_iter().filter(|(_, calls)| calls.iter().all(|call| was_not_applied(call)))
         {
-            if let Some(logged) = self.replies.for_key(key).find(|logged| logged.has_rows)
-                && !calls.iter().any(|call| self.replies.may_conflict_with_itself(key, call))
-            {
+            if let Some(logged) = self.replies.for_key(key).find(|logged| logged.has_rows) {
                 found.add(self.name(), || {
                     describe(calls[0], &format!("entry {} did it: {:?}", logged.index, logged.reply))
                 });

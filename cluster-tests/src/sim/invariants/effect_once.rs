@@ -67,11 +67,6 @@ impl Invariant for EffectOnce {
                 None if !is_ping && results().any(|result| matches!(result, Some(CallResult::Ok(..)))) => {
                     "was accepted, and has no effect".to_owned()
                 }
-                Some(Effect { key: Some(key), .. })
-                    if calls.iter().any(|call| self.dropped.may_conflict_with_itself(key, call)) =>
-                {
-                    continue;
-                }
                 Some(Effect { index, .. })
                     if results().all(|result| matches!(result, Some(CallResult::Fail(..)))) =>
                 {

@@ -7,7 +7,7 @@ use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
 
 use super::dropped_keys::{CLIENT_PREFIX, DroppedKeys, KeyedReply, keyed_replies};
-use crate::sim::history::{Call, CommittedEntry, SimMillis};
+use crate::sim::history::{CommittedEntry, SimMillis};
 
 /// A reply in the log.
 #[derive(Debug, Clone)]
@@ -59,11 +59,6 @@ impl LoggedReplies {
     pub(super) fn for_key<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a LoggedReply> + use<'a> {
         let parts = self.by_key.get(format!("{CLIENT_PREFIX}{key}").as_str());
         parts.into_iter().flat_map(|parts| parts.values().flatten())
-    }
-
-    /// Like [`DroppedKeys::may_conflict_with_itself`], for the key of a client.
-    pub(super) fn may_conflict_with_itself(&self, key: &str, call: &Call) -> bool {
-        self.dropped.may_conflict_with_itself(&format!("{CLIENT_PREFIX}{key}"), call)
     }
 
     /// Returns each key of a client or a node, each part, and its replies, in the order of the log.

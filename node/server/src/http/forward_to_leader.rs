@@ -8,7 +8,8 @@
 //!              └───────────────────────────────────────┴──▶ unknown: retry with the same key
 //! ```
 //! Retries are safe because of the idempotency key: a write that was executed returns the same result again. If the
-//! outcome is still unknown at the deadline, the response is `unknown_outcome`.
+//! outcome is still unknown at the deadline, the response is `unknown_outcome`. So it is if a retry is rejected and its
+//! key may have been evicted, because such a retry can conflict with the effect of the first try.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -148,7 +149,8 @@ impl ForwardableWrite {
         service: &Arc<Service>,
         local: impl Fn(Request) -> F,
     ) -> Response {
-        let mut unknown = None;
+        let is_key_evictable = self.caller.key.is_evictable(service.cluster_handle().state().format_level());
+        let mut unknown: Option<String> = None;
         loop {
             let tried = if service.cluster_handle().is_leader() {
                 self.run_locally(service, &local).await
@@ -157,13 +159,16 @@ impl ForwardableWrite {
             } else {
                 Ok(problem_response(&not_leader(service).await))
             };
-            let failure = match tried {
+            let failure = match (tried, &unknown) {
                 // A retry that was rejected did nothing, but an earlier try with an unknown outcome may have succeeded.
-                Ok(response) if unknown.is_some() && is_retryable(&response) => {
+                (Ok(response), Some(_)) if is_retryable(&response) => {
                     ForwardFailure::not_sent("the retry was rejected")
                 }
-                Ok(response) => return response,
-                Err(failure) => failure,
+                (Ok(response), Some(why)) if is_key_evictable && response.status().is_client_error() => {
+                    return problem_response(&unknown_outcome(why));
+                }
+                (Ok(response), _) => return response,
+                (Err(failure), _) => failure,
             };
             let left = self.time_left();
             let last = failure.why.clone();
@@ -307,9 +312,15 @@ async fn not_leader(service: &Arc<Service>) -> Problem {
 /// Returns the error for a write that reached its deadline: `no_quorum` if it was not executed, `unknown_outcome` if it
 /// may have been.
 async fn timed_out(service: &Arc<Service>, unknown: Option<String>, why: &str) -> Problem {
-    let Some(unknown) = unknown else { return service.replica.no_quorum(why).await };
+    match unknown {
+        Some(unknown) => unknown_outcome(&unknown),
+        None => service.replica.no_quorum(why).await,
+    }
+}
+
+fn unknown_outcome(why: &str) -> Problem {
     Problem::new(
         Code::UnknownOutcome,
-        format!("{unknown}; the request may have succeeded: repeat it with the same Idempotency-Key"),
+        format!("{why}; the request may have succeeded: repeat it with the same Idempotency-Key"),
     )
 }

@@ -89,13 +89,14 @@ async fn submit_batch(cluster: &dyn ClusterHandle, clock: &Now, mut batch: Batch
     let mut error = NotCommitted::Busy;
     while batch.expire(Instant::now(), &error) {
         let is_leader = cluster.is_leader();
-        if !is_leader && !batch.step_down(&error) {
+        let is_unknown = matches!(error, NotCommitted::Unknown(_));
+        if (!is_leader || is_unknown) && !batch.fail_forwarded(&error) {
             return;
         }
         match try_once(cluster, clock, &batch, is_leader).await {
             Ok(result) => return batch.send_replies(result),
             // If one try may have been committed, the outcome stays unknown, whatever the next error is.
-            Err(why) if !matches!(error, NotCommitted::Unknown(_)) => error = why,
+            Err(why) if !is_unknown => error = why,
             Err(_) => {}
         }
         tracing::debug!(why = %error, "retrying lease commands");

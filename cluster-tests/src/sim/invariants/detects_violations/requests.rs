@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 use super::super::history_builder::{HistoryBuilder, every, request, wanted};
 use crate::sim::history::CallResult;
 
-const DURABLE: &str = "acknowledged writes are durable";
 const EFFECT_ONCE: &str = "an accepted request has its effect once";
 const KEY_ONCE: &str = "an idempotency key acts once";
 const PATH: &str = "/v1/schedules/n/a/trigger";
@@ -60,31 +59,6 @@ fn the_key_of_a_client_may_act_again_only_after_the_table_was_full() {
     too_early.assert_found(EFFECT_ONCE, "acted in entry 4 and again in 6");
     too_early.assert_found(KEY_ONCE, "the key go was answered");
     doubled(FormatVersion::NEWEST, &first, 2).assert_clean();
-}
-
-#[test]
-fn a_write_may_conflict_with_itself_only_if_its_key_was_dropped_before_the_response() {
-    let refused = |others_before: usize, status: u16| {
-        let mut builder = cluster(FormatVersion::NEWEST);
-        trigger(&mut builder, "mark-1", request(Some("go")));
-        for other in 0..3 {
-            if other == others_before {
-                builder.post(
-                    PATH,
-                    json!({ "payload": "mark-1" }),
-                    CallResult::Fail(status, "refused".into()),
-                );
-                builder.history.calls[0].key = Some("go".into());
-            }
-            trigger(&mut builder, "other", request(Some(&other.to_string())));
-        }
-        builder
-    };
-    refused(2, 409).assert_clean();
-    for wrong in [refused(1, 409), refused(2, 503)] {
-        wrong.assert_found(DURABLE, "entry 4 did it");
-        wrong.assert_found(EFFECT_ONCE, "mark-1 was refused, and acted in entry 4");
-    }
 }
 
 #[test]

@@ -70,6 +70,12 @@ impl RequestKey {
         }
     }
 
+    /// Returns true if a full table can evict this key before it expires. Since format version 6, generated keys have
+    /// a pool that evicts none.
+    pub const fn is_evictable(&self, version: FormatVersion) -> bool {
+        matches!(self, Self::Client(_)) || version.0 < 6
+    }
+
     /// Generates a key from the time and 80 random bits, so that two keys never collide. The time comes first: keys
     /// that are added and removed together are then neighbours in the replicated state, which makes both faster.
     fn generate(now: Timestamp) -> Self {
