@@ -3,7 +3,7 @@
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
-use crate::http_api::fake::{Api, Response};
+use crate::http_api::fake::{Api, Response, merged};
 use crate::http_api::timers::{column, items, settle};
 
 fn task(name: &str) -> Value {
@@ -181,6 +181,27 @@ async fn a_rename_that_cannot_keep_everything_is_refused_or_reported() {
     assert_eq!(try_apply(&old, "", &new).await.problem(), (409, "upgrade_required"));
     assert_eq!(claim(&old, "1").await["current"], true);
     stop(&old, "1").await;
+}
+
+#[tokio::test]
+async fn a_dry_run_has_a_diff_for_a_rename() {
+    let api = Api::leader();
+    apply(&api, "", &[task("remind")]).await;
+    let dry = json!({"schedules": [renamed("trial_end", "remind")], "dry_run": true});
+    let diffs = &api.post("/v1/apply", &dry).await.body["diffs"];
+    assert_eq!(diffs[0]["change"], "changed");
+    assert_eq!(diffs[0]["fields"], json!([{"pointer": "/name", "from": "remind", "to": "trial_end"}]));
+}
+
+#[tokio::test]
+async fn pruning_a_follow_up_that_is_no_task_warns() {
+    let api = Api::leader();
+    let hourly = |name| merged(task(name), &caller("other"));
+    let parent = merged(hourly("parent"), &json!({"on_success": [{"schedule": "a/child"}]}));
+    apply(&api, "", &[parent.clone(), hourly("child"), hourly("unused")]).await;
+    let applied = apply(&api, "", &[parent]).await;
+    assert_eq!(applied["pruned"], json!(["a/child", "a/unused"]));
+    assert_eq!(warnings(&applied), ["no_such_schedule"]);
 }
 
 #[tokio::test]

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use campanile_api::apply::{ApplyParams, ApplyResponse, ScheduleDiff};
+use campanile_api::diff::FieldChange;
 use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::machine::Machine;
 use campanile_core::occurrences::SearchBudget;
 use campanile_core::reply::Change;
 use campanile_core::schedule::Schedule;
+use serde_json::Value;
 
 use super::{ValidSet, change_by};
 use crate::history::NamespaceFilter;
@@ -23,6 +25,23 @@ const MAX_COMPARED: usize = 10_000;
 /// Number of next scheduled times per schedule in a dry run.
 const NEXT_SHOWN: usize = 3;
 
+impl ValidSet {
+    /// Returns what the set does to one of its schedules. A rename is a change.
+    fn change(&self, params: &ApplyParams, name: &ScheduleName, definition: &Definition) -> Change {
+        match self.name_change(name) {
+            Some(_) => Change::Changed,
+            None => change_by(&self.renamed, params, name, definition),
+        }
+    }
+
+    /// Returns the old and the new name of the task that the set renames to `name`.
+    fn name_change(&self, name: &ScheduleName) -> Option<FieldChange> {
+        let (from, to) = self.renames.iter().find(|(_, to)| to == name)?;
+        let [from, to] = [from, to].map(|name| Value::from(name.name()).into());
+        Some(FieldChange { pointer: "/name".into(), from, to })
+    }
+}
+
 impl Service {
     /// Returns what [`Service::apply`] would do.
     ///
@@ -34,26 +53,25 @@ impl Service {
     ) -> Result<ApplyResponse, WriteError> {
         let machine = self.replica.read(Consistency::Linearizable).await?;
         let response = self.run_blocking(move |service| {
-            let ValidSet { warnings, prunes, retired, renames, renamed: machine, .. } =
-                service.validate_set(&machine, &params, &namespaces)?;
-            let mut applied = ApplyResponse { retired, warnings, ..ApplyResponse::default() };
+            let valid = service.validate_set(&machine, &params, &namespaces)?;
+            let mut applied = ApplyResponse::default();
             for (name, definition) in &params.schedules {
-                let list = match change_by(&machine, &params, name, definition) {
-                    _ if renames.iter().any(|(_, to)| to == name) => &mut applied.changed,
+                let list = match valid.change(&params, name, definition) {
                     Change::Created => &mut applied.created,
                     Change::Changed => &mut applied.changed,
                     Change::Unchanged => &mut applied.unchanged,
                 };
                 list.push(name.to_string());
             }
-            applied.pruned = prunes.iter().map(|schedule| schedule.name.to_string()).collect();
-            applied.diffs = Some(service.diffs(&machine, &params, &prunes));
-            Ok(applied)
+            applied.pruned = valid.prunes.iter().map(|schedule| schedule.name.to_string()).collect();
+            applied.diffs = Some(service.diffs(&params, &valid));
+            Ok(ApplyResponse { retired: valid.retired, warnings: valid.warnings, ..applied })
         });
         Ok(response.await?)
     }
 
-    fn diffs(&self, machine: &Machine, params: &ApplyParams, prunes: &[Arc<Schedule>]) -> Vec<ScheduleDiff> {
+    fn diffs(&self, params: &ApplyParams, valid: &ValidSet) -> Vec<ScheduleDiff> {
+        let (machine, prunes) = (&*valid.renamed, &valid.prunes);
         let now = self.now().max(machine.clock());
         let count = (params.schedules.len() + prunes.len()).max(1);
         let limit = (MAX_COMPARED / count).clamp(NEXT_SHOWN, diff::MAX_OCCURRENCES);
@@ -61,9 +79,13 @@ impl Service {
         let bounds = DiffLimits { now, limit, budget: &budget };
         let puts = params.schedules.iter().filter_map(|(name, definition)| {
             let current = machine.named(name).map(|schedule| &**schedule);
-            let change = change_by(machine, params, name, definition);
-            (change != Change::Unchanged)
-                .then(|| self.diff(machine, name, current, Some(definition), change_name(change), bounds))
+            let change = valid.change(params, name, definition);
+            (change != Change::Unchanged).then(|| {
+                let mut diff =
+                    self.diff(machine, name, current, Some(definition), change_name(change), bounds);
+                diff.fields.extend(valid.name_change(name));
+                diff
+            })
         });
         let removed = prunes
             .iter()

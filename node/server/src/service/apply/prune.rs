@@ -72,6 +72,13 @@ pub(super) fn plan(
             pruned.warnings.push(deployment::postponed(name, "/prune_label", "deleted"));
         } else if work.is_none() {
             pruned.deleted.push(schedule.clone());
+            if uses.names.contains(name) {
+                let message = format!(
+                    "{name} is pruned, but another schedule triggers it or runs after it; update its on_success, \
+                     on_failure or after"
+                );
+                pruned.warnings.push(warning("no_such_schedule", "/prune_label", message));
+            }
         }
         let (code, message) = match work {
             None => continue,

@@ -76,7 +76,8 @@ fn check_unreferenced(
     let mut others = machine.by_name(Bound::Unbounded).filter(|other| !set.contains(&other.name));
     if others.any(|other| referenced_schedules(&other.definition).any(|name| name == task)) {
         let detail = format!(
-            "{task} is not renamed, because another schedule triggers it or runs after it: change that first"
+            "{task} is not renamed, because a schedule outside the set triggers it or runs after it: add that schedule \
+             to the set, with the new name of the task"
         );
         return Err(Problem::new(Code::Conflict, detail));
     }
