@@ -96,7 +96,7 @@ async fn open(
         let detail = format!(
             "no backup was written, because no quorum has confirmed that the data is current: {error}"
         );
-        let hint = "to save what this node has, leave out --require-current".into();
+        let hint = "to save what this node has, leave out --require-current and name a new file".into();
         return Err(CliError::Input { exit: ExitStatus::Unreachable, detail, hint });
     } else if require_current || !is_old_node && !error.is_retryable() {
         return Err(error.into());
