@@ -57,10 +57,10 @@ impl Port {
     }
 }
 
-/// Formats the request as HTTP/1.0, so that the end of the connection is the end of the response.
+/// Formats the request as HTTP/1.1. With HTTP/1.0, a streamed response that breaks off would look complete.
 fn written(request: &Request<String>) -> String {
     let (uri, body) = (request.uri(), request.body());
-    let mut text = format!("{} {uri} HTTP/1.0\r\nhost: localhost\r\n", request.method());
+    let mut text = format!("{} {uri} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n", request.method());
     for (name, value) in request.headers() {
         text +=
             &format!("{name}: {}\r\n", value.to_str().expect("the headers of a simulated client are text"));
@@ -77,7 +77,26 @@ fn read(response: &[u8]) -> Option<Response> {
         lines.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
     };
     let is_whole = header("content-length").is_none_or(|length| length.parse() == Ok(body.len()));
-    is_whole.then(|| Response { status, tag: header("etag").map(str::to_owned), body: body.to_vec() })
+    let body = match header("transfer-encoding") {
+        Some("chunked") => decode_chunked(body)?,
+        _ => body.to_vec(),
+    };
+    is_whole.then(|| Response { status, tag: header("etag").map(str::to_owned), body })
+}
+
+/// Joins the chunks of a body. Returns `None` if the empty chunk that ends it is missing.
+fn decode_chunked(mut rest: &[u8]) -> Option<Vec<u8>> {
+    let mut body = Vec::new();
+    loop {
+        let end = rest.windows(2).position(|bytes| bytes == b"\r\n")?;
+        let size = usize::from_str_radix(std::str::from_utf8(&rest[..end]).ok()?, 16).ok()?;
+        let (chunk, after) = rest[end + 2..].split_at_checked(size)?;
+        rest = after.strip_prefix(b"\r\n")?;
+        if size == 0 {
+            return Some(body);
+        }
+        body.extend_from_slice(chunk);
+    }
 }
 
 struct Connections(mpsc::Receiver<DuplexStream>);
@@ -95,5 +114,20 @@ impl Listener for Connections {
 
     fn local_addr(&self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_streamed_response_counts_only_if_it_is_complete() {
+        let whole =
+            b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nA\r\n0123456789\r\n2\r\n\r\n\r\n0\r\n\r\n";
+        assert_eq!(read(whole).map(|response| response.body), Some(b"0123456789\r\n".to_vec()));
+        for length in 0..whole.len() {
+            assert!(read(&whole[..length]).is_none(), "{length} bytes");
+        }
     }
 }
