@@ -7,7 +7,7 @@ use campanile_server::metrics::{
 };
 use serde_json::json;
 
-use crate::http_api::fake::{Api, START, minutely};
+use crate::http_api::fake::{Api, START, minutely, minutely_with};
 
 /// Returns the value of a series, or `None` if there is none.
 fn value(api: &Api, series: &str) -> Option<f64> {
@@ -62,4 +62,20 @@ async fn a_queue_without_settings_has_its_depth_and_the_age_of_its_oldest_firing
     let leased = api.post("/v1/queues/batch/lease", &json!({"worker": "w"})).await;
     assert_eq!(leased.status, 200, "{}", leased.text);
     assert_eq!(queue(), [Some(0.0), Some(1.0), Some(0.0)]);
+}
+
+#[tokio::test]
+async fn a_schedule_counts_as_waiting_after_a_minute_until_a_worker_leases_its_firing() {
+    let api = Api::leader();
+    api.put("/v1/schedules/a/queued", &minutely_with(&json!({"target": {"queue": {"name": "batch"}}}))).await;
+    api.put("/v1/schedules/a/webhook", &minutely()).await;
+    let waiting = || value(&api, "campanile_schedules_waiting");
+    api.next_minute();
+    api.log.pass(Span::from_secs(60));
+    assert_eq!(waiting(), Some(0.0));
+    api.log.pass(Span::from_secs(1));
+    assert_eq!(waiting(), Some(1.0), "an unsent webhook does not wait for a worker");
+    let leased = api.post("/v1/queues/batch/lease", &json!({"worker": "w"})).await;
+    assert_eq!(leased.status, 200, "{}", leased.text);
+    assert_eq!(waiting(), Some(0.0));
 }
