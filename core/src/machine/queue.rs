@@ -55,7 +55,7 @@ pub struct PutSecret {
     pub name: Arc<str>,
     /// The text. It is encrypted if the cluster has a key for secrets.
     pub text: SecretText,
-    /// How long the replaced text still signs next to the new one.
+    /// How long webhooks are signed with both the old and the new value.
     pub keep_previous: Span,
     pub condition: Precondition,
     pub request: RequestMeta,
@@ -106,7 +106,7 @@ pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutQueue) -> Result<Reply
         None => Change::Created,
     };
     change_queue(cx, &command.name, &command.request.by, |queue, now| {
-        // A new rate starts with the leases of a full period. An unchanged rate keeps its remaining leases.
+        // A new rate starts with a full token bucket. An unchanged rate keeps its remaining tokens.
         if queue.settings.rate != command.settings.rate {
             queue.bucket = command.settings.rate.map(|rate| TokenBucket::full(rate, now));
         }

@@ -1,7 +1,8 @@
-//! Finds what "run again" must run, so that a chain of `after` schedules is repaired in order.
+//! Finds the firings that a re-run must start, so that a chain of `after` schedules is repaired in order.
 //!
-//! A period that an upstream schedule has blocked has a failed firing, which only reports that. The failed upstream
-//! firings run again instead. Their successes then start each later schedule once.
+//! Suppose that `load` runs after `extract`, and Monday's `extract` fails. Monday's `load` is then recorded as failed,
+//! although it never started. Running it again would load data that does not exist, so its re-run starts Monday's
+//! `extract` instead. When that succeeds, `load` follows as usual.
 
 use std::collections::BTreeSet;
 
@@ -26,9 +27,11 @@ pub struct Repair {
     pub running: Option<FiringId>,
 }
 
-/// Returns the repair of a firing. `chain_at` is the time that it ran for, if another firing has started it.
+/// Returns what a re-run of `firing` must start. For a follow-up, `chain_at` is its logical time, which selects the
+/// period.
 pub fn plan(state: &MachineState, firing: FiringId, chain_at: Option<Timestamp>) -> Repair {
-    let Some((at, (period, missing))) = chain_at.and_then(|at| Some((at, blocked(state, firing.uid, at)?)))
+    let Some((at, (period, missing))) =
+        chain_at.and_then(|at| Some((at, missing_upstream(state, firing.uid, at)?)))
     else {
         return Repair {
             runs: vec![firing],
@@ -37,22 +40,22 @@ pub fn plan(state: &MachineState, firing: FiringId, chain_at: Option<Timestamp>)
         };
     };
     let mut repair = Repair { missing: missing.clone(), ..Repair::default() };
-    let mut open: Vec<(ScheduleName, Period)> = missing.into_iter().map(|name| (name, period)).collect();
+    let mut to_visit: Vec<(ScheduleName, Period)> = missing.into_iter().map(|name| (name, period)).collect();
     let mut seen = BTreeSet::new();
-    while let Some((name, period)) = open.pop().filter(|_| seen.len() < MAX_VISITED) {
+    while let Some((name, period)) = to_visit.pop().filter(|_| seen.len() < MAX_VISITED) {
         let Some(uid) = state.named(&name).map(|it| it.uid).filter(|uid| seen.insert(*uid)) else { continue };
         let mut live = state.live_firings_of(uid).filter(|firing| !firing.is_notification());
         repair.running = repair.running.or(live.find(|it| period.covers(it.logical_time())).map(|it| it.id));
-        match blocked(state, uid, at) {
-            Some((period, missing)) => open.extend(missing.into_iter().map(|name| (name, period))),
+        match missing_upstream(state, uid, at) {
+            Some((period, missing)) => to_visit.extend(missing.into_iter().map(|name| (name, period))),
             None => repair.runs.extend(last_failures(state, uid, period)),
         }
     }
     repair
 }
 
-/// Returns an unfinished re-run of the same scheduled time or timer, or another firing of the same period. With a
-/// worker, it must be for that one.
+/// Returns an unfinished re-run of the same scheduled time or timer, or another firing of the same period. If `worker`
+/// is given, only the firings that are bound to that worker count.
 pub fn unfinished_rerun(
     state: &MachineState,
     firing: FiringId,
@@ -83,14 +86,20 @@ pub fn downstream(state: &MachineState, name: &ScheduleName) -> Vec<ScheduleName
     found.into_iter().skip(1).take(MAX_VISITED).collect()
 }
 
-/// Returns the period of a schedule that contains `at`, if upstream schedules keep it from starting.
-fn blocked(state: &MachineState, uid: ScheduleUid, at: Timestamp) -> Option<(Period, Vec<ScheduleName>)> {
+/// Returns a schedule's period that contains `at`, and the upstream schedules that have not succeeded in it. `None` if
+/// the schedule has started in that period, or waits for none.
+fn missing_upstream(
+    state: &MachineState,
+    uid: ScheduleUid,
+    at: Timestamp,
+) -> Option<(Period, Vec<ScheduleName>)> {
     let join = state.joins().at(uid, at).filter(|join| !join.has_started())?;
     Some((join.period, join.missing(&state.schedule(uid)?.definition)))
         .filter(|(_, missing)| !missing.is_empty())
 }
 
-/// Returns the dead letters of the last time that has failed in a period, one for each worker.
+/// Returns the failed firings of the latest scheduled time that has any in `period`. With `deliver: every_worker`, there
+/// can be one for each worker.
 fn last_failures(state: &MachineState, uid: ScheduleUid, period: Period) -> Vec<FiringId> {
     let of_period = state.dead_letters().of(uid).rev().filter(|letter| {
         !matches!(letter.kind, FiringKind::Notification(_))

@@ -1,7 +1,7 @@
 //! Indexes that order schedules, leases and firings by the time at which they are due.
 //!
 //! They are derived from the state, so snapshots do not contain them. [`crate::machine::invariant`] rebuilds and
-//! compares them. There are no timers per schedule: the leader's tick reads the earliest entries, also for
+//! compares them. No schedule has an async task of its own: the leader's tick reads the earliest entries, also for
 //! retries, lease ends and pauses.
 
 mod queued;
@@ -49,17 +49,17 @@ pub struct DueIndex {
     timers: OrdSet<(Timestamp, ScheduleUid)>,
     /// The same entries by schedule.
     next_timers: OrdMap<ScheduleUid, Timestamp>,
-    /// For the end of a freeze: when the waits end that it can have caused.
+    /// For lifting a freeze early: the firings that may be waiting for it, by the end of their wait.
     waits: OrdSet<(Timestamp, FiringId)>,
     /// For dispatchers: firings that nodes send.
     sends: DispatchIndex,
     /// For workers: firings in queues.
     queued: QueueIndex,
     /// Firings that are blocked by earlier ones, in the order of their decision.
-    held: OrdSet<(ConcurrencyGroup, LogIndex, FiringId)>,
+    blocked: OrdSet<(ConcurrencyGroup, LogIndex, FiringId)>,
     /// Unfinished, unblocked firings of schedules with a concurrency key.
     keyed: OrdSet<(Arc<str>, FiringId)>,
-    /// For workers: the [suspects](Firing::is_suspect) that each of them runs.
+    /// For workers: their running firings that [may have crashed a worker](Firing::is_suspect) before.
     suspects: OrdSet<(Arc<str>, FiringId)>,
     /// For the leader: when each backfill can create more firings.
     backfills: OrdSet<(Timestamp, BackfillId)>,
@@ -91,20 +91,21 @@ impl DueIndex {
         }
         match &firing.phase {
             Phase::Blocked => {
-                self.held.insert((firing.concurrency_group(), firing.decided.index, id));
+                self.blocked.insert((firing.concurrency_group(), firing.decided.index, id));
                 return;
             }
             Phase::Running(lease) => {
                 self.leases.insert((lease.until, id));
                 self.suspects.extend(suspect_of(firing));
-                if let Some(slot) = slot_of(firing) {
-                    self.queued.enter_leased(slot);
+                if let Some(key) = queue_key(firing) {
+                    self.queued.enter_leased(key);
                 }
             }
+            // Its schedule is paused, so workers and dispatchers must not find it.
             Phase::Waiting { .. } | Phase::Ready if firing.is_on_hold.0 => {}
             Phase::Waiting { .. } | Phase::Ready => match waits_in(firing) {
-                WaitsIn::Queue(slot) => {
-                    self.queued.enter_waiting(owned(slot, id, schedules), earliest_start(firing), id)
+                WaitsIn::Queue(key) => {
+                    self.queued.enter_waiting(with_owner(key, id, schedules), earliest_start(firing), id)
                 }
                 WaitsIn::Host(host) => self.sends.enter(
                     (namespace_of(id, schedules), host),
@@ -115,7 +116,7 @@ impl DueIndex {
                 WaitsIn::Nowhere => {}
             },
         }
-        if let Some(key) = key_of(firing) {
+        if let Some(key) = concurrency_key(firing) {
             self.keyed.insert((key, id));
         }
     }
@@ -131,20 +132,20 @@ impl DueIndex {
         }
         match &firing.phase {
             Phase::Blocked => {
-                self.held.remove(&(firing.concurrency_group(), firing.decided.index, id));
+                self.blocked.remove(&(firing.concurrency_group(), firing.decided.index, id));
                 return;
             }
             Phase::Running(lease) => {
                 self.leases.remove(&(lease.until, id));
                 suspect_of(firing).iter().for_each(|suspect| _ = self.suspects.remove(suspect));
-                if let Some(slot) = slot_of(firing) {
-                    self.queued.leave_leased(slot);
+                if let Some(key) = queue_key(firing) {
+                    self.queued.leave_leased(key);
                 }
             }
             Phase::Waiting { .. } | Phase::Ready if firing.is_on_hold.0 => {}
             Phase::Waiting { .. } | Phase::Ready => match waits_in(firing) {
-                WaitsIn::Queue(slot) => {
-                    self.queued.leave_waiting(owned(slot, id, schedules), earliest_start(firing), id)
+                WaitsIn::Queue(key) => {
+                    self.queued.leave_waiting(with_owner(key, id, schedules), earliest_start(firing), id)
                 }
                 WaitsIn::Host(host) => self.sends.leave(
                     (namespace_of(id, schedules), host),
@@ -155,7 +156,7 @@ impl DueIndex {
                 WaitsIn::Nowhere => {}
             },
         }
-        if let Some(key) = key_of(firing) {
+        if let Some(key) = concurrency_key(firing) {
             self.keyed.remove(&(key, id));
         }
     }
@@ -272,7 +273,7 @@ impl DueIndex {
 
     /// Returns the blocked firings of a concurrency group, in the order of their decision.
     pub fn blocked_in<'a>(&'a self, group: &'a ConcurrencyGroup) -> impl Iterator<Item = FiringId> + 'a {
-        self.held
+        self.blocked
             .range((group.clone(), LogIndex(0), FIRST)..)
             .take_while(move |(other, _, _)| other == group)
             .map(|(_, _, id)| *id)
@@ -290,7 +291,7 @@ impl DueIndex {
 
     /// Returns the number of blocked firings.
     pub fn blocked_count(&self) -> usize {
-        self.held.len()
+        self.blocked.len()
     }
 
     /// Returns the unblocked firings of all schedules with this concurrency key.
@@ -303,7 +304,7 @@ impl DueIndex {
         self.backfills.iter().copied()
     }
 
-    /// Returns when each firing without a running attempt times out, the earliest first.
+    /// Returns when each waiting firing times out and each running one counts as slow, the earliest first.
     pub fn deadlines(&self) -> impl Iterator<Item = (Timestamp, FiringId)> + '_ {
         self.deadlines.iter().copied()
     }
@@ -338,7 +339,7 @@ fn waits_in(firing: &Firing) -> WaitsIn<'_> {
     };
     WaitsIn::Queue(QueueKey {
         queue: target.queue.clone(),
-        key: key_of(firing),
+        key: concurrency_key(firing),
         priority: target.priority,
         group: requirement_of(firing, target).map(Arc::new),
         owner: None,
@@ -346,9 +347,9 @@ fn waits_in(firing: &Firing) -> WaitsIn<'_> {
     })
 }
 
-/// Adds the schedule of a firing that waits.
-fn owned(slot: QueueKey, id: FiringId, schedules: &Schedules) -> QueueKey {
-    QueueKey { owner: schedules.get(&id.uid).map(|schedule| schedule.name.clone()), ..slot }
+/// Sets the owner of a queue key to the name of the firing's schedule.
+fn with_owner(key: QueueKey, id: FiringId, schedules: &Schedules) -> QueueKey {
+    QueueKey { owner: schedules.get(&id.uid).map(|schedule| schedule.name.clone()), ..key }
 }
 
 /// Returns the condition for the worker that leases a firing. `None` if every worker can.
@@ -359,9 +360,9 @@ fn requirement_of(firing: &Firing, target: &QueueTarget) -> Option<Requirement> 
     }
 }
 
-fn slot_of(firing: &Firing) -> Option<QueueKey> {
+fn queue_key(firing: &Firing) -> Option<QueueKey> {
     match waits_in(firing) {
-        WaitsIn::Queue(slot) => Some(slot),
+        WaitsIn::Queue(key) => Some(key),
         WaitsIn::Host(_) | WaitsIn::Nowhere => None,
     }
 }
@@ -378,7 +379,7 @@ const fn wait_of(firing: &Firing) -> Option<Timestamp> {
     }
 }
 
-fn key_of(firing: &Firing) -> Option<Arc<str>> {
+fn concurrency_key(firing: &Firing) -> Option<Arc<str>> {
     firing.definition.concurrency_key.clone()
 }
 
@@ -391,6 +392,7 @@ fn earliest_start(firing: &Firing) -> Timestamp {
 
 /// Returns when a firing without a running attempt times out, or when a running attempt is slow.
 fn deadline_of(firing: &Firing) -> Option<Timestamp> {
+    // A firing that a pause holds cannot start, so only its overall deadline applies, and not that for its start.
     let at = if firing.is_on_hold.0 { firing.deadline() } else { firing.begin_by };
     (firing.lease().is_none() && at != Timestamp::NEVER).then_some(at).or_else(|| firing.slow_at())
 }

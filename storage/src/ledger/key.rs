@@ -8,10 +8,10 @@ use super::position::{Position, RecordLocation};
 /// position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
-    /// The schedule. The highest bit selects a *space*: ids below 2^53 are one space, and each higher bit is
-    /// another.
+    /// The schedule, if it is below 2^53. Higher ids index rows by something else, such as a calendar or a timer.
+    /// Their highest set bit selects a key *space*, and each space has its own time bounds.
     pub uid: u64,
-    /// The scheduled time in the caller's unit, negative before the epoch. All keys of a space have the same
+    /// The scheduled time in the caller's unit, negative before 1970. All keys of a space have the same
     /// unit.
     pub scheduled_at: i64,
     /// The run at that scheduled time.

@@ -71,18 +71,19 @@ pub(super) fn print_work(io: &mut Io<'_>, gap: &RestoreGap) -> Result<(), CliErr
     Ok(())
 }
 
+/// Describes what `--run` would start. Of the scheduled `times`, only the `fires` count: `catch_up` skips the others.
 fn effect(work: &GapWork) -> String {
     let result =
         if work.at_most_once { "will be unknown, not started (at_most_once)" } else { "may run twice" };
     let count = work.fires + work.timers + work.unfinished + work.backfill;
-    let own =
+    let direct_runs =
         if work.backfill > 0 { format!("{count} (backfill: {})", work.backfill) } else { count.to_string() };
     let follow_ups = format!("each run that follows {}", work.follows.join(" or "));
     let mut parts = vec![match (count, work.follows.is_empty()) {
         (0, true) => "skipped by catch_up".to_owned(),
         (0, false) => format!("{follow_ups} {result}"),
-        (_, true) => format!("{own} {result}"),
-        (_, false) => format!("{own} and {follow_ups} {result}"),
+        (_, true) => format!("{direct_runs} {result}"),
+        (_, false) => format!("{direct_runs} and {follow_ups} {result}"),
     }];
     parts.extend((!work.keys.is_empty()).then(|| format!("timers {}", work.keys.join(", "))));
     parts.join("; ")

@@ -33,7 +33,7 @@ impl Contact {
         self.0.borrow().last_error.clone()
     }
 
-    /// Waits until the last request has failed, or returns at once if there was none.
+    /// Waits until the cluster is unreachable. It also counts as unreachable before the first request.
     pub(crate) async fn down(&self) {
         // This cannot fail, because `self` is a sender.
         let _ = self.0.subscribe().wait_for(|state| !state.is_up).await;

@@ -188,7 +188,7 @@ impl Service {
     }
 
     /// Fails while the leader's clock is too far ahead of the log's time. Writes would get the old time.
-    pub(super) fn refuse_jump(&self) -> Result<(), Problem> {
+    pub(super) fn check_clock_jump(&self) -> Result<(), Problem> {
         match self.cluster_handle().jump() {
             Some(jump) => Err(Problem::new(
                 Code::NotReady,

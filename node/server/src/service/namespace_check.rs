@@ -2,6 +2,8 @@
 //!
 //! A schedule can act on others in these ways. It uses their queue, calendar or secret, it triggers or follows their
 //! schedule, and `overlap` treats all schedules with the same concurrency key like one schedule.
+//!
+//! A resource belongs to a namespace through the prefix of its name: the secret `shop.db` belongs to `shop`.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -25,7 +27,7 @@ pub(super) struct NamespaceCheck<'a> {
     machine: &'a Machine,
     /// The namespaces of the user.
     namespaces: &'a NamespaceFilter,
-    /// The concurrency keys in other namespaces. Collecting them scans all schedules, so a set does it only once.
+    /// The concurrency keys in other namespaces. Collecting them scans all schedules, so the result is cached.
     foreign_keys: OnceCell<BTreeSet<&'a str>>,
 }
 
@@ -143,8 +145,8 @@ impl<'a> NamespaceCheck<'a> {
         }
     }
 
-    /// Adds an error for each new calendar or queue with the prefix of another namespace, unless the queue names this
-    /// one.
+    /// Adds an error for each new calendar or queue with the prefix of another namespace, unless the queue's
+    /// `namespaces` list one of the user's.
     fn check_prefixes(
         &self,
         old: Option<&Definition>,
@@ -211,8 +213,8 @@ impl<'a> NamespaceCheck<'a> {
     }
 }
 
-/// Returns true if a definition must be stored with [`Definition::has_limited_author`]. The mark stays through later
-/// edits, because their authors do not review the command.
+/// Returns true if a user who is restricted to some namespaces writes this definition, or wrote an earlier revision.
+/// The mark stays through later edits, because their authors do not review the command.
 pub(super) fn has_limited_author(
     machine: &Machine,
     user: &NamespaceFilter,
@@ -232,10 +234,10 @@ pub(super) fn open_queues(machine: &Machine, now: Timestamp) -> Option<String> {
     let is_limited_writer = |token: &Token| {
         !token.access.covers_all() && token.access.allows(&Scope::Write) && !token.has_expired(now)
     };
-    let (token, access) = machine.tokens().iter().find(|(_, token)| is_limited_writer(token))?;
+    let (token_name, token) = machine.tokens().iter().find(|(_, token)| is_limited_writer(token))?;
     let mut queues: BTreeSet<Arc<str>> = machine.queue_names_after(None, MAX_QUEUES).into_iter().collect();
     queues.extend(machine.roster().workers().keys().map(|(queue, _)| queue.clone()));
-    let user = NamespaceFilter::from(&access.access);
+    let user = NamespaceFilter::from(&token.access);
     queues.retain(|name| !user.owns(machine, name) && user.foreign_owner(machine, name).is_none());
     queues.retain(|name| machine.queue(name).is_none_or(|queue| queue.settings.namespaces.0.is_all()));
     let first = queues.first()?;
@@ -244,8 +246,8 @@ pub(super) fn open_queues(machine: &Machine, now: Timestamp) -> Option<String> {
         count => format!(" and {} more", count - 1),
     };
     Some(format!(
-        "the token {token} is for some namespaces, but can send work to queue {first}{others}: name the namespaces of each \
-         queue with `campanile queue put {first} --namespace NAME`"
+        "the token {token_name} is for some namespaces, but can send work to queue {first}{others}: name the namespaces of \
+         each queue with `campanile queue put {first} --namespace NAME`"
     ))
 }
 

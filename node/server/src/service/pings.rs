@@ -1,4 +1,4 @@
-//! Records pings, and derives and checks their secret URLs.
+//! Records pings, with which a job that runs elsewhere reports its start and end, and manages their secret URLs.
 //!
 //! The UUID of a schedule is its uid and a MAC of it, 64 bits each. The key is a secret of its namespace. So no URL is
 //! stored, and the secret is encrypted, rotated and erased like any other.
@@ -92,7 +92,8 @@ impl Service {
         Ok(PingUrl { url: base.map(|base| format!("{}{path}", base.trim_end_matches('/'))), path, uuid })
     }
 
-    /// Fails if ping URLs are derived from a secret. No definition names it, so the state machine does not know.
+    /// Fails if deleting `secret` would break a ping URL. The state machine cannot check this, because no definition
+    /// names that secret.
     pub(super) async fn refuse_if_ping_key(self: &Arc<Self>, secret: &str) -> Result<(), WriteError> {
         let machine = self.cluster.state();
         let namespace = secret.strip_suffix(KEY_SUFFIX).filter(|_| machine.secret(secret).is_some());
@@ -160,15 +161,15 @@ impl Service {
                 output: last_lines(output, output.len() as u64).into(),
             }),
         };
-        let has_output = report.is_some();
+        let is_result = report.is_some();
         // Until all nodes are upgraded, a ping counts without its id.
         let run = run.filter(|id| !id.is_empty() && self.cluster.state().format_level().0 >= 6).map(run_hash);
-        self.wait_for_next_firing(uid, Request { is_result: has_output, run, at: self.now() }).await;
+        self.wait_for_next_firing(uid, Request { is_result, run, at: self.now() }).await;
         let command = RecordPing { uid, report, run: Since(run), request: caller.request(), needs: Needs };
         let reply =
             self.propose_named(caller, ("schedule", name.as_str()), Operation::RecordPing(command)).await?;
         if let Reply::Leased(attempts) = reply
-            && let Some(attempt) = attempts.first().filter(|_| has_output)
+            && let Some(attempt) = attempts.first().filter(|_| is_result)
         {
             let lease = LeaseId { firing: attempt.firing, attempt: attempt.lease.attempt };
             self.outputs.store_reported(lease, String::from_utf8_lossy(output).into_owned()).await;
@@ -184,13 +185,13 @@ impl Service {
             return;
         };
         // If the ping is closer to the next scheduled time than to the open firing, that firing was missed.
-        let is_current = match ping::owner(&machine, uid, request) {
+        let belongs_to_earlier_firing = match ping::owner(&machine, uid, request) {
             Owner::Firing(open) if request.is_result && open.lease().is_some() => true,
             Owner::Firing(open) => request.at.since(open.id.scheduled_at) < at.since(request.at),
             Owner::Ended => true,
             Owner::Unexpected => false,
         };
-        if !is_current {
+        if !belongs_to_earlier_firing {
             self.replica
                 .wait_for_state(Instant::now() + MAX_FIRING_WAIT, |machine| next_at(machine) != Some(at))
                 .await;

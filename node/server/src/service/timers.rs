@@ -28,12 +28,13 @@ use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
 use crate::cluster_handle::NotCommitted;
 use crate::schedule_lookup::schedule_not_found;
 
-/// The maximum size of the changes in one log entry, which may have 100 KiB.
+/// The maximum size of the changes in one log entry, which may have 100 KiB. A single change always fits, because a
+/// payload has at most 64 KiB.
 const PART_BYTES: usize = 90 << 10;
 /// The maximum number of requests that are staged at once. The state keeps only four staged sets, of timers and
 /// schedules together.
 pub(super) const MAX_STAGED: usize = 2;
-/// A request with this many changes is a large write.
+/// A log entry with this many changes lets the ticks that are due go first.
 const MANY_CHANGES: usize = 100;
 /// A page ends after this many bytes of payloads.
 const PAGE_BYTES: usize = 4 << 20;
@@ -57,12 +58,12 @@ impl Service {
         name: ScheduleName,
         changes: &Arc<[TimerChange]>,
     ) -> Result<TimersChanged, WriteError> {
-        self.refuse_jump()?;
+        self.check_clock_jump()?;
         if changes.iter().any(|change| change.set.is_some()) {
             self.disk.check_space()?;
         }
         self.check_timers(caller, &name, changes)?;
-        let (mut first, mut rest) = split_part(changes);
+        let (mut part, mut rest) = split_part(changes);
         let (mut staged, mut _permit) = (None, None);
         if !rest.is_empty() {
             let permit = timeout_at(caller.deadline, self.staged_timers.acquire()).await;
@@ -71,18 +72,18 @@ impl Service {
             })?);
         }
         while !rest.is_empty() {
-            match self.stage_timers(caller, staged, first).await? {
+            match self.stage_timers(caller, staged, part).await? {
                 Reply::Staged(set) => staged = Some(set),
                 // An earlier try of this request was committed.
                 Reply::Timers(changed) => return Ok(changed),
                 other => return Err(unexpected(&other)),
             }
-            (first, rest) = split_part(rest);
+            (part, rest) = split_part(rest);
         }
-        if first.len() >= MANY_CHANGES {
+        if part.len() >= MANY_CHANGES {
             self.yield_to_ticks().await;
         }
-        let changes = if staged.is_some() { first.into() } else { changes.clone() };
+        let changes = if staged.is_some() { part.into() } else { changes.clone() };
         let limits = self.replica.options.timer_limits;
         let command = ChangeTimers { name: name.clone(), staged, changes, limits, request: caller.request() };
         match self.timer_commands.change_timers(command, caller.deadline).await {

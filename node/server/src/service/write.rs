@@ -109,7 +109,7 @@ impl Service {
             if let Some(reply) = recorded_reply(&self.cluster.state(), caller)? {
                 return Ok(reply);
             }
-            self.refuse_jump()?;
+            self.check_clock_jump()?;
             let prepared =
                 match tokio::time::timeout_at(caller.deadline, self.prepare(caller, now, &plan, is_short))
                     .await

@@ -104,6 +104,6 @@ fn many_unknown_fields_are_rejected_quickly() {
         Some(())
     });
     assert_eq!(problem.unwrap_err().code, Code::UnknownField);
-    // Suggestions for every field took 20 times as long.
+    // Computing a suggestion for every unknown field would take 20 times as long.
     assert!(started.elapsed().as_secs() < 2, "{:?}", started.elapsed());
 }
