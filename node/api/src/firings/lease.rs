@@ -299,8 +299,11 @@ from_json!(HeartbeatRequest { ttl in (DurationText(MIN_TTL)..=DurationText(MAX_T
 impl SettleRequest {
     /// Reads its fields from an object that can have others.
     pub(crate) fn read(fields: &mut ObjectReader<'_>) -> Option<Self> {
-        let outcome =
-            fields.required("outcome", "is missing", "succeeded, failed, retry, cancelled or timed_out");
+        let outcome = fields.required(
+            "outcome",
+            "is missing",
+            "succeeded, failed, retry, cancelled, timed_out or unknown",
+        );
         let (output, error) =
             (fields.read("output").unwrap_or_default(), fields.read("error").unwrap_or_default());
         let retry_after = fields.read("retry_after");
