@@ -301,6 +301,14 @@ async fn a_definition_cannot_act_in_another_namespace() {
     signed["target"]["webhook"]["secret_ref"] = FOREIGN.into();
     let refused = api.bound("PUT", &path, &signed).await;
     assert_eq!(refused.body["errors"][0]["pointer"], "/target", "{}", refused.text);
+    // An error in the target of a notification points to that target.
+    let queue = json!({"queue": {"name": format!("{FOREIGN}.jobs")}});
+    for target in [&signed["target"], &queue] {
+        let mut body = schedule(OWN);
+        body["on_failure"] = target.clone();
+        let refused = api.bound("PUT", &path, &body).await;
+        assert_eq!(refused.body["errors"][0]["pointer"], "/on_failure", "{}", refused.text);
+    }
     // An administrator can connect the namespaces. That does not block other changes.
     let connected = api.send("PATCH", &path, &[], &json!({"on_success": trigger}).to_string()).await;
     assert_eq!(connected.status, 200, "{}", connected.text);

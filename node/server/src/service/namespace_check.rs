@@ -83,8 +83,9 @@ impl<'a> NamespaceCheck<'a> {
         }
         // Whoever can change where a secret goes, or what runs with it, can read it.
         let is_changed = old.is_none_or(|old| signed_parts(old) != signed_parts(definition));
-        let target_secrets = definition.targets().flat_map(Target::secrets).filter(|_| is_changed);
-        errors.extend(target_secrets.filter_map(|secret| self.foreign_secret("/target", secret)));
+        for (pointer, target) in definition.targets_with_pointers().filter(|_| is_changed) {
+            errors.extend(target.secrets().filter_map(|secret| self.foreign_secret(&pointer, secret)));
+        }
         let old_notify = old.and_then(|old| old.policy.notify.as_deref());
         let notify = definition.policy.notify.as_deref();
         errors.extend(
@@ -100,11 +101,9 @@ impl<'a> NamespaceCheck<'a> {
         old: Option<&Definition>,
         definition: &Definition,
     ) -> Vec<FieldError> {
-        let closed = definition.targets_with_pointers().filter_map(|(pointer, target)| {
-            let name = target.queue()?;
+        let closed = added_queues(old, definition).filter_map(|(pointer, name)| {
             let is_open = self.machine.queue(name)?.settings.namespaces.0.includes(namespace);
-            let is_new = old.is_none_or(|old| old.queues().all(|used| used != name));
-            (is_new && !is_open).then(|| FieldError {
+            (!is_open).then(|| FieldError {
                 pointer,
                 detail: format!("queue {name} is for other namespaces than {namespace}"),
                 hint: format!(
@@ -167,11 +166,9 @@ impl<'a> NamespaceCheck<'a> {
                 check("/exclude", "calendar", name);
             }
         }
-        for name in
-            definition.queues().filter(|name| old.is_none_or(|old| old.queues().all(|used| used != *name)))
-        {
+        for (pointer, name) in added_queues(old, definition) {
             if !self.namespaces.owns_queue(self.machine, name) {
-                check("/target", "queue", name);
+                check(&pointer, "queue", name);
             }
         }
     }
@@ -249,6 +246,16 @@ pub(super) fn open_queues(machine: &Machine, now: Timestamp) -> Option<String> {
         "the token {token_name} is for some namespaces, but can send work to queue {first}{others}: name the namespaces of \
          each queue with `campanile queue put {first} --namespace NAME`"
     ))
+}
+
+/// Returns the queues that `new` uses and `old` does not, each with the JSON pointer of its target.
+fn added_queues<'a>(
+    old: Option<&'a Definition>,
+    new: &'a Definition,
+) -> impl Iterator<Item = (String, &'a Arc<str>)> {
+    new.targets_with_pointers()
+        .filter_map(|(pointer, target)| Some((pointer, target.queue()?)))
+        .filter(move |(_, name)| old.is_none_or(|old| old.queues().all(|used| used != *name)))
 }
 
 fn error(pointer: &str, detail: String, hint: String) -> FieldError {
