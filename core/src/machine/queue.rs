@@ -128,6 +128,7 @@ pub(super) fn delete(cx: &mut ApplyContext<'_>, command: &DeleteQueue) -> Result
         return Ok(Reply::Deleted(false));
     }
     cx.state.remove_queue(&command.name);
+    // The queue may have been paused, so its deferred work is due again.
     defer::review(cx, |schedule| schedule.definition.target.queue() == Some(&command.name));
     cx.emit(Event::QueueDeleted { name: command.name.clone(), by: command.request.by.clone() });
     Ok(Reply::Deleted(true))
@@ -278,6 +279,7 @@ pub(super) fn discard(cx: &mut ApplyContext<'_>, command: &DiscardDeadLetters) -
         if cx.state.dead_letters.remove(*firing) {
             discarded += 1;
             cx.emit(Event::DeadLetterDiscarded { firing: *firing, by: command.request.by.clone() });
+            // A schedule no longer counts as failed once its last dead letter is discarded.
             dismiss::dead_letter_discarded(cx, firing.uid, &command.request.by);
             if cx.since(5) {
                 lifecycle::remove_if_done(cx, firing.uid);

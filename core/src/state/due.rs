@@ -347,7 +347,8 @@ fn waits_in(firing: &Firing) -> WaitsIn<'_> {
     })
 }
 
-/// Sets the owner of a queue key to the name of the firing's schedule.
+/// Adds the schedule's name to the key of a waiting firing, so that a worker can skip the schedules that it does not
+/// serve.
 fn with_owner(key: QueueKey, id: FiringId, schedules: &Schedules) -> QueueKey {
     QueueKey { owner: schedules.get(&id.uid).map(|schedule| schedule.name.clone()), ..key }
 }
@@ -372,6 +373,7 @@ fn namespace_of(id: FiringId, schedules: &Schedules) -> &str {
     schedules.get(&id.uid).map_or("", |schedule| schedule.name.namespace())
 }
 
+/// Returns the end of a wait that a freeze may have caused, as opposed to the backoff before a retry.
 const fn wait_of(firing: &Firing) -> Option<Timestamp> {
     match firing.phase {
         Phase::Waiting { until } if !firing.has_own_wait.0 => Some(until),

@@ -123,6 +123,7 @@ impl Service {
                     return Ok(name);
                 }
             }
+            // The URL may still be valid if this node cannot decrypt secrets.
             self.replica.refuse_without_key()?;
         }
         Err(Problem::not_found(
@@ -150,6 +151,7 @@ impl Service {
             Signal::Log => return Ok(()),
             Signal::Start => None,
             Signal::End(code) => Some(AttemptReport {
+                // `Refused` is a failure without retries: the cluster cannot start this job.
                 result: if code == Some(0) { AttemptResult::Succeeded } else { AttemptResult::Refused },
                 sent_at: self.now(),
                 status: None,

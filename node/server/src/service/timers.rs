@@ -116,6 +116,7 @@ impl Service {
         changes: &[TimerChange],
     ) -> Result<Reply, WriteError> {
         let timers = Since(changes.to_vec());
+        // `rules_at` detects changed calendars, which matter only for staged schedules.
         let part =
             Arc::new(StagedPart { rules_at: LogIndex(0), puts: Vec::new(), prunes: Vec::new(), timers });
         let plan: PlanWrite = Arc::new(move |_, _, _| {
@@ -145,6 +146,7 @@ fn refusal(name: &ScheduleName, rejection: Rejection) -> WriteError {
             let detail = format!(
                 "{why}, and nothing was changed: cancel timers, wait until some are done, or raise the limit"
             );
+            // `lasting` says that a retry would meet the same limit.
             Problem { lasting: true, ..Problem::new(Code::TooManyTimers, detail) }.into()
         }
         Rejection::StalePlan => {
