@@ -45,7 +45,9 @@ impl ClusterFixture {
     /// Waits for `span` and returns the leader's metrics before and after it.
     pub(crate) async fn window(&mut self, span: Duration) -> Result<Window> {
         let api = self.leader_api().await;
-        let (started, before) = (std::time::Instant::now(), Scrape::fetch(&api).await?);
+        // A node reads its counters last, after gauges that can take seconds with a large backlog. The window therefore
+        // runs from the first response to the second.
+        let (before, started) = (Scrape::fetch(&api).await?, std::time::Instant::now());
         tokio::time::sleep(span).await;
         let (after, took) = (Scrape::fetch(&api).await?, started.elapsed());
         Ok(Window { before, after, took })

@@ -46,6 +46,8 @@ pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
 
     let within = Duration::from_millis(start.since(now()).as_millis() + 30_000);
     wait_for("the first firings", within, async || {
+        // Only the leader counts firings, and the load can have caused an election.
+        let api = fixture.leader_api().await;
         Scrape::fetch(&api).await.is_ok_and(|scrape| scrape.sum(FIRED) > 0.0).then_some(())
     })
     .await;
