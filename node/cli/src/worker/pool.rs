@@ -9,12 +9,13 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use campanile_api::ledger::hex;
 use campanile_client::Client;
 use campanile_client::worker::parts::{ClientSettings, Grant};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
 use super::messages::{ALLOW_HUGE_PAGES, Assignment, Channel, Event, SUPERVISE, Settings, Setup};
@@ -28,12 +29,18 @@ const MAX_IDLE: usize = 200;
 const DEMAND_WINDOW: Duration = Duration::from_mins(6);
 /// Time without a new command before idle supervisors are started. They would compete with commands that start.
 const QUIET: Duration = Duration::from_millis(300);
+/// More than one for each core, because a supervisor that starts also waits for the kernel to move it to its cgroup.
+const STARTS_PER_CORE: usize = 4;
+/// The longest delay of a command by the [`StartLimiter`].
+const MAX_START_WAIT: Duration = Duration::from_secs(1);
 
 /// A supervisor that this worker has started. An idle one ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct Supervisor {
     pub(super) channel: Channel,
     pub(super) traces: Traces,
+    /// The permit of the [`StartLimiter`]. The caller must drop it when the supervisor is ready.
+    pub(super) start_permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Starts the supervisors of a worker.
@@ -49,7 +56,15 @@ pub(super) struct Pool {
     demand: Mutex<Demand>,
     idle: Mutex<Vec<Supervisor>>,
     changed: Notify,
+    start_limiter: StartLimiter,
 }
+
+/// Limits how many supervisors start at the same time.
+///
+/// If all supervisors of a burst shared the CPU, even the first would be ready only near the end, and they would crowd
+/// out a node on the same machine. With the limit, most commands start earlier, and only the last ones a little later.
+#[derive(Debug)]
+struct StartLimiter(Arc<Semaphore>);
 
 /// Counts a command as running until this is dropped.
 #[derive(Debug)]
@@ -79,6 +94,7 @@ impl Pool {
             demand: Mutex::new(Demand { concurrency, ..Demand::default() }),
             idle: Mutex::default(),
             changed: Notify::new(),
+            start_limiter: StartLimiter::new(available_parallelism().map_or(1, usize::from)),
         })
     }
 
@@ -103,7 +119,8 @@ impl Pool {
                 return Ok(idle);
             }
         }
-        let mut new = self.start().await?;
+        let start_permit = self.start_limiter.acquire(grant.ttl).await;
+        let mut new = Supervisor { start_permit, ..self.start().await? };
         // If it has ended, its messages say why.
         let _ = new.channel.send(&assignment).await;
         Ok(new)
@@ -181,7 +198,7 @@ impl Pool {
         };
         let (settings, client) = (self.settings.clone(), ClientSettings::of(&self.client));
         channel.send(&Setup { settings, client, id, cgroup, restores_huge_pages }).await?;
-        Ok(Supervisor { channel, traces })
+        Ok(Supervisor { channel, traces, start_permit: None })
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Supervisor>> {
@@ -190,6 +207,18 @@ impl Pool {
 
     fn demand(&self) -> MutexGuard<'_, Demand> {
         self.demand.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl StartLimiter {
+    fn new(cores: usize) -> Self {
+        Self(Arc::new(Semaphore::new(cores * STARTS_PER_CORE)))
+    }
+
+    /// Waits for a permit, or returns `None` if the supervisor must start without one. The wait is short, because the
+    /// lease of length `ttl` is not renewed meanwhile, and because busy commands can slow the earlier supervisors down.
+    async fn acquire(&self, ttl: Duration) -> Option<OwnedSemaphorePermit> {
+        timeout(MAX_START_WAIT.min(ttl / 10), Arc::clone(&self.0).acquire_owned()).await.ok()?.ok()
     }
 }
 
@@ -228,7 +257,41 @@ fn spawn(socket: UnixStream, without_huge_pages: bool) -> io::Result<i32> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::Instant;
+
     use super::*;
+
+    const MINUTE: Duration = Duration::from_mins(1);
+
+    /// Returns the limiter of one core, and all its permits.
+    async fn exhausted_limiter() -> (StartLimiter, Vec<OwnedSemaphorePermit>) {
+        let (limiter, mut permits) = (StartLimiter::new(1), Vec::new());
+        for _ in 0..STARTS_PER_CORE {
+            permits.push(limiter.acquire(MINUTE).await.expect("a free permit"));
+        }
+        (limiter, permits)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_supervisor_above_the_limit_starts_when_an_earlier_one_is_ready() {
+        let ((limiter, mut permits), began) = (exhausted_limiter().await, Instant::now());
+        let next = async { (limiter.acquire(MINUTE).await.is_some(), began.elapsed()) };
+        let earlier = async {
+            sleep(Duration::from_millis(30)).await;
+            permits.pop();
+        };
+        assert_eq!(tokio::join!(next, earlier).0, (true, Duration::from_millis(30)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn supervisors_that_hang_delay_a_command_by_at_most_a_second_or_a_tenth_of_its_lease() {
+        let (limiter, _hanging) = exhausted_limiter().await;
+        for (ttl, millis) in [(MINUTE, 1_000), (Duration::from_secs(2), 200)] {
+            let began = Instant::now();
+            assert!(limiter.acquire(ttl).await.is_none());
+            assert_eq!(began.elapsed(), Duration::from_millis(millis));
+        }
+    }
 
     #[test]
     fn the_supervisors_of_a_burst_are_kept_until_a_whole_window_has_passed_without_one() {
