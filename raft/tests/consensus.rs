@@ -5,6 +5,7 @@ mod catch_up;
 mod deleted_secrets;
 mod ledger_comparison;
 mod ledger_rows;
+mod log_reads;
 mod membership;
 mod new_leader;
 mod openraft_suite;

@@ -326,7 +326,7 @@ impl Cluster {
         while ticked < count {
             self.advance_clock(1);
             let (leader, proposer) = self.leader().await;
-            if let Ok(Some(Reply::TickResult(_))) = proposer.propose(self.now(), tick).await {
+            if let Ok(Some(Reply::TickResult(_))) = within(proposer.propose(self.now(), tick)).await {
                 ticked += 1;
                 last = self.nodes[&leader].applied();
             }

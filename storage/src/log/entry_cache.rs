@@ -55,19 +55,22 @@ impl EntryCache {
         }
     }
 
-    /// Copies entries of `range` to `into` until `into` has `max_bytes`. Copies nothing if the cache starts
-    /// after `range.start`.
-    pub(crate) fn copy(&self, range: Range<u64>, max_bytes: usize, into: &mut Vec<Entry>) {
-        let Some(skip) = self.first().and_then(|first| range.start.checked_sub(first)) else { return };
-        let mut size: usize = into.iter().map(|(_, bytes)| bytes.len()).sum();
+    /// Returns the entries of `range` up to `max_bytes`, but at least one. Returns nothing if the cache starts after
+    /// `range.start`.
+    pub(crate) fn read(&self, range: Range<u64>, max_bytes: usize) -> Vec<Entry> {
+        let (mut entries, mut size) = (Vec::new(), 0);
+        let Some(skip) = self.first().and_then(|first| range.start.checked_sub(first)) else {
+            return entries;
+        };
         let skip = usize::try_from(skip).unwrap_or(usize::MAX).min(self.entries.len());
         for (index, bytes) in self.entries.range(skip..) {
-            if *index >= range.end || (!into.is_empty() && size + bytes.len() > max_bytes) {
-                return;
-            }
             size += bytes.len();
-            into.push((*index, bytes.clone()));
+            if *index >= range.end || (!entries.is_empty() && size > max_bytes) {
+                break;
+            }
+            entries.push((*index, bytes.clone()));
         }
+        entries
     }
 
     fn pop_first(&mut self) {
@@ -88,9 +91,7 @@ mod tests {
     }
 
     fn read(cache: &EntryCache, range: Range<u64>, max_bytes: usize) -> Vec<u64> {
-        let mut entries = Vec::new();
-        cache.copy(range, max_bytes, &mut entries);
-        entries.into_iter().map(|(index, _)| index).collect()
+        cache.read(range, max_bytes).into_iter().map(|(index, _)| index).collect()
     }
 
     #[test]

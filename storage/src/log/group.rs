@@ -161,6 +161,7 @@ impl Log {
 
     /// Returns the consecutive entries of `range` that exist. Stops before `max_bytes` is exceeded, but
     /// returns at least one entry if any exists. If the start of `range` is purged, the result starts later.
+    /// Without a byte limit (`usize::MAX`), the result is complete: Raft counts the whole range as applied.
     ///
     /// Recent entries come from memory. Older ones are read from the store, which can take as long as the disk needs.
     /// Fails if the log is poisoned, and with [`StorageError::Corrupt`] if an entry is missing.
@@ -374,25 +375,28 @@ impl Shared {
         let reader = state.reader()?;
         let range = state.clamp(range);
         let (cache_start, truncations) = (state.cache_start().min(range.end), state.truncations());
-        let mut entries = Vec::new();
+        // Copied now, because the writer can evict them while the store is read.
+        let cached = state.cache.read(range.start.max(cache_start)..range.end, max_bytes);
         if range.start >= cache_start {
-            state.copy(range, max_bytes, &mut entries);
-            return Ok(Some(entries));
+            return Ok(Some(cached));
         }
         drop(state);
-        entries = reader.read_range(range.start..cache_start, max_bytes)?;
+        let mut entries = reader.read_range(range.start..cache_start, max_bytes)?;
         let state = self.lock();
         if state.truncations() != truncations || !state.bounds().contains(range.start) {
             return Ok(None);
         }
-        let Some((last, _)) = entries.last() else {
-            return Err(StorageError::corrupt(
-                "the log".as_ref(),
-                format!("entry {} is missing", range.start),
-            ));
-        };
-        if last + 1 == cache_start {
-            state.copy(cache_start..range.end, max_bytes, &mut entries);
+        drop(state);
+        let next = entries.last().map_or(range.start, |(last, _)| last + 1);
+        if next == cache_start {
+            let mut size: usize = entries.iter().map(|(_, bytes)| bytes.len()).sum();
+            entries.extend(cached.into_iter().take_while(|(_, bytes)| {
+                size += bytes.len();
+                size <= max_bytes
+            }));
+        } else if entries.is_empty() || max_bytes == usize::MAX {
+            // The byte limit cannot be why the store stopped.
+            return Err(StorageError::corrupt("the log".as_ref(), format!("entry {next} is missing")));
         }
         Ok(Some(entries))
     }
@@ -690,10 +694,6 @@ impl State {
 
     fn cache_start(&self) -> u64 {
         self.cache.first().unwrap_or(u64::MAX)
-    }
-
-    fn copy(&self, range: Range<u64>, max_bytes: usize, into: &mut Vec<Entry>) {
-        self.cache.copy(range, max_bytes, into);
     }
 }
 

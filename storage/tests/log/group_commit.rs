@@ -273,9 +273,14 @@ fn readers_beside_a_busy_writer_never_see_a_hole() {
             while next < 8_000 {
                 let first = reading.bounds().first.unwrap_or(0);
                 next = next.max(first);
+                let end = reading.bounds().last.map_or(0, |last| last + 1);
                 let more = reading.read_range(next..u64::MAX, 4_000).unwrap();
                 let right = more.iter().map(|(index, _)| *index).eq(next..next + more.len() as u64);
                 assert!(right || reading.bounds().first > Some(next), "a hole after {next}");
+                // No entry has more than 10 bytes, so 400 always fit.
+                let expected = end.saturating_sub(next).min(400);
+                let is_complete = more.len() as u64 >= expected;
+                assert!(is_complete || reading.bounds().first > Some(next), "a short read at {next}");
                 next += more.len() as u64;
             }
         });
