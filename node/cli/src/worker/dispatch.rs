@@ -77,7 +77,7 @@ impl Dispatcher {
     }
 
     async fn follow(&self, supervisor: Supervisor, entry: &Entry, grant: &Grant) -> SupervisorExit {
-        let Supervisor { mut channel, mut traces, mut start_permit } = supervisor;
+        let Supervisor { mut channel, mut traces, mut spawn_permit } = supervisor;
         let shutdown = &self.shutdown;
         let (mut running, mut outcome, mut is_started) = (Some(shutdown.running.token()), None, false);
         let (mut sent_terminate, mut sent_kill) = (false, false);
@@ -88,7 +88,7 @@ impl Dispatcher {
                 biased;
                 event = channel.receive() => match event {
                     None => break,
-                    Some(Event::Ready) => drop(start_permit.take()),
+                    Some(Event::Ready) => drop(spawn_permit.take()),
                     Some(Event::Unusable(why)) => return SupervisorExit::Unreported(unusable(&why)),
                     Some(Event::Started(first)) => (traces.first, is_started) = (first, true),
                     Some(Event::Overdue(is_overdue)) => entry.set_overdue(is_overdue),

@@ -31,7 +31,7 @@ const DEMAND_WINDOW: Duration = Duration::from_mins(6);
 const QUIET: Duration = Duration::from_millis(300);
 /// More than one for each core, because a supervisor that starts also waits for the kernel to move it to its cgroup.
 const STARTS_PER_CORE: usize = 4;
-/// The longest delay of a command by the [`StartLimiter`].
+/// How long a command may wait for a permit of the [`SpawnSemaphore`].
 const MAX_START_WAIT: Duration = Duration::from_secs(1);
 
 /// A supervisor that this worker has started. An idle one ends when this is dropped.
@@ -39,8 +39,8 @@ const MAX_START_WAIT: Duration = Duration::from_secs(1);
 pub(super) struct Supervisor {
     pub(super) channel: Channel,
     pub(super) traces: Traces,
-    /// The permit of the [`StartLimiter`]. The caller must drop it when the supervisor is ready.
-    pub(super) start_permit: Option<OwnedSemaphorePermit>,
+    /// The permit of the [`SpawnSemaphore`]. The caller must drop it when the supervisor is ready.
+    pub(super) spawn_permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Starts the supervisors of a worker.
@@ -56,15 +56,15 @@ pub(super) struct Pool {
     demand: Mutex<Demand>,
     idle: Mutex<Vec<Supervisor>>,
     changed: Notify,
-    start_limiter: StartLimiter,
+    spawn_semaphore: SpawnSemaphore,
 }
 
 /// Limits how many supervisors start at the same time.
 ///
-/// If all supervisors of a burst shared the CPU, even the first would be ready only near the end, and they would crowd
-/// out a node on the same machine. With the limit, most commands start earlier, and only the last ones a little later.
+/// If all supervisors of a burst shared the CPU, even the first would be ready only near the end. With the limit, most
+/// commands start earlier, and only the last ones a little later.
 #[derive(Debug)]
-struct StartLimiter(Arc<Semaphore>);
+struct SpawnSemaphore(Arc<Semaphore>);
 
 /// Counts a command as running until this is dropped.
 #[derive(Debug)]
@@ -94,7 +94,7 @@ impl Pool {
             demand: Mutex::new(Demand { concurrency, ..Demand::default() }),
             idle: Mutex::default(),
             changed: Notify::new(),
-            start_limiter: StartLimiter::new(available_parallelism().map_or(1, usize::from)),
+            spawn_semaphore: SpawnSemaphore::new(available_parallelism().map_or(1, usize::from)),
         })
     }
 
@@ -119,8 +119,8 @@ impl Pool {
                 return Ok(idle);
             }
         }
-        let start_permit = self.start_limiter.acquire(grant.ttl).await;
-        let mut new = Supervisor { start_permit, ..self.start().await? };
+        let spawn_permit = self.spawn_semaphore.acquire(grant.ttl).await;
+        let mut new = Supervisor { spawn_permit, ..self.start().await? };
         // If it has ended, its messages say why.
         let _ = new.channel.send(&assignment).await;
         Ok(new)
@@ -198,7 +198,7 @@ impl Pool {
         };
         let (settings, client) = (self.settings.clone(), ClientSettings::of(&self.client));
         channel.send(&Setup { settings, client, id, cgroup, restores_huge_pages }).await?;
-        Ok(Supervisor { channel, traces, start_permit: None })
+        Ok(Supervisor { channel, traces, spawn_permit: None })
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Supervisor>> {
@@ -210,7 +210,7 @@ impl Pool {
     }
 }
 
-impl StartLimiter {
+impl SpawnSemaphore {
     fn new(cores: usize) -> Self {
         Self(Arc::new(Semaphore::new(cores * STARTS_PER_CORE)))
     }
@@ -263,19 +263,19 @@ mod tests {
 
     const MINUTE: Duration = Duration::from_mins(1);
 
-    /// Returns the limiter of one core, and all its permits.
-    async fn exhausted_limiter() -> (StartLimiter, Vec<OwnedSemaphorePermit>) {
-        let (limiter, mut permits) = (StartLimiter::new(1), Vec::new());
+    /// Returns the semaphore of one core, and all its permits.
+    async fn exhausted_semaphore() -> (SpawnSemaphore, Vec<OwnedSemaphorePermit>) {
+        let (semaphore, mut permits) = (SpawnSemaphore::new(1), Vec::new());
         for _ in 0..STARTS_PER_CORE {
-            permits.push(limiter.acquire(MINUTE).await.expect("a free permit"));
+            permits.push(semaphore.acquire(MINUTE).await.expect("a free permit"));
         }
-        (limiter, permits)
+        (semaphore, permits)
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_supervisor_above_the_limit_starts_when_an_earlier_one_is_ready() {
-        let ((limiter, mut permits), began) = (exhausted_limiter().await, Instant::now());
-        let next = async { (limiter.acquire(MINUTE).await.is_some(), began.elapsed()) };
+        let ((semaphore, mut permits), began) = (exhausted_semaphore().await, Instant::now());
+        let next = async { (semaphore.acquire(MINUTE).await.is_some(), began.elapsed()) };
         let earlier = async {
             sleep(Duration::from_millis(30)).await;
             permits.pop();
@@ -285,10 +285,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn supervisors_that_hang_delay_a_command_by_at_most_a_second_or_a_tenth_of_its_lease() {
-        let (limiter, _hanging) = exhausted_limiter().await;
+        let (semaphore, _hanging) = exhausted_semaphore().await;
         for (ttl, millis) in [(MINUTE, 1_000), (Duration::from_secs(2), 200)] {
             let began = Instant::now();
-            assert!(limiter.acquire(ttl).await.is_none());
+            assert!(semaphore.acquire(ttl).await.is_none());
             assert_eq!(began.elapsed(), Duration::from_millis(millis));
         }
     }
