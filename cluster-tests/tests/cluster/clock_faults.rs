@@ -11,12 +11,12 @@ use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::collect_history::{check_after_delivery, collect_history};
 use campanile_cluster_tests::history_checker::{History, check_history};
 use campanile_cluster_tests::ledger_reader::{Ledger, LedgerEvent};
-use campanile_cluster_tests::receiver::{Receiver, now};
+use campanile_cluster_tests::receiver::{Behavior, Call, Receiver, now};
 use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
 use campanile_core::cron::parse_timestamp;
 use campanile_core::time::{Span, Timestamp};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 const WITHIN: Duration = Duration::from_secs(30);
 const SECOND: i64 = 1_000;
@@ -268,6 +268,28 @@ async fn cluster_suspended_for_3h_accounts_for_missed_times() {
         .filter(|row| matches!(row.event, LedgerEvent::Skipped { .. }))
         .count();
     assert!(skips <= 3 * SCHEDULES, "{skips} rows");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_that_was_waiting_when_the_node_was_suspended_is_sent() {
+    let receiver = Receiver::start().await;
+    receiver.set_behavior("/busy", Behavior::BusyFirst { failing: 1, status: 503, retry_after: 600 });
+    let options = Options { nodes: 1, movable_clocks: true, ..Options::new(Seed::from_environment()) };
+    let cluster = Cluster::start(options).await;
+    let schedule = schedule_fixtures::cron("yearly/report", "0 0 1 1 *", &receiver.url("/busy"));
+    schedule.create(&cluster.api(1)).await.unwrap();
+    let triggered = cluster.api(1).post(&format!("{}/trigger", schedule.path()), &json!({})).await.unwrap();
+    assert!(triggered.is_success(), "{}", triggered.body);
+    wait_for("the first attempt to end", WITHIN, async || {
+        let rows = ledger(&cluster, 1).await.rows;
+        rows.iter().any(|row| matches!(row.event, LedgerEvent::AttemptEnded { .. })).then_some(())
+    })
+    .await;
+
+    // A firing ends if no attempt could start for an hour, but the time asleep must not count.
+    cluster.set_both_clocks(1, 3 * HOUR);
+    wait_for("the retry", WITHIN, async || receiver.calls().iter().any(Call::is_delivered).then_some(()))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -31,7 +31,7 @@ use crate::state::due::WorkerRef;
 const SUSPECT_WAITS: Span = Span::from_millis(250);
 
 /// The time that workers get at least after an outage, to find the new leader.
-const AFTER_OUTAGE: Span = Span::from_secs(10);
+pub(super) const AFTER_OUTAGE: Span = Span::from_secs(10);
 
 /// Requests leases on attempts for one holder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -36,7 +36,8 @@ pub struct Tick {
     pub overdue: Vec<FiringId>,
     /// Pending follow-ups.
     pub chains: Vec<FireFollowUp>,
-    /// How long the leader stood still before this tick. That time does not count against the leases of workers.
+    /// How long the leader stood still before this tick. That time does not count against the leases of workers, or
+    /// against firings that wait to start.
     pub stalled_for: Since<5, Span>,
     /// The maximum number of timers to fire. The state says which ones are due.
     pub timers: Since<5, u32>,
@@ -96,6 +97,9 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
     let rules_current = command.rules_at == cx.state.rules_at();
     if command.stalled_for.0 > Span::ZERO {
         lease::extend_all_by(cx, command.stalled_for.0);
+        if cx.since(7) {
+            settle::extend_start_limits(cx, command.stalled_for.0);
+        }
     }
     // Leases end first, so that an ended run does not block a scheduled time of the same tick.
     for (firing, attempt) in &command.lease_ends {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use campanile_core::command::Operation;
-use campanile_core::definition::{Definition, ScheduleName};
+use campanile_core::definition::{Deadline, Definition, ScheduleName};
 use campanile_core::event::Event;
 use campanile_core::firing::{FiringId, FiringKind, FiringResult, UpstreamResult};
 use campanile_core::follow_up::FollowUpAction;
@@ -17,7 +17,7 @@ use campanile_core::maintenance::{Maintenance, MaintenanceKind, Selector};
 use campanile_core::period::Period;
 use campanile_core::reply::Reply;
 use campanile_core::schedule::ScheduleState;
-use campanile_core::time::Timestamp;
+use campanile_core::time::{Span, Timestamp};
 
 use super::audit::Entry;
 use super::recovery::is_survivor;
@@ -46,6 +46,7 @@ impl Rules {
         }
         if entry.before.format_level().0 >= 7 {
             self.a_time_in_a_freeze_stays_skipped(entry);
+            a_stall_ends_no_waiting_firing(entry);
         }
     }
 
@@ -227,6 +228,19 @@ fn nothing_starts_in_a_hold(entry: &Entry<'_>) {
             }
             _ => {}
         }
+    }
+}
+
+/// Nothing can start while the leader is stalled, so only a `deadline` can end a waiting firing right afterwards.
+fn a_stall_ends_no_waiting_firing(entry: &Entry<'_>) {
+    if !matches!(&entry.command.body, Operation::Tick(tick) if tick.stalled_for.0 > Span::ZERO) {
+        return;
+    }
+    for row in entry.rows {
+        let Event::AttemptEnded { firing, .. } = row.event else { continue };
+        let Some(waiting) = entry.before.firing(firing).filter(|it| it.lease().is_none()) else { continue };
+        let has_deadline = matches!(waiting.definition.policy.deadline, Deadline::After(_));
+        assert!(has_deadline, "a firing has timed out while the leader was stalled");
     }
 }
 

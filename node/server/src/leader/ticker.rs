@@ -57,6 +57,7 @@ type TickReply = Result<Option<Reply>, ProposeError>;
 /// A tick that was proposed and has no reply yet.
 struct Proposed {
     tick: Tick,
+    planned_at: Timestamp,
     /// True if the tick also contains lease expiries, deadlines and follow-ups. Only one tick in flight may have them.
     is_full: bool,
     reply: Pin<Box<MaybeDone<BoxFuture<'static, TickReply>>>>,
@@ -84,8 +85,8 @@ pub struct Ticker<O> {
     failing: bool,
     /// Ticks in flight, oldest first. Replies arrive in this order.
     in_flight: VecDeque<Proposed>,
-    /// When it last checked which leases have ended.
-    checked_leases_at: Option<Timestamp>,
+    /// The last time at which the expired leases and deadlines were handled: there were none, or their tick was applied.
+    checked_at: Option<Timestamp>,
     backlog: Option<Backlog>,
 }
 
@@ -102,7 +103,7 @@ impl<O: LeaderHandle> Ticker<O> {
             metrics,
             failing: false,
             in_flight: VecDeque::new(),
-            checked_leases_at: None,
+            checked_at: None,
             backlog: None,
         }
     }
@@ -152,9 +153,11 @@ impl<O: LeaderHandle> Ticker<O> {
         if self.has_full_tick() {
             return run_blocking_if(many, || self.planner.schedules_without(view, now, &taken));
         }
-        let stalled_for = Since(self.stall(view, now));
-        let tick = run_blocking_if(many, || self.planner.tick_without(view, now, &taken))?;
-        Some(Tick { stalled_for, ..tick })
+        let Some(tick) = run_blocking_if(many, || self.planner.tick_without(view, now, &taken)) else {
+            self.checked_at = Some(now);
+            return None;
+        };
+        Some(Tick { stalled_for: Since(self.stall(view, now)), ..tick })
     }
 
     /// Logs a summary when the times of an outage are decided.
@@ -171,11 +174,12 @@ impl<O: LeaderHandle> Ticker<O> {
         }
     }
 
-    /// Returns how long an expired lease has gone unchecked, if that is long enough to count as an outage. It means
-    /// that the process was paused, or could not commit, without a change of the leader.
-    fn stall(&mut self, view: &Machine, now: Timestamp) -> Span {
-        let checked_at = self.checked_leases_at.replace(now).filter(|_| view.format_level().0 >= 5);
-        let first_end = view.due().leases().next().map(|(at, _)| at);
+    /// Returns how long an expired lease or deadline has gone unchecked, if that is long enough to count as an outage.
+    /// It means that the process was paused, or could not commit, without a change of the leader.
+    fn stall(&self, view: &Machine, now: Timestamp) -> Span {
+        let checked_at = self.checked_at.filter(|_| view.format_level().0 >= 5);
+        let ends = [view.due().leases().next(), view.due().deadlines().next()];
+        let first_end = ends.into_iter().flatten().map(|(at, _)| at).min();
         let unchecked = checked_at.zip(first_end).map(|(checked_at, end)| now.since(checked_at.max(end)));
         unchecked.filter(|span| *span > MIN_OUTAGE).unwrap_or_default()
     }
@@ -190,7 +194,7 @@ impl<O: LeaderHandle> Ticker<O> {
         // The first poll assigns the position in the log.
         reply.as_mut().now_or_never();
         let (is_full, _counted) = (!self.has_full_tick(), self.metrics.tick_in_flight());
-        self.in_flight.push_back(Proposed { tick, is_full, reply, _counted });
+        self.in_flight.push_back(Proposed { tick, planned_at: now, is_full, reply, _counted });
     }
 
     fn has_full_tick(&self) -> bool {
@@ -217,10 +221,10 @@ impl<O: LeaderHandle> Ticker<O> {
         let Some(oldest) = self.in_flight.front_mut() else { return };
         (&mut oldest.reply).await;
         let reply = oldest.reply.as_mut().take_output();
-        let Some((Proposed { tick, .. }, reply)) = self.in_flight.pop_front().zip(reply) else { return };
+        let Some((proposed, reply)) = self.in_flight.pop_front().zip(reply) else { return };
         match reply {
             Ok(None) => {}
-            Ok(Some(Reply::TickResult(ticked))) => self.ticked(&tick, ticked),
+            Ok(Some(Reply::TickResult(ticked))) => self.ticked(&proposed, ticked),
             Ok(reply) => self.failed(&format!("{reply:?}")).await,
             // The size depends on the result: a skipped time takes three times as many bytes as one that runs.
             Err(ProposeError::TooLarge { bytes }) if self.batch_limit > 1 => {
@@ -243,7 +247,10 @@ impl<O: LeaderHandle> Ticker<O> {
         }
     }
 
-    fn ticked(&mut self, tick: &Tick, ticked: TickResult) {
+    fn ticked(&mut self, proposed: &Proposed, ticked: TickResult) {
+        if proposed.is_full {
+            self.checked_at = Some(proposed.planned_at);
+        }
         if std::mem::take(&mut self.failing) {
             tracing::info!("ticks are committed again");
         }
@@ -252,7 +259,7 @@ impl<O: LeaderHandle> Ticker<O> {
             backlog.skipped += ticked.skipped;
         }
         let committed_at = self.clock.now();
-        self.metrics.record_tick(tick, ticked, committed_at);
+        self.metrics.record_tick(&proposed.tick, ticked, committed_at);
         tracing::debug!(fired = ticked.fired, skipped = ticked.skipped, stale = ticked.stale, "tick");
     }
 
