@@ -17,7 +17,8 @@ pub(super) struct LeaderInfo {
     pub(super) node: u64,
     /// Its index in the list of endpoints.
     pub(super) index: usize,
-    pub(super) term: u64,
+    /// Grows when a new leader has committed its first entry. Before that, it cannot start runs.
+    pub(super) epoch: u64,
 }
 
 /// Creates a client for the given nodes.
@@ -43,7 +44,7 @@ async fn poll(client: Client, index: usize, sender: watch::Sender<Option<LeaderI
             client.send(&call).await.ok().and_then(|response| leader_info(&response.body, index))
         {
             sender.send_if_modified(|current: &mut Option<LeaderInfo>| {
-                let newer = current.is_none_or(|current| current.term < leader.term);
+                let newer = current.is_none_or(|current| current.epoch < leader.epoch);
                 newer.then(|| *current = Some(leader)).is_some()
             });
         }
@@ -54,9 +55,8 @@ async fn poll(client: Client, index: usize, sender: watch::Sender<Option<LeaderI
 /// Returns the leader if the node that responded leads. Other nodes may still report a leader that is dead.
 fn leader_info(cluster: &serde_json::Value, index: usize) -> Option<LeaderInfo> {
     let number = |name: &str| cluster.get(name)?.as_u64();
-    let (node, leader) = (number("node")?, number("leader")?);
-    // A positive epoch means that the leader has committed its first entry. Before that, it cannot start runs.
-    (node == leader && number("epoch")? > 0).then_some(LeaderInfo { node, index, term: number("term")? })
+    let (node, leader, epoch) = (number("node")?, number("leader")?, number("epoch")?);
+    (node == leader && epoch > 0).then_some(LeaderInfo { node, index, epoch })
 }
 
 /// Converts a duration, to print it in the usual format.

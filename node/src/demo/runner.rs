@@ -133,7 +133,7 @@ impl DemoRunner {
     fn leader_changed(&mut self) {
         let leader = *self.leader_updates.borrow_and_update();
         if let Some(leader) =
-            leader.filter(|leader| self.leader.is_none_or(|before| before.term < leader.term))
+            leader.filter(|leader| self.leader.is_none_or(|before| before.epoch < leader.epoch))
         {
             let node = &self.nodes[leader.index];
             let pid = node.pid().map_or_else(|| "?".to_owned(), |pid| pid.to_string());
