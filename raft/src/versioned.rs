@@ -212,16 +212,16 @@ mod tests {
     #[test]
     fn a_value_is_read_at_every_known_level_and_at_no_other() {
         for level in FormatVersion::OLDEST.0..=FormatVersion::NEWEST.0 {
-            let bytes =
-                encode(Kind::Work, FormatVersion(level), &7_u64).expect("encoding a number cannot fail");
+            let bytes = encode(Kind::LeaseRequest, FormatVersion(level), &7_u64)
+                .expect("encoding a number cannot fail");
             assert_eq!(
-                (version_of(Kind::Work, &bytes), decode(Kind::Work, &bytes)),
+                (version_of(Kind::LeaseRequest, &bytes), decode(Kind::LeaseRequest, &bytes)),
                 (Ok(FormatVersion(level)), Ok(7_u64))
             );
         }
         for level in [FormatVersion(FormatVersion::OLDEST.0 - 1), NEXT] {
-            let bytes = encode(Kind::Work, level, &7_u64).expect("encoding a number cannot fail");
-            assert!(decode::<u64>(Kind::Work, &bytes).is_err(), "{level}");
+            let bytes = encode(Kind::LeaseRequest, level, &7_u64).expect("encoding a number cannot fail");
+            assert!(decode::<u64>(Kind::LeaseRequest, &bytes).is_err(), "{level}");
         }
     }
 }

@@ -45,9 +45,9 @@ pub enum Kind {
     /// A position in the ledger, as the history index stores it.
     History = 8,
     /// A batch of lease operations that a node sends to the leader.
-    Work = 9,
-    /// The leader's response to [`Self::Work`].
-    Worked = 10,
+    LeaseRequest = 9,
+    /// The leader's response to [`Self::LeaseRequest`].
+    LeaseResponse = 10,
     /// The header of a file with the output of an attempt.
     Output = 11,
 }
@@ -63,8 +63,8 @@ impl Kind {
         Self::Snapshot,
         Self::Wire,
         Self::History,
-        Self::Work,
-        Self::Worked,
+        Self::LeaseRequest,
+        Self::LeaseResponse,
         Self::Output,
     ];
 
@@ -93,8 +93,8 @@ impl fmt::Display for Kind {
             Self::Snapshot => "snapshot",
             Self::Wire => "wire message",
             Self::History => "history position",
-            Self::Work => "lease request",
-            Self::Worked => "lease response",
+            Self::LeaseRequest => "lease request",
+            Self::LeaseResponse => "lease response",
             Self::Output => "output header",
         })
     }

@@ -34,6 +34,7 @@ async fn nodes_keep_working_while_silent_clients_use_all_connections() {
     let nodes: Vec<SocketAddr> =
         cluster.node_numbers().map(|node| cluster.url(node)["http://".len()..].parse().unwrap()).collect();
     let silent = tokio::task::spawn_blocking(move || connect(&nodes)).await.unwrap();
+    assert!(silent.len() > 3 * OPEN_FILES as usize, "only {} connections were opened", silent.len());
     let before = receiver.count();
     for n in 0..WRITES {
         let api = cluster.api(1 + n % 3);

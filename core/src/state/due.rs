@@ -39,7 +39,7 @@ pub struct DueIndex {
     schedules: OrdSet<(Timestamp, ScheduleUid)>,
     /// For ticks: when a lease ends.
     leases: OrdSet<(Timestamp, FiringId)>,
-    /// For ticks: when a firing without a running attempt times out (`deadline`), or a running one is slow.
+    /// For ticks: when a firing without a running attempt times out, or a running one is slow.
     deadlines: OrdSet<(Timestamp, FiringId)>,
     /// For ticks: when the replaced text of a secret is removed.
     secrets: OrdSet<(Timestamp, Arc<str>)>,
@@ -101,7 +101,7 @@ impl DueIndex {
                     self.queued.enter_leased(key);
                 }
             }
-            // Its schedule is paused, so workers and dispatchers must not find it.
+            // Its schedule is paused, so workers and dispatchers must not find it. A freeze sets a later start instead.
             Phase::Waiting { .. } | Phase::Ready if firing.is_on_hold.0 => {}
             Phase::Waiting { .. } | Phase::Ready => match waits_in(firing) {
                 WaitsIn::Queue(key) => {
@@ -341,8 +341,11 @@ fn waits_in(firing: &Firing) -> WaitsIn<'_> {
         queue: target.queue.clone(),
         key: concurrency_key(firing),
         priority: target.priority,
+        // Firings that need the same kind of worker are indexed together.
         group: requirement_of(firing, target).map(Arc::new),
+        // The name of the schedule, which `with_owner` adds.
         owner: None,
+        // Timers do not count towards the waiting firings of their namespace.
         is_of_timer: firing.timer.0.is_some(),
     })
 }
@@ -394,7 +397,8 @@ fn earliest_start(firing: &Firing) -> Timestamp {
 
 /// Returns when a firing without a running attempt times out, or when a running attempt is slow.
 fn deadline_of(firing: &Firing) -> Option<Timestamp> {
-    // A firing that a pause holds cannot start, so only its overall deadline applies, and not that for its start.
+    // `begin_by` is the limit for the start of the next attempt, and never later than the deadline of the whole firing.
+    // A firing of a paused schedule (`is_on_hold`) is not allowed to start, so only the deadline applies to it.
     let at = if firing.is_on_hold.0 { firing.deadline() } else { firing.begin_by };
     (firing.lease().is_none() && at != Timestamp::NEVER).then_some(at).or_else(|| firing.slow_at())
 }

@@ -32,6 +32,7 @@ fn a_device_client_has_its_own_secret_and_only_scopes_that_are_set_are_fixed() {
     let config = load(&text).unwrap().config;
     assert_eq!(config.oidc.device_client_secret.as_ref().unwrap().expose(), SECRET);
     assert!(!format!("{config:?}{}", config.to_toml()).contains(SECRET));
+    // The node drops default scopes that the issuer does not list. Configured ones are fixed: it always asks for them.
     assert!(config.oidc.client_secret.is_none() && !config.oidc.has_fixed_scopes);
     assert!(load(&format!("{client}scopes = [\"openid\"]")).unwrap().config.oidc.has_fixed_scopes);
 }

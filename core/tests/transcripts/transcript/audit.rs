@@ -24,7 +24,7 @@ use super::attempt_input::AttemptInput;
 use super::recovery::Recovery;
 use super::rules::Rules;
 use super::shares;
-use super::tasks::Followers;
+use super::tasks::FollowUpTargets;
 
 /// One applied log entry.
 pub struct Entry<'a> {
@@ -44,7 +44,7 @@ pub struct Audit {
     rules: Rules,
     alerts: Alerts,
     pub recovery: Recovery,
-    followers: Followers,
+    follow_up_targets: FollowUpTargets,
     attempt_input: AttemptInput,
     pub cases: BTreeSet<Case>,
     /// The ids of the sets that were staged.
@@ -63,6 +63,8 @@ pub struct Audit {
 struct Accepted {
     reply: Reply,
     until: Timestamp,
+    /// Nodes and workers retry by themselves, and keep their keys for seconds. Clients keep theirs for much longer, in a
+    /// separate pool of the table `replies`.
     is_of_client: bool,
     /// Whether a full table may have dropped its key.
     may_be_dropped: bool,
@@ -102,6 +104,7 @@ pub fn reload(machine: &Machine) -> Machine {
     let version = machine.format_level();
     let bytes = encode(version, Kind::Snapshot, &MachineSnapshot::from_machine(machine))
         .expect("the snapshot fits its version");
+    // Skimming decodes a snapshot without keeping its items. It is a second decoder, and must accept the same bytes.
     version
         .scope(|| codec::read_snapshot::<SkimmedSnapshot>(&mut &bytes[..], version.0))
         .unwrap()
@@ -124,7 +127,7 @@ impl Audit {
         self.rules.check(entry);
         self.alerts.check(entry);
         self.recovery.check(entry);
-        self.followers.check(entry);
+        self.follow_up_targets.check(entry);
         self.attempt_input.check(entry);
         shares::check(entry);
         self.note_cases(entry);
@@ -173,15 +176,17 @@ impl Audit {
                 continue;
             };
             let name = (request.by.clone(), key.text.clone());
+            // The rows of a batch can come from its other requests.
+            let is_batch = entry.command.body.request().is_none();
             match self.accepted.get_mut(&name).filter(|first| now < first.until) {
                 // Nothing shows whether it has acted again, so its key has the old lifetime or a new one.
                 Some(first) if first.may_be_dropped => first.until = first.until.max(now + key.keep),
                 Some(first) => assert!(
-                    first.reply == reply && (entry.command.body.request().is_none() || entry.rows.is_empty()),
+                    first.reply == reply && (is_batch || entry.rows.is_empty()),
                     "a repeated request has acted again: {name:?}"
                 ),
                 // A worker that got nothing can ask again with the same key.
-                None if reply == Reply::Leased(Vec::new()) && entry.command.body.request().is_none() => {}
+                None if reply == Reply::Leased(Vec::new()) && is_batch => {}
                 None => {
                     let is_of_client = key.keep > Span::from_secs(60);
                     self.accepted.insert(
@@ -194,15 +199,17 @@ impl Audit {
         self.note_what_may_be_dropped(entry);
     }
 
-    /// A full table may drop the keys of a client that has half of it. Before version 6, it may drop any key.
+    /// A full table may drop the keys of a client that has half of it. Before version 6, it may drop any key. Those
+    /// of nodes and workers expire first, so it could drop one and have room again within one log entry.
     fn note_what_may_be_dropped(&mut self, entry: &Entry<'_>) {
         let machine = entry.after;
         let (keys, most) = (machine.requests(), machine.capacities().replies);
+        // The keys of a client are those without a short lifetime.
         let count = |machine: &Machine, user: &str| {
             machine
                 .requests()
                 .iter()
-                .filter(|(key, cached)| key.starts_with(user) && !cached.is_short.0)
+                .filter(|(key, cached)| key.starts_with(&format!("{user}\n")) && !cached.is_short.0)
                 .count()
         };
         // In a batch, a later request can drop the key of an earlier one.
@@ -226,6 +233,8 @@ impl Audit {
     }
 
     /// Health is right where the ledger leaves no doubt, and no reported problem ends without a notice.
+    ///
+    /// The state records skipped and cancelled work for health since version 6, and dropped follow-ups since version 7.
     fn health_follows_the_results(&mut self, entry: &Entry<'_>) {
         let (machine, now) = (entry.after, entry.after.clock());
         for row in entry.rows {
@@ -241,6 +250,7 @@ impl Audit {
                     self.have_lost_work.insert(*uid);
                 }
                 Event::Cancelled { firing, by } if entry.before.format_level().0 >= 6 => {
+                    // "campanile" cancels a firing that a newer one replaces (`overlap: replace`).
                     let is_by_rule = ["campanile", BY_CATCH_UP].contains(&&**by);
                     self.have_lost_work.extend(is_by_rule.then_some(firing.uid));
                 }
@@ -249,14 +259,14 @@ impl Audit {
                     if entry.before.named(to).is_some_and(|it| {
                         !it.definition.upstream().is_empty() && machine.schedule(it.uid).is_none()
                     }) => {}
-                // A user has asked for a pause, and for the deletion of the schedule that has ended.
+                // A dropped follow-up is lost work, unless a user has paused its schedule or deleted the upstream one.
                 Event::FollowUpDropped { cause, to: Some(to), reason }
                     if entry.before.format_level().0 >= 7
                         && *reason != DropReason::Paused
                         && machine.schedule(cause.uid).is_some() =>
                 {
-                    let follower = entry.before.named(to).filter(|_| *reason != DropReason::NoSchedule);
-                    self.have_lost_work.insert(follower.map_or(cause.uid, |it| it.uid));
+                    let downstream = entry.before.named(to).filter(|_| *reason != DropReason::NoSchedule);
+                    self.have_lost_work.insert(downstream.map_or(cause.uid, |it| it.uid));
                 }
                 Event::AttemptEnded {
                     firing,
@@ -277,7 +287,7 @@ impl Audit {
             let trouble = health::evaluate(judge(now), schedule);
             self.cases.extend(trouble.as_ref().map(|trouble| ("health", trouble.reason.as_str())));
             assert!(schedule.consecutive_failures == 0 || trouble.is_some(), "a failing schedule is healthy");
-            // If nothing else happens, lost work is noticed at the latest after the long patience.
+            // If nothing else happens, lost work is noticed at the latest after the long grace period.
             let is_noticed =
                 || health::evaluate(judge(now + LONG_GRACE_PERIOD + Span::from_secs(1)), schedule).is_some();
             assert!(
@@ -294,7 +304,8 @@ impl Audit {
     }
 
     fn tables_have_their_sizes(&mut self, entry: &Entry<'_>) {
-        // In versions 4 and 5, the single pool of replies is only trimmed by the next command.
+        // A table can exceed its `capacity` by the reserved shares of namespaces, but never its hard limit `most`. Only
+        // in versions 4 and 5, the cached replies to idempotency keys are not trimmed until the next command.
         let is_old = entry.before.format_level().0 < 6;
         for fill in entry.after.fills() {
             assert!(
@@ -364,7 +375,7 @@ fn results_fit_the_version(entry: &Entry<'_>) {
     let version = entry.before.format_level();
     if version < FormatVersion::NEWEST {
         encode(version, codec::EventCodec, &entry.rows).expect("the rows fit their version");
-        encode(version, Kind::Worked, entry.reply).expect("the reply fits its version");
+        encode(version, Kind::LeaseResponse, entry.reply).expect("the reply fits its version");
     }
 }
 
@@ -372,7 +383,8 @@ fn results_fit_the_version(entry: &Entry<'_>) {
 fn a_rejection_changes_nothing(entry: &Entry<'_>) {
     let Reply::Rejected(rejection) = entry.reply else { return };
     assert!(entry.rows.is_empty(), "a rejected command has written rows: {rejection:?}");
-    // The text of a secret is in the log in any case, and a staged set is used up.
+    // Two exceptions: the state notes that the log contains the text of a secret, even of a rejected one, so that the
+    // log gets purged. And a staged set is used up by the attempt to apply it.
     if matches!(
         entry.command.body,
         Operation::PutSecret(_) | Operation::ReencryptSecrets(_) | Operation::ApplyStaged(_)

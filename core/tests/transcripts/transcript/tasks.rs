@@ -42,9 +42,9 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
 
 /// The schedules that `on_success` and `on_failure` of each firing named when it was created.
 #[derive(Default, Clone)]
-pub struct Followers(BTreeMap<FiringId, Vec<(ScheduleName, ScheduleUid)>>);
+pub struct FollowUpTargets(BTreeMap<FiringId, Vec<(ScheduleName, ScheduleUid)>>);
 
-impl Followers {
+impl FollowUpTargets {
     /// A follow-up reaches such a schedule for as long as it exists, whatever its name has become.
     pub fn check(&mut self, entry: &Entry<'_>) {
         for row in entry.rows.iter().filter(|_| entry.before.format_level().0 >= 7) {
@@ -60,9 +60,8 @@ impl Followers {
                 Event::ReportedLate { firing, .. } => _ = self.0.remove(firing),
                 Event::FollowUpDropped { cause, to: Some(to), reason: DropReason::NoSchedule } => {
                     let exists = |uid| entry.after.schedule(uid).is_some();
-                    let mut followers = self.0.get(cause).into_iter().flatten();
-                    let is_lost =
-                        exists(cause.uid) && followers.any(|(name, uid)| name == to && exists(*uid));
+                    let mut targets = self.0.get(cause).into_iter().flatten();
+                    let is_lost = exists(cause.uid) && targets.any(|(name, uid)| name == to && exists(*uid));
                     assert!(!is_lost, "a rename has lost a follow-up");
                 }
                 _ => {}

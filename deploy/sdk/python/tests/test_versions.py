@@ -1,4 +1,14 @@
-"""Several versions of an application, and nodes of earlier releases, with a fake node."""
+"""Several versions of an application, and older nodes, with a fake node.
+
+A deployment is one version of the schedules that an application declares. During a rolling update, two run side by
+side. Each process claims its deployment when it starts, repeats the claim like a heartbeat, and releases it when it
+stops. The answer to a claim says whether the deployment is the newest (`CURRENT`) or not (`SUPERSEDED`), and whether
+another one still runs (`SHARED`) or not (`ALONE`). Only the newest may overwrite the schedules; a superseded one
+stores only its missing tasks. A claim with `force` makes a deployment the newest. An older node may reject any of this,
+and its answer `CURRENT` does not say whether the deployment is alone.
+
+The last tests check declarations that help to change an application between versions, and need no node.
+"""
 
 import threading
 from collections.abc import Iterator
@@ -55,6 +65,7 @@ def test_the_release_follows_a_claim_that_is_in_flight(fake_node: StartNode, mon
         node.hangs.set()
         wait_until(node.is_hanging.is_set)
         app.stop()
+        # The first DELETE signs the worker off its queue. The second, the release, must wait for the claim.
         wait_until(lambda: node.deleted)
         assert (app.health().state, len(node.deleted)) == ("stopping", 1)
         node.hangs.clear()
@@ -84,18 +95,21 @@ def test_a_superseded_process_restores_its_stopped_jobs_and_names_those_that_dif
     answer: Answer,
     interval: int,
 ) -> None:
+    """The newer deployment may have deleted or paused jobs that this one still runs. It creates those again."""
     monkeypatch.setattr(runtime, "SUPERSEDED_INTERVAL", 0.01)
     monkeypatch.setattr(deployment, "RESTORE_INTERVAL", interval)
     node = fake_node(claim=[SUPERSEDED], apply=[answer], lease=[IDLE])
     with ready(node, tasks=0) as app:
         wait_until(lambda: len(node.bodies("claim")) > 5)
         assert app.health().ok
+    # The first claim finds the deployment superseded. It acts only when the next one confirms that.
     assert [kind for kind, _, _ in node.requests if kind != "lease"][:3] == ["claim", "claim", "apply"]
     assert (len(node.bodies("apply")) == 1) == bool(interval)
     assert ("default/work: another deployment differs" in caplog.text) == (answer is DIFFERS)
 
 
 def test_an_old_node_gets_no_handlers_in_the_body(fake_node: StartNode) -> None:
+    """A worker names its handlers in the URL, or in the body if there are many. If that is rejected, it names none."""
     node = fake_node(lease=[UNKNOWN_FIELD, (200, [LEASED]), IDLE])
     with ready(node, tasks=100):
         wait_until(lambda: node.bodies("settle"))
@@ -110,13 +124,26 @@ def test_an_old_node_gets_no_handlers_in_the_body(fake_node: StartNode) -> None:
 def test_a_task_that_stays_missing_is_an_error_with_its_remedy(
     fake_node: StartNode, answer: Answer, tries: int, text: str
 ) -> None:
+    """If its task is unknown, `later` stores the task, and tries once more if that has worked. The error ends with the
+    remedy ("... on nodes that support timers"), or with the reason why the task could not be stored."""
     node = fake_node(timers=[NO_ROUTE], apply=[answer])
     with pytest.raises(ApiError, match=f"store the task default/remind.*{text}") as raised:
         Campanile("app", [node.url]).task(name="remind")(lambda: None).later("1h")
     assert (raised.value.code, len(set(node.keys("timers"))), len(node.bodies("apply"))) == ("not_found", tries, 1)
 
 
-@pytest.mark.parametrize("formerly", ["old", [""], ["shop/old"], ["new"], ["old", "old"], ["work"], ["gone"]])
+@pytest.mark.parametrize(
+    "formerly",
+    [
+        pytest.param("old", id="not a list"),
+        pytest.param([""], id="empty"),
+        pytest.param(["shop/old"], id="with a namespace, which a rename cannot change"),
+        pytest.param(["new"], id="its own name"),
+        pytest.param(["old", "old"], id="repeated"),
+        pytest.param(["work"], id="the name of a job"),
+        pytest.param(["gone"], id="the former name of another task"),
+    ],
+)
 def test_a_wrong_former_name_is_refused(formerly: Any) -> None:
     app = Campanile("app")
     app.job(every="1m", name="work")(lambda: None)
@@ -126,6 +153,7 @@ def test_a_wrong_former_name_is_refused(formerly: Any) -> None:
 
 
 def test_a_schedule_follows_only_a_task_of_its_namespace() -> None:
+    """With `follow`, a schedule that calls a task inherits later changes of that task's settings."""
     app = Campanile("app", ["http://127.0.0.1:1"], request_timeout=0)
     with pytest.raises(ValueError, match="namespace of the task"):
         app.schedules.put("other/ada", app.task(name="report")(lambda: None), every="1h", follow=True)

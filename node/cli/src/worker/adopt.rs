@@ -54,13 +54,21 @@ impl Adopter {
     pub(super) async fn watch(&self) -> Infallible {
         loop {
             sleep(SEARCH_INTERVAL).await;
-            self.scan(false).await;
+            self.scan().await;
         }
     }
 
-    /// Starts to follow the new files of the queue. When the worker starts, attempts that were leased under its name
-    /// count against its concurrency.
-    pub(super) async fn scan(&self, is_start: bool) {
+    /// Starts to follow the new files of the queue.
+    pub(super) async fn scan(&self) {
+        self.scan_spool(false).await;
+    }
+
+    /// Like [`Self::scan`], but attempts that were leased under the worker's name count against its concurrency.
+    pub(super) async fn scan_at_start(&self) {
+        self.scan_spool(true).await;
+    }
+
+    async fn scan_spool(&self, is_start: bool) {
         let Some(directory) = self.pool.settings.spool.clone() else { return };
         // Only one search runs at a time, also if the disk hangs.
         let Ok(mut known) = timeout(SEARCH_LIMIT, self.known.clone().lock_owned()).await else { return };
@@ -166,7 +174,7 @@ async fn follow(client: Arc<Client>, adopted: Adopted, entry: Entry) {
     );
     let outcome = match found.progress.outcome {
         Some(outcome) => outcome,
-        None => record.traces.stop().await,
+        None => record.processes.stop().await,
     };
     if deliver(&client, &record.attempt, &outcome).await == JobResult::Settled {
         entry.set_accepted();

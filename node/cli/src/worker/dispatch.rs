@@ -1,4 +1,7 @@
 //! Passes a lease to a supervisor and follows it until it has reported. If the supervisor dies first, reports for it.
+//!
+//! A worker can shut down in three ways: it drains (`stop`: no new leases), it leaves the running commands to their
+//! supervisors (`detach`), or it orders the supervisors to end them (`orders`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,12 +38,14 @@ enum SupervisorExit {
 }
 
 impl Dispatcher {
-    /// Runs the command of a lease.
+    /// Runs the command of a lease. `entry` is the attempt in the worker's list of running attempts, which lets a retry
+    /// of the same firing wait for it.
     pub(super) async fn run(self: Arc<Self>, grant: Grant, entry: Entry) -> JobResult {
         let (client, attempt) = (&self.pool.client, Attempt::from(&*grant.leased));
         if attempt.attempt > 1 {
-            // Another worker on this machine may have started the earlier attempt.
-            self.adopter.scan(false).await;
+            // Another worker process on this machine may have started the earlier attempt, which may still run. Find
+            // it and wait for it. If it succeeds, the command does not run again.
+            self.adopter.scan().await;
             let holder = Holder::new(client.clone(), &grant, self.pool.settings.grace);
             tokio::select! {
                 biased;
@@ -51,7 +56,7 @@ impl Dispatcher {
         let _slot = self.pool.occupy();
         let (handover, id) = match self.pool.assign(&grant).await {
             Ok(supervisor) => {
-                let id = supervisor.traces.id.clone();
+                let id = supervisor.processes.id.clone();
                 (self.follow(supervisor, &entry, &grant).await, Some(id))
             }
             Err(error) => (SupervisorExit::Unreported(unusable(&error.to_string())), None),
@@ -64,6 +69,7 @@ impl Dispatcher {
                     result = deliver(client, &attempt, &outcome) => result,
                     () = self.give_up(grant.ttl) => return JobResult::Lost,
                 };
+                // The spool file lets a later worker find the attempt. A supervisor removes it after its own report.
                 if let Some((directory, id)) = self.pool.settings.spool.as_deref().zip(id) {
                     let _ = tokio::fs::remove_file(spool::path(directory, &id)).await;
                 }
@@ -77,7 +83,7 @@ impl Dispatcher {
     }
 
     async fn follow(&self, supervisor: Supervisor, entry: &Entry, grant: &Grant) -> SupervisorExit {
-        let Supervisor { mut channel, mut traces, mut spawn_permit } = supervisor;
+        let Supervisor { mut channel, mut processes, mut spawn_permit } = supervisor;
         let shutdown = &self.shutdown;
         let (mut running, mut outcome, mut is_started) = (Some(shutdown.running.token()), None, false);
         let (mut sent_terminate, mut sent_kill) = (false, false);
@@ -90,7 +96,7 @@ impl Dispatcher {
                     None => break,
                     Some(Event::Ready) => drop(spawn_permit.take()),
                     Some(Event::Unusable(why)) => return SupervisorExit::Unreported(unusable(&why)),
-                    Some(Event::Started(first)) => (traces.first, is_started) = (first, true),
+                    Some(Event::Started(process)) => (processes.first, is_started) = (process, true),
                     Some(Event::Overdue(is_overdue)) => entry.set_overdue(is_overdue),
                     Some(Event::Ended(ending)) => {
                         entry.set_outcome(&ending.outcome);
@@ -120,7 +126,7 @@ impl Dispatcher {
             return SupervisorExit::Unreported(outcome);
         }
         tracing::error!(firing = grant.leased.firing, "the supervisor has ended, stopping its command");
-        SupervisorExit::Unreported(traces.stop().await)
+        SupervisorExit::Unreported(processes.stop().await)
     }
 
     /// Waits until the worker shuts down and has waited long enough for the cluster.
@@ -137,6 +143,7 @@ fn unusable(why: &str) -> Outcome {
     Outcome::retry(format!("the supervisor of the command cannot be started: {why}"))
 }
 
+/// The supervisor keeps the lease and reports by itself. For this worker, that is the same as a lost lease.
 fn leave_to_supervisor(grant: &Grant) -> SupervisorExit {
     tracing::info!(firing = grant.leased.firing, "leaving the attempt to its supervisor");
     SupervisorExit::Done(JobResult::Lost)

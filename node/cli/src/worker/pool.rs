@@ -19,7 +19,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
 use super::messages::{ALLOW_HUGE_PAGES, Assignment, Channel, Event, SUPERVISE, Settings, Setup};
-use super::tree::Traces;
+use super::tree::CommandProcesses;
 use super::{cgroup, platform};
 
 /// Number of idle supervisors of a worker that has had little to do. Each takes a few megabytes.
@@ -38,7 +38,7 @@ const MAX_START_WAIT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Supervisor {
     pub(super) channel: Channel,
-    pub(super) traces: Traces,
+    pub(super) processes: CommandProcesses,
     /// The permit of the [`SpawnSemaphore`]. The caller must drop it when the supervisor is ready.
     pub(super) spawn_permit: Option<OwnedSemaphorePermit>,
 }
@@ -189,7 +189,7 @@ impl Pool {
         let restores_huge_pages = platform::has_huge_pages();
         let session = spawn(other_end, restores_huge_pages)?;
         let cgroup = self.cgroup.as_deref().map(|parent| cgroup::path(parent, &id));
-        let traces = Traces {
+        let processes = CommandProcesses {
             id: id.clone(),
             boot_id: self.boot_id.clone(),
             session,
@@ -198,7 +198,7 @@ impl Pool {
         };
         let (settings, client) = (self.settings.clone(), ClientSettings::of(&self.client));
         channel.send(&Setup { settings, client, id, cgroup, restores_huge_pages }).await?;
-        Ok(Supervisor { channel, traces, spawn_permit: None })
+        Ok(Supervisor { channel, processes, spawn_permit: None })
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Supervisor>> {

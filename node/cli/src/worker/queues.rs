@@ -104,7 +104,7 @@ async fn run(
     shutdown: &ShutdownSignals,
 ) -> Result<WorkerStats, Error> {
     let adopter = Arc::new(Adopter::new(pool.clone(), queue.to_owned(), worker.attempts().clone()));
-    adopter.scan(true).await;
+    adopter.scan_at_start().await;
     let dispatcher =
         Arc::new(Dispatcher { pool: pool.clone(), adopter: adopter.clone(), shutdown: shutdown.clone() });
     let done = tokio::select! {

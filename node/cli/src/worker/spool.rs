@@ -16,7 +16,7 @@ use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
 use super::messages::line;
-use super::tree::Traces;
+use super::tree::CommandProcesses;
 
 /// The kind and the format version of a file.
 pub(super) const FORMAT: &str = "campanile-attempt/1";
@@ -33,7 +33,8 @@ pub(super) struct Record {
     pub(super) queue: String,
     pub(super) worker: String,
     pub(super) attempt: Attempt,
-    pub(super) traces: Traces,
+    #[serde(rename = "traces")]
+    pub(super) processes: CommandProcesses,
 }
 
 /// How far an attempt is.
@@ -86,7 +87,7 @@ impl OwnFile {
 
     /// Writes the whole file, and creates it if it is missing. An outcome is durable afterwards.
     pub(super) fn write(&mut self, progress: &Progress) -> io::Result<()> {
-        let path = path(&self.directory, &self.record.traces.id);
+        let path = path(&self.directory, &self.record.processes.id);
         let is_same_file = |file: &File| Some(file.metadata().ok()?.ino() == fs::metadata(&path).ok()?.ino());
         let file = match self.file.take().filter(|file| is_same_file(file) == Some(true)) {
             Some(file) => file,
@@ -109,7 +110,7 @@ impl OwnFile {
     }
 
     pub(super) fn remove(&self) {
-        let _ = fs::remove_file(path(&self.directory, &self.record.traces.id));
+        let _ = fs::remove_file(path(&self.directory, &self.record.processes.id));
     }
 }
 

@@ -30,7 +30,7 @@ use super::process::Runner;
 use super::procfs::ProcessId;
 use super::shutdown::StopOrders;
 use super::spool::{FORMAT, OwnFile, Progress, Record};
-use super::tree::Traces;
+use super::tree::CommandProcesses;
 
 /// Maximum delay of the report by a slow spool.
 const SPOOL_LIMIT: Duration = Duration::from_secs(1);
@@ -210,7 +210,13 @@ impl<'a> Supervisor<'a> {
             queue: leased.queue.clone(),
             worker: settings.worker.clone(),
             attempt: Attempt::from(leased),
-            traces: Traces { id: id.clone(), boot_id: platform::boot_id(), session, first, cgroup },
+            processes: CommandProcesses {
+                id: id.clone(),
+                boot_id: platform::boot_id(),
+                session,
+                first,
+                cgroup,
+            },
         }
     }
 

@@ -1,7 +1,7 @@
 //! All processes of one command.
 //!
 //! The supervisor is a subreaper: a process whose parent ends becomes its child. So its descendants are exactly the
-//! processes of the command, whatever their group or session is. Without the supervisor, [`Traces`] finds them.
+//! processes of the command, whatever their group or session is. Without the supervisor, [`CommandProcesses`] finds them.
 //! Only Linux has subreapers; elsewhere, an orphan is recognized by its session.
 
 use std::io;
@@ -145,7 +145,7 @@ fn descendants() -> Vec<Process> {
 
 /// What identifies the processes of a command after its supervisor is gone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Traces {
+pub(super) struct CommandProcesses {
     /// The id of the supervisor, and the value of [`MARK`].
     pub(super) id: String,
     pub(super) boot_id: String,
@@ -156,7 +156,7 @@ pub(super) struct Traces {
     pub(super) cgroup: Option<PathBuf>,
 }
 
-impl Traces {
+impl CommandProcesses {
     /// Stops the processes, and returns the outcome of their attempt.
     pub(super) async fn stop(&self) -> Outcome {
         if self.boot_id != platform::boot_id() {

@@ -3,15 +3,17 @@
 //! A leader that is too far ahead must not decide. Its timestamps advance the log's time, which never goes back: one
 //! entry an hour ahead stops every schedule for an hour.
 //!
-//! This clock counts as too far ahead when a majority of voters are more than `max_ahead` behind it. Half of the round
-//! trip is tolerated. Voters without a recent reading count as in agreement. So a single voter is never ahead, and a
-//! leader with the right time keeps leading while a minority is wrong. If a majority is wrong, its time applies.
+//! Two clocks differ if they are more than `max_ahead` apart, plus half of the round trip. A voter without a recent
+//! reading counts as in agreement. There are three rules:
 //!
-//! It counts as too far behind when a majority of voters are more than `max_ahead` ahead of it. So of two voters that
-//! disagree, only the later one is wrong. If two of three disagree and the third is down, neither is.
-//!
-//! The second rule needs no other clock: an entry must not advance the log's time by more than `max_jump`, unless an
-//! operator has accepted the clock. It covers single nodes and wrong majorities.
+//! 1. This clock is too far ahead when at least half of the voters are behind it, so that no majority confirms its time.
+//!    A single voter is never ahead, and a leader with the right time keeps leading while a minority is wrong. If a
+//!    majority is wrong, its time applies.
+//! 2. It is too far behind when more than half of the voters are ahead of it. This rule is more lenient, because a slow
+//!    clock only delays firings. So of two voters that disagree, only the one that is ahead is wrong. If two of three
+//!    disagree and the third is down, neither is.
+//! 3. An entry must not advance the log's time by more than `max_jump`, unless an operator has accepted the clock. This
+//!    needs no other clock, so it covers single nodes and wrong majorities.
 
 use std::time::Duration;
 use tokio::time::Instant;

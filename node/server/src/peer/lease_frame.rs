@@ -23,7 +23,7 @@ const FRAME_TYPE: u8 = FrameType::Lease as u8;
 
 /// Encodes commands, with the time that the caller waits for the response.
 pub(crate) fn encode_request(format_version: FormatVersion, work: &LeaseOps, within: Duration) -> Bytes {
-    let body = versioned::encode(Kind::Work, format_version, work).expect("a batch fits a frame");
+    let body = versioned::encode(Kind::LeaseRequest, format_version, work).expect("a batch fits a frame");
     let mut frame = BytesMut::with_capacity(body.len() + 5);
     frame.put_u8(FRAME_TYPE);
     frame.put_u32(u32::try_from(within.as_millis()).unwrap_or(u32::MAX));
@@ -37,7 +37,7 @@ pub(crate) fn decode_request(frame: &[u8]) -> Result<(LeaseOps, Duration), Strin
         return Err("the frame is incomplete or damaged".into());
     };
     let within = Duration::from_millis(u32::from_be_bytes([a, b, c, d]).into());
-    let work = versioned::decode(Kind::Work, body).map_err(|error| error.to_string())?;
+    let work = versioned::decode(Kind::LeaseRequest, body).map_err(|error| error.to_string())?;
     Ok((work, within))
 }
 
@@ -50,8 +50,8 @@ pub(crate) fn encode_response(
     frame.put_u8(FRAME_TYPE);
     match response {
         Ok(result) => {
-            let body =
-                versioned::encode(Kind::Worked, format_version, result).expect("a response fits a frame");
+            let body = versioned::encode(Kind::LeaseResponse, format_version, result)
+                .expect("a response fits a frame");
             frame.put_u8(0);
             frame.put_slice(&body);
         }
@@ -71,9 +71,8 @@ pub(crate) fn encode_response(
 pub(crate) fn decode_response(frame: &[u8]) -> Result<LeaseOpsResult, NotCommitted> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     match frame.split_first_chunk::<2>() {
-        Some((&[FRAME_TYPE, 0], body)) => {
-            versioned::decode(Kind::Worked, body).map_err(|error| NotCommitted::Unknown(error.to_string()))
-        }
+        Some((&[FRAME_TYPE, 0], body)) => versioned::decode(Kind::LeaseResponse, body)
+            .map_err(|error| NotCommitted::Unknown(error.to_string())),
         Some((&[FRAME_TYPE, 1], why)) => Err(NotCommitted::NotSent(text(why))),
         Some((&[FRAME_TYPE, _], why)) => Err(NotCommitted::Unknown(text(why))),
         _ => Err(NotCommitted::Unknown("unknown response format; the leader may run another version".into())),

@@ -151,7 +151,7 @@ impl Service {
             Signal::Log => return Ok(()),
             Signal::Start => None,
             Signal::End(code) => Some(AttemptReport {
-                // `Refused` is a failure without retries: the cluster cannot start this job.
+                // `Refused` means a failure without retries. The job runs elsewhere, so the cluster cannot retry it.
                 result: if code == Some(0) { AttemptResult::Succeeded } else { AttemptResult::Refused },
                 sent_at: self.now(),
                 status: None,
@@ -170,6 +170,7 @@ impl Service {
         let command = RecordPing { uid, report, run: Since(run), request: caller.request(), needs: Needs };
         let reply =
             self.propose_named(caller, ("schedule", name.as_str()), Operation::RecordPing(command)).await?;
+        // A run that pings is recorded as an attempt. The reply has its lease, under which the output is stored.
         if let Reply::Leased(attempts) = reply
             && let Some(attempt) = attempts.first().filter(|_| is_result)
         {
@@ -186,11 +187,14 @@ impl Service {
         let Some(at) = next_at(&machine).filter(|at| *at <= self.now() + EARLY_PING_TOLERANCE) else {
             return;
         };
-        // If the ping is closer to the next scheduled time than to the open firing, that firing was missed.
         let belongs_to_earlier_firing = match ping::owner(&machine, uid, request) {
+            // The result of a run that has started.
             Owner::Firing(open) if request.is_result && open.lease().is_some() => true,
+            // A firing still waits for its ping. If this one is closer to the next scheduled time, that firing was missed.
             Owner::Firing(open) => request.at.since(open.id.scheduled_at) < at.since(request.at),
+            // Another ping of a run that has already reported its result.
             Owner::Ended => true,
+            // No firing waits for a ping, so the job has started slightly early.
             Owner::Unexpected => false,
         };
         if !belongs_to_earlier_firing {

@@ -60,7 +60,11 @@ fn hashes(release: FormatVersion, log: &Log, restarts: bool) -> String {
         for (row, n) in rows.iter().zip(0..) {
             extend(&mut ledger, n, &versioned::encode_row(version, row).unwrap());
         }
-        extend(&mut replies, 0, &versioned::encode(Kind::Worked, version, &without_wording(reply)).unwrap());
+        extend(
+            &mut replies,
+            0,
+            &versioned::encode(Kind::LeaseResponse, version, &without_wording(reply)).unwrap(),
+        );
         // The last entry of a log can raise the version above that of the release.
         if machine.format_level() <= release && (index <= 100 || index % 25 == 0) {
             let snapshot = encode_machine(&machine).unwrap();

@@ -1,4 +1,7 @@
 //! Missing, damaged or foreign index files do not change the history. The ledger writes them again.
+//!
+//! A row of these tests is the text `uid scheduled_at run`, and `entry` has rows for the uids 1 to 3. An index file has
+//! blocks of keys, then a trailer that describes them, and last a footer of 8 bytes: the trailer's length and checksum.
 
 use std::{fs, path::PathBuf};
 
@@ -18,6 +21,15 @@ fn closed(dir: &Path) {
     assert!(files(dir).len() > 5, "{:?}", files(dir));
 }
 
+/// Opens the ledger in `dir`, and appends nothing.
+fn open(dir: &Path) -> Ledger {
+    ledger(dir, 0)
+}
+
+fn contents(dir: &Path) -> Vec<Vec<u8>> {
+    files(dir).iter().map(|path| fs::read(path).unwrap()).collect()
+}
+
 fn flip(path: &Path, at: usize) {
     let mut bytes = fs::read(path).unwrap();
     let at = at % bytes.len();
@@ -35,7 +47,7 @@ fn each_closed_segment_has_one_index_file_that_is_opened_again() {
         entry.as_ref().unwrap().path().extension().is_some_and(|extension| extension == "segment")
     });
     assert_eq!(segments.count(), before.len() + 1);
-    assert_whole(&ledger(dir.path(), 0), 1, 600);
+    assert_whole(&open(dir.path()), 1, 600);
     let after: Vec<_> =
         files(dir.path()).iter().map(|path| path.metadata().unwrap().modified().unwrap()).collect();
     assert_eq!(after, before, "no file was written again");
@@ -52,22 +64,22 @@ fn an_unusable_index_file_changes_no_result_and_is_written_again() {
         ("a byte of the trailer", |path| flip(path, fs::read(path).unwrap().len() - 40)),
         ("a byte of the footer", |path| flip(path, fs::read(path).unwrap().len() - 6)),
         ("of another segment", |path| {
-            let other =
-                files(path.parent().unwrap().parent().unwrap()).into_iter().find(|other| other != path);
-            fs::copy(other.unwrap(), path).map(drop).unwrap();
+            // Each file is overwritten with the next one, and the last with the first.
+            let all = files(path.parent().unwrap().parent().unwrap());
+            let next = all.iter().find(|other| other.as_path() > path).unwrap_or(&all[0]);
+            fs::copy(next, path).map(drop).unwrap();
         }),
     ];
     for (name, harm) in harms {
         eprintln!("{name}");
         let dir = tempfile::tempdir().unwrap();
         closed(dir.path());
-        let good: Vec<_> = files(dir.path()).iter().map(|path| fs::read(path).unwrap()).collect();
+        let good = contents(dir.path());
         files(dir.path()).iter().for_each(|path| harm(path));
-        let ledger = ledger(dir.path(), 0);
+        let ledger = open(dir.path());
         assert_whole(&ledger, 1, 600);
         drop(ledger);
-        let again: Vec<_> = files(dir.path()).iter().map(|path| fs::read(path).unwrap()).collect();
-        assert!(again == good, "{name}: the files are not as before");
+        assert!(contents(dir.path()) == good, "{name}: the files are not as before");
     }
 }
 
@@ -75,9 +87,10 @@ fn an_unusable_index_file_changes_no_result_and_is_written_again() {
 fn the_index_files_of_another_ledger_with_the_same_segment_sizes_are_written_again() {
     let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     closed(ours.path());
-    let mut other = ledger(theirs.path(), 0);
+    let mut other = open(theirs.path());
     for index in 1..600 {
         let mut rows = entry(index);
+        // The uid 4 instead of 1: another key in a row of the same size.
         rows[0].replace_range(..1, "4");
         other.append(index, &rows).unwrap();
     }
@@ -86,7 +99,7 @@ fn the_index_files_of_another_ledger_with_the_same_segment_sizes_are_written_aga
         assert_eq!(own.file_name(), foreign.file_name());
         fs::copy(foreign, own).unwrap();
     }
-    let ledger = ledger(ours.path(), 0);
+    let ledger = open(ours.path());
     assert_whole(&ledger, 1, 600);
     assert_eq!(scan(&ledger, 4, Window::default(), 9, Order::Ascending), vec![]);
 }
@@ -95,11 +108,15 @@ fn the_index_files_of_another_ledger_with_the_same_segment_sizes_are_written_aga
 fn a_file_that_is_damaged_while_the_ledger_is_open_is_replaced() {
     let dir = tempfile::tempdir().unwrap();
     closed(dir.path());
-    let ledger = ledger(dir.path(), 0);
+    let ledger = open(dir.path());
     assert_whole(&ledger, 1, 600);
+    let good = contents(dir.path());
     files(dir.path()).iter().for_each(|path| flip(path, 30));
     assert_whole(&ledger, 1, 600);
+    // The first search has found the damage. This one reads what has replaced it.
     assert_whole(&ledger, 1, 600);
+    drop(ledger);
+    assert!(contents(dir.path()) == good, "the files are not as before");
 }
 
 #[test]
@@ -153,7 +170,7 @@ fn index_files_are_removed_with_their_segments() {
     let dir = tempfile::tempdir().unwrap();
     closed(dir.path());
     let before = files(dir.path()).len();
-    let mut ledger = ledger(dir.path(), 0);
+    let mut ledger = open(dir.path());
     ledger.drop_prefix(400);
     drop(ledger);
     let left = files(dir.path()).len();
@@ -167,7 +184,8 @@ fn index_files_are_removed_with_their_segments() {
     assert!(!stray.exists() && !stray.with_extension("index-tmp").exists());
 }
 
-/// A change of the format needs a new schema number and new golden bytes.
+/// A change of the index file needs a new version number in its trailer, and new golden bytes. The rows have a re-run, a
+/// time before 1970, and a uid with a high bit set (2^62 + 1), as the server uses for keys that are not firings.
 #[test]
 fn the_index_file_format_is_unchanged() {
     let dir = tempfile::tempdir().unwrap();

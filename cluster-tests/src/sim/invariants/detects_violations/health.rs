@@ -10,7 +10,9 @@ use super::super::history_builder::{HistoryBuilder, every, instant, queued};
 use crate::sim::history::Message;
 use crate::sim::workload::names::{SENTINEL_RECIPIENT, STEADY};
 
-/// Two minutes with the steady sentinel, and with one that has no worker.
+/// Returns 150 seconds of history with three schedules. The builder creates `a` in the namespace `n`. Like any schedule,
+/// it must not be reported as failed without a failure. The other two are sentinels, whose alerts are checked in full:
+/// `STEADY` always succeeds and needs none, and `unserved` has no worker and needs one before the history ends.
 fn watched() -> HistoryBuilder {
     let mut builder = HistoryBuilder::newest_with(every(2, Policy::default()));
     builder.put(STEADY, every(10, Policy::default()), None);
@@ -22,7 +24,8 @@ fn watched() -> HistoryBuilder {
     builder
 }
 
-fn tell(builder: &mut HistoryBuilder, schedule: &str, kind: &str, moment: u64) {
+/// Adds an alert that has arrived at `moment`, in milliseconds.
+fn alert(builder: &mut HistoryBuilder, schedule: &str, kind: &str, moment: u64) {
     let at = Rfc3339(instant(moment));
     let event = json!({ "schedule": schedule, "kind": kind, "count": 1, "first_at": at, "last_at": at, "time_zone": "UTC" });
     let body = json!({ "id": "", "cluster": "", "subject": "", "text": "", "events": [event], "more": 0 });
@@ -53,9 +56,9 @@ fn a_failure_that_health_does_not_show_is_found() {
 fn a_missing_message_and_an_early_all_clear_are_found() {
     let mut builder = watched();
     builder.assert_found("trouble is reported", "no message says so");
-    tell(&mut builder, "sentinels/unserved", "waiting", 28_000);
+    alert(&mut builder, "sentinels/unserved", "waiting", 28_000);
     builder.assert_clean();
-    tell(&mut builder, "sentinels/unserved", "served", 40_000);
+    alert(&mut builder, "sentinels/unserved", "served", 40_000);
     builder.assert_found("trouble is reported", "no message says so");
 }
 
@@ -63,7 +66,7 @@ fn a_missing_message_and_an_early_all_clear_are_found() {
 fn a_message_about_a_job_that_works_is_found() {
     for (schedule, kind) in [(STEADY, "missing"), ("n/a", "failed")] {
         let mut builder = watched();
-        tell(&mut builder, schedule, kind, 65_000);
+        alert(&mut builder, schedule, kind, 65_000);
         builder.assert_found("no false alarm", kind);
     }
 }

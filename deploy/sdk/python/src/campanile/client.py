@@ -24,7 +24,8 @@ VERSION = "0.1.0"
 RESPONSE_TIMEOUT = 10.0
 """Seconds in which a node answers a write, also if it forwards the write to the leader."""
 FIRST_WAIT, LONGEST_WAIT = 0.1, 2.0
-"""Seconds between two rounds over all nodes. The wait doubles. After an outage, a lease has only 10 seconds left."""
+"""Seconds between two rounds over all nodes. The wait doubles, but stays short: after an outage, the cluster may give a
+worker only 10 seconds to renew its leases."""
 SUPPORT_RECHECK = 60.0
 """Seconds after which a request that the nodes did not support is tried again."""
 
@@ -133,7 +134,7 @@ class Call:
         self.aborted.set()
         with self._lock:
             if (connection := self._connection) and (opened := connection.sock):
-                # The method of an encrypted connection would change its state while another thread reads from it.
+                # Not `SSLSocket.shutdown`, which drops the TLS state while another thread may be reading.
                 with suppress(OSError):
                     socket.socket.shutdown(opened, socket.SHUT_RDWR)
 
@@ -150,9 +151,9 @@ class Call:
                 if self.aborted.is_set():
                     raise
                 pool.clear()
-                # A node that has closed an unused connection can still be healthy.
                 if isinstance(error, TimeoutError):
                     raise
+                # The node may only have closed the idle connection, so it gets a second try on a new one.
         return self._send_on(pool.connect(until), pool, headers, until)
 
     def _send_on(
@@ -228,8 +229,8 @@ class Client:
                 if left <= 0 or call.aborted.is_set():
                     self._note_outage(call, failures)
                     raise _unavailable(failures)
-                place = self._current
-                node = self._nodes[place]
+                index = self._current
+                node = self._nodes[index]
                 try:
                     return self._try(call, node, min(call.timeout, left))
                 except _RetryableError as error:
@@ -237,8 +238,8 @@ class Client:
                     if left >= call.timeout or node.geturl() not in failures:
                         failures[node.geturl()] = str(error)
                 # Another thread may have switched to the next node already.
-                if self._current == place and not call.aborted.is_set():
-                    self._current = (place + 1) % len(self._nodes)
+                if self._current == index and not call.aborted.is_set():
+                    self._current = (index + 1) % len(self._nodes)
             self._note_outage(call, failures)
             # A random wait, so that workers do not all retry at the same time.
             pause = wait * random.uniform(0.5, 1.0)
@@ -276,7 +277,8 @@ class Client:
             return answer
         problem = answer if isinstance(answer, dict) else {}
         code = str(problem.get("code", "unexpected_response"))
-        # 503: there is no leader. 504: the request may have taken effect. 429: too many requests, or a limit.
+        # 503: there is no leader. 504: the request may have taken effect. 429: too many requests, or a limit. The node
+        # sets `lasting` if waiting does not help, as with a quota that is used up.
         if (status >= 500 or status == 429) and not problem.get("lasting"):
             raise _RetryableError(f"HTTP {status} {code}")
         self.outage = None
