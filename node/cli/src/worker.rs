@@ -18,6 +18,7 @@ mod env;
 mod launcher;
 mod limits;
 mod messages;
+mod os_limits;
 mod platform;
 mod pool;
 mod printer;

@@ -14,11 +14,12 @@ use super::adopt::Adopter;
 use super::messages::{Channel, Event, Order};
 use super::pool::{Pool, Supervisor};
 use super::shutdown::ShutdownSignals;
-use super::spool;
+use super::{os_limits, spool};
 
 /// How long a worker that has stopped its commands waits for their reports. One that drains waits for a whole lease.
 const LAST_REPORT: Duration = Duration::from_secs(10);
-/// Maximum time that a worker with `--detach` waits for the start of a command.
+/// Maximum time that a worker with `--detach` waits for the start of a command, so that it can still report a supervisor
+/// that fails to start.
 const LAST_START: Duration = Duration::from_secs(2);
 
 /// Runs the firings of one queue.
@@ -59,7 +60,7 @@ impl Dispatcher {
                 let id = supervisor.processes.id.clone();
                 (self.follow(supervisor, &entry, &grant).await, Some(id))
             }
-            Err(error) => (SupervisorExit::Unreported(unusable(&error.to_string())), None),
+            Err(error) => (SupervisorExit::Unreported(unusable(&os_limits::explain(&error))), None),
         };
         let result = match handover {
             SupervisorExit::Done(result) => result,
@@ -71,12 +72,14 @@ impl Dispatcher {
                 };
                 // The spool file lets a later worker find the attempt. A supervisor removes it after its own report.
                 if let Some((directory, id)) = self.pool.settings.spool.as_deref().zip(id) {
-                    let _ = tokio::fs::remove_file(spool::path(directory, &id)).await;
+                    let path = spool::path(directory, &id);
+                    let _ = os_limits::in_thread(|| std::fs::remove_file(path)).await;
                 }
                 result
             }
         };
         if result == JobResult::Settled {
+            // The cluster has the result, so no retry will come that needs the worker to remember it.
             entry.set_accepted();
         }
         result
@@ -85,7 +88,9 @@ impl Dispatcher {
     async fn follow(&self, supervisor: Supervisor, entry: &Entry, grant: &Grant) -> SupervisorExit {
         let Supervisor { mut channel, mut processes, mut spawn_permit } = supervisor;
         let shutdown = &self.shutdown;
-        let (mut running, mut outcome, mut is_started) = (Some(shutdown.running.token()), None, false);
+        // A shutdown waits until this guard is dropped.
+        let mut running_guard = Some(shutdown.running.token());
+        let (mut outcome, mut is_started) = (None, false);
         let (mut sent_terminate, mut sent_kill) = (false, false);
         let (give_up, last_start) = (self.give_up(grant.ttl), after(shutdown.detach.cancelled(), LAST_START));
         tokio::pin!(give_up, last_start);
@@ -96,13 +101,15 @@ impl Dispatcher {
                     None => break,
                     Some(Event::Ready) => drop(spawn_permit.take()),
                     Some(Event::Unusable(why)) => return SupervisorExit::Unreported(unusable(&why)),
-                    Some(Event::Started(process)) => (processes.first, is_started) = (process, true),
+                    Some(Event::Started(root_process)) => (processes.first, is_started) = (root_process, true),
+                    // The lease may have expired, and no heartbeat has got through since. Until one does, the worker asks
+                    // for no leases, because it could be given the retry of its own running command.
                     Some(Event::Overdue(is_overdue)) => entry.set_overdue(is_overdue),
                     Some(Event::Ended(ending)) => {
                         entry.set_outcome(&ending.outcome);
                         shutdown.record_ending(ending.is_interrupted, ending.spawn_error);
                         outcome = Some(ending.outcome);
-                        drop(running.take());
+                        drop(running_guard.take());
                     }
                     Some(Event::Reported(result)) => {
                         shutdown.finishing.spawn(wait_for_exit(channel, shutdown.clone()));

@@ -24,13 +24,13 @@ use tokio_util::task::AbortOnDropHandle;
 use super::cgroup::Cgroup;
 use super::limits::{Limit, Limits};
 use super::messages::{ALLOW_HUGE_PAGES, Ending, Settings};
-use super::platform;
 use super::printer::Printer;
 use super::procfs::ProcessId;
 use super::program::Program;
 use super::shutdown::StopOrders;
 use super::tree::{MARK, Reaper, Tree, still_running};
 use super::users::Account;
+use super::{os_limits, platform};
 use crate::connection::duration;
 
 /// The exit code of a shell for a command that it cannot start.
@@ -92,7 +92,7 @@ impl Runner {
             program.command(leased).await.map_err(|why| failure(NOT_STARTED, why, retry_on))?;
         let name = command.get_program().to_owned();
         self.spawn(command, account.as_ref()).map_err(|error| {
-            let why = format!("{} cannot be started: {error}", name.display());
+            let why = format!("{} cannot be started: {}", name.display(), os_limits::explain(&error));
             match (program, error.kind()) {
                 // The reason can be temporary, such as a lack of processes.
                 (_, io::ErrorKind::WouldBlock | io::ErrorKind::OutOfMemory) => Outcome::retry(why).into(),

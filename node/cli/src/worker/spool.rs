@@ -109,8 +109,8 @@ impl OwnFile {
         Ok(())
     }
 
-    pub(super) fn remove(&self) {
-        let _ = fs::remove_file(path(&self.directory, &self.record.processes.id));
+    pub(super) fn remove(&self) -> io::Result<()> {
+        fs::remove_file(path(&self.directory, &self.record.processes.id))
     }
 }
 

@@ -7,7 +7,7 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use campanile_client::Client;
@@ -17,20 +17,19 @@ use campanile_server::signals::Signals;
 use rustix::process::{getpid, setsid};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::archive::OutputArchive;
 use super::cgroup::Cgroup;
 use super::messages::{Assignment, Channel, Ending, Event, Order, SUPERVISE, Setup, line};
-use super::platform;
 use super::printer::Printer;
 use super::process::Runner;
 use super::procfs::ProcessId;
 use super::shutdown::StopOrders;
 use super::spool::{FORMAT, OwnFile, Progress, Record};
 use super::tree::CommandProcesses;
+use super::{os_limits, platform};
 
 /// Maximum delay of the report by a slow spool.
 const SPOOL_LIMIT: Duration = Duration::from_secs(1);
@@ -297,13 +296,11 @@ async fn keep_in_spool(
     is_stored: CancellationToken,
 ) {
     let (firing, spool) = (record.attempt.firing.clone(), directory.display().to_string());
-    let (mut file, mut has_warned) = (OwnFile::new(directory, record), false);
+    let (file, mut has_warned) = (Arc::new(Mutex::new(OwnFile::new(directory, record))), false);
     loop {
         let Some(progress) = changes.borrow_and_update().clone() else { break };
         let has_outcome = progress.outcome.is_some();
-        let Ok((written, same)) = spawn_blocking(move || (file.write(&progress), file)).await else { return };
-        file = same;
-        match written {
+        match with_file(&file, move |file| file.write(&progress)).await {
             Ok(()) if has_outcome => is_stored.cancel(),
             Ok(()) => {}
             Err(error) => {
@@ -318,5 +315,14 @@ async fn keep_in_spool(
             return;
         }
     }
-    let _ = spawn_blocking(move || file.remove()).await;
+    let _ = with_file(&file, |file| file.remove()).await;
+}
+
+/// Accesses the file in another thread, so that a slow disk does not delay the heartbeats.
+async fn with_file(
+    file: &Arc<Mutex<OwnFile>>,
+    access: impl FnOnce(&mut OwnFile) -> io::Result<()> + Send + 'static,
+) -> io::Result<()> {
+    let file = Arc::clone(file);
+    os_limits::in_thread(move || access(&mut file.lock().unwrap_or_else(PoisonError::into_inner))).await
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::fchown;
 use std::process::Stdio;
+use std::thread;
 use std::time::Duration;
 
 use rustix::process::{getegid, geteuid};
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::platform;
+use super::{os_limits, platform};
 
 /// Maximum time for looking up a user, which can be stored on another machine.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -109,7 +110,8 @@ impl Identity {
     /// inherit them.
     pub(super) fn act<T: Send>(&self, act: impl FnOnce() -> T + Send) -> Result<T, String> {
         let limited = || platform::set_thread_user(self.uid, self.gid, &self.groups).map(|()| act());
-        let done = std::thread::scope(|scope| scope.spawn(limited).join());
+        let done = thread::scope(|scope| Ok(thread::Builder::new().spawn_scoped(scope, limited)?.join()))
+            .map_err(|error| format!("a thread cannot be started: {}", os_limits::explain(&error)))?;
         let done = done.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         done.map_err(|error| format!("the user or the group cannot be changed, which needs root: {error}"))
     }
@@ -164,7 +166,9 @@ async fn run_lookup(program: &str, arguments: &[&str], subject: &str) -> Result<
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     match timeout(LOOKUP_TIMEOUT, command.output()).await {
         Ok(Ok(found)) => Ok(String::from_utf8_lossy(&found.stdout).into_owned()),
-        Ok(Err(error)) => Err(format!("{program} cannot be started to look up {subject}: {error}")),
+        Ok(Err(error)) => {
+            Err(format!("{program} cannot be started to look up {subject}: {}", os_limits::explain(&error)))
+        }
         Err(_) => Err(format!("looking up {subject} took more than {LOOKUP_TIMEOUT:?}")),
     }
 }
