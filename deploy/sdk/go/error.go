@@ -42,7 +42,10 @@ func (e *Error) Error() string {
 	fields := make([]string, len(e.Fields))
 	for i, field := range e.Fields {
 		position := strings.TrimSpace(field.Schedule + " " + field.Pointer)
-		fields[i] = fmt.Sprintf("%s: %s (%s)", position, field.Detail, field.Hint)
+		fields[i] = position + ": " + field.Detail
+		if field.Hint != "" {
+			fields[i] += " (" + field.Hint + ")"
+		}
 	}
 	return fmt.Sprintf("campanile: %s: %s", e.Code, strings.Join(fields, "; "))
 }

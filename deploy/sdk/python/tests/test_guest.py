@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import pickle
 import socket
 import subprocess
 import sys
@@ -13,8 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from campanile import Campanile, Client, UnavailableError
-from campanile.client import Call
+from campanile import ApiError, Campanile, Client, UnavailableError
+from campanile.client import Call, FieldError
+from campanile.pool import Pool
 from fake_node import FakeNode
 from lab import BINARY, Node
 from test_cluster import TEST_TIMEOUT, wait_until
@@ -128,6 +130,33 @@ def test_an_abort_after_the_response_leaves_the_connection_to_the_next_request(f
     call.abort()
     client.request("GET", "/")
     assert len(set(node.ports)) == 1
+
+
+def test_a_call_that_is_aborted_while_it_connects_is_not_sent(
+    fake_node: StartNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node, call, connect = fake_node(), Call("POST", "/v1/queues/app/lease", {}), Pool.connect
+
+    def abort_and_connect(pool: Pool, until: float) -> object:
+        call.abort()
+        return connect(pool, until)
+
+    monkeypatch.setattr(Pool, "connect", abort_and_connect)
+    with pytest.raises(UnavailableError):
+        Client([node.url]).send(call, time.monotonic() + TEST_TIMEOUT)
+    assert node.requests == []
+
+
+def test_an_error_can_be_passed_to_another_process() -> None:
+    error = pickle.loads(pickle.dumps(ApiError(422, "invalid_schedule", "wrong", [FieldError("/name", "too long")])))
+    assert (error.status, error.code, error.detail) == (422, "invalid_schedule", "wrong")
+    assert str(error) == "/name: too long"
+
+
+def test_a_request_that_stays_rate_limited_names_the_limit(fake_node: StartNode) -> None:
+    limited = (429, {"code": "rate_limited", "detail": "at most 10 writes a second"})
+    with pytest.raises(UnavailableError, match="HTTP 429 rate_limited: at most 10 writes a second"):
+        Client([fake_node(GET=[limited]).url]).request("GET", "/", timeout=3)
 
 
 @contextmanager

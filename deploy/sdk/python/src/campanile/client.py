@@ -53,13 +53,17 @@ class ApiError(CampanileError):
     """The cluster rejected the request. The same request would be rejected again."""
 
     def __init__(self, status: int, code: str, detail: str, errors: Sequence[FieldError] = ()) -> None:
-        lines = [f"{error.pointer}: {error.detail} ({error.hint})" for error in errors]
+        lines = [f"{error.pointer}: {error.detail}" + (f" ({error.hint})" if error.hint else "") for error in errors]
         super().__init__("\n".join(lines) or detail or f"{code} (HTTP {status})")
         self.status = status
         self.code = code
         """The stable name of the error, such as `invalid_schedule`."""
         self.detail = detail
         self.errors = tuple(errors)
+
+    def __reduce__(self) -> tuple[object, ...]:
+        # Process pools and Celery pickle exceptions. By default, `__init__` would get only the message.
+        return type(self), (self.status, self.code, self.detail, self.errors), self.__dict__
 
 
 def is_lease_lost(error: CampanileError) -> bool:
@@ -162,6 +166,9 @@ class Call:
         self._connection = connection
         path = pool.node.path.rstrip("/") + self.path
         try:
+            # An abort before this point has found no connection to close.
+            if self.aborted.is_set():
+                raise ConnectionAbortedError("the request was aborted")
             return exchange(connection, (self.method, path, self.body, headers), until)
         except BaseException:
             connection.close()
@@ -280,7 +287,8 @@ class Client:
         # 503: there is no leader. 504: the request may have taken effect. 429: too many requests, or a limit. The node
         # sets `lasting` if waiting does not help, as with a quota that is used up.
         if (status >= 500 or status == 429) and not problem.get("lasting"):
-            raise _RetryableError(f"HTTP {status} {code}")
+            limit = f": {problem['detail']}" if status == 429 and "detail" in problem else ""
+            raise _RetryableError(f"HTTP {status} {code}{limit}")
         self.outage = None
         detail = str(problem.get("detail", f"{node.geturl()} answered with HTTP {status}, and is no node"))
         errors = [
