@@ -6,15 +6,28 @@ from datetime import datetime, timezone
 from typing import Any
 
 import pytest
-from in_process import Create, add, beat, create_fixture, next_message, received  # noqa: F401
+from in_process import (
+    Create,
+    add,
+    attempts,
+    beat,
+    create_fixture,  # noqa: F401
+    firings,
+    next_message,
+    next_messages,
+    received,
+    trigger,
+)
 from opentelemetry import trace
 from opentelemetry.instrumentation.celery import CeleryInstrumentor
 from opentelemetry.sdk.trace import TracerProvider
 
 from campanile import Failed, UnavailableError
 from campanile.celery import TimerTask, timer_client
+from campanile.celery.settings import MAX_SENDING, TIMERS
 from campanile.celery.timer_client import timer_client_of
 from campanile.celery.timers import read_message
+from campanile.lease_timer import parse_time
 from test_cluster import TEST_TIMEOUT, wait_until
 
 
@@ -42,6 +55,25 @@ def test_a_call_for_later_is_a_timer(create: Create) -> None:
         assert (args, kwargs, embedded["callbacks"][0]["args"]) == ([now], {"b": 2}, [4])
         assert (message.headers["id"], message.headers["eta"]) == (result.id, None)
         assert datetime.fromisoformat(message.headers["expires"]).timestamp() <= time.time() + 600
+
+
+@pytest.mark.usefixtures("patient")
+def test_a_periodic_entry_does_not_wait_behind_timers(create: Create) -> None:
+    app = create(beat_schedule={"yearly": {"task": "add", "schedule": 365 * 86400, "args": (0, 0)}})
+    with beat(app):
+        pass
+    count = 2 * MAX_SENDING
+    for number in range(count):
+        app.tasks["add"].apply_async((number, 1), countdown=0.001)
+    wait_until(lambda: len(firings(app, TIMERS)) == count)
+    entry = trigger(app, "yearly")
+    with beat(app):
+        next_messages(app, count + 1)
+
+    def started_at(firing: str) -> datetime:
+        return parse_time(attempts(firing)[0]["started_at"])
+
+    assert started_at(entry) <= min(started_at(timer["id"]) for timer in firings(app, TIMERS))
 
 
 def test_other_calls_stay_with_celery(create: Create, caplog: pytest.LogCaptureFixture) -> None:

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass
 from datetime import datetime
+from functools import cached_property
 from typing import Any
 
 from celery import beat, signals
@@ -123,9 +124,9 @@ class Sender:
 
     def why_no_result(self, message: Message) -> str | None:
         """Returns why the task of a message stores no result, or `None` if it does."""
-        if isinstance(self._celery.backend, DisabledBackend):
+        if issubclass(self._backend_class, DisabledBackend):
             return "Celery has no result backend"
-        if isinstance(self._celery.backend, RPCBackend):
+        if issubclass(self._backend_class, RPCBackend):
             return "the backend rpc stores no results"
         if self._celery.conf.task_always_eager:
             return "`task_always_eager` is set"
@@ -133,6 +134,11 @@ class Sender:
         if message.options.get("ignore_result", task.ignore_result if task else self._celery.conf.task_ignore_result):
             return "`ignore_result` is set"
         return None
+
+    @cached_property
+    def _backend_class(self) -> type:
+        """Celery builds a backend for each thread that reads `backend`, which takes longer than to send a task."""
+        return type(self._celery.backend)
 
     def _broker_errors(self) -> tuple[type[BaseException], ...]:
         """Includes the errors of a Redis backend, because Celery subscribes to the result before it sends a task."""

@@ -34,8 +34,9 @@ def application_of(celery: Any) -> Campanile:
 
 
 def declare_timers(application: Campanile, function: Callable[[Job], object]) -> Task:
-    """Declares the task for timers."""
-    return application.task(name=TIMERS, description="Celery tasks with an eta or a countdown", retry=RETRY)(function)
+    """Declares the task for timers. They yield to periodic entries, whose runs are cancelled if they wait too long."""
+    description = "Celery tasks with an eta or a countdown"
+    return application.task(name=TIMERS, description=description, retry=RETRY, priority=-1)(function)
 
 
 def valid_name(text: str, readable: str | None = None) -> str:
