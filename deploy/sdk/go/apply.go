@@ -44,6 +44,8 @@ type Warning struct {
 	Schedule string `json:"-"`
 	// Pointer is the position of the field in the schedule, as a JSON pointer.
 	Pointer string `json:"pointer"`
+	// Code is the stable name of the warning, such as "no_worker".
+	Code string `json:"code"`
 	// Message explains the problem.
 	Message string `json:"message"`
 }
@@ -301,7 +303,10 @@ func (d *deployment) post(ctx context.Context, query string) (*Changes, error) {
 	}
 	for i, warning := range changes.Warnings {
 		changes.Warnings[i].Schedule, changes.Warnings[i].Pointer = a.locate(warning.Pointer)
-		a.client().logger().Warn(warning.Message, "schedule", changes.Warnings[i].Schedule)
+		// An application that runs stores its schedules before it asks for work.
+		if warning.Code != "no_worker" || d.process == "" {
+			a.client().logger().Warn(warning.Message, "schedule", changes.Warnings[i].Schedule)
+		}
 	}
 	return changes, nil
 }

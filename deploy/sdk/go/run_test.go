@@ -1,10 +1,12 @@
 package campanile_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -58,6 +60,23 @@ func TestRunWaitsForTheClusterAndReportsItsHealth(t *testing.T) {
 	reaches(t, app, campanile.Ready)
 	stop()
 	reaches(t, app, campanile.Stopped)
+}
+
+func TestOnlyApplyWarnsThatTheQueueHasNoWorker(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	var logs bytes.Buffer
+	n.Client.Logger = slog.New(slog.NewTextHandler(&logs, nil))
+	running, applied := &campanile.App{Name: "running", Client: n.Client}, &campanile.App{Name: "applied", Client: n.Client}
+	running.Task("remind", campanile.TaskOptions{}, nothing)
+	applied.Task("report", campanile.TaskOptions{}, nothing)
+	stop := run(t, running)
+	reaches(t, running, campanile.Ready)
+	stop()
+	must(applied.Apply(context.Background()))
+	if text := logs.String(); strings.Contains(text, "from queue running") || !strings.Contains(text, "from queue applied") {
+		t.Error(text)
+	}
 }
 
 func TestOldReplicaDoesNotUndoANewerDeployment(t *testing.T) {

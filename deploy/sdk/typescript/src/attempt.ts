@@ -51,6 +51,7 @@ export class Attempt {
     sent: number,
     private readonly settle: Settle = (lease, body, timeout) => settleAlone(client, lease, body, timeout),
     private readonly isUninterruptible = false,
+    private readonly logsSuccess = true,
   ) {
     this.#timer = new LeaseTimer(
       isUninterruptible ? { ...leased, may_outlive_lease: true } : leased,
@@ -244,7 +245,10 @@ export class Attempt {
       this.logger.error(`${this.#name}: the report was rejected, sending only the outcome: ${refusal.message}`);
       return send({ outcome });
     });
-    if (outcome === "succeeded") return this.logger.info(`${this.#name}: succeeded`);
+    if (outcome === "succeeded") {
+      if (this.logsSuccess) this.logger.info(`${this.#name}: succeeded`);
+      return;
+    }
     const next = settled.retry_at ? `, next attempt at ${settled.retry_at}` : "";
     this.logger.warn(`${this.#name}: ${settled.state}${next}: ${error}`);
   }

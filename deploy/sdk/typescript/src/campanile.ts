@@ -75,7 +75,7 @@ export class Campanile {
     internals.set(this, {
       registry: this.#registry,
       connection: this.#connection,
-      run: (options, framework) => untraced(() => this.#serve(options, this.#deployment(), framework)),
+      run: (options, framework) => untraced(() => this.#serve(options, this.#deployment(framework), framework)),
       findsOtherDeployments: async () => {
         await this.#session?.deployment?.reconcile(this.#session.stop);
         return this.#session?.deployment?.hasOthers ?? false;
@@ -178,8 +178,8 @@ export class Campanile {
     }
   }
 
-  #deployment(): Deployment {
-    return new Deployment(this.client, this.#registry, this.#logger);
+  #deployment(framework?: Framework): Deployment {
+    return new Deployment(this.client, this.#registry, this.#logger, framework?.ignoredWarnings);
   }
 
   #handlers(takes: (name: string) => boolean): WorkerOptions["handlers"] {

@@ -65,6 +65,7 @@ export class Deployment {
     private readonly client: Client,
     { application, namespace, definitions }: Registry,
     private readonly logger: Logger,
+    private readonly ignoredWarnings: readonly string[] = [],
   ) {
     if (definitions.size === 0) throw new TypeError("no job is declared; import the modules with the jobs first");
     this.#application = application;
@@ -242,6 +243,7 @@ export class Deployment {
     for (const { code, pointer, message } of warnings) {
       // An application that runs stores its schedules before it asks for work.
       if (code === "no_worker" && this.#hasOwnClaim) continue;
+      if (this.ignoredWarnings.includes(code)) continue;
       this.logger.warn(`${this.#withName(pointer) || application}: ${message}`);
     }
     return { created, changed, unchanged, pruned, ...(retired && { retired }) };

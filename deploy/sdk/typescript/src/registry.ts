@@ -24,6 +24,8 @@ interface Internals {
 export interface Framework {
   /** The worker takes no firing before this resolves. */
   readonly started: Promise<void>;
+  /** The codes of warnings about schedules that are no mistake in this framework. */
+  readonly ignoredWarnings: readonly string[];
   /** Returns true if the function of a schedule runs to its end, whatever its signal says. */
   isUninterruptible(schedule: string): boolean;
   /** Returns true if this process takes the firings of a function at the moment. */

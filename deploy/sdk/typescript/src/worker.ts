@@ -230,7 +230,9 @@ export class Worker {
   async #start(leased: LeasedFiring, sent: number): Promise<void> {
     const { ttl, logger, framework, watchdog } = this.options;
     const isUninterruptible = framework?.isUninterruptible(leased.schedule);
-    const attempt = new Attempt(this.client, leased, logger, ttl, sent, this.#reporter.settle, isUninterruptible);
+    const { settle } = this.#reporter;
+    // The scheduler of a framework logs nothing for a run that succeeds, so its replacement is as quiet.
+    const attempt = new Attempt(this.client, leased, logger, ttl, sent, settle, isUninterruptible, !framework);
     this.#attempts.add(attempt);
     const unprotect = watchdog?.protect(leased.lease);
     await attempt.run(this.handler, this.stop.signal);

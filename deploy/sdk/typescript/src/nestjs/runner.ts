@@ -35,6 +35,8 @@ export class Runner {
     started: new Promise((resolve) => {
       this.#resolveStarted = resolve;
     }),
+    // In NestJS, a cron expression usually begins with the seconds.
+    ignoredWarnings: ["many_firings"],
     isUninterruptible: (name) => this.#standIns.has(name),
     takes: (name, hasOthers) => this.#standIns.get(name)?.takesFirings(hasOthers) ?? true,
   };

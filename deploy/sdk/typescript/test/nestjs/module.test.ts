@@ -69,6 +69,24 @@ test(
   },
 );
 
+test("a method that runs every second and succeeds logs nothing, as in NestJS", LIMIT, async (t) => {
+  class Ticking {
+    @Cron("* * * * * *", { timeZone: "UTC" })
+    tick(): void {}
+  }
+  const lines: string[] = [];
+  const log = (line: string) => void lines.push(line);
+  const imports = scheduling("quiet", node.url, { logger: { info: log, warn: log, error: log } });
+  const { nest, app } = await start(t, { imports, providers: [Ticking] });
+  const path = "/v1/schedules/quiet/Ticking.tick/firings?state=succeeded";
+  await until(t, async () => (await app.client.request<{ items: unknown[] }>("GET", path)).items.length > 0);
+  await nest.close();
+  assert.deepEqual(
+    lines.filter((line) => line.includes("Ticking.tick")),
+    [],
+  );
+});
+
 test("a firing calls its method once, and has its error", LIMIT, async (t) => {
   const lines: string[] = [];
   const imports = scheduling("calls", node.url, {}, lines).with(0, ScheduleModule.forRoot({ intervals: false }));
