@@ -106,7 +106,7 @@ impl HistoryBuilder {
     }
 
     /// Creates a cluster with the newest format version and the schedule `n/a`.
-    pub(super) fn newest_with(definition: Definition) -> Self {
+    pub(super) fn at_newest_version(definition: Definition) -> Self {
         let mut new = Self::at_version(FormatVersion::NEWEST, Capacities::default());
         new.put("n/a", definition, None);
         new

@@ -188,6 +188,7 @@ impl Audit {
                 // A worker that got nothing can ask again with the same key.
                 None if reply == Reply::Leased(Vec::new()) && is_batch => {}
                 None => {
+                    // Scripts keep a key for 30 seconds, like a node, or for a day, like a client.
                     let is_of_client = key.keep > Span::from_secs(60);
                     self.accepted.insert(
                         name,
@@ -199,11 +200,14 @@ impl Audit {
         self.note_what_may_be_dropped(entry);
     }
 
-    /// A full table may drop the keys of a client that has half of it. Before version 6, it may drop any key. Those
-    /// of nodes and workers expire first, so it could drop one and have room again within one log entry.
+    /// Marks the keys for which a repeated request is allowed to act again.
+    ///
+    /// Since version 6, a full table evicts from the user who has the most keys. Scripts have two users, so a client
+    /// with less than half of the capacity is safe. Before that, it evicts any key, those of nodes and workers first.
+    /// Afterwards nothing shows that one of these was evicted, so they are never counted on.
     fn note_what_may_be_dropped(&mut self, entry: &Entry<'_>) {
         let machine = entry.after;
-        let (keys, most) = (machine.requests(), machine.capacities().replies);
+        let (keys, capacity) = (machine.requests(), machine.capacities().replies);
         // The keys of a client are those without a short lifetime.
         let count = |machine: &Machine, user: &str| {
             machine
@@ -221,12 +225,12 @@ impl Audit {
                 .count()
         };
         let has_half = |user: &str| {
-            count(machine, user) >= most / 2
-                || added(user) > 0 && count(entry.before, user) + added(user) >= most / 2
+            count(machine, user) >= capacity / 2
+                || added(user) > 0 && count(entry.before, user) + added(user) >= capacity / 2
         };
         for ((user, _), first) in &mut self.accepted {
             first.may_be_dropped |= match machine.format_level().0 {
-                ..6 => !first.is_of_client || keys.len() >= most,
+                ..6 => !first.is_of_client || keys.len() >= capacity,
                 6.. => first.is_of_client && has_half(user),
             };
         }
@@ -239,6 +243,7 @@ impl Audit {
         let (machine, now) = (entry.after, entry.after.clock());
         for row in entry.rows {
             match &row.event {
+                // A skip is lost work unless a user has asked for it, or newer times run in its place.
                 Event::Skipped {
                     uid,
                     reason: SkipReason::Overlap | SkipReason::NoWorker | SkipReason::Backlog,
@@ -250,7 +255,8 @@ impl Audit {
                     self.have_lost_work.insert(*uid);
                 }
                 Event::Cancelled { firing, by } if entry.before.format_level().0 >= 6 => {
-                    // "campanile" cancels a firing that a newer one replaces (`overlap: replace`).
+                    // "campanile" cancels a firing that a newer one replaces (`overlap: replace`), and the catch-up
+                    // rule one that has waited too long for a worker. No user has asked for either.
                     let is_by_rule = ["campanile", BY_CATCH_UP].contains(&&**by);
                     self.have_lost_work.extend(is_by_rule.then_some(firing.uid));
                 }
@@ -370,7 +376,8 @@ fn requests<'a>(entry: &Entry<'a>) -> Vec<(&'a RequestMeta, Reply)> {
         .collect()
 }
 
-/// A node stops if it cannot encode a row, and a worker gets no answer without a reply.
+/// An old format version must be able to encode the results. A node stops if it cannot store a row, and a leader cannot
+/// send such a reply to a follower. Any kind of frame will do for the check of the reply.
 fn results_fit_the_version(entry: &Entry<'_>) {
     let version = entry.before.format_level();
     if version < FormatVersion::NEWEST {

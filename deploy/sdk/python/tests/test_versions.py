@@ -4,10 +4,10 @@ A deployment is one version of the schedules that an application declares. Durin
 side. Each process claims its deployment when it starts, repeats the claim like a heartbeat, and releases it when it
 stops. The answer to a claim says whether the deployment is the newest (`CURRENT`) or not (`SUPERSEDED`), and whether
 another one still runs (`SHARED`) or not (`ALONE`). Only the newest may overwrite the schedules; a superseded one
-stores only its missing tasks. A claim with `force` makes a deployment the newest. An older node may reject any of this,
-and its answer `CURRENT` does not say whether the deployment is alone.
+only adds what it needs and the cluster lacks. A claim with `force` makes a deployment the newest. An older node may
+reject any of this, and its answer `CURRENT` does not say whether the deployment is alone.
 
-The last tests check declarations that help to change an application between versions, and need no node.
+The last tests check declarations alone, and need no node.
 """
 
 import threading
@@ -79,6 +79,7 @@ def test_the_release_follows_a_claim_that_is_in_flight(fake_node: StartNode, mon
 def test_a_deployment_applies_again_each_time_that_the_others_have_gone(
     fake_node: StartNode, monkeypatch: pytest.MonkeyPatch, claims: list[Answer], applies: int
 ) -> None:
+    """An apply deletes no schedule while another deployment runs. The repeated one deletes those that are left."""
     monkeypatch.setattr(runtime, "CLAIM_INTERVAL", 0.01)
     monkeypatch.setattr(runtime, "SUPERSEDED_INTERVAL", 0.01)
     node = fake_node(claim=list(claims), lease=[IDLE])
@@ -95,7 +96,7 @@ def test_a_superseded_process_restores_its_stopped_jobs_and_names_those_that_dif
     answer: Answer,
     interval: int,
 ) -> None:
-    """The newer deployment may have deleted or paused jobs that this one still runs. It creates those again."""
+    """The newer deployment may have deleted or paused jobs that this one still runs. It creates or resumes those."""
     monkeypatch.setattr(runtime, "SUPERSEDED_INTERVAL", 0.01)
     monkeypatch.setattr(deployment, "RESTORE_INTERVAL", interval)
     node = fake_node(claim=[SUPERSEDED], apply=[answer], lease=[IDLE])
@@ -160,6 +161,7 @@ def test_a_schedule_follows_only_a_task_of_its_namespace() -> None:
 
 
 def test_a_job_with_two_times_keeps_both_and_warns() -> None:
+    """`cron` with `every` is usually a mistake, but earlier releases accept it, so it cannot be an error."""
     app = Campanile("app")
     with pytest.warns(FutureWarning, match="each fires") as caught:
         app.job(cron="0 3 * * *", every="1h", name="work")(lambda: None)

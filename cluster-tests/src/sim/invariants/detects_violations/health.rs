@@ -12,9 +12,10 @@ use crate::sim::workload::names::{SENTINEL_RECIPIENT, STEADY};
 
 /// Returns 150 seconds of history with three schedules. The builder creates `a` in the namespace `n`. Like any schedule,
 /// it must not be reported as failed without a failure. The other two are sentinels, whose alerts are checked in full:
-/// `STEADY` always succeeds and needs none, and `unserved` has no worker and needs one before the history ends.
+/// `STEADY` always succeeds and needs none, and `unserved` has no worker and needs one. An alert may take 70 seconds, so it
+/// is overdue when the history ends. The moments of the alerts in the tests are arbitrary, apart from their order.
 fn watched() -> HistoryBuilder {
-    let mut builder = HistoryBuilder::newest_with(every(2, Policy::default()));
+    let mut builder = HistoryBuilder::at_newest_version(every(2, Policy::default()));
     builder.put(STEADY, every(10, Policy::default()), None);
     builder.put("sentinels/unserved", queued(10), None);
     for moment in (2_000..150_000).step_by(2_000) {

@@ -11,7 +11,7 @@ use super::super::history_builder::{HistoryBuilder, every, instant, request};
 
 /// A schedule that fires every ten seconds, with a freeze from 15 to 25 seconds.
 fn frozen() -> HistoryBuilder {
-    let mut builder = HistoryBuilder::newest_with(every(10, Policy::default()));
+    let mut builder = HistoryBuilder::at_newest_version(every(10, Policy::default()));
     builder.commit(Operation::PutMaintenance(PutMaintenance {
         kind: MaintenanceKind::Freeze,
         name: "upgrade".into(),
@@ -57,7 +57,7 @@ fn a_firing_or_an_attempt_in_a_freeze_and_a_frozen_time_outside_are_found() {
 
 /// Two schedules in a namespace that may have two firings, with a row that claims other limits.
 fn limited(claimed: Limits) -> HistoryBuilder {
-    let mut builder = HistoryBuilder::newest_with(every(10, Policy::default()));
+    let mut builder = HistoryBuilder::at_newest_version(every(10, Policy::default()));
     let limits = Limits { firings: Some(2), ..Limits::default() };
     let (namespace, request) = ("n".into(), request(None));
     builder.commit(Operation::SetLimits(SetLimits { namespace, limits, request, needs: Needs }));

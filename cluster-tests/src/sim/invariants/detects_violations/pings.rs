@@ -13,7 +13,7 @@ use crate::sim::history::CallResult;
 
 /// A job with two follow-ups. It misses its first time, and then reports a success that nobody expects.
 fn watched() -> HistoryBuilder {
-    let mut builder = HistoryBuilder::newest_with(every(3_600, Policy::default()));
+    let mut builder = HistoryBuilder::at_newest_version(every(3_600, Policy::default()));
     let next = Action::Trigger(name("n/a"));
     let definition = Definition {
         target: Target::Ping(Ping { grace: Span::from_secs(5) }, Needs),

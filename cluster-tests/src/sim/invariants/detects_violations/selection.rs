@@ -20,7 +20,7 @@ fn on_every_worker() -> HistoryBuilder {
     let target = Target::Queue(Arc::new(target));
     // The follow-up must not be expected when a worker leaves.
     let on_failure = Some(Box::new(Action::Notify(queued(10).target)));
-    let mut builder = HistoryBuilder::newest_with(Definition { target, on_failure, ..queued(10) });
+    let mut builder = HistoryBuilder::at_newest_version(Definition { target, on_failure, ..queued(10) });
     let (added, removed) = (vec!["v".into(), "w".into()], Vec::new());
     builder.commit(Operation::UpdateWorkers(UpdateWorkers {
         queue: "q".into(),
