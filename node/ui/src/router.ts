@@ -9,8 +9,10 @@ addEventListener("hashchange", () => {
   if (path.peek() !== before) scrollTo(0, 0);
 });
 
+const pathOf = (address: string): string => address.slice(1).split("?")[0]?.replace(/\/$/, "") || "/schedules";
+
 /** The path without `#`, such as `/schedules/shop/backup`. */
-export const path = computed(() => hash.value.slice(1).split("?")[0]?.replace(/\/$/, "") || "/schedules");
+export const path = computed(() => pathOf(hash.value));
 /** The parts of the path, decoded. */
 export const parts = computed(() => path.value.split("/").slice(1).map(decodeURIComponent));
 /** The parameters after `?`. Filters are there, so that a link shows the same as the page. */
@@ -30,6 +32,8 @@ export function go(segments: string[], query?: Record<string, string | null | un
 
 /** Changes parameters of the current page without a new entry in the history. `null` removes one. */
 export function setParams(change: Record<string, string | null>): void {
+  // The user has gone to another page, and `hashchange` has not come yet. Writing the address would take them back.
+  if (pathOf(location.hash) !== path.value) return;
   const search = new URLSearchParams(params.value);
   for (const [name, value] of Object.entries(change)) value ? search.set(name, value) : search.delete(name);
   const text = search.toString();

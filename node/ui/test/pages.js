@@ -40,6 +40,16 @@ for (const [name, [address, ...contents]] of Object.entries(PAGES)) {
   });
 }
 
+test("a filter of the page that is being left does not undo the navigation", { timeout: 120_000 }, () =>
+  withPage({ path: "schedules" }, async (page) => {
+    // The browser reports the new address in a later task, so the click still reaches the old page.
+    await page.getByTitle("Sort by this column").last().evaluate((button) => {
+      location.hash = "#/settings";
+      button.click();
+    });
+    await find(page, "heading", "Settings").waitFor();
+  }));
+
 test("the verification passes and is accessible", { timeout: 120_000 }, () =>
   withPage({ path: "verify" }, async (page) => {
     await press(page, "Verify");
