@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use super::dropped::Canceller;
 use super::finish::{self, emit_attempt_ended, end_firing};
-use super::lease::AFTER_OUTAGE;
 use super::{ApplyContext, late_report, lifecycle, notice, phase, restore, waiting};
 use crate::model::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
 use crate::model::definition::Delivery;
@@ -153,19 +152,6 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
         end_firing(cx, &firing, None, FiringResult::TimedOut);
     }
     true
-}
-
-/// Gives more time to the firings whose limit for a start has passed while the leader was stalled: as much as the stall
-/// took, but no more than a new leader would give.
-pub(super) fn extend_start_limits(cx: &mut ApplyContext<'_>, stalled_for: Span) {
-    let now = cx.commit.at;
-    let at_most = now + stalled_for.max(AFTER_OUTAGE);
-    let overdue = cx.state.due().deadlines().take_while(|(at, _)| *at <= now);
-    let waiting = overdue.filter_map(|(_, id)| cx.state.firing(id)).filter(|firing| firing.lease().is_none());
-    let limits: Vec<_> = waiting.map(|firing| (firing.id, firing.begin_by_from(now).min(at_most))).collect();
-    for (id, begin_by) in limits {
-        cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
-    }
 }
 
 /// Returns the time of the next attempt, or the result if there is none.

@@ -98,7 +98,7 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
     if command.stalled_for.0 > Span::ZERO {
         lease::extend_all_by(cx, command.stalled_for.0);
         if cx.since(7) {
-            settle::extend_start_limits(cx, command.stalled_for.0);
+            extend_start_limits(cx, command.stalled_for.0);
         }
     }
     // Leases end first, so that an ended run does not block a scheduled time of the same tick.
@@ -135,6 +135,19 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
         ticked.skipped_by_reason = Since(SkipReason::ALL.map(|reason| skipped_as(cx, reason)));
     }
     Reply::TickResult(ticked)
+}
+
+/// Gives more time to the firings whose limit for a start has passed while the leader was stalled: as much as the stall
+/// took, but no more than a new leader would give.
+fn extend_start_limits(cx: &mut ApplyContext<'_>, stalled_for: Span) {
+    let now = cx.commit.at;
+    let at_most = now + stalled_for.max(lease::AFTER_OUTAGE);
+    let overdue = cx.state.due().deadlines().take_while(|(at, _)| *at <= now);
+    let waiting = overdue.filter_map(|(_, id)| cx.state.firing(id)).filter(|firing| firing.lease().is_none());
+    let limits: Vec<_> = waiting.map(|firing| (firing.id, firing.begin_by_from(now).min(at_most))).collect();
+    for (id, begin_by) in limits {
+        cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
+    }
 }
 
 /// Returns the number of times that this log entry has skipped for a reason.

@@ -231,7 +231,8 @@ fn nothing_starts_in_a_hold(entry: &Entry<'_>) {
     }
 }
 
-/// Nothing can start while the leader is stalled, so only a `deadline` can end a waiting firing right afterwards.
+/// Nothing can start while the leader is stalled, so right afterwards only a `deadline` or a newer firing can end one
+/// that waits.
 fn a_stall_ends_no_waiting_firing(entry: &Entry<'_>) {
     if !matches!(&entry.command.body, Operation::Tick(tick) if tick.stalled_for.0 > Span::ZERO) {
         return;
@@ -240,7 +241,13 @@ fn a_stall_ends_no_waiting_firing(entry: &Entry<'_>) {
         let Event::AttemptEnded { firing, .. } = row.event else { continue };
         let Some(waiting) = entry.before.firing(firing).filter(|it| it.lease().is_none()) else { continue };
         let has_deadline = matches!(waiting.definition.policy.deadline, Deadline::After(_));
-        assert!(has_deadline, "a firing has timed out while the leader was stalled");
+        let is_replaced = entry.rows.iter().any(
+            |row| matches!(&row.event, Event::Cancelled { firing: cancelled, .. } if *cancelled == firing),
+        ) && entry
+            .rows
+            .iter()
+            .any(|row| matches!(row.event, Event::Fired { firing: newer, .. } if newer.uid == firing.uid));
+        assert!(has_deadline || is_replaced, "a firing has timed out while the leader was stalled");
     }
 }
 
