@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use campanile_core::command::Operation;
 use campanile_core::definition::{Deadline, Definition, ScheduleName};
-use campanile_core::event::Event;
+use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::{FiringId, FiringKind, FiringResult, UpstreamResult};
 use campanile_core::follow_up::FollowUpAction;
 use campanile_core::id::ScheduleUid;
@@ -237,16 +237,14 @@ fn a_stall_ends_no_waiting_firing(entry: &Entry<'_>) {
     if !matches!(&entry.command.body, Operation::Tick(tick) if tick.stalled_for.0 > Span::ZERO) {
         return;
     }
+    let has_fired = entry.rows.iter().any(|row| matches!(row.event, Event::Fired { .. }));
     for row in entry.rows {
-        let Event::AttemptEnded { firing, .. } = row.event else { continue };
+        let Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } = row.event else {
+            continue;
+        };
         let Some(waiting) = entry.before.firing(firing).filter(|it| it.lease().is_none()) else { continue };
         let has_deadline = matches!(waiting.definition.policy.deadline, Deadline::After(_));
-        let is_replaced = entry.rows.iter().any(
-            |row| matches!(&row.event, Event::Cancelled { firing: cancelled, .. } if *cancelled == firing),
-        ) && entry
-            .rows
-            .iter()
-            .any(|row| matches!(row.event, Event::Fired { firing: newer, .. } if newer.uid == firing.uid));
+        let is_replaced = has_fired && state == FiringResult::Cancelled;
         assert!(has_deadline || is_replaced, "a firing has timed out while the leader was stalled");
     }
 }
