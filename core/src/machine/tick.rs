@@ -138,7 +138,7 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
 }
 
 /// Gives more time to the firings whose limit for a start has passed while the leader was stalled: as much as the stall
-/// took, but no more than a new leader would give.
+/// took and at least ten seconds, but no more than a new leader would give.
 fn extend_start_limits(cx: &mut ApplyContext<'_>, stalled_for: Span) {
     let now = cx.commit.at;
     let at_most = now + stalled_for.max(lease::AFTER_OUTAGE);

@@ -72,8 +72,7 @@ impl Dispatcher {
                 };
                 // The spool file lets a later worker find the attempt. A supervisor removes it after its own report.
                 if let Some((directory, id)) = self.pool.settings.spool.as_deref().zip(id) {
-                    let path = spool::path(directory, &id);
-                    let _ = os_limits::in_thread(|| std::fs::remove_file(path)).await;
+                    let _ = tokio::fs::remove_file(spool::path(directory, &id)).await;
                 }
                 result
             }

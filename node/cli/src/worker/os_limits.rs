@@ -16,7 +16,8 @@ pub(super) fn explain(error: &io::Error) -> String {
     format!("{error}; raise the worker's limit on {limit}, or lower --concurrency")
 }
 
-/// Runs blocking work in a new thread. Tokio's `spawn_blocking` would panic if the limit on processes is reached.
+/// Runs blocking work in a new thread. At the limit on processes, tokio's `spawn_blocking` panics if its pool is empty,
+/// as that of a supervisor usually is.
 pub(super) async fn in_thread<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
