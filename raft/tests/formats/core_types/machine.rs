@@ -71,6 +71,14 @@ pub(crate) fn machine(version: FormatVersion) -> Machine {
         // The restore ends the waiting firing, which is `at_most_once`.
         if version.0 >= 6 { (2, 2, 0) } else { (1, 1, 1) }
     );
+    if version.0 >= 7 {
+        for (body, second) in super::version_7::state(LogIndex(machine.applied().0 + 1)).into_iter().zip(50..)
+        {
+            let index = LogIndex(machine.applied().0 + 1);
+            let (reply, _) = machine.apply(index, &Command { at: at(second), epoch: Epoch(1), body });
+            assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
+        }
+    }
     machine
 }
 

@@ -1,7 +1,7 @@
 //! Replays logs of the released versions. A restart does the same, so any difference would look like a damaged ledger.
 //!
 //! Each release wrote its `logs.txt.gz` and `hashes.txt`: its transcripts, runs of its model test, and commands at the
-//! limits of a definition. Versions 5 and 6 also have random requests. A line of a log is its name and one command in
+//! limits of a definition. Versions from 5 on also have random requests. A line of a log is its name and one command in
 //! hexadecimal. A log begins at the version of its first command.
 
 use std::collections::{BTreeMap, HashSet};
