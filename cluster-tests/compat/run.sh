@@ -10,6 +10,7 @@ commits=(
   [4]=ac38a4288b2bdd6e4beb32a7783d3d5b3f577630
   [5]=cc6b0c45afd369976a94f03e292ed8bb44acc338
   [6]=873bfc702c820518a32fd1bac282edac42e61f22
+  [7]=2460c245749b8e582b7c4b4b0731bde9c74a0997
 )
 read -r -a versions <<<"${RELEASES:-${!commits[*]}}"
 

@@ -32,10 +32,12 @@ pub(crate) const VERSION_5: Release =
     Release { version: 5, commands: 49, replies: 25, events: 51, program_successes: 3 };
 pub(crate) const VERSION_6: Release =
     Release { version: 6, commands: 53, replies: 25, events: 55, program_successes: 3 };
+pub(crate) const VERSION_7: Release =
+    Release { version: 7, commands: 54, replies: 25, events: 55, program_successes: 2 };
 
 /// Returns all releases. Prints each as it is taken, so that a failure names it.
 pub(crate) fn releases() -> impl Iterator<Item = Release> {
-    [VERSION_4, VERSION_5, VERSION_6]
+    [VERSION_4, VERSION_5, VERSION_6, VERSION_7]
         .into_iter()
         .inspect(|release| println!("the release of format version {}", release.version))
 }

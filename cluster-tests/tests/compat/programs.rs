@@ -15,6 +15,11 @@ mod rust_program_5;
 #[path = "../../compat/v6/programs/program.rs"]
 mod rust_program_6;
 
+#[rustfmt::skip]
+#[allow(dead_code, deprecated, clippy::all, reason = "the file is frozen")]
+#[path = "../../compat/v7/programs/program.rs"]
+mod rust_program_7;
+
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -36,6 +41,7 @@ async fn the_rust_programs_work() {
                 4 => Box::pin(rust_program_4::run("rust-4", &url, &token_file)).await,
                 5 => Box::pin(rust_program_5::run("rust-5", &url, &token_file)).await,
                 6 => Box::pin(rust_program_6::run("rust-6", &url, &token_file)).await,
+                7 => Box::pin(rust_program_7::run("rust-7", &url, &token_file)).await,
                 version => panic!("add the program of version {version} as a module"),
             }
         };

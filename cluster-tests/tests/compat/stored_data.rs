@@ -4,6 +4,7 @@
 
 mod version_5;
 mod version_6;
+mod version_7;
 
 use std::fs;
 use std::path::PathBuf;
@@ -193,9 +194,11 @@ impl Node {
         });
         // A restored node has the newest format, in which its time without a leader extends the leases of workers.
         breaks.retain(|text| !(self.is_restored && is_later_lease_end(text)));
-        breaks.retain(|text| !is_unforced_sampling(text));
-        breaks.retain(|text| !is_shorter_description(text));
-        allow_stops_after_failures(&mut breaks);
+        if self.release.version <= 6 {
+            breaks.retain(|text| !is_unforced_sampling(text));
+            breaks.retain(|text| !is_shorter_description(text));
+            allow_stops_after_failures(&mut breaks);
+        }
         frozen::assert_compatible(&breaks);
     }
 
@@ -257,6 +260,9 @@ impl Node {
         }
         if self.release.version >= 6 {
             version_6::continue_work(self).await;
+        }
+        if self.release.version >= 7 {
+            version_7::continue_work(self).await;
         }
         self.assert_verifies().await;
     }

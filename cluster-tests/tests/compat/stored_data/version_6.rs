@@ -4,8 +4,8 @@ use campanile_cluster_tests::wait::wait_for;
 use reqwest::Method;
 use serde_json::json;
 
-use super::{Node, PARTS, WITHIN};
-use crate::compat::frozen::VERSION_6;
+use super::{Node, PARTS, WITHIN, version_7};
+use crate::compat::frozen::{self, Release};
 
 /// The directories of one restored cluster: during its hold, and after each kind of release.
 pub(super) const RESTORED: [&str; 3] = ["held", "released-run", "released-skip"];
@@ -16,8 +16,8 @@ const PERIOD_FROM: &str = "2025-06-01T00:00:00Z";
 
 #[tokio::test]
 async fn a_cluster_that_is_held_after_a_restore_opens_and_can_be_released() {
-    for gap in ["run", "skip"] {
-        let node = Node::open(VERSION_6, "held").await;
+    for (release, gap) in restore_cases() {
+        let node = Node::open(release, "held").await;
         node.assert_answers_as_recorded(|_| true).await;
         for queue in ["sync", "remind", "waiting"] {
             assert_no_work(&node, queue).await;
@@ -29,11 +29,17 @@ async fn a_cluster_that_is_held_after_a_restore_opens_and_can_be_released() {
 
 #[tokio::test]
 async fn a_cluster_that_was_released_after_a_restore_opens_and_its_work_continues() {
-    for gap in ["run", "skip"] {
-        let node = Node::open(VERSION_6, &format!("released-{gap}")).await;
+    for (release, gap) in restore_cases() {
+        let node = Node::open(release, &format!("released-{gap}")).await;
         node.assert_answers_as_recorded(|_| true).await;
         continue_after_release(&node, gap).await;
     }
+}
+
+/// Returns each release that has a restored cluster, with each way to end its hold.
+fn restore_cases() -> impl Iterator<Item = (Release, &'static str)> {
+    let releases = frozen::releases().filter(|release| release.version >= 6);
+    releases.flat_map(|release| [(release, "run"), (release, "skip")])
 }
 
 async fn continue_after_release(node: &Node, gap: &str) {
@@ -52,10 +58,13 @@ async fn continue_after_release(node: &Node, gap: &str) {
     // The backup has the first lease. Only the lost cluster knew the second, until its worker sent a heartbeat.
     node.settle(&node.recorded["running_lease"]).await;
     node.settle(&node.recorded["orphaned_lease"]).await;
+    if node.release.version >= 7 {
+        version_7::continue_after_release(node, gap).await;
+    }
     node.assert_verifies().await;
 }
 
-async fn assert_no_work(node: &Node, queue: &str) {
+pub(super) async fn assert_no_work(node: &Node, queue: &str) {
     let request = json!({ "worker": "new", "wait": "0s" });
     assert_eq!(node.post(&format!("/v1/queues/{queue}/lease"), request).await, json!([]), "{queue}");
 }
