@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs campanile for the current user, on Linux or macOS. Needs curl or wget, and no root.
 #
-#   CAMPANILE_VERSION   the release, such as 0.1.0; the latest by default
+#   CAMPANILE_VERSION   the release, such as 0.2.0; the latest by default
 #   CAMPANILE_PREFIX    the binary goes to bin below it, and the licences to share/doc/campanile; ~/.local by default
 #   CAMPANILE_BASE_URL  a mirror with the archives and SHA256SUMS of one release
 #

@@ -67,10 +67,10 @@ def set_address(lab):
 
 
 def tag_go_module(lab, address):
-    command = ["deploy/tag-go-module.sh", address, "v0.1.0"]
+    command = ["deploy/tag-go-module.sh", address, "v0.2.0"]
     for _ in ["first", "repeated"]:
-        assert lab.run(*command) == "deploy/sdk/go/v0.1.0\n"
-    refuses(lab, "release a new one", command[0], "github.com/a/b", "v0.1.0")
+        assert lab.run(*command) == "deploy/sdk/go/v0.2.0\n"
+    refuses(lab, "release a new one", command[0], "github.com/a/b", "v0.2.0")
 
 
 def build_go(way, env, program, *edit):

@@ -77,3 +77,16 @@ fn no_file_contains_a_path_of_one_machine() {
 fn modules_have_no_large_import_cycles() {
     assert_clean(&module_cycles::findings(&this_tree()));
 }
+
+/// Otherwise `--version` could not tell a build from an earlier release.
+#[test]
+fn the_version_is_that_of_the_next_release() {
+    let tree = this_tree();
+    let start = concat!("| ", env!("CARGO_PKG_VERSION"), " |");
+    let releases = tree.text("docs/compatibility.md").unwrap().lines();
+    let rows: Vec<&str> = releases.filter(|row| row.starts_with(start)).collect();
+    assert!(
+        matches!(rows[..], [row] if row.contains("not released yet")),
+        "set the next version; see \"Release\" in CONTRIBUTING.md: {rows:?}"
+    );
+}

@@ -20,7 +20,7 @@ from urllib.parse import SplitResult, urlsplit
 
 from .pool import Pool, exchange
 
-VERSION = "0.1.0"
+VERSION = "0.2.0"
 RESPONSE_TIMEOUT = 10.0
 """Seconds in which a node answers a write, also if it forwards the write to the leader."""
 FIRST_WAIT, LONGEST_WAIT = 0.1, 2.0
