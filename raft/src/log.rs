@@ -21,20 +21,18 @@ use crate::runtime;
 use crate::steps::{Stage, StepTimes};
 use crate::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
-/// The maximum bytes of entries in one append to a peer; the last entry may exceed it. A peer syncs them all before it
-/// answers, and 1 MiB is one batch of its log.
-pub const APPEND_BYTES: usize = 1 << 20;
-
 /// Openraft's view of a [`Log`]. Clones share the log.
 #[derive(Clone)]
 pub struct LogAdapter {
     log: Log,
+    /// See [`crate::Limits::append_bytes`].
+    append_bytes: usize,
     pub(crate) steps: StepTimes,
 }
 
 impl LogAdapter {
-    pub fn new(log: Log) -> Self {
-        Self { log, steps: StepTimes::default() }
+    pub fn new(log: Log, append_bytes: usize) -> Self {
+        Self { log, append_bytes, steps: StepTimes::default() }
     }
 
     /// Returns the entries of `range` up to `max_bytes`, but at least one if the first exists.
@@ -88,7 +86,7 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        self.read(start..end, APPEND_BYTES)
+        self.read(start..end, self.append_bytes)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

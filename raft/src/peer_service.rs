@@ -648,7 +648,7 @@ mod tests {
 
     use campanile_core::command::{Operation, Tick};
     use campanile_core::time::Timestamp;
-    use campanile_storage::log::{Limits, Log};
+    use campanile_storage::log::Log;
     use openraft::raft::AppendEntriesRequest;
     use tokio::net::TcpListener;
     use tokio::time::timeout;
@@ -682,8 +682,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let mut options = Options::new("alpha", data, &address, Arc::new(|| Timestamp::from_millis(1_000)));
-        options.start_log = Arc::new(move |store| {
-            let (log, mut writer) = Log::without_thread(store, Limits::default())?;
+        options.start_log = Arc::new(move |store, limits| {
+            let (log, mut writer) = Log::without_thread(store, limits)?;
             let writes = Arc::clone(&writes);
             std::thread::spawn(move || {
                 while !writer.is_finished() {

@@ -454,7 +454,7 @@ fn append(
 /// again.
 fn create_log(options: &Options, dir: &Path, last: LogId, node: NodeId) -> Result<(), StorageError> {
     fs::create_dir_all(dir).map_err(|error| StorageError::open(dir, error))?;
-    let mut log = (options.open_log)(dir)?;
+    let mut log = (options.open_log)(dir, options.limits.log)?;
     log.save_vote(&encoding::encode_vote(&Vote::new(last.leader_id.term + 1, node.0)))?;
     log.purge_to(last.index, &encoding::encode_log_id(last))?;
     log.sync()

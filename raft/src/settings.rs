@@ -12,9 +12,10 @@ use campanile_core::format::FormatVersion;
 use campanile_core::mutant::{self, Mutant};
 use campanile_storage::StorageError;
 use campanile_storage::ledger::Options as LedgerOptions;
-use campanile_storage::log::{Log, LogStore, SledLog};
+use campanile_storage::log::{Limits as LogLimits, Log, LogStore, SledLog};
 use openraft::{Config, ConfigError, SnapshotPolicy, StepDownPolicy};
 
+use crate::limits::Limits;
 use crate::timestamp_limit::TimestampLimit;
 use crate::tls::PeerTls;
 use crate::transport::handshake::ClusterSecret;
@@ -23,9 +24,9 @@ use crate::transport::peer_info::WallClock;
 use crate::types::Peer;
 
 /// Opens the log's store in a directory.
-pub type LogOpener = Arc<dyn Fn(&Path) -> Result<Box<dyn LogStore>, StorageError> + Send + Sync>;
+pub type LogOpener = Arc<dyn Fn(&Path, LogLimits) -> Result<Box<dyn LogStore>, StorageError> + Send + Sync>;
 /// Starts a log over its store, with a writer thread or with the writer of a simulation.
-pub type LogStarter = Arc<dyn Fn(Box<dyn LogStore>) -> Result<Log, StorageError> + Send + Sync>;
+pub type LogStarter = Arc<dyn Fn(Box<dyn LogStore>, LogLimits) -> Result<Log, StorageError> + Send + Sync>;
 
 /// Receives the reason why a node that starts still waits.
 pub type WaitListener = Arc<dyn Fn(&str) + Send + Sync>;
@@ -101,6 +102,7 @@ pub struct Options {
     /// The maximum number of proposals in flight, apart from those of ticks. Further ones fail with
     /// [`crate::ProposeError::Busy`].
     pub in_flight: usize,
+    pub limits: Limits,
     /// The options of the ledger files.
     pub ledger: LedgerOptions,
     /// When the watchdogs stop this node.
@@ -145,9 +147,10 @@ impl Options {
             // However many secrets are removed, this costs at most one snapshot a minute.
             erase_every: Duration::from_secs(60),
             in_flight: 1_024,
+            limits: Limits::default(),
             ledger: LedgerOptions::default(),
             watchdog: WatchdogLimits::default(),
-            open_log: Arc::new(|dir| Ok(Box::new(SledLog::open(dir)?))),
+            open_log: Arc::new(|dir, limits| Ok(Box::new(SledLog::with_limits(dir, limits)?))),
             start_log: Arc::new(Log::open),
             network: None,
             max_format: FormatVersion::NEWEST,
@@ -206,10 +209,9 @@ impl Options {
             allow_log_reversion: None,
             // A removed leader first waits, so that the commit of its removal reaches the followers.
             removed_leader_step_down: StepDownPolicy::After(max),
-            // The log reader limits the bytes (1 MiB). This limits the number of entries if they are tiny.
-            max_payload_entries: 4_096,
-            // One batch of the log.
-            max_append_entries: Some(4_096),
+            // The log reader limits the bytes. This limits the number of entries if they are tiny.
+            max_payload_entries: self.limits.append_entries as u64,
+            max_append_entries: Some(self.limits.append_entries as u64),
             // `SnapshotTrigger` requests snapshots, because it also counts bytes.
             snapshot_policy: SnapshotPolicy::Never,
             // openraft purges nothing by itself, because it would ignore a snapshot in transit. See
@@ -218,12 +220,11 @@ impl Options {
             // The time that a snapshot may make no progress, which includes its install. A lost peer is noticed
             // earlier.
             install_snapshot_timeout: 3_600_000,
-            // These queues can hold all proposals in flight and for the requests of peers.
-            api_channel_size: Some(4_096),
-            notification_channel_size: Some(65_536),
-            state_machine_channel_size: Some(1_024),
+            api_channel_size: Some(self.limits.queued_requests as u64),
+            notification_channel_size: Some(self.limits.queued_notifications as u64),
+            state_machine_channel_size: Some(self.limits.queued_applies as u64),
             // Everything that waits is appended at once, without waiting for more.
-            api_batch_capacity: Some(4_096),
+            api_batch_capacity: Some(self.limits.append_entries as u64),
             api_batch_linger_ms: Some(0),
             broadcast_submitted_on_append: Some(false),
             // A slow state machine must slow the log down, or its backlog would fill the memory.

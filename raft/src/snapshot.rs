@@ -34,12 +34,10 @@ use tokio::sync::OwnedMutexGuard;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::encoding::{self, LogIdV1, StoredMembershipV1};
+use crate::limits::Limits;
 use crate::runtime::watch;
 use crate::types::{LogId, RaftSnapshotMeta, StoredMembership, TypeConfig};
 use crate::versioned;
-
-/// The maximum number of rows in one page, and the maximum of their bytes.
-const PAGE_LIMITS: (usize, usize) = (2_000, 256 << 10);
 
 /// What a snapshot covers: everything up to its last entry, and the ledger up to its end there.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -164,6 +162,7 @@ pub struct SnapshotStore {
     syncer: Syncer,
     ledger_dir: PathBuf,
     ledger_options: LedgerOptions,
+    pub(crate) limits: Limits,
 }
 
 impl SnapshotStore {
@@ -174,6 +173,7 @@ impl SnapshotStore {
         ledger: &ledger::Ledger,
         ledger_dir: PathBuf,
         ledger_options: LedgerOptions,
+        limits: Limits,
     ) -> Self {
         Self {
             dir,
@@ -183,6 +183,7 @@ impl SnapshotStore {
             syncer: ledger.syncer(),
             ledger_dir,
             ledger_options,
+            limits,
         }
     }
 
@@ -407,13 +408,18 @@ impl LocalSnapshot {
     fn rows(&self, after: Option<Position>) -> Result<Vec<Row>, StorageError> {
         // Includes dropped rows, because retention may hide rows during the copy. It keeps the files that the newest
         // snapshot needs.
-        let mut rows = self.store.reader.read_with_dropped(after, PAGE_LIMITS.0, PAGE_LIMITS.1)?;
+        let mut rows =
+            self.store.reader.read_with_dropped(after, usize::MAX, self.store.limits.page_bytes)?;
         rows.retain(|row| Some(row.position) <= self.header.ledger.position);
         Ok(rows)
     }
 }
 
 impl OpenSnapshot {
+    pub(crate) fn limits(&self) -> Limits {
+        self.snapshot.store.limits
+    }
+
     pub(crate) fn end(&self) -> Head {
         self.snapshot.header.ledger
     }

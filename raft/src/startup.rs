@@ -291,11 +291,12 @@ async fn run(
         node,
         append_timeout: options.append_timeout(),
         pace: pace.clone(),
+        limits: options.limits,
     };
     if mutant::is_on(Mutant::LeaderRestore) {
         forget_own_term(&log, node);
     }
-    let log_adapter = LogAdapter::new(log.clone());
+    let log_adapter = LogAdapter::new(log.clone(), options.limits.append_bytes);
     let steps = log_adapter.steps.clone();
     let state_machine = StateMachine::new(
         machine,

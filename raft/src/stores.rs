@@ -82,11 +82,12 @@ impl NodeStorage {
                 known: options.max_format.0,
             }
         })?;
-        let log = (options.start_log)((options.open_log)(&log_dir)?)?;
+        let store = (options.open_log)(&log_dir, options.limits.log)?;
+        let log = (options.start_log)(store, options.limits.log)?;
         check_log_covers_snapshot(&log, &header, log_dir)?;
         let ledger = Ledger::open_at(&ledger_dir, options.ledger, &header.ledger)?;
         let known = header.last.map(|_| header.clone());
-        let snapshots = SnapshotStore::new(files, known, &ledger, ledger_dir, options.ledger);
+        let snapshots = SnapshotStore::new(files, known, &ledger, ledger_dir, options.ledger, options.limits);
         Ok(Self { log, ledger, snapshots, machine: machine.with_capacities(options.capacities), header })
     }
 }

@@ -44,7 +44,7 @@ pub enum Purpose {
 }
 
 /// The maximum size of a request or response, in bytes. Large enough for an append of
-/// [`crate::log::APPEND_BYTES`] with one more entry and its header. Snapshots and forwarded requests have
+/// [`crate::Limits::append_bytes`] with one more entry and its header. Snapshots and forwarded requests have
 /// other limits.
 pub const BODY_LIMIT: usize = 4 << 20;
 

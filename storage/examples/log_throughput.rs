@@ -19,7 +19,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use campanile_storage::log::{Log, LogStore, MemoryDisk, MemoryLog, SledLog};
+use campanile_storage::log::{Limits, Log, LogStore, MemoryDisk, MemoryLog, SledLog};
 
 const ENTRY_BYTES: usize = 200;
 const RUN: Duration = Duration::from_secs(4);
@@ -36,7 +36,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// One line of figures.
 fn measure(name: &str, store: Box<dyn LogStore>, appenders: usize) -> Result<(), Box<dyn Error>> {
-    let log = Log::open(store)?;
+    let log = Log::open(store, Limits::default())?;
     let (next, stop, durable) = (Mutex::new(0_u64), AtomicBool::new(false), AtomicU64::new(0));
     let begun = Instant::now();
     thread::scope(|scope| {

@@ -16,11 +16,6 @@ pub use crate::ledger::{
     key::{Entry, Key, KeyExtractor},
 };
 
-/// The number of rows in the first batch of a scan.
-const FIRST_BATCH: usize = 32;
-/// The maximum number of rows in a batch.
-const MAX_BATCH: usize = 4_096;
-
 /// A range of scheduled times. Both ends are exclusive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Window {
@@ -62,7 +57,7 @@ impl History {
             range: bounds(uid, window),
             order,
             batch: Vec::new().into_iter(),
-            next: FIRST_BATCH,
+            next: self.ledger.options().limits.first_search_rows,
             prefetches: false,
         }
     }
@@ -80,7 +75,7 @@ impl History {
         limit: usize,
         order: Order,
     ) -> Result<Vec<Entry>, StorageError> {
-        let keys = self.ledger.key_extractor();
+        let options = self.ledger.options();
         self.ledger.with_stable_view(|view| {
             let mut query = Query::new(range, limit, order, view.floor);
             let (mut found, mut items) = (Vec::<Entry>::new(), Vec::new());
@@ -95,7 +90,7 @@ impl History {
                 }
                 let at = segment_at(step);
                 let (segment, end) = (&view.segments[at], view.segments.get(at + 1).map(|next| &next.before));
-                segment.search(end, keys, &query, &mut items)?;
+                segment.search(end, options, &query, &mut items)?;
                 if items.is_empty() {
                     continue;
                 }
@@ -129,7 +124,12 @@ impl Scan<'_> {
     /// one after the other, a hundred old rows take 10 ms or more.
     #[must_use]
     pub fn prefetched(self, rows: usize) -> Self {
-        Self { prefetches: true, next: rows.clamp(FIRST_BATCH, MAX_BATCH), ..self }
+        let limits = self.history.ledger.options().limits;
+        Self {
+            prefetches: true,
+            next: rows.max(limits.first_search_rows).min(limits.max_search_rows),
+            ..self
+        }
     }
 
     fn start_after(&mut self, key: Key) {
@@ -157,8 +157,9 @@ impl Iterator for Scan<'_> {
                     return Some(Err(error));
                 }
             };
+            let max_rows = self.history.ledger.options().limits.max_search_rows;
             let growth = if self.prefetches { 1 } else { 8 };
-            self.next = if batch.len() < self.next { 0 } else { (self.next * growth).min(MAX_BATCH) };
+            self.next = if batch.len() < self.next { 0 } else { (self.next * growth).min(max_rows) };
             if self.prefetches {
                 self.history.ledger.prefetch(batch.iter().map(|entry| entry.location));
             }

@@ -56,8 +56,33 @@ use self::{
 };
 use crate::{StorageError, files::parent};
 
-/// Rows are indexed ahead of reads after this many bytes, so that a read has at most 5 ms of indexing left.
-const INDEX_BYTES: usize = 1 << 20;
+/// The sizes of the batches and queues of a ledger. Tests choose tiny ones, so that they cross every limit.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Rows are indexed ahead of reads after this many bytes. By default, a read has at most 5 ms of indexing left.
+    pub index_bytes: usize,
+    /// The number of indexed rows that become one table in memory.
+    pub table_rows: usize,
+    /// The maximum number of waiting maintenance jobs. If the queue is full, the writer runs the job itself.
+    pub queued_jobs: usize,
+    /// The number of rows in the first batch of a search of the history.
+    pub first_search_rows: usize,
+    /// The maximum number of rows in a later batch.
+    pub max_search_rows: usize,
+    /// The size of the reads that copy a segment.
+    pub copy_bytes: usize,
+}
+
+impl Limits {
+    pub const DEFAULT: Self = Self {
+        index_bytes: 1 << 20,
+        table_rows: 16 << 10,
+        queued_jobs: 64,
+        first_search_rows: 32,
+        max_search_rows: 4_096,
+        copy_bytes: 1 << 20,
+    };
+}
 
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
@@ -67,11 +92,17 @@ pub struct Options {
     pub maintenance: MaintenanceMode,
     /// Finds the keys under which the history indexes a row.
     pub keys: KeyExtractor,
+    pub limits: Limits,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { segment_bytes: 64 << 20, maintenance: MaintenanceMode::Background, keys: KeyExtractor::NONE }
+        Self {
+            segment_bytes: 64 << 20,
+            maintenance: MaintenanceMode::Background,
+            keys: KeyExtractor::NONE,
+            limits: Limits::DEFAULT,
+        }
     }
 }
 
@@ -81,7 +112,6 @@ pub struct Ledger {
     // Declared before the lock, so that the thread ends before another process can open the ledger.
     maintenance: Maintenance,
     shared: Arc<Shared>,
-    options: Options,
     active: Arc<Segment>,
     head: Head,
     pending: Pending,
@@ -151,20 +181,18 @@ impl Ledger {
         let Recovered { segments, head, synced, file, cut } = found;
         let active = Arc::clone(segments.last().expect("a ledger has at least one segment"));
         let view = LedgerView { segments: segments.into(), head, floor: 0, generation: 0 };
-        let shared = Arc::new(Shared::new(dir, view, options.keys, synced, file));
-        let maintenance =
-            Maintenance::start(Arc::clone(&shared), options.segment_bytes, options.maintenance)?;
+        let shared = Arc::new(Shared::new(dir, view, options, synced, file));
+        let maintenance = Maintenance::start(Arc::clone(&shared))?;
         maintenance.submit(Job::Reserve);
         let pending = Pending::default();
         Ok(Self {
             maintenance,
             shared,
-            options,
             active,
             head,
             pending,
             cut,
-            unindexed: INDEX_BYTES,
+            unindexed: options.limits.index_bytes,
             _lock: lock,
         })
     }
@@ -284,7 +312,8 @@ impl Ledger {
     /// complete entries.
     fn start_segment(&mut self) -> Result<(), StorageError> {
         self.close_record();
-        if self.active.len() as usize + self.pending.bytes.len() < self.options.segment_bytes as usize {
+        if self.active.len() as usize + self.pending.bytes.len() < self.shared.options.segment_bytes as usize
+        {
             return Ok(());
         }
         self.flush()?;
@@ -310,7 +339,7 @@ impl Ledger {
         }
         let written = self.active.append(&self.pending.bytes, &self.pending.steps);
         self.unindexed += self.pending.bytes.len();
-        if self.unindexed >= INDEX_BYTES {
+        if self.unindexed >= self.shared.options.limits.index_bytes {
             self.unindexed = 0;
             self.maintenance.submit(Job::Index);
         }

@@ -41,20 +41,10 @@ pub type Entry = (u64, Bytes);
 /// sled splits above 16 entries, so a page stays below 17 × 100 KiB.
 pub const ENTRY_LIMIT: usize = 100 << 10;
 
-/// The maximum number of entries in a batch.
-pub const BATCH_ENTRIES: usize = 512;
-
-/// The maximum size of the entries in a batch, in bytes.
-pub const BATCH_BYTES: usize = 1 << 20;
-
-/// The maximum number of keys that one purge step removes. sled needs about 10 µs per key, and appends wait meanwhile.
-/// All nodes purge at the same time, so a long step delays every commit.
-pub const PURGE_STEP: usize = 16;
-
 /// Called once with the result of a write. Runs on the writer's thread and must not block.
 pub type OnDurable = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 
-/// The memory limits of a log.
+/// The sizes of the queue, the batches and the caches of a log. Tests choose tiny ones, so that they cross every limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Entries that wait to be written. At this number, the log rejects appends.
@@ -63,13 +53,33 @@ pub struct Limits {
     pub queue_bytes: usize,
     /// The maximum size of the durable entries that stay in memory for readers, in bytes.
     pub window_bytes: usize,
+    /// The maximum number of entries in a batch, which is written with one sync.
+    pub batch_entries: usize,
+    /// The maximum size of the entries in a batch, in bytes. A larger entry has a batch of its own.
+    pub batch_bytes: usize,
+    /// The maximum number of keys that one purge step removes. sled needs about 10 µs per key, and appends wait
+    /// meanwhile. All nodes purge at the same time, so a long step delays every commit.
+    pub purge_step: usize,
+    /// The maximum size of the entries that share one value in sled, in bytes.
+    pub run_bytes: usize,
+    /// The size of sled's page cache. Recent entries are read from memory, so it needs little more than its inner pages.
+    pub page_cache_bytes: usize,
 }
 
 impl Default for Limits {
     /// 65,536 entries are about one second of writing, and 32 MiB half a second on a slow disk. A follower
     /// that was disconnected for some seconds needs about 16 MiB of past entries.
     fn default() -> Self {
-        Self { queue_entries: 65_536, queue_bytes: 32 << 20, window_bytes: 16 << 20 }
+        Self {
+            queue_entries: 65_536,
+            queue_bytes: 32 << 20,
+            window_bytes: 16 << 20,
+            batch_entries: 512,
+            batch_bytes: 1 << 20,
+            purge_step: 16,
+            run_bytes: 32 << 10,
+            page_cache_bytes: 64 << 20,
+        }
     }
 }
 
@@ -77,7 +87,7 @@ impl Default for Limits {
 ///
 /// Writes take effect in the order of the calls. They are durable only after [`LogStore::sync`]. After a
 /// crash, the store contains the effect of a prefix of those calls. That prefix includes at least everything
-/// before the last successful sync. An append of up to [`BATCH_ENTRIES`] is atomic.
+/// before the last successful sync. An append of up to [`Limits::batch_entries`] is atomic.
 ///
 /// After [`StorageError::Io`], [`StorageError::NoSpace`] or [`StorageError::Corrupt`] the store must not be
 /// used again.
@@ -113,8 +123,8 @@ pub trait LogStore: Send + 'static {
     /// nothing if `index` was purged already.
     fn purge_to(&mut self, index: u64, meta: &[u8]) -> Result<(), StorageError>;
 
-    /// Removes at most [`PURGE_STEP`] purged keys. Returns true if more are left.
-    fn purge_step(&mut self) -> Result<bool, StorageError>;
+    /// Removes at most `max_keys` purged keys. Returns true if more are left.
+    fn purge_step(&mut self, max_keys: usize) -> Result<bool, StorageError>;
 
     /// Makes all previous writes durable. Must not be called again after a failure: the kernel reports a lost
     /// write only once, so a second call could succeed although data is lost.

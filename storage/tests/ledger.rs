@@ -20,12 +20,16 @@ use std::path::{Path, PathBuf};
 
 use campanile_storage::{
     history::KeyExtractor,
-    ledger::{ChainError, Head, Ledger, MaintenanceMode, Options, Row},
+    ledger::{ChainError, Head, Ledger, Limits, MaintenanceMode, Options, Row},
 };
 
 /// Small segments, so that a few hundred rows fill many of them.
-const SMALL: Options =
-    Options { segment_bytes: 4 << 10, maintenance: MaintenanceMode::Background, keys: KeyExtractor::NONE };
+const SMALL: Options = Options {
+    segment_bytes: 4 << 10,
+    maintenance: MaintenanceMode::Background,
+    keys: KeyExtractor::NONE,
+    limits: Limits::DEFAULT,
+};
 
 fn open(dir: &Path) -> Ledger {
     Ledger::open(dir, SMALL).unwrap()

@@ -20,7 +20,7 @@ use std::{
 
 use campanile_storage::{
     StorageError,
-    log::{Log, SledLog},
+    log::{Limits, Log, SledLog},
 };
 use child::{MAX_IN_FLIGHT, Running, Sync};
 use history::{History, mix};
@@ -121,7 +121,7 @@ fn a_full_disk_stops_the_log_and_loses_nothing_acknowledged() {
     }
     let (disk, seed) = (SmallDisk::new(), seed());
     let mut history = History::new(seed);
-    let log = Log::open(Box::new(SledLog::open(&disk.log()).unwrap())).unwrap();
+    let log = Log::open(Box::new(SledLog::open(&disk.log()).unwrap()), Limits::default()).unwrap();
     let (mut acknowledged, mut issued) = (0, 0);
     let error = loop {
         let (sender, results) = mpsc::sync_channel(1);
@@ -206,8 +206,9 @@ fn power_cut(shelf: &Shelf, cache: Cache, sync: Sync, dice: u64) -> Result<(), S
 
 /// Opens the log after a crash and compares it with the history.
 fn check_log(dir: &Path, history: &mut History, acknowledged: u64, issued: u64) -> Result<(), String> {
-    let log =
-        SledLog::open(dir).and_then(|store| Log::open(Box::new(store))).map_err(|error| error.to_string())?;
+    let log = SledLog::open(dir)
+        .and_then(|store| Log::open(Box::new(store), Limits::default()))
+        .map_err(|error| error.to_string())?;
     let result = history.settle(acknowledged, issued, &log);
     log.close();
     result

@@ -11,9 +11,7 @@ use std::time::Duration;
 use campanile_raft::runtime::{self, watch};
 use campanile_raft::{LogOpener, LogStarter};
 use campanile_storage::StorageError;
-use campanile_storage::log::{
-    Bounds, Entry, Limits, Log, LogReader, LogStore, MemoryDisk, MemoryLog, Writer,
-};
+use campanile_storage::log::{Bounds, Entry, Log, LogReader, LogStore, MemoryDisk, MemoryLog, Writer};
 use tokio::sync::Notify;
 
 use super::trace::Trace;
@@ -161,7 +159,7 @@ impl Disk {
     /// Returns a function that opens the log on this disk for any directory.
     pub fn opener(&self) -> LogOpener {
         let disk = self.clone();
-        Arc::new(move |_| {
+        Arc::new(move |_, _| {
             let mut inner = disk.lock();
             // A node moves a damaged data directory aside. The simulated log is in memory, so it must be dropped
             // separately.
@@ -182,8 +180,8 @@ impl Disk {
     /// Starts a log whose writer is a task of the process that opens it.
     pub fn starter(&self) -> LogStarter {
         let disk = self.clone();
-        Arc::new(move |store| {
-            let (log, writer) = Log::without_thread(store, Limits::default())?;
+        Arc::new(move |store, limits| {
+            let (log, writer) = Log::without_thread(store, limits)?;
             runtime::spawn(disk.clone().write(writer));
             Ok(log)
         })
@@ -285,8 +283,8 @@ impl LogStore for RecordingLog {
         Ok(())
     }
 
-    fn purge_step(&mut self) -> Result<bool, StorageError> {
-        self.log.purge_step()
+    fn purge_step(&mut self, max_keys: usize) -> Result<bool, StorageError> {
+        self.log.purge_step(max_keys)
     }
 
     fn sync(&mut self) -> Result<(), StorageError> {

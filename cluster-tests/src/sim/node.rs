@@ -395,7 +395,12 @@ impl SimNode {
             heartbeat: environment.settings.heartbeat,
             election_min: environment.settings.election_min,
             election_max: environment.settings.election_max,
-            ledger: LedgerOptions { segment_bytes, maintenance: MaintenanceMode::Inline, keys: HISTORY_KEYS },
+            ledger: LedgerOptions {
+                segment_bytes,
+                maintenance: MaintenanceMode::Inline,
+                keys: HISTORY_KEYS,
+                ..LedgerOptions::default()
+            },
             open_log: disk.opener(),
             start_log: disk.starter(),
             network: Some(environment.net.from(&self.0.address)),

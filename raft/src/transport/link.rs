@@ -33,13 +33,10 @@ use super::client::{CallError, PeerClient, Target};
 use super::peer_info::{Contact, Transfer};
 use super::{Purpose, SLOWEST_LINK, message, path, snapshot_stream};
 use crate::encoding::ENTRY_HEADER;
-use crate::log::APPEND_BYTES;
+use crate::limits::Limits;
 use crate::runtime::Pace;
 use crate::snapshot::SnapshotData;
 use crate::types::{Entry, Payload, Peer, TypeConfig, Vote};
-
-/// Half a second at 64 KiB per second, so that a ping behind it is still answered in time.
-const MIN_APPEND_BYTES: usize = 32 << 10;
 
 /// The responses to a stream of appends.
 type Responses<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
@@ -56,6 +53,7 @@ pub struct PeerNetworkFactory {
     pub append_timeout: Duration,
     /// Stretches the timeouts.
     pub pace: Pace,
+    pub limits: Limits,
 }
 
 impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
@@ -77,7 +75,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
 impl PeerNetworkFactory {
     fn link(&self, node: u64, peer: &Peer, purpose: Purpose) -> PeerNetwork {
         let target = Target { address: peer.peer_address.clone(), node };
-        PeerNetwork { links: self.clone(), target, purpose, append_size: AppendSize::new() }
+        PeerNetwork { links: self.clone(), target, purpose, append_size: AppendSize::new(&self.limits) }
     }
 }
 
@@ -299,19 +297,24 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
 /// peer, and the same entries would be sent again and again. So an append is split into parts, whose size follows the
 /// time that the previous ones took.
 #[derive(Debug, Clone)]
-struct AppendSize(Arc<AtomicUsize>);
+struct AppendSize {
+    bytes: Arc<AtomicUsize>,
+    min: usize,
+    max: usize,
+}
 
 impl AppendSize {
     /// Starts small, because an append that is too large blocks a slow link even after it has timed out.
-    fn new() -> Self {
-        Self(Arc::new(AtomicUsize::new(MIN_APPEND_BYTES)))
+    fn new(limits: &Limits) -> Self {
+        let min = limits.min_append_bytes.min(limits.append_bytes);
+        Self { bytes: Arc::new(AtomicUsize::new(min)), min, max: limits.append_bytes }
     }
 
     /// Returns the parts of an append. Each is cut when it is needed, with the size at that time.
     fn split(&self, whole: Append) -> impl Iterator<Item = Append> + use<> {
         let (size, mut rest) = (self.clone(), Some(whole));
         std::iter::from_fn(move || {
-            let (mut part, limit, mut bytes) = (rest.take()?, size.0.load(Ordering::Relaxed), 0);
+            let (mut part, limit, mut bytes) = (rest.take()?, size.bytes.load(Ordering::Relaxed), 0);
             let fits = |entry: &&Entry| {
                 bytes += size_of_entry(entry);
                 bytes <= limit
@@ -329,13 +332,13 @@ impl AppendSize {
     /// Adapts the size after an append of `bytes`. `took` is `None` if it has failed. An append should take between
     /// half of `target` and all of it.
     fn adapt(&self, bytes: usize, took: Option<Duration>, target: Duration) {
-        let size = self.0.load(Ordering::Relaxed);
+        let size = self.bytes.load(Ordering::Relaxed);
         let next = match took {
             Some(took) if took < target / 2 => size.max(2 * bytes),
             Some(took) if took <= target => size,
             _ => size / 2,
         };
-        self.0.store(next.clamp(MIN_APPEND_BYTES, APPEND_BYTES), Ordering::Relaxed);
+        self.bytes.store(next.clamp(self.min, self.max), Ordering::Relaxed);
     }
 }
 

@@ -10,7 +10,7 @@
 //! A follower of an older release does not know the offer, and a leader of one does not make it. All rows are sent
 //! then.
 //!
-//! Files are read and written on blocking threads, with at most 4 chunks of 256 KiB in flight. So neither side holds
+//! Files are read and written on blocking threads, with only a few chunks in flight. So neither side holds
 //! the encoded snapshot in memory. A simulated process has no threads, so there all chunks wait in the channel until
 //! the snapshot is complete.
 //!
@@ -28,27 +28,22 @@ use futures_util::stream::{self, StreamExt};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::StatusCode;
 use hyper::body::Frame;
-use tokio::sync::{OwnedMutexGuard, Semaphore, mpsc};
+use tokio::sync::{OwnedMutexGuard, mpsc};
 
 use super::client::{CallError, PeerClient, Target};
 use super::network::Body;
 use super::peer_info::Transfer;
 use super::{Purpose, message, path};
+use crate::limits::Limits;
 use crate::runtime::{self, SimProcess};
 use crate::snapshot::{LocalSnapshot, OpenSnapshot, ReceivedSnapshot, SnapshotHeader, SnapshotStore};
 use crate::types::Vote;
 
 /// The timeout for the next chunk. Without it, a hanging peer would block all later installs.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
-/// The size of the rows that are staged at once, in bytes.
-const PAGE_BYTES: usize = 256 << 10;
 
 /// The timeout of an offer. The follower scans a few segments.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
-
-const CHUNK_SIZE: usize = 256 << 10;
-/// The maximum number of chunks that wait between disk and socket.
-const IN_FLIGHT: usize = 4;
 
 /// Sends a snapshot with the rows that the peer lacks, and returns the response. It may take any time, but fails if it
 /// makes no progress for `stall_timeout`.
@@ -95,9 +90,11 @@ pub(super) async fn send(
 /// Returns a body that contains a snapshot and its rows. It fails once `transfer` is dropped: otherwise a deposed
 /// leader could continue to send, and keep its successor from doing so.
 pub(crate) fn body(note: Bytes, snapshot: OpenSnapshot, transfer: Weak<Transfer>) -> Body {
-    let (chunks, received) = mpsc::channel(in_flight());
+    let Limits { chunk_bytes, queued_chunks, .. } = snapshot.limits();
+    let (chunks, received) = mpsc::channel(runtime::blocking_channel_size(queued_chunks));
     runtime::blocking(move || {
-        let out = BufWriter::with_capacity(CHUNK_SIZE, ChannelWriter(chunks.clone()));
+        let out =
+            BufWriter::with_capacity(chunk_bytes, ChannelWriter { chunks: chunks.clone(), chunk_bytes });
         // If the channel is closed, the connection has ended. That is no error of the disk, and the link reports it.
         if let Err(error) = snapshot.write(&note, out)
             && !chunks.is_closed()
@@ -124,7 +121,7 @@ pub async fn receive(
     snapshots: SnapshotStore,
     install_lock: OwnedMutexGuard<()>,
 ) -> io::Result<(Vote, ReceivedSnapshot)> {
-    let (chunks, received) = mpsc::channel(in_flight());
+    let (chunks, received) = mpsc::channel(runtime::blocking_channel_size(snapshots.limits.queued_chunks));
     let work = move || {
         let (vote, incoming) = read(&mut ChannelReader::new(received), &snapshots)?;
         Ok((vote, ReceivedSnapshot { install_lock: Some(install_lock), ..incoming }))
@@ -170,15 +167,15 @@ fn read(source: &mut impl Read, snapshots: &SnapshotStore) -> io::Result<(Vote, 
     let (header, file) = snapshot.ok_or_else(|| io::Error::other("it contains no snapshot"))??;
     let from = archive.base();
     let incoming = ReceivedSnapshot::assemble(snapshots, header, file, base.unwrap_or(from), from, |_| {
-        page(&mut archive)
+        page(&mut archive, snapshots.limits.page_bytes)
     })?;
     Ok((vote, incoming))
 }
 
 /// Returns the next rows. Returns an empty list at the end of an intact archive.
-fn page(archive: &mut ArchiveReader<impl Read>) -> io::Result<Vec<Row>> {
+fn page(archive: &mut ArchiveReader<impl Read>, page_bytes: usize) -> io::Result<Vec<Row>> {
     let (mut rows, mut bytes) = (Vec::new(), 0);
-    while bytes < PAGE_BYTES {
+    while bytes < page_bytes {
         let Some(row) = archive.next_row().map_err(io::Error::other)? else { break };
         bytes += row.body.len();
         rows.push(row);
@@ -188,12 +185,6 @@ fn page(archive: &mut ArchiveReader<impl Read>) -> io::Result<Vec<Row>> {
 
 /// A chunk, or the error that ends the stream.
 type Chunk = Result<Bytes, io::Error>;
-
-/// Returns the maximum number of waiting chunks. Unlimited in a simulated process, which has no concurrent
-/// reader.
-fn in_flight() -> usize {
-    if SimProcess::is_simulated() { Semaphore::MAX_PERMITS } else { IN_FLIGHT }
-}
 
 /// Sends a chunk. Blocks until there is capacity, except in a simulated process.
 fn send_chunk(chunks: &mpsc::Sender<Chunk>, chunk: Chunk) -> io::Result<()> {
@@ -205,13 +196,16 @@ fn send_chunk(chunks: &mpsc::Sender<Chunk>, chunk: Chunk) -> io::Result<()> {
 }
 
 /// Writes chunks to a channel. Only for blocking threads.
-struct ChannelWriter(mpsc::Sender<Chunk>);
+struct ChannelWriter {
+    chunks: mpsc::Sender<Chunk>,
+    chunk_bytes: usize,
+}
 
 impl Write for ChannelWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let chunk = Bytes::copy_from_slice(&bytes[..bytes.len().min(CHUNK_SIZE)]);
+        let chunk = Bytes::copy_from_slice(&bytes[..bytes.len().min(self.chunk_bytes)]);
         let length = chunk.len();
-        send_chunk(&self.0, Ok(chunk))?;
+        send_chunk(&self.chunks, Ok(chunk))?;
         Ok(length)
     }
 

@@ -197,7 +197,7 @@ impl Cluster {
         options.ledger.segment_bytes = 1 << 20;
         if let Disk::Memory = self.disk {
             let disk = self.logs.entry(node).or_default().clone();
-            let open: LogOpener = Arc::new(move |_| Ok(Box::new(MemoryLog::open(&disk))));
+            let open: LogOpener = Arc::new(move |_, _| Ok(Box::new(MemoryLog::open(&disk))));
             options.open_log = open;
         }
         (self.tune)(&mut options);

@@ -66,8 +66,8 @@ impl LogStore for Hooked {
         self.store.purge_to(index, meta)
     }
 
-    fn purge_step(&mut self) -> Result<bool, StorageError> {
-        self.store.purge_step()
+    fn purge_step(&mut self, max_keys: usize) -> Result<bool, StorageError> {
+        self.store.purge_step(max_keys)
     }
 
     fn sync(&mut self) -> Result<(), StorageError> {

@@ -49,7 +49,7 @@ impl StoreBuilder<TypeConfig, LogAdapter, StateMachine, TempDir> for Builder {
             Fatal::default(),
             TaskTracker::new().token(),
         );
-        Ok((dir, LogAdapter::new(log), applier))
+        Ok((dir, LogAdapter::new(log, options.limits.append_bytes), applier))
     }
 }
 
@@ -66,7 +66,7 @@ async fn the_stores_on_sled_are_what_openraft_expects() {
 async fn the_stores_in_memory_are_what_openraft_expects() {
     let log = || -> Option<LogOpener> {
         let disk = MemoryDisk::default();
-        Some(Arc::new(move |_| Ok(Box::new(MemoryLog::open(&disk)))))
+        Some(Arc::new(move |_, _| Ok(Box::new(MemoryLog::open(&disk)))))
     };
     Suite::test_all(Builder { log }).await.unwrap();
 }

@@ -3,26 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::Duration;
 
 use crate::cluster::store::Hooked;
 use crate::cluster::{Cluster, Disk, poll, tick};
 use campanile_raft::Options;
-use campanile_storage::StorageError;
-use campanile_storage::log::{Limits, Log, LogStore};
-
-/// Opens a log without a cache of durable entries, so that consensus must read them from the store.
-fn without_memory(store: Box<dyn LogStore>) -> Result<Log, StorageError> {
-    let (log, mut writer) = Log::without_thread(store, Limits { window_bytes: 0, ..Limits::default() })?;
-    thread::spawn(move || {
-        while !writer.is_finished() {
-            writer.run_once();
-            thread::sleep(Duration::from_millis(1));
-        }
-    });
-    Ok(log)
-}
 
 /// Starts a cluster. Returns a flag for each node that makes its store panic on the next read.
 async fn started(size: usize) -> (Cluster, Vec<Arc<AtomicBool>>) {
@@ -30,12 +14,13 @@ async fn started(size: usize) -> (Cluster, Vec<Arc<AtomicBool>>) {
     let broken: Vec<Arc<AtomicBool>> = (0..size).map(|_| Arc::default()).collect();
     let tune_node = |node: usize, options: &mut Options| {
         let (open, broken) = (Arc::clone(&options.open_log), Arc::clone(&broken[node]));
-        options.open_log = Arc::new(move |dir: &Path| {
+        options.open_log = Arc::new(move |dir: &Path, limits| {
             let broken = Arc::clone(&broken);
             let on_read = Arc::new(move || assert!(!broken.load(Ordering::Relaxed), "the store is broken"));
-            Ok(Box::new(Hooked { store: open(dir)?, on_sync: Arc::new(|| ()), on_read }))
+            Ok(Box::new(Hooked { store: open(dir, limits)?, on_sync: Arc::new(|| ()), on_read }))
         });
-        options.start_log = Arc::new(without_memory);
+        // Without a cache of durable entries, consensus must read them from the store.
+        options.limits.log.window_bytes = 0;
     };
     cluster.start_all_with(tune_node).await;
     (cluster, broken)

@@ -50,9 +50,9 @@ async fn started(limits: WatchdogLimits, tune: fn(&mut Options)) -> (Cluster, Ga
         tune(options);
         let (open, gate) = (Arc::clone(&options.open_log), gates.0[node].clone());
         let on_sync: Hook = Arc::new(move || gate.pass());
-        options.open_log = Arc::new(move |dir: &Path| {
+        options.open_log = Arc::new(move |dir: &Path, limits| {
             let (on_sync, on_read) = (Arc::clone(&on_sync), Arc::new(|| ()));
-            Ok(Box::new(Hooked { store: open(dir)?, on_sync, on_read }))
+            Ok(Box::new(Hooked { store: open(dir, limits)?, on_sync, on_read }))
         });
         options.watchdog = limits;
     };

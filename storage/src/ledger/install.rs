@@ -35,8 +35,6 @@ const INSTALLING: &str = "installing";
 const STAGING: &str = "staging";
 const READY: &str = "ready";
 const OLD: &str = "old";
-/// The size of the reads that copy a segment.
-const COPY_BYTES: usize = 1 << 20;
 
 /// A ledger that is being received.
 #[derive(Debug)]
@@ -235,24 +233,25 @@ fn add_prefix(own: &LedgerReader, end: Head, to: &Path) -> Result<(), StorageErr
     if walk.head != end {
         return Err(StorageError::corrupt(&last.path, "it lacks the rows before the received ones"));
     }
+    let step = own.options().limits.copy_bytes;
     for segment in complete {
         match std::fs::hard_link(&segment.path, to.join(segment::name(segment.id))) {
             Ok(()) => {
                 segment.file.sync_data().map_err(|source| StorageError::io("syncing the ledger", source))?
             }
             // Not every file system has hard links.
-            Err(_) => copy(segment, segment.len(), to)?,
+            Err(_) => copy(segment, segment.len(), to, step)?,
         }
     }
-    copy(last, walk.len, to)
+    copy(last, walk.len, to, step)
 }
 
-/// Copies the first `len` bytes of a segment into the directory `to`, durably.
-fn copy(segment: &Segment, len: u32, to: &Path) -> Result<(), StorageError> {
+/// Copies the first `len` bytes of a segment into the directory `to`, durably and in reads of `step` bytes.
+fn copy(segment: &Segment, len: u32, to: &Path, step: usize) -> Result<(), StorageError> {
     let failed = |source| StorageError::io("copying a ledger segment", source);
     let mut file = create(&to.join(segment::name(segment.id))).map_err(failed)?;
-    for offset in (0..len).step_by(COPY_BYTES) {
-        let bytes = segment.bytes_at(offset, COPY_BYTES.min((len - offset) as usize))?;
+    for offset in (0..len).step_by(step) {
+        let bytes = segment.bytes_at(offset, step.min((len - offset) as usize))?;
         file.write_all(&bytes).map_err(failed)?;
     }
     file.sync_all().map_err(failed)

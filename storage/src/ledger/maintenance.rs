@@ -22,8 +22,6 @@ use crate::{StorageError, files, platform};
 
 /// The name of the file that is reserved for the next segment.
 pub(crate) const RESERVED: &str = "reserved";
-/// The maximum number of waiting jobs. If the queue is full, the writer runs the job itself.
-const QUEUE: usize = 64;
 
 /// Where file operations run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,21 +57,17 @@ pub(crate) struct Maintenance {
 #[derive(Clone, Debug)]
 struct Worker {
     shared: Arc<Shared>,
-    segment_bytes: u32,
     preallocated: Arc<Mutex<Option<File>>>,
 }
 
 impl Maintenance {
-    pub(crate) fn start(
-        shared: Arc<Shared>,
-        segment_bytes: u32,
-        mode: MaintenanceMode,
-    ) -> Result<Self, StorageError> {
-        let work = Worker { shared, segment_bytes, preallocated: Arc::default() };
-        if mode == MaintenanceMode::Inline {
+    pub(crate) fn start(shared: Arc<Shared>) -> Result<Self, StorageError> {
+        let options = shared.options;
+        let work = Worker { shared, preallocated: Arc::default() };
+        if options.maintenance == MaintenanceMode::Inline {
             return Ok(Self { jobs: None, thread: None, work });
         }
-        let (jobs, queue) = sync_channel(QUEUE);
+        let (jobs, queue) = sync_channel(options.limits.queued_jobs);
         let worker = work.clone();
         let thread = std::thread::Builder::new()
             .name("ledger-keeper".into())
@@ -170,7 +164,7 @@ impl Worker {
             Ok(file) => {
                 // The file size stays 0, because the length of a segment is what was written. On a file
                 // system that cannot reserve space, writes are only slower.
-                if let Err(error) = platform::reserve(&file, self.segment_bytes.into()) {
+                if let Err(error) = platform::reserve(&file, self.shared.options.segment_bytes.into()) {
                     tracing::debug!(%error, "cannot reserve space for the next ledger segment");
                     // On an almost full disk, a part may have been reserved. Frees it, because the newest
                     // segment needs it.
@@ -197,8 +191,8 @@ impl Worker {
     fn index(&self) {
         for (segment, end) in self.shared.view().with_ends() {
             let indexed = match end {
-                Some(end) => segment.write_index(end, self.shared.keys),
-                None => segment.refresh_index(self.shared.keys),
+                Some(end) => segment.write_index(end, &self.shared.options),
+                None => segment.refresh_index(&self.shared.options),
             };
             // Reads of the history report the same error.
             if let Err(error) = indexed {

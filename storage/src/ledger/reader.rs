@@ -9,8 +9,8 @@ use std::{
 use bytes::Bytes;
 
 use super::{
+    Options,
     cursor::Cursor,
-    key::KeyExtractor,
     position::{Hash, Head, Position, RecordLocation, Row},
     scan::Scan,
     segment::Segment,
@@ -205,9 +205,8 @@ impl LedgerReader {
         &self.shared.dir
     }
 
-    /// Returns the function that finds the keys under which rows are indexed.
-    pub(crate) fn key_extractor(&self) -> KeyExtractor {
-        self.shared.keys
+    pub(crate) fn options(&self) -> &Options {
+        &self.shared.options
     }
 
     /// Reads from one view. Reads again if its rows were truncated or replaced meanwhile.

@@ -14,7 +14,7 @@ use std::{
 };
 
 use super::{
-    key::KeyExtractor,
+    Options,
     position::{Head, Position},
     segment::Segment,
     synced::{Synced, SyncedFile},
@@ -58,8 +58,7 @@ pub(crate) struct Shared {
     pub(crate) dir: PathBuf,
     view: RwLock<LedgerView>,
     syncing: Mutex<Syncing>,
-    /// Finds the keys under which rows are indexed.
-    pub(crate) keys: KeyExtractor,
+    pub(crate) options: Options,
     /// Reports corruption that a reader finds.
     pub(crate) corruption: CorruptionListener,
 }
@@ -77,7 +76,7 @@ impl Shared {
     pub(crate) fn new(
         dir: &Path,
         view: LedgerView,
-        keys: KeyExtractor,
+        options: Options,
         synced: Synced,
         file: SyncedFile,
     ) -> Self {
@@ -86,7 +85,7 @@ impl Shared {
             dir: dir.to_owned(),
             view: RwLock::new(view),
             syncing,
-            keys,
+            options,
             corruption: CorruptionListener::default(),
         }
     }

@@ -24,10 +24,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{
-    BATCH_BYTES, BATCH_ENTRIES, Bounds, Entry, Limits, LogReader, LogStore, OnDurable, Writer,
-    entry_cache::EntryCache,
-};
+use super::{Bounds, Entry, Limits, LogReader, LogStore, OnDurable, Writer, entry_cache::EntryCache};
 use crate::error::StorageError;
 
 /// The upper bounds of the buckets, from 0.1 ms to 10 s. A fast SSD needs 0.1 ms, a slow disk 50 ms.
@@ -78,8 +75,8 @@ impl std::fmt::Debug for Log {
 
 impl Log {
     /// Opens a log on a store, with its own writer thread.
-    pub fn open(store: Box<dyn LogStore>) -> Result<Self, StorageError> {
-        let (log, writer) = Self::without_thread(store, Limits::default())?;
+    pub fn open(store: Box<dyn LogStore>, limits: Limits) -> Result<Self, StorageError> {
+        let (log, writer) = Self::without_thread(store, limits)?;
         let thread = thread::Builder::new()
             .name("campanile-log".into())
             .spawn(move || writer.run())
@@ -91,7 +88,7 @@ impl Log {
     /// Opens a log whose caller drives the writer. For simulations, which use no threads.
     pub fn without_thread(store: Box<dyn LogStore>, limits: Limits) -> Result<(Self, Writer), StorageError> {
         let shared = Arc::new(Shared::new(State::new(&*store, limits)?));
-        let writer = Writer::new(Arc::clone(&shared), store);
+        let writer = Writer::new(Arc::clone(&shared), store, limits.purge_step);
         Ok((Self { shared: Arc::clone(&shared), thread: Arc::new(Thread(Mutex::new(None), shared)) }, writer))
     }
 
@@ -108,7 +105,7 @@ impl Log {
             done(Err(error));
             return Ok(());
         }
-        let (chunks, last) = split(entries);
+        let (chunks, last) = split(entries, &state.limits);
         chunks.into_iter().for_each(|chunk| state.push(LogOp::Append(chunk), None));
         state.push(LogOp::Append(last), Some(done));
         self.shared.notify(state);
@@ -595,7 +592,7 @@ impl State {
         for job in &self.queue {
             let size = job.work.size();
             (entries, bytes) = (entries + size.0, bytes + size.1);
-            if count > 0 && (entries > BATCH_ENTRIES || bytes > BATCH_BYTES) {
+            if count > 0 && (entries > self.limits.batch_entries || bytes > self.limits.batch_bytes) {
                 break;
             }
             count += 1;
@@ -698,12 +695,14 @@ impl State {
 }
 
 /// Splits entries into chunks that each fit one batch of the writer. Returns the last chunk separately.
-fn split(entries: Vec<Entry>) -> (Vec<Vec<Entry>>, Vec<Entry>) {
+fn split(entries: Vec<Entry>, limits: &Limits) -> (Vec<Vec<Entry>>, Vec<Entry>) {
     let mut chunks = Vec::new();
-    let mut chunk = Vec::with_capacity(entries.len().min(BATCH_ENTRIES));
+    let mut chunk = Vec::with_capacity(entries.len().min(limits.batch_entries));
     let mut bytes = 0;
     for entry in entries {
-        if chunk.len() == BATCH_ENTRIES || (bytes + entry.1.len() > BATCH_BYTES && !chunk.is_empty()) {
+        if chunk.len() == limits.batch_entries
+            || (bytes + entry.1.len() > limits.batch_bytes && !chunk.is_empty())
+        {
             chunks.push(mem::take(&mut chunk));
             bytes = 0;
         }

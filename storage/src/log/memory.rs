@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{Bounds, Entry, LogReader, LogStore, PURGE_STEP};
+use super::{Bounds, Entry, LogReader, LogStore};
 use crate::error::StorageError;
 
 /// A disk in memory. Clones share the same disk.
@@ -186,17 +186,11 @@ impl LogStore for MemoryLog {
         Ok(())
     }
 
-    fn purge_step(&mut self) -> Result<bool, StorageError> {
+    fn purge_step(&mut self, max_keys: usize) -> Result<bool, StorageError> {
         let Some(purged) = self.bounds.purged else { return Ok(false) };
-        let removed: Vec<u64> = self
-            .lock()?
-            .volatile
-            .entries
-            .range(..=purged)
-            .map(|(index, _)| *index)
-            .take(PURGE_STEP)
-            .collect();
-        let more = removed.len() == PURGE_STEP;
+        let removed: Vec<u64> =
+            self.lock()?.volatile.entries.range(..=purged).map(|(index, _)| *index).take(max_keys).collect();
+        let more = removed.len() == max_keys;
         if !removed.is_empty() {
             self.write(Write::Remove(removed))?;
         }

@@ -42,7 +42,7 @@ use self::{
     runs::{LENGTH_BYTES, Runs, pack, unpack},
     sync_counter::SyncCounter,
 };
-use super::{BATCH_ENTRIES, Bounds, Entry, LogReader, LogStore, PURGE_STEP};
+use super::{Bounds, Entry, Limits, LogReader, LogStore};
 use crate::{
     codec::{self, Kind},
     error::StorageError,
@@ -71,6 +71,7 @@ const SYNCS_SCHEMA: u16 = 1;
 pub struct SledLog {
     dir: PathBuf,
     db: Db,
+    limits: Limits,
     /// Our own descriptor of the data file, for `fdatasync`.
     file: File,
     /// The number of successful syncs. It is stored both in sled and in the file of `sync_counter`, because sled
@@ -96,7 +97,12 @@ impl SledLog {
     /// Opens the log in `dir`, or creates it there. No other files may be in the directory. Fails with
     /// [`StorageError::Corrupt`] if the log is not complete, so a shortened log is never opened.
     pub fn open(dir: &Path) -> Result<Self, StorageError> {
-        open::open(dir)
+        Self::with_limits(dir, Limits::default())
+    }
+
+    /// Like [`SledLog::open`]. The limits need not be those with which the log was written.
+    pub fn with_limits(dir: &Path, limits: Limits) -> Result<Self, StorageError> {
+        open::open(dir, limits)
     }
 
     /// Omits the `fdatasync` in every later sync. Proves that the power-cut test detects lost writes.
@@ -197,13 +203,13 @@ impl LogStore for SledLog {
     fn append_batch(&mut self, entries: &[Entry]) -> Result<(), StorageError> {
         self.bounds.check(entries)?;
         let salt = keys::random().map_err(|error| StorageError::io(WRITING, error))?;
-        for chunk in entries.chunks(BATCH_ENTRIES) {
+        for chunk in entries.chunks(self.limits.batch_entries) {
             let next_keys = &mut self.next_keys;
             let sealed = chunk.iter().map(|(index, bytes)| {
                 let key = next_keys.take(*index).expect("only purged entries have no key");
                 (*index, key.seal(salt, bytes))
             });
-            let runs = pack(sealed);
+            let runs = pack(sealed, self.limits.run_bytes);
             let ends: Vec<u64> = runs.iter().map(|(last, _)| *last).collect();
             match <[_; 1]>::try_from(runs) {
                 // The usual case. For a batch, sled would write and wake its threads one more time.
@@ -235,7 +241,7 @@ impl LogStore for SledLog {
         let mut runs = self.runs.lock();
         let left = runs.partition_point(|last| *last < index);
         while runs.len() > left {
-            let start = left.max(runs.len().saturating_sub(BATCH_ENTRIES));
+            let start = left.max(runs.len().saturating_sub(self.limits.batch_entries));
             let removed = runs.split_off(start);
             let mut batch = Batch::default();
             removed.iter().for_each(|last| batch.remove(&run_key(*last)));
@@ -264,16 +270,16 @@ impl LogStore for SledLog {
         Ok(())
     }
 
-    fn purge_step(&mut self) -> Result<bool, StorageError> {
+    fn purge_step(&mut self, max_keys: usize) -> Result<bool, StorageError> {
         let Some(purged) = self.bounds.purged.filter(|_| self.purging) else { return Ok(false) };
         let keys: Result<Vec<_>, _> =
-            self.db.range(run_key(0)..=run_key(purged)).keys().take(PURGE_STEP).collect();
+            self.db.range(run_key(0)..=run_key(purged)).keys().take(max_keys).collect();
         let keys = keys.map_err(|error| sled_error(&self.dir, READING, error))?;
         // A sled batch would cost an extra disk write, and a purge step need not be atomic.
         for key in &keys {
             self.db.remove(key).map_err(|error| sled_error(&self.dir, WRITING, error))?;
         }
-        self.purging = keys.len() == PURGE_STEP;
+        self.purging = keys.len() == max_keys;
         Ok(self.purging)
     }
 

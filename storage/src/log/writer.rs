@@ -2,7 +2,7 @@
 //! in order.
 //!
 //! ```text
-//!   take      at most 512 entries or 1 MiB; votes and truncations are in the same queue
+//!   take      up to the limits of a batch; votes and truncations are in the same queue
 //!   write     consecutive appends as one batch, everything else in queue order between them
 //!   sync      once for the whole batch
 //!   callbacks in the order of the queue
@@ -20,7 +20,7 @@ use std::{
 };
 
 use super::{
-    Entry, LogStore, PURGE_STEP,
+    Entry, LogStore,
     group::{LogOp, PendingOp, Shared, WriteBatch},
 };
 use crate::{error::StorageError, mutant};
@@ -33,6 +33,7 @@ pub struct Writer {
     shared: Arc<Shared>,
     store: Box<dyn LogStore>,
     purging: bool,
+    purge_step: usize,
 }
 
 /// A batch that is written, but not durable yet.
@@ -55,8 +56,8 @@ impl std::fmt::Debug for Writer {
 }
 
 impl Writer {
-    pub(super) const fn new(shared: Arc<Shared>, store: Box<dyn LogStore>) -> Self {
-        Self { shared, store, purging: true }
+    pub(super) const fn new(shared: Arc<Shared>, store: Box<dyn LogStore>, purge_step: usize) -> Self {
+        Self { shared, store, purging: true, purge_step }
     }
 
     /// Returns true if [`Writer::run_once`] has anything to do.
@@ -79,20 +80,26 @@ impl Writer {
     /// Writes one batch, makes it durable and runs its callbacks. Then removes some purged keys, if there are
     /// any. Does not wait for work.
     pub fn run_once(&mut self) {
+        let written = self.write();
+        self.finish(written);
+    }
+
+    /// The second half of [`Writer::run_once`], for the result of [`Writer::write`].
+    pub fn finish(&mut self, written: Option<UnsyncedBatch>) {
         let mut appended = 0;
-        if let Some(written) = self.write() {
+        if let Some(written) = written {
             appended = written.batch.jobs.iter().map(|job| job.work.size().0).sum();
             self.sync(written);
         }
         // Removes more keys than were added, so that a log that is never idle does not grow.
-        for _ in 0..=appended / PURGE_STEP {
+        for _ in 0..=appended / self.purge_step {
             if self.purging {
                 self.purge();
             }
         }
     }
 
-    /// Writes one batch without making it durable. [`Writer::sync`] is the second half of
+    /// Writes one batch without making it durable. [`Writer::finish`] is the second half of
     /// [`Writer::run_once`]. Tests can kill the process or hang the disk between the two.
     pub fn write(&mut self) -> Option<UnsyncedBatch> {
         let batch = self.shared.lock().take();
@@ -118,7 +125,7 @@ impl Writer {
     }
 
     fn purge(&mut self) {
-        let step = guarded(|| self.store.purge_step());
+        let step = guarded(|| self.store.purge_step(self.purge_step));
         self.purging = step.as_ref().is_ok_and(|more| *more);
         if let Err(error) = step {
             self.shared.poison(&error);

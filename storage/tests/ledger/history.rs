@@ -14,8 +14,7 @@ const KEYS: KeyExtractor =
     KeyExtractor { version: 1, extract: |at, body, keys| keys.extend(extract(at, body)) };
 
 /// Small segments, so that a search covers many of them.
-const SMALL: Options =
-    Options { segment_bytes: 4 << 10, maintenance: MaintenanceMode::Background, keys: KEYS };
+const SMALL: Options = Options { keys: KEYS, ..super::SMALL };
 
 /// Parses a row of these tests: `uid scheduled_at run`, or a word that has no key.
 fn extract(position: Position, body: &[u8]) -> Option<Key> {

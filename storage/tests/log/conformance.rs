@@ -5,11 +5,13 @@
 use bytes::Bytes;
 use campanile_storage::{
     StorageError,
-    log::{Bounds, ENTRY_LIMIT, Entry, LogStore, MemoryDisk, MemoryLog, PURGE_STEP, SledLog},
+    log::{Bounds, ENTRY_LIMIT, Entry, LogStore, MemoryDisk, MemoryLog, SledLog},
 };
 use proptest::{collection::vec, prelude::*};
 
 use super::{entries, entry};
+
+const PURGE_STEP: usize = 16;
 
 /// Opens the same log again. The caller has dropped the previous one.
 type Open = dyn Fn() -> Box<dyn LogStore>;
@@ -166,7 +168,8 @@ fn purging_hides_at_once_and_removes_in_steps(open: &Open) {
     log.purge_to(1_234, b"meta").unwrap();
     assert_eq!(log.bounds(), Bounds { purged: Some(1_234), first: Some(1_235), last: Some(1_999) });
     assert_eq!(log.purged_meta().unwrap(), "meta");
-    let steps = std::iter::repeat_with(|| log.purge_step().unwrap()).take_while(|more| *more).count();
+    let steps =
+        std::iter::repeat_with(|| log.purge_step(PURGE_STEP).unwrap()).take_while(|more| *more).count();
     assert_eq!(steps, 1_234 / PURGE_STEP);
     assert_eq!(read(&*log, 1..1_235), []);
     log.purge_to(1_000, b"an older purge is ignored").unwrap();
@@ -180,10 +183,10 @@ fn purging_continues_after_reopening(open: &Open) {
     let mut log = open();
     append_separately(&mut *log, 1..1_800);
     log.purge_to(1_500, b"meta").unwrap();
-    assert!(log.purge_step().unwrap());
+    assert!(log.purge_step(PURGE_STEP).unwrap());
     let mut log = reopen(open, log);
     assert_eq!(log.bounds().first, Some(1_501));
-    while log.purge_step().unwrap() {}
+    while log.purge_step(PURGE_STEP).unwrap() {}
     assert_eq!(read(&*log, 1..1_501), []);
     assert_eq!(read(&*log, 1_501..9_999), entries(1_501..1_800));
 }
@@ -199,7 +202,7 @@ fn after_purging_past_the_end_the_log_continues_there(open: &Open) {
         Err(StorageError::OutOfOrder { expected: 51, found: 10 })
     ));
     log.append_batch(&entries(51..53)).unwrap();
-    while log.purge_step().unwrap() {}
+    while log.purge_step(PURGE_STEP).unwrap() {}
     let log = reopen(open, log);
     assert_eq!(log.bounds(), Bounds { purged: Some(50), first: Some(51), last: Some(52) });
     assert_eq!(read(&*log, 51..99), entries(51..53));
@@ -224,7 +227,7 @@ fn the_largest_entries_can_be_written_and_read(open: &Open) {
         log.sync().unwrap();
     }
     log.purge_to(99, b"meta").unwrap();
-    while log.purge_step().unwrap() {}
+    while log.purge_step(PURGE_STEP).unwrap() {}
     let log = reopen(open, log);
     assert_eq!(read(&*log, 100..999), large[100..]);
 }
@@ -260,7 +263,7 @@ fn call(log: &mut dyn LogStore, number: usize, call: &Call) {
         }
         Call::Truncate(offset) => log.truncate_from(first + offset).unwrap(),
         Call::Purge(offset) => log.purge_to(first + offset, b"meta").unwrap(),
-        Call::PurgeStep => _ = log.purge_step().unwrap(),
+        Call::PurgeStep => _ = log.purge_step(PURGE_STEP).unwrap(),
         Call::Reopen => {}
     }
 }

@@ -36,7 +36,7 @@ fn the_keys_and_values_on_disk_never_change() {
     log.save_vote(b"vote").unwrap();
     log.save_committed(b"committed").unwrap();
     log.purge_to(257, b"m").unwrap();
-    log.purge_step().unwrap();
+    log.purge_step(16).unwrap();
     log.sync().unwrap();
     drop(log);
     assert_eq!(rows(dir.path()), GOLDEN.map(|(key, value)| (key.to_owned(), value.to_owned())));

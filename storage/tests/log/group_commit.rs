@@ -246,7 +246,7 @@ fn every_crash_leaves_a_prefix_with_everything_acknowledged() {
 fn closing_writes_accepted_entries_and_releases_the_files() {
     let dir = tempfile::tempdir().unwrap();
     let (sender, receiver) = mpsc::sync_channel(1);
-    let log = Log::open(Box::new(SledLog::open(dir.path()).unwrap())).unwrap();
+    let log = Log::open(Box::new(SledLog::open(dir.path()).unwrap()), Limits::default()).unwrap();
     log.append(entries(0..3_000), Box::new(move |result| sender.send(result).unwrap())).unwrap();
     log.save_committed(Bytes::from("committed"));
     log.close();
@@ -255,7 +255,7 @@ fn closing_writes_accepted_entries_and_releases_the_files() {
     let results = Results::default();
     log.append(entries(3_000..3_001), results.done("late")).unwrap();
     assert_eq!(results.take(), ["late: the log is closed"]);
-    let log = Log::open(Box::new(SledLog::open(dir.path()).unwrap())).unwrap();
+    let log = Log::open(Box::new(SledLog::open(dir.path()).unwrap()), Limits::default()).unwrap();
     assert_eq!(read(&log, 0..9_999), entries(0..3_000));
     assert_eq!(log.committed().unwrap(), "committed");
 }

@@ -18,7 +18,7 @@ use std::{
 
 use campanile_storage::{
     StorageError,
-    log::{Log, SledLog},
+    log::{Limits, Log, SledLog},
 };
 
 use crate::log_faults::history::{self, History};
@@ -47,7 +47,7 @@ pub(crate) fn run_if_child() {
     print_line("opening");
     let store = SledLog::open(Path::new(&dir)).expect("a log always opens");
     let store = if env::var(SYNC).is_ok() { store.without_fdatasync() } else { store };
-    let log = Log::open(Box::new(store)).expect("a log always starts");
+    let log = Log::open(Box::new(store), Limits::default()).expect("a log always starts");
     print_line("opened");
     match (number(SEED), number(FROM)) {
         (Some(seed), Some(from)) => write(&log, seed, from),

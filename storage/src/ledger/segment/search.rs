@@ -11,19 +11,16 @@ use super::{HEADER, Segment};
 use crate::{
     StorageError,
     ledger::{
+        Options,
         cursor::Cursor,
         index::{
             Item, Query, Stage, State,
             file::{self, Origin},
             table::Table,
         },
-        key::KeyExtractor,
         position::Head,
     },
 };
-
-/// The number of rows that become one table in memory.
-const RUN_ROWS: usize = 16 << 10;
 
 impl Segment {
     /// Adds up to `limit` matches to `found`. `end` is the head at the end of a closed segment. Fails if the rows of
@@ -31,19 +28,19 @@ impl Segment {
     pub(crate) fn search(
         &self,
         end: Option<&Head>,
-        keys: KeyExtractor,
+        options: &Options,
         query: &Query,
         found: &mut Vec<Item>,
     ) -> Result<(), StorageError> {
         let before = found.len();
-        let mut result = self.try_search(end, keys, query, found);
+        let mut result = self.try_search(end, options, query, found);
         if let Ok(Err(error)) = &result {
             tracing::warn!(segment = self.id, %error, "the history index of a segment is damaged, rebuilding it");
             // If the file cannot be removed, the next read finds the damage again.
             let _removed = std::fs::remove_file(self.index_path());
             *self.index.lock() = State::default();
             found.truncate(before);
-            result = self.try_search(end, keys, query, found);
+            result = self.try_search(end, options, query, found);
         }
         result?.map_err(|source| StorageError::io("reading the history index", source))
     }
@@ -60,32 +57,32 @@ impl Segment {
     fn try_search(
         &self,
         end: Option<&Head>,
-        keys: KeyExtractor,
+        options: &Options,
         query: &Query,
         found: &mut Vec<Item>,
     ) -> Result<io::Result<()>, StorageError> {
         let (tables, stage) = {
-            let state = self.refreshed(end, keys)?;
+            let state = self.refreshed(end, options)?;
             query.select(&state.recent, found);
             (state.tables.clone(), state.stage)
         };
         if let Some(end) = end.filter(|_| stage == Stage::Missing) {
             // Too many indexes without a file would not fit into memory.
-            self.write_index(end, keys)?;
+            self.write_index(end, options)?;
         }
         Ok(tables.iter().try_for_each(|table| table.search(query, found)))
     }
 
     /// Indexes the rows that the segment has now.
-    pub(crate) fn refresh_index(&self, keys: KeyExtractor) -> Result<(), StorageError> {
-        self.refreshed(None, keys).map(drop)
+    pub(crate) fn refresh_index(&self, options: &Options) -> Result<(), StorageError> {
+        self.refreshed(None, options).map(drop)
     }
 
     /// Writes the index file of a closed segment, unless it exists. If that fails, the index is built again
     /// when it is needed.
-    pub(crate) fn write_index(&self, end: &Head, keys: KeyExtractor) -> Result<(), StorageError> {
+    pub(crate) fn write_index(&self, end: &Head, options: &Options) -> Result<(), StorageError> {
         let (tables, recent, positions) = {
-            let mut state = self.refreshed(Some(end), keys)?;
+            let mut state = self.refreshed(Some(end), options)?;
             if matches!(state.stage, Stage::Writing | Stage::Written) {
                 return Ok(());
             }
@@ -94,7 +91,7 @@ impl Segment {
             state.stage = Stage::Writing;
             (state.tables.clone(), state.recent.clone(), positions)
         };
-        let (path, origin) = (self.index_path(), self.origin(end, keys));
+        let (path, origin) = (self.index_path(), self.origin(end, options));
         let written = file::write(&path, origin, positions, merge(&tables, &recent));
         *self.index.lock() = match written {
             Ok(table) => State::written(table, self.len()),
@@ -109,11 +106,11 @@ impl Segment {
     fn refreshed(
         &self,
         end: Option<&Head>,
-        keys: KeyExtractor,
+        options: &Options,
     ) -> Result<MutexGuard<'_, State>, StorageError> {
         let mut state = self.index.lock();
         if let Some(end) = end.filter(|_| state.through == 0) {
-            match file::open(&self.index_path(), &self.origin(end, keys)) {
+            match file::open(&self.index_path(), &self.origin(end, options)) {
                 Ok((table, positions)) => {
                     self.adopt_positions(positions);
                     *state = State::written(table, self.len());
@@ -126,27 +123,27 @@ impl Segment {
                 }
             }
         }
-        state.catch_up(self, keys)?;
+        state.catch_up(self, options)?;
         Ok(state)
     }
 
-    fn origin(&self, end: &Head, keys: KeyExtractor) -> Origin {
-        Origin { keys: keys.version, before: self.before.hash, end: end.hash }
+    fn origin(&self, end: &Head, options: &Options) -> Origin {
+        Origin { keys: options.keys.version, before: self.before.hash, end: end.hash }
     }
 }
 
 impl State {
-    fn catch_up(&mut self, segment: &Segment, keys: KeyExtractor) -> Result<(), StorageError> {
+    fn catch_up(&mut self, segment: &Segment, options: &Options) -> Result<(), StorageError> {
         if self.through == segment.len() {
             return Ok(());
         }
-        let read = self.read_new(segment, keys);
+        let read = self.read_new(segment, options);
         // Takes linear time, because the rows are mostly sorted.
         self.recent.sort();
         read
     }
 
-    fn read_new(&mut self, segment: &Segment, keys: KeyExtractor) -> Result<(), StorageError> {
+    fn read_new(&mut self, segment: &Segment, options: &Options) -> Result<(), StorageError> {
         let mut cursor = Cursor::new(segment, self.through.max(HEADER));
         let mut found = Vec::new();
         loop {
@@ -157,12 +154,12 @@ impl State {
                 Err(flaw) => return Err(segment.damaged(offset, &flaw)),
             };
             for (position, body) in record.bodies() {
-                (keys.extract)(position, body, &mut found);
+                (options.keys.extract)(position, body, &mut found);
             }
             self.recent.extend(found.drain(..).map(|key| Item { key, offset }));
             let len = record.len;
             self.through = cursor.pass(len);
-            if self.recent.len() >= RUN_ROWS {
+            if self.recent.len() >= options.limits.table_rows {
                 self.recent.sort();
                 self.tables.push(Arc::new(Table::in_memory(&self.recent)));
                 self.recent.clear();

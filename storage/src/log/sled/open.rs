@@ -38,15 +38,11 @@ use crate::{
     codec::{self, CodecError, Kind},
     error::StorageError,
     files,
-    log::Bounds,
+    log::{Bounds, Limits},
 };
 
 /// Keeps pages up to 2 MiB in the log. See [`crate::log::ENTRY_LIMIT`].
 const SEGMENT_BYTES: usize = 8 << 20;
-
-/// Recent entries are read from the cache of [`Log`](crate::log::Log), so sled needs little more than its
-/// inner pages.
-const CACHE_BYTES: u64 = 64 << 20;
 
 /// The maximum time to wait for a lock. A closed database keeps its lock until sled's last thread has ended.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -54,20 +50,20 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const LOCK_POLL: Duration = Duration::from_millis(5);
 
 /// Opens the log in `dir`, or creates it if there is none.
-pub(super) fn open(dir: &Path) -> Result<SledLog, StorageError> {
+pub(super) fn open(dir: &Path, limits: Limits) -> Result<SledLog, StorageError> {
     let dir = std::path::absolute(dir).map_err(|error| StorageError::open(dir, error))?;
-    catch_unwind(AssertUnwindSafe(|| open_or_create(&dir)))
+    catch_unwind(AssertUnwindSafe(|| open_or_create(&dir, limits)))
         .unwrap_or_else(|_| Err(StorageError::corrupt(&dir, "sled panicked while opening it")))
 }
 
-fn open_or_create(dir: &Path) -> Result<SledLog, StorageError> {
+fn open_or_create(dir: &Path, limits: Limits) -> Result<SledLog, StorageError> {
     if !exists(dir)? {
-        create(dir)?;
+        create(dir, limits)?;
     }
     if !dir.join("db").is_file() {
         return Err(StorageError::corrupt(dir, "the data file of the log is missing"));
     }
-    attach(dir)
+    attach(dir, limits)
 }
 
 /// Returns true if `dir` contains anything. An empty directory that a user prepared does not count as a log.
@@ -80,7 +76,7 @@ fn exists(dir: &Path) -> Result<bool, StorageError> {
 }
 
 /// Creates an empty log under another name, and renames it when it is durable.
-fn create(dir: &Path) -> Result<(), StorageError> {
+fn create(dir: &Path, limits: Limits) -> Result<(), StorageError> {
     let aside = dir.with_added_extension("creating");
     let parent = files::parent(dir);
     let failed = |error| StorageError::open(dir, error);
@@ -88,7 +84,7 @@ fn create(dir: &Path) -> Result<(), StorageError> {
     files::remove_dir_if_exists(&aside).map_err(failed)?;
     fs::create_dir(&aside).map_err(failed)?;
     Keyring::create(&aside).map_err(failed)?;
-    let db = start(&aside)?;
+    let db = start(&aside, limits)?;
     let format = codec::encode(Kind::LogMeta, FORMAT_SCHEMA, &FORMAT_NUMBER)?;
     db.insert(FORMAT, format)
         .and_then(|_| db.flush())
@@ -99,9 +95,9 @@ fn create(dir: &Path) -> Result<(), StorageError> {
 }
 
 /// Opens an existing log, makes its current state durable, and checks that it is complete.
-fn attach(dir: &Path) -> Result<SledLog, StorageError> {
+fn attach(dir: &Path, limits: Limits) -> Result<SledLog, StorageError> {
     remove_unfinished_snapshots(dir)?;
-    let db = start(dir)?;
+    let db = start(dir, limits)?;
     let file = File::options()
         .read(true)
         .write(true)
@@ -117,6 +113,7 @@ fn attach(dir: &Path) -> Result<SledLog, StorageError> {
     let mut log = SledLog {
         dir: dir.to_owned(),
         db,
+        limits,
         file,
         syncs,
         sync_counter,
@@ -144,8 +141,9 @@ fn remove_unfinished_snapshots(dir: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-fn start(dir: &Path) -> Result<Db, StorageError> {
-    let config = Config::new().path(dir).segment_size(SEGMENT_BYTES).cache_capacity(CACHE_BYTES);
+fn start(dir: &Path, limits: Limits) -> Result<Db, StorageError> {
+    let config =
+        Config::new().path(dir).segment_size(SEGMENT_BYTES).cache_capacity(limits.page_cache_bytes as u64);
     let started = Instant::now();
     loop {
         match config.open() {

@@ -11,9 +11,6 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-/// The maximum size of a run with more than one entry, in bytes.
-const RUN_BYTES: usize = 32 << 10;
-
 /// The size of the length before each entry.
 pub(super) const LENGTH_BYTES: usize = 4;
 
@@ -41,11 +38,11 @@ impl Runs {
     }
 }
 
-/// Puts encrypted entries into runs. Returns each run with its last index.
-pub(super) fn pack(entries: impl Iterator<Item = (u64, Vec<u8>)>) -> Vec<(u64, Vec<u8>)> {
+/// Puts encrypted entries into runs of up to `run_bytes`, or of one entry. Returns each run with its last index.
+pub(super) fn pack(entries: impl Iterator<Item = (u64, Vec<u8>)>, run_bytes: usize) -> Vec<(u64, Vec<u8>)> {
     let mut runs: Vec<(u64, Vec<u8>)> = Vec::new();
     for (index, entry) in entries {
-        if runs.last().is_none_or(|(_, run)| run.len() + entry.len() > RUN_BYTES) {
+        if runs.last().is_none_or(|(_, run)| run.len() + entry.len() > run_bytes) {
             runs.push((index, Vec::new()));
         }
         let (last, run) = runs.last_mut().expect("one was added if there was none");
@@ -74,10 +71,12 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
+    const RUN_BYTES: usize = 32 << 10;
+
     #[test]
     fn packed_entries_are_unpacked_with_their_indexes() {
         let entries: Vec<_> = (5..45).map(|index| (index, vec![7; index as usize * 60])).collect();
-        let runs = pack(entries.iter().cloned());
+        let runs = pack(entries.iter().cloned(), RUN_BYTES);
         assert!((2..8).contains(&runs.len()), "{}", runs.len());
         assert!(runs.iter().all(|(_, run)| run.len() < RUN_BYTES + 8));
         let unpacked = runs.iter().flat_map(|(last, run)| unpack(*last, run).unwrap());
@@ -87,13 +86,13 @@ mod tests {
     #[test]
     fn a_large_entry_has_its_own_run() {
         let sizes = [10, 4 * RUN_BYTES, 10, 10];
-        let runs = pack((1..).zip(sizes.map(|size| vec![0; size])));
+        let runs = pack((1..).zip(sizes.map(|size| vec![0; size])), RUN_BYTES);
         assert_eq!(runs.iter().map(|(last, _)| *last).collect::<Vec<_>>(), [1, 2, 4]);
     }
 
     #[test]
     fn a_damaged_run_is_not_unpacked() {
-        let (last, run) = pack([(8, vec![1; 9]), (9, vec![2; 9])].into_iter()).remove(0);
+        let (last, run) = pack([(8, vec![1; 9]), (9, vec![2; 9])].into_iter(), RUN_BYTES).remove(0);
         assert_eq!(unpack(last, &run).unwrap()[0], (8, &[1; 9][..]));
         for damaged in [&run[..run.len() - 1], &run[..15], &run[1..], &[]] {
             assert_eq!(unpack(last, damaged), None);

@@ -189,7 +189,7 @@ fn index_files_are_removed_with_their_segments() {
 #[test]
 fn the_index_file_format_is_unchanged() {
     let dir = tempfile::tempdir().unwrap();
-    let options = Options { segment_bytes: 100, maintenance: MaintenanceMode::Inline, keys: KEYS };
+    let options = Options { segment_bytes: 100, maintenance: MaintenanceMode::Inline, ..SMALL };
     let mut ledger = Ledger::open(&dir.path().join("ledger"), options).unwrap();
     ledger.append(1, &["1 1000 0", "1 1000 1", "4611686018427387905 -5 0"]).unwrap();
     ledger.append(2, &["2 7 0"]).unwrap();
