@@ -125,7 +125,12 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        self.log.committed().map(|bytes| mark(&bytes)).transpose()
+        let Some(bytes) = self.log.committed() else { return Ok(None) };
+        let committed = mark(&bytes)?;
+        // Releases up to 0.1.0 could store the position before its entries. Those that did reach the disk are committed
+        // too, because a truncation is durable before the next append. The leader sends the others again.
+        let last = self.get_log_state().await?.last_log_id;
+        Ok(last.map(|last| if last.index < committed.index { last } else { committed }))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>

@@ -18,6 +18,7 @@ use campanile_storage::ledger::Ledger;
 use campanile_storage::log::Log;
 use campanile_storage::snapshot::SnapshotDir;
 
+use crate::encoding;
 use crate::settings::Options;
 use crate::snapshot::{self, SnapshotHeader, SnapshotStore};
 use crate::versioned::{self, FormatError};
@@ -86,6 +87,7 @@ impl NodeStorage {
         let log = (options.start_log)(store, options.limits.log)?;
         check_log_covers_snapshot(&log, &header, log_dir)?;
         let ledger = Ledger::open_at(&ledger_dir, options.ledger, &header.ledger)?;
+        purge_replaced_entries(&log, &header);
         let known = header.last.map(|_| header.clone());
         let snapshots = SnapshotStore::new(files, known, &ledger, ledger_dir, options.ledger, options.limits);
         Ok(Self { log, ledger, snapshots, machine: machine.with_capacities(options.capacities), header })
@@ -127,6 +129,17 @@ fn check_log_covers_snapshot(log: &Log, header: &SnapshotHeader, dir: PathBuf) -
             what: format!("it was purged up to {purged} but no snapshot reaches that far"),
         }),
         _ => Ok(()),
+    }
+}
+
+/// Purges a log that ends before the snapshot, as after a crash during an install. openraft does this too, but it orders
+/// entries by their term, and so overlooks uncommitted ones of a later term than the snapshot.
+fn purge_replaced_entries(log: &Log, header: &SnapshotHeader) {
+    if let Some(last) = header.last
+        && log.bounds().tip() < Some(last.index)
+    {
+        // A failure poisons the log, and the next write reports it.
+        log.purge_to(last.index, encoding::encode_log_id(last), Box::new(drop));
     }
 }
 

@@ -12,6 +12,7 @@ mod openraft_suite;
 mod outdated_peers;
 mod removal;
 mod replication;
+mod restart;
 mod task_panic;
 mod timestamp_limit;
 mod tls;

@@ -100,7 +100,7 @@ pub trait LogStore: Send + 'static {
     fn vote(&self) -> Result<Option<Bytes>, StorageError>;
 
     /// Returns the last saved commit position. It may be outdated, because it is only written together with
-    /// the next batch.
+    /// a batch.
     fn committed(&self) -> Result<Option<Bytes>, StorageError>;
 
     /// Returns a handle that reads concurrently with the writer.

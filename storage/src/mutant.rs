@@ -1,29 +1,34 @@
-//! Switches for bugs that the simulation injects into this crate, like the mutants of `core`. Without the
-//! feature `mutants` they are constant, and the compiler removes the guarded code.
+//! Bugs that the simulation injects into this crate, like the mutants of `core`. Without the feature `mutants` they are
+//! always off, and the compiler removes the guarded code.
 
-#[cfg(feature = "mutants")]
-use std::cell::Cell;
+/// A deliberate bug of the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mutant {
+    /// Entries are reported as durable before they are synced. The sync happens before the next write.
+    AcknowledgedBeforeSync,
+    /// The commit position is written with the next batch, even if its entries are queued behind that batch.
+    CommitBeforeEntries,
+    /// A read that begins in the store lacks the entries that the cache evicts meanwhile.
+    ShortLogRead,
+}
 
 #[cfg(feature = "mutants")]
 thread_local! {
-    static EARLY: Cell<bool> = const { Cell::new(false) };
+    static ACTIVE: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
 }
 
-/// Turns early acknowledgement on or off for logs whose writer runs on this thread. Such a log reports
-/// entries as durable before it syncs them, and syncs them before its next write.
+/// Enables a bug, or none, on this thread.
 #[cfg(feature = "mutants")]
-pub fn acknowledge_early(early: bool) {
-    EARLY.set(early);
+pub fn set(mutant: Option<Mutant>) {
+    ACTIVE.set(mutant);
 }
 
-/// Returns true if the log acknowledges writes before it syncs them.
 #[cfg(feature = "mutants")]
-pub(crate) fn acknowledges_early() -> bool {
-    EARLY.get()
+pub(crate) fn is_on(mutant: Mutant) -> bool {
+    ACTIVE.get() == Some(mutant)
 }
 
-/// Returns true if the log acknowledges writes before it syncs them.
 #[cfg(not(feature = "mutants"))]
-pub(crate) const fn acknowledges_early() -> bool {
+pub(crate) const fn is_on(_: Mutant) -> bool {
     false
 }

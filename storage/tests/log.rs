@@ -5,6 +5,7 @@ mod encryption;
 mod golden;
 mod group_commit;
 mod open;
+mod stress;
 
 use std::{
     ops::Range,

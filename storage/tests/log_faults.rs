@@ -10,12 +10,11 @@ mod ledger;
 mod rig;
 
 use std::{
-    env,
     io::{self, Write},
     path::Path,
     sync::{Mutex, PoisonError, mpsc},
     thread,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use campanile_storage::{
@@ -23,8 +22,10 @@ use campanile_storage::{
     log::{Limits, Log, SledLog},
 };
 use child::{MAX_IN_FLIGHT, Running, Sync};
-use history::{History, mix};
+use history::History;
 use rig::{Cache, Shelf, SmallDisk};
+
+use crate::random::{mix, seed, setting};
 
 /// Allows one power-cut test at a time. In parallel, they would only slow each other down.
 static RIG: Mutex<()> = Mutex::new(());
@@ -217,15 +218,6 @@ fn check_log(dir: &Path, history: &mut History, acknowledged: u64, issued: u64) 
 /// Returns a random duration up to `most`.
 fn chance(dice: &[u64], most: Duration) -> Duration {
     most.mul_f64((mix(dice) % 1_000) as f64 / 1_000.0)
-}
-
-fn setting(name: &str) -> Option<u64> {
-    env::var(name).ok().map(|number| number.parse().unwrap())
-}
-
-fn seed() -> u64 {
-    let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    setting("SEED").unwrap_or_else(now)
 }
 
 /// Prints one line past the output capture of the test harness, so that skipped tests are visible.

@@ -6,3 +6,4 @@ mod ledger;
 mod ledger_figures;
 mod log;
 mod log_faults;
+mod random;

@@ -110,6 +110,7 @@ pub const WANTED: &[&str] = &[
     "ledger rows deleted",
     "snapshot installed",
     "stale leader rejected",
+    "sync during a read of the log",
     "torn ledger tail",
     "skipped in a freeze",
     "skipped at a limit",

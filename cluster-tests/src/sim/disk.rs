@@ -1,17 +1,20 @@
 //! The simulated disk of a node. The Raft log is in memory, with a synced and an unsynced part; all other files are in
 //! a real directory. The disk can be slow, hang or be full.
 //!
-//! The log writer is a task instead of a thread. It waits before it writes a batch and again before it syncs, so that a
-//! process can be killed between the two.
+//! The log writer is a task instead of a thread. It waits between the write and the sync of every batch, so a kill can
+//! leave any part of a batch, or none. A sync can also end while the log is read, as it does with a thread.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use campanile_raft::runtime::{self, watch};
-use campanile_raft::{LogOpener, LogStarter};
+use campanile_raft::{LogOpener, LogStarter, encoding};
 use campanile_storage::StorageError;
-use campanile_storage::log::{Bounds, Entry, Log, LogReader, LogStore, MemoryDisk, MemoryLog, Writer};
+use campanile_storage::log::{
+    Bounds, Entry, Log, LogReader, LogStore, MemoryDisk, MemoryLog, UnsyncedBatch, Writer,
+};
 use tokio::sync::Notify;
 
 use super::trace::Trace;
@@ -55,6 +58,15 @@ struct Inner {
     rng: Rng,
     log: MemoryDisk,
     changes: Vec<LogChange>,
+    writer: Weak<Mutex<SharedWriter>>,
+    /// What was wrong with the log after the last kill.
+    defect: Option<String>,
+}
+
+/// The writer of the running process, and the batch that waits for its sync.
+struct SharedWriter {
+    writer: Writer,
+    written: Option<UnsyncedBatch>,
 }
 
 /// The synced log and the files of a disk at one moment.
@@ -86,7 +98,13 @@ pub enum LogChange {
 impl Disk {
     /// Creates an empty disk with its files in `folder`.
     pub fn new(number: u64, folder: &Path, rng: Rng, trace: Trace) -> Self {
-        let inner = Mutex::new(Inner { rng, log: MemoryDisk::default(), changes: Vec::new() });
+        let inner = Mutex::new(Inner {
+            rng,
+            log: MemoryDisk::default(),
+            changes: Vec::new(),
+            writer: Weak::new(),
+            defect: None,
+        });
         let behavior = watch::Sender::new(DiskBehavior::default());
         Self(Arc::new(Shared { number, folder: folder.to_owned(), trace, inner, behavior }))
     }
@@ -124,6 +142,18 @@ impl Disk {
         let unsynced = inner.log.unsynced() as u64;
         let kept = inner.rng.below(unsynced + 1) as usize;
         inner.log.crash_keeping(kept);
+        let log = MemoryLog::open(&inner.log);
+        let committed = log.committed().expect("a log in memory can be read");
+        let committed = committed.map(|bytes| encoding::decode_log_id(&bytes).expect("a log id").index);
+        let end = log.bounds().tip();
+        if committed > end {
+            inner.defect = Some(format!("its commit position is {committed:?}, and its log ends at {end:?}"));
+        }
+    }
+
+    /// Returns what a kill has left wrong in the log, only once.
+    pub fn take_defect(&self) -> Option<String> {
+        self.lock().defect.take()
     }
 
     /// Simulates a power failure: as [`Disk::killed`], and the files lose unsynced data.
@@ -188,26 +218,36 @@ impl Disk {
     }
 
     /// Writes batches until the log is closed.
-    async fn write(self, mut writer: Writer) {
+    async fn write(self, writer: Writer) {
         let wakeup = Arc::new(Notify::new());
         let waker = Arc::clone(&wakeup);
         writer.set_waker(Box::new(move || waker.notify_one()));
+        let shared = Arc::new(Mutex::new(SharedWriter { writer, written: None }));
+        self.lock().writer = Arc::downgrade(&shared);
+        let lock = || shared.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
-            while writer.has_work() {
-                let written = writer.write();
+            while lock().writer.has_work() {
+                let written = lock().writer.write();
+                lock().written = written;
                 self.wait_for_sync().await;
-                if let Some(written) = written {
-                    self.0.trace.note("sync", &[self.0.number], || format!("disk {}", self.0.number));
-                    writer.sync(written);
-                }
-                // Purges do not wait for a sync.
-                writer.run_once();
+                self.finish_batch(&shared);
             }
-            if writer.is_finished() {
+            if lock().writer.is_finished() {
                 return;
             }
             wakeup.notified().await;
         }
+    }
+
+    /// Syncs the batch that was written, if there is one. Returns whether there was.
+    fn finish_batch(&self, shared: &Mutex<SharedWriter>) -> bool {
+        let SharedWriter { writer, written } = &mut *shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let has_batch = written.is_some();
+        if has_batch {
+            self.0.trace.note("sync", &[self.0.number], || format!("disk {}", self.0.number));
+        }
+        writer.finish(written.take());
+        has_batch
     }
 
     /// Waits as long as a sync takes.
@@ -222,6 +262,23 @@ impl Disk {
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A reader that the writer sometimes overtakes.
+struct SlowReader {
+    disk: Disk,
+    log: Arc<dyn LogReader>,
+}
+
+impl LogReader for SlowReader {
+    fn read_range(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
+        let is_overtaken = !self.disk.behavior().hangs && self.disk.lock().rng.percent(50);
+        let writer = self.disk.lock().writer.upgrade();
+        if is_overtaken && writer.is_some_and(|writer| self.disk.finish_batch(&writer)) {
+            self.disk.0.trace.reach("sync during a read of the log");
+        }
+        self.log.read_range(range, max_bytes)
     }
 }
 
@@ -249,7 +306,7 @@ impl LogStore for RecordingLog {
     }
 
     fn reader(&self) -> Arc<dyn LogReader> {
-        self.log.reader()
+        Arc::new(SlowReader { disk: self.disk.clone(), log: self.log.reader() })
     }
 
     fn append_batch(&mut self, entries: &[Entry]) -> Result<(), StorageError> {

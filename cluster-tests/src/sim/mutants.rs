@@ -7,7 +7,7 @@
 use campanile_core::mutant::Mutant;
 
 use super::invariants::Findings;
-use super::run::NO_LOG_GOES_BACK;
+use super::run::{COMMITTED_IS_STORED, NO_LOG_GOES_BACK, STOPS_ONLY_FOR_FAULTS};
 
 /// The environment variable with the names of the mutants, separated by spaces, or `all`.
 pub const VARIABLE: &str = "MUTANT";
@@ -30,6 +30,8 @@ pub const fn expected(mutant: Mutant) -> Option<&'static str> {
         Mutant::LeaderRestore => "one entry per term and index",
         Mutant::LocalClockInApply | Mutant::RetryWaitInMemory => "replicas agree at every index",
         Mutant::AcknowledgedBeforeSync => NO_LOG_GOES_BACK,
+        Mutant::CommitBeforeEntries => COMMITTED_IS_STORED,
+        Mutant::ShortLogRead => STOPS_ONLY_FOR_FAULTS,
         Mutant::HashOrderInApply | Mutant::ImageWithoutRows => "ledgers match",
         Mutant::DroppedFollowUpUnnoticed
         | Mutant::TimerFiresInHold
@@ -71,8 +73,15 @@ fn named(names: &str) -> Result<Vec<Mutant>, String> {
 /// Enables a mutant, or none, for the run on this thread. Call it before the first node starts.
 #[cfg(feature = "mutants")]
 pub fn enable(mutant: Option<Mutant>) {
+    use campanile_storage::mutant::Mutant as InStorage;
+
     campanile_core::mutant::set(mutant);
-    campanile_storage::mutant::acknowledge_early(mutant == Some(Mutant::AcknowledgedBeforeSync));
+    campanile_storage::mutant::set(match mutant {
+        Some(Mutant::AcknowledgedBeforeSync) => Some(InStorage::AcknowledgedBeforeSync),
+        Some(Mutant::CommitBeforeEntries) => Some(InStorage::CommitBeforeEntries),
+        Some(Mutant::ShortLogRead) => Some(InStorage::ShortLogRead),
+        _ => None,
+    });
 }
 
 /// Without the feature there is nothing to enable.
@@ -94,7 +103,7 @@ mod tests {
 
     #[test]
     fn mutants_are_selected_by_name() {
-        assert_eq!(named("all"), Ok(Mutant::ALL[..15].to_vec()));
+        assert_eq!(named("all"), Ok(Mutant::ALL[..17].to_vec()));
         let two = vec![Mutant::LeaderRestore, Mutant::NoEpochCheck];
         assert_eq!(named("leader-restore no-epoch-check"), Ok(two));
         assert!(named("leader-restore typo").is_err_and(|why| why.contains("no mutant typo")));

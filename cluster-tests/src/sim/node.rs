@@ -322,7 +322,7 @@ impl SimNode {
                 let reason = fatal.wait_for(Option::is_some).await;
                 reason.map_or_else(|ended| ended.to_string(), |reason| reason.clone().unwrap_or_default())
             }
-            Err(error) => format!("it does not start: {error}"),
+            Err(error) => format!("it does not start: {:#}", anyhow::Error::from(error)),
         };
         // Run this outside the process, because a process cannot wait for its own end.
         let sim_node = self.clone();
@@ -399,8 +399,9 @@ impl SimNode {
                 segment_bytes,
                 maintenance: MaintenanceMode::Inline,
                 keys: HISTORY_KEYS,
-                ..LedgerOptions::default()
+                limits: environment.settings.ledger_limits,
             },
+            limits: environment.settings.limits,
             open_log: disk.opener(),
             start_log: disk.starter(),
             network: Some(environment.net.from(&self.0.address)),

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use campanile_core::capacity::Capacities;
 use campanile_core::time::Span;
+use campanile_raft::Limits;
 use campanile_server::leader::Retention;
 use campanile_server::notify::Pace;
+use campanile_storage::{ledger, log};
 
 use crate::seed::Rng;
 
@@ -40,6 +42,9 @@ pub struct NodeSettings {
     pub pace: Pace,
     /// The sizes of the tables.
     pub capacities: Capacities,
+    /// The sizes of the caches, batches and queues of consensus and its log.
+    pub limits: Limits,
+    pub ledger_limits: ledger::Limits,
     /// Whether secrets are encrypted.
     pub has_secret_keys: bool,
 }
@@ -74,17 +79,86 @@ impl Default for NodeSettings {
                 ..Pace::default()
             },
             capacities: Capacities::default(),
+            limits: Limits::default(),
+            ledger_limits: ledger::Limits::DEFAULT,
             has_secret_keys: false,
         }
     }
 }
 
 impl NodeSettings {
-    /// Draws the settings of a run. Half of the runs have tables that are often full, and a third encrypt their
-    /// secrets.
+    /// Draws the settings of a run. Half of the runs have tables that are often full, a third encrypt their secrets,
+    /// and two thirds have tiny caches, batches and queues.
     pub fn drawn(rng: &mut Rng) -> Self {
         let capacities = if rng.percent(50) { tiny_capacities(rng) } else { Capacities::default() };
-        Self { capacities, has_secret_keys: rng.percent(33), ..Self::default() }
+        let mut settings = Self { capacities, has_secret_keys: rng.percent(33), ..Self::default() };
+        if rng.percent(67) {
+            settings.shrink_limits(rng);
+        }
+        settings
+    }
+
+    /// Shrinks only some limits, because a small one can keep the next from being reached.
+    fn shrink_limits(&mut self, rng: &mut Rng) {
+        let Limits {
+            log:
+                log::Limits {
+                    queue_entries,
+                    queue_bytes,
+                    window_bytes,
+                    batch_entries,
+                    batch_bytes,
+                    purge_step,
+                    // sled is not simulated. The stress test of `storage` draws these.
+                    run_bytes: _,
+                    page_cache_bytes: _,
+                },
+            append_entries,
+            append_bytes,
+            min_append_bytes,
+            queued_requests,
+            queued_notifications,
+            queued_applies,
+            page_bytes,
+            chunk_bytes,
+            queued_chunks,
+        } = &mut self.limits;
+        let ledger::Limits {
+            index_bytes,
+            table_rows,
+            queued_jobs,
+            first_search_rows,
+            max_search_rows,
+            copy_bytes,
+        } = &mut self.ledger_limits;
+        let ranges = [
+            (queue_entries, 1..40),
+            (queue_bytes, 1..8_000),
+            (window_bytes, 0..1_000),
+            (batch_entries, 1..5),
+            (batch_bytes, 1..1_000),
+            (purge_step, 1..5),
+            (append_entries, 4..40),
+            (append_bytes, 1_000..8_000),
+            (min_append_bytes, 500..2_000),
+            (queued_requests, 8..64),
+            (queued_notifications, 8..64),
+            (queued_applies, 1..4),
+            (page_bytes, 1..2_000),
+            (chunk_bytes, 100..4_000),
+            (queued_chunks, 1..3),
+            (index_bytes, 1..2_000),
+            (table_rows, 1..100),
+            (queued_jobs, 1..3),
+            (first_search_rows, 1..4),
+            (max_search_rows, 1..40),
+            (copy_bytes, 100..4_000),
+        ];
+        for (size, range) in ranges {
+            if rng.percent(60) {
+                *size = range.start + rng.below(range.len() as u64) as usize;
+            }
+        }
     }
 }
 

@@ -117,6 +117,21 @@ const SECRETS_ERASED: &str = "removed secrets are erased";
 const NO_SERVER_ERROR: &str = "no internal server error";
 /// A node has reported an old copy of its disk, although no such fault was injected.
 pub(super) const NO_LOG_GOES_BACK: &str = "no log goes back";
+/// A node that was killed has the entries up to its stored commit position, which it applies at its start.
+pub(super) const COMMITTED_IS_STORED: &str = "the stored commit position is in the log";
+/// A node has stopped, or has not started, for a reason that is not among [`INJECTED_FAULTS`].
+pub(super) const STOPS_ONLY_FOR_FAULTS: &str = "a node stops only for an injected fault";
+
+/// How the reasons for which a node may stop name their fault. A kill is not among them: the node must start again.
+const INJECTED_FAULTS: [&str; 7] = [
+    "no space left",
+    "the disk hangs",
+    "consensus is stuck",
+    "old cop",
+    "writes format version",
+    "was written by a newer version",
+    REMOVED,
+];
 
 /// Runs a simulation.
 pub fn run(config: &RunConfig) -> RunReport {
@@ -276,7 +291,17 @@ impl SimRun {
     /// the node may join later.
     fn supervise(&mut self) {
         for sim_node in self.sim_nodes.iter() {
+            if let Some(why) = sim_node.disk().take_defect() {
+                self.checker
+                    .found
+                    .add(COMMITTED_IS_STORED, || format!("machine {}: {why}", sim_node.number()));
+            }
             let Some(why) = sim_node.take_end() else { continue };
+            if !INJECTED_FAULTS.iter().any(|fault| why.contains(fault)) {
+                self.checker
+                    .found
+                    .add(STOPS_ONLY_FOR_FAULTS, || format!("machine {}: {why}", sim_node.number()));
+            }
             if why.contains("old cop") && !sim_node.was_reverted() {
                 self.checker.found.add(NO_LOG_GOES_BACK, || format!("machine {}: {why}", sim_node.number()));
             }

@@ -53,6 +53,10 @@ pub enum Mutant {
     BlockedCountKept,
     /// A full table of idempotency keys drops the one that expires next, which is that of a node or a worker.
     OwnKeysEvicted,
+    /// The commit position reaches the disk before its entries. Storage has its own switch.
+    CommitBeforeEntries,
+    /// A read of the log lacks the entries that the cache evicts meanwhile. Storage has its own switch.
+    ShortLogRead,
     /// Health does not learn of a follow-up that is dropped.
     DroppedFollowUpUnnoticed,
     /// Timers fire in a freeze, and while their queue is paused.
@@ -70,7 +74,7 @@ pub enum Mutant {
 }
 
 impl Mutant {
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 24] = [
         Self::NoDuplicateRefusal,
         Self::NoEpochCheck,
         Self::MarkBeforeCommit,
@@ -86,6 +90,8 @@ impl Mutant {
         Self::LateSuccessDropped,
         Self::BlockedCountKept,
         Self::OwnKeysEvicted,
+        Self::CommitBeforeEntries,
+        Self::ShortLogRead,
         Self::DroppedFollowUpUnnoticed,
         Self::TimerFiresInHold,
         Self::PeriodForgetsFailure,
@@ -113,6 +119,8 @@ impl Mutant {
             Self::LateSuccessDropped => "late-success-dropped",
             Self::OwnKeysEvicted => "own-keys-evicted",
             Self::BlockedCountKept => "blocked-count-kept",
+            Self::CommitBeforeEntries => "commit-before-entries",
+            Self::ShortLogRead => "short-log-read",
             Self::DroppedFollowUpUnnoticed => "dropped-follow-up-unnoticed",
             Self::TimerFiresInHold => "timer-fires-in-hold",
             Self::PeriodForgetsFailure => "period-forgets-failure",

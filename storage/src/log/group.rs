@@ -6,6 +6,8 @@
 //! Appended entries are readable at once. They are durable when their callback reports it. Callbacks run on
 //! the writer's thread, in the order of the calls. They must be short and must not block.
 //!
+//! **No write overtakes the queue.** Whatever a crash leaves of a call, it also leaves all earlier calls.
+//!
 //! **If the queue is full**, [`Log::append`] returns everything as [`QueueFull`] and changes nothing. The
 //! caller waits with [`Log::on_capacity`] and tries again. Votes, truncation and purging are rare and always
 //! accepted.
@@ -25,7 +27,10 @@ use std::{
 use bytes::Bytes;
 
 use super::{Bounds, Entry, Limits, LogReader, LogStore, OnDurable, Writer, entry_cache::EntryCache};
-use crate::error::StorageError;
+use crate::{
+    error::StorageError,
+    mutant::{self, Mutant},
+};
 
 /// The upper bounds of the buckets, from 0.1 ms to 10 s. A fast SSD needs 0.1 ms, a slow disk 50 ms.
 const BUCKET_BOUNDS: [Duration; 16] = [
@@ -125,8 +130,8 @@ impl Log {
         self.change(LogOp::Vote(vote), done);
     }
 
-    /// Saves the commit position. It may be outdated after a restart, because it is only written together
-    /// with the next batch.
+    /// Saves the commit position, after all previous calls. It may be outdated after a restart, because it causes no
+    /// write of its own.
     pub fn save_committed(&self, committed: Bytes) {
         self.shared.lock().set_committed(committed);
     }
@@ -383,6 +388,9 @@ impl Shared {
         if state.truncations() != truncations || !state.bounds().contains(range.start) {
             return Ok(None);
         }
+        if mutant::is_on(Mutant::ShortLogRead) && state.cache_start() > cache_start {
+            return Ok(Some(entries));
+        }
         drop(state);
         let next = entries.last().map_or(range.start, |(last, _)| last + 1);
         if next == cache_start {
@@ -597,7 +605,9 @@ impl State {
             }
             count += 1;
         }
-        let carried = self.committed_waits && self.has_work();
+        // The commit position can name any queued entry, so only the batch that empties the queue may carry it.
+        let is_last = count == self.queue.len() || mutant::is_on(Mutant::CommitBeforeEntries);
+        let carried = self.committed_waits && self.has_work() && is_last;
         let committed = if carried { self.committed.clone() } else { None };
         self.committed_waits &= !carried;
         let taken = WriteBatch { jobs: self.queue.drain(..count).collect(), committed };

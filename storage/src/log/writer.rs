@@ -23,7 +23,10 @@ use super::{
     Entry, LogStore,
     group::{LogOp, PendingOp, Shared, WriteBatch},
 };
-use crate::{error::StorageError, mutant};
+use crate::{
+    error::StorageError,
+    mutant::{self, Mutant},
+};
 
 /// The pause between two purge steps while there is nothing to write. Without it, a purge would keep a CPU core busy.
 const PURGE_PAUSE: Duration = Duration::from_millis(2);
@@ -113,7 +116,7 @@ impl Writer {
     }
 
     /// Makes a written batch durable and runs its callbacks.
-    pub fn sync(&mut self, written: UnsyncedBatch) {
+    fn sync(&mut self, written: UnsyncedBatch) {
         let UnsyncedBatch { batch, started, result } = written;
         let result = result.and_then(|()| guarded(|| self.make_durable()));
         self.purging &= result.is_ok();
@@ -121,7 +124,7 @@ impl Writer {
     }
 
     fn make_durable(&mut self) -> Result<(), StorageError> {
-        if mutant::acknowledges_early() { Ok(()) } else { self.store.sync() }
+        if mutant::is_on(Mutant::AcknowledgedBeforeSync) { Ok(()) } else { self.store.sync() }
     }
 
     fn purge(&mut self) {
@@ -155,7 +158,7 @@ fn panicked(what: &'static str) -> StorageError {
 }
 
 fn write(store: &mut dyn LogStore, jobs: &[PendingOp], committed: Option<&[u8]>) -> Result<(), StorageError> {
-    if mutant::acknowledges_early() {
+    if mutant::is_on(Mutant::AcknowledgedBeforeSync) {
         store.sync()?; // Syncs the batches that were acknowledged early.
     }
     let mut entries: Vec<Entry> = Vec::new();

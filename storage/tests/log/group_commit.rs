@@ -11,7 +11,8 @@ use campanile_storage::{
 };
 
 use super::{entries, entry};
-use crate::log_faults::history::{self, History, mix};
+use crate::log_faults::history::{self, History};
+use crate::random::{dice, mix, tiny_log_limits};
 
 /// The results that the callbacks received, in order.
 #[derive(Clone, Default)]
@@ -243,6 +244,24 @@ fn every_crash_leaves_a_prefix_with_everything_acknowledged() {
 }
 
 #[test]
+fn the_commit_position_is_written_after_its_entries() {
+    for seed in 0..200 {
+        let disk = MemoryDisk::default();
+        let (log, mut writer) =
+            Log::without_thread(Box::new(MemoryLog::open(&disk)), tiny_log_limits(seed)).unwrap();
+        let last = dice(seed)(40) as u64;
+        log.append(entries(0..last + 1), Box::new(drop)).unwrap();
+        log.save_committed(history::mark(last));
+        while writer.has_work() {
+            writer.run_once();
+            let after_crash = MemoryLog::open(&disk.copy());
+            let is_complete = after_crash.bounds().last == Some(last);
+            assert_eq!(after_crash.committed().unwrap().is_some(), is_complete, "seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn closing_writes_accepted_entries_and_releases_the_files() {
     let dir = tempfile::tempdir().unwrap();
     let (sender, receiver) = mpsc::sync_channel(1);
@@ -298,9 +317,9 @@ fn readers_beside_a_busy_writer_never_see_a_hole() {
 #[cfg(feature = "mutants")]
 #[test]
 fn the_mutant_acknowledges_entries_that_a_crash_loses() {
-    use campanile_storage::mutant::acknowledge_early;
-    let kept = |early| {
-        acknowledge_early(early);
+    use campanile_storage::mutant::{self, Mutant};
+    let kept = |early: bool| {
+        mutant::set(early.then_some(Mutant::AcknowledgedBeforeSync));
         let disk = MemoryDisk::default();
         let (log, mut writer) = open(&disk);
         let results = Results::default();
@@ -314,5 +333,5 @@ fn the_mutant_acknowledges_entries_that_a_crash_loses() {
     };
     assert_eq!(kept(false), Some(4));
     assert_eq!(kept(true), Some(2), "the next write has synced the first");
-    acknowledge_early(false);
+    mutant::set(None);
 }

@@ -2,12 +2,14 @@
 //!
 //! The writing process and the test know the same history: operation `n` follows from the seed, `n` and the log indexes
 //! at that time. The recovered state must be the state after some prefix of the history. This prefix must contain every
-//! acknowledged operation.
+//! acknowledged operation, and the one that the stored commit position names.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use campanile_storage::log::{Bounds, Log, OnDurable};
+
+use crate::random::mix;
 
 /// One write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,9 +55,14 @@ pub(crate) fn content(seed: u64, n: u64, index: u64) -> Bytes {
     bytes.into()
 }
 
-/// Returns the metadata (vote or purge) that operation `n` writes.
+/// Returns the metadata (vote, purge or commit position) that operation `n` writes.
 pub(crate) fn mark(n: u64) -> Bytes {
     Bytes::copy_from_slice(&n.to_le_bytes())
+}
+
+/// Reads what [`mark`] has written.
+pub(crate) fn number(bytes: &[u8]) -> Result<u64, &'static str> {
+    bytes.try_into().map(u64::from_le_bytes).map_err(|_| "torn metadata")
 }
 
 /// The expected state of the log: for each part, the operation that wrote it.
@@ -95,10 +102,10 @@ impl Model {
     /// Reads the state of a log, and checks every byte of every entry. Fails if something cannot be read, or differs
     /// from the history.
     pub(crate) fn read(seed: u64, log: &Log) -> Result<Self, String> {
-        let number = |bytes: Bytes| bytes[..].try_into().map(u64::from_le_bytes).map_err(|_| "torn metadata");
         let bounds = log.bounds();
-        let purged = log.purged().map(|(index, meta)| Ok::<_, String>((index, number(meta)?))).transpose()?;
-        let vote = log.vote().map(number).transpose()?;
+        let purged =
+            log.purged().map(|(index, meta)| Ok::<_, String>((index, number(&meta)?))).transpose()?;
+        let vote = log.vote().map(|vote| number(&vote)).transpose()?;
         let mut entries = VecDeque::new();
         let mut next = bounds.first.unwrap_or(0);
         while bounds.contains(next) {
@@ -138,6 +145,8 @@ impl History {
     /// Fails if the state matches none of these prefixes.
     pub(crate) fn settle(&mut self, acknowledged: u64, issued: u64, log: &Log) -> Result<(), String> {
         let found = Model::read(self.seed, log)?;
+        let committed = log.committed().map(|bytes| number(&bytes)).transpose()?;
+        let acknowledged = acknowledged.max(committed.map_or(0, |n| n + 1));
         while self.steps < acknowledged {
             self.advance();
         }
@@ -159,7 +168,7 @@ impl History {
 
 fn difference(promised: &Model, found: &Model, acknowledged: u64) -> String {
     format!(
-        "{acknowledged} operations were acknowledged: {:?}, vote of {:?}; found {:?}, vote of {:?}",
+        "{acknowledged} operations were acknowledged or committed: {:?}, vote of {:?}; found {:?}, vote of {:?}",
         promised.bounds(),
         promised.vote,
         found.bounds(),
@@ -167,17 +176,7 @@ fn difference(promised: &Model, found: &Model, acknowledged: u64) -> String {
     )
 }
 
-/// Returns a pseudo-random number that depends on all `parts` (SplitMix64).
-pub(crate) fn mix(parts: &[u64]) -> u64 {
-    parts.iter().fold(0x243F_6A88_85A3_08D3, |state, part| {
-        let mut z = (state ^ part).wrapping_add(0x9E37_79B9_7F4A_7C15);
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ (z >> 31)
-    })
-}
-
-/// Starts operation `n` on a log.
+/// Starts operation `n` on a log, and makes it the commit position.
 pub(crate) fn issue(log: &Log, seed: u64, n: u64, done: OnDurable) {
     match op(seed, n, &log.bounds()) {
         Op::Append(count) => {
@@ -189,4 +188,5 @@ pub(crate) fn issue(log: &Log, seed: u64, n: u64, done: OnDurable) {
         Op::Truncate(index) => log.truncate_from(index, done),
         Op::Purge(index) => log.purge_to(index, mark(n), done),
     }
+    log.save_committed(mark(n));
 }

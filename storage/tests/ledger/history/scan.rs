@@ -101,10 +101,12 @@ proptest! {
         limit in 1..40_usize,
         segment_bytes in 200..4_000_u32,
         thread: bool,
+        limits_seed: Option<u64>,
     ) {
         let dir = tempfile::tempdir().unwrap();
         let maintenance = if thread { MaintenanceMode::Background } else { MaintenanceMode::Inline };
-        let options = Options { segment_bytes, maintenance, ..SMALL };
+        let limits = limits_seed.map_or(SMALL.limits, crate::random::tiny_ledger_limits);
+        let options = Options { segment_bytes, maintenance, limits, ..SMALL };
         let mut ledger = Ledger::open(&dir.path().join("ledger"), options).unwrap();
         let mut model = BTreeSet::new();
         for (index, (uid, scheduled_at, run)) in (1..).zip(rows) {
