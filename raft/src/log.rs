@@ -6,11 +6,11 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 
 use bytes::Bytes;
 use campanile_storage::StorageError;
-use campanile_storage::log::{Log, OnDurable, QueueFull};
+use campanile_storage::log::{Bounds, Log, OnDurable, QueueFull};
 use openraft::async_runtime::OneshotSender;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
@@ -35,10 +35,11 @@ impl LogAdapter {
         Self { log, append_bytes, steps: StepTimes::default() }
     }
 
-    /// Returns the entries of `range` up to `max_bytes`, but at least one if the first exists.
-    fn read(&self, range: std::ops::Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, io::Error> {
-        let stored = self.log.read_range(range, max_bytes).map_err(io::Error::other)?;
-        stored.iter().map(|(index, bytes)| read_entry(*index, bytes)).collect()
+    /// Returns the entries of `range` up to `max_bytes`, but at least one if the first exists. Fails if the result is
+    /// not the beginning of `range`: openraft checks that only in debug builds.
+    fn read(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, io::Error> {
+        let stored = self.log.read_range(range.clone(), max_bytes).map_err(io::Error::other)?;
+        stored.iter().zip(range).map(|((_, bytes), index)| read_entry(index, bytes)).collect()
     }
 }
 
@@ -54,7 +55,12 @@ pub(crate) fn forget_own_term(log: &Log, node: u64) {
 
 fn read_entry(index: u64, bytes: &Bytes) -> Result<Entry, io::Error> {
     let entry = encoding::decode_entry(bytes).map_err(io::Error::other)?;
-    assert_eq!(entry.log_id.index, index, "the log holds another entry at {index}");
+    if entry.log_id.index != index {
+        return Err(io::Error::other(format!(
+            "the log returned entry {} instead of {index}",
+            entry.log_id.index
+        )));
+    }
     Ok(entry)
 }
 
@@ -77,12 +83,23 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
             Bound::Excluded(index) => *index,
             Bound::Unbounded => u64::MAX,
         };
-        // Skip purged entries, as openraft expects.
-        let start = start.max(self.log.bounds().first.unwrap_or(start));
-        if start >= end {
+        // openraft expects the part of the range that is in the log.
+        let Bounds { first: Some(first), last: Some(last), .. } = self.log.bounds() else {
+            return Ok(Vec::new());
+        };
+        let range = start.max(first)..end.min(last + 1);
+        if range.is_empty() {
             return Ok(Vec::new());
         }
-        self.read(start..end, usize::MAX)
+        let entries = self.read(range.clone(), usize::MAX)?;
+        // It would count the missing entries as applied.
+        if entries.len() as u64 != range.end - range.start {
+            return Err(io::Error::other(format!(
+                "the log returned only {} of the entries {range:?}",
+                entries.len()
+            )));
+        }
+        Ok(entries)
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {

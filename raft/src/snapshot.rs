@@ -95,6 +95,18 @@ impl SnapshotHeader {
         })
     }
 
+    /// Decodes the machine that belongs to this header. Blocking. Fails if it is at another entry, because the log
+    /// continues after that of the header.
+    pub(crate) fn read_machine(&self, body: &mut dyn BufRead) -> Result<Machine, SnapshotError> {
+        let machine = read_machine(body)?;
+        if machine.applied().0 != self.index() {
+            let why =
+                format!("it names entry {}, but its state is that of {}", self.index(), machine.applied());
+            return Err(SnapshotError::Invalid(core_snapshot::InvalidSnapshot(why)));
+        }
+        Ok(machine)
+    }
+
     /// Converts it to openraft's type.
     pub fn meta(&self) -> RaftSnapshotMeta {
         RaftSnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() }
@@ -480,7 +492,7 @@ impl ReceivedSnapshot {
         from: Head,
         mut rows: impl FnMut(Option<Position>) -> Result<Vec<Row>, io::Error>,
     ) -> Result<Self, io::Error> {
-        let machine = read_machine(&mut file.body()?).map_err(io::Error::other)?;
+        let machine = header.read_machine(&mut file.body()?).map_err(io::Error::other)?;
         let mut install =
             Install::resume(&store.reader, store.ledger_options, base, from).map_err(io::Error::other)?;
         loop {
@@ -541,14 +553,28 @@ mod tests {
         assert!(store.body(9).unwrap().is_some());
     }
 
+    #[test]
+    fn a_snapshot_whose_state_is_at_another_entry_is_neither_installed_nor_loaded() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options::new("alpha", dir.path(), "localhost:1", Arc::new(|| Timestamp::EPOCH));
+        let NodeStorage { snapshots: store, mut machine, .. } = NodeStorage::open(&options).unwrap();
+        machine.pass(LogIndex(7));
+        let header = SnapshotHeader { last: Some(log_id(1, 9)), ..SnapshotHeader::default() };
+        make_durable(&machine, &header, &store).unwrap();
+        let refused = snapshot(header, store.clone()).snapshot.into_incoming(&store).unwrap_err();
+        assert!(refused.to_string().contains("its state is that of 7"), "{refused}");
+        assert!(matches!(NodeStorage::open(&options), Err(StorageError::Unloadable { .. })));
+    }
+
     #[cfg(feature = "mutants")]
     #[test]
     fn a_mutant_sends_a_snapshot_without_rows_and_the_receiver_accepts_it() {
         let received_rows = || {
             let dir = tempfile::tempdir().unwrap();
             let options = Options::new("alpha", dir.path(), "localhost:1", Arc::new(|| Timestamp::EPOCH));
-            let NodeStorage { mut ledger, snapshots: store, machine, .. } =
+            let NodeStorage { mut ledger, snapshots: store, mut machine, .. } =
                 NodeStorage::open(&options).unwrap();
+            machine.pass(LogIndex(3));
             ledger.append(3, &["one", "two"]).unwrap();
             let header = SnapshotHeader {
                 last: Some(log_id(1, 3)),

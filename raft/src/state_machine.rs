@@ -135,6 +135,7 @@ impl StateMachine {
         let mut batch = Batch { rows: Vec::new(), replies: Vec::new() };
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
+            self.check_follows(&entry)?;
             let command = command_of(&entry, self.machine.format_level(), self.max_format)?;
             if let Some(end) = command.as_ref().and_then(stated_by) {
                 self.write(&mut batch)?;
@@ -150,6 +151,16 @@ impl StateMachine {
         }
         let is_long = batch.rows.iter().any(|(_, rows)| rows.len() > MANY_ROWS);
         run_blocking_if(is_long, || self.finish(batch))
+    }
+
+    /// Fails unless this is the next entry. The machine itself accepts a gap, because a restore makes one on purpose. That
+    /// gap is inside the first snapshot of the new cluster, and never in its log.
+    fn check_follows(&self, entry: &Entry) -> Result<(), io::Error> {
+        let expected = self.last.map_or(0, |last| last.index + 1);
+        if entry.log_id.index != expected {
+            return Err(io::Error::other(format!("got entry {} instead of {expected}", entry.log_id.index)));
+        }
+        Ok(())
     }
 
     /// Appends the rows so far to the ledger.

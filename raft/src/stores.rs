@@ -97,7 +97,7 @@ impl NodeStorage {
 fn newest(files: &SnapshotDir, dir: &Path) -> Result<(Machine, SnapshotHeader), StorageError> {
     let Some(mut found) = files.latest()?.snapshot else { return Ok(Default::default()) };
     let header = SnapshotHeader::from_bytes(&found.meta)?;
-    let machine = snapshot::read_machine(&mut found.body).map_err(|why| match why {
+    let machine = header.read_machine(&mut found.body).map_err(|why| match why {
         snapshot::SnapshotError::TooNew(
             FormatError::TooNew { level } | FormatError::NotAllowedYet { level, .. },
         ) => StorageError::TooNew { path: dir.into(), found: level.0, known: FormatVersion::NEWEST.0 },
