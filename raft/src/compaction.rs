@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use campanile_core::id::NodeId;
+use campanile_core::id::{LogIndex, NodeId};
 use openraft::async_runtime::WatchReceiver;
 
 use crate::consensus::{Consensus, Inner};
@@ -26,19 +26,28 @@ const SLOT_BYTES_PER_SECOND: u64 = 128 << 20;
 /// About the bytes of a schedule or a firing in a snapshot.
 const BYTES_PER_ITEM: u64 = 500;
 
-/// Requests a snapshot whenever one is due. openraft makes one at a time and ignores requests meanwhile, so the request
-/// is repeated after a pause.
+/// Requests a snapshot whenever one is due, or the newest is damaged. openraft makes one at a time and ignores requests
+/// meanwhile, so the request is repeated after a pause.
 pub(crate) async fn take_snapshots(inner: Weak<Inner>, trigger: Arc<SnapshotTrigger>) {
+    let Some(needs_repair) = inner.upgrade().map(|node| Arc::clone(&node.snapshots.needs_repair)) else {
+        return;
+    };
     loop {
-        trigger.due().await;
-        // This node is applying the log, so it will not resume an interrupted snapshot transfer. That happens when a
-        // new leader still has the entries that the old one had purged.
-        inner.upgrade().inspect(|node| node.peer_service.discard_received_rows());
+        tokio::select! {
+            biased;
+            () = needs_repair.notified() => tracing::warn!("taking a new snapshot to replace a damaged one"),
+            () = trigger.due() => {
+                // This node is applying the log, so it will not resume an interrupted snapshot transfer. That happens
+                // when a new leader still has the entries that the old one had purged.
+                inner.upgrade().inspect(|node| node.peer_service.discard_received_rows());
+            }
+        }
         let Some((raft, view, wait)) =
             inner.upgrade().map(|node| (node.raft.clone(), Arc::clone(&node.view), until_own_slot(&node)))
         else {
             return;
         };
+        view.wait_applied_after(LogIndex(0)).await;
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
         }

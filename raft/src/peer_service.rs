@@ -353,7 +353,7 @@ impl PeerService {
         Ok(message::heads_bytes(&heads))
     }
 
-    /// Removes the rows of an interrupted transfer, unless a snapshot is arriving.
+    /// Removes the rows of a snapshot that was not installed, unless a snapshot is arriving.
     pub(crate) fn discard_received_rows(&self) {
         let (Ok(services), Ok(install_lock)) = (self.services(), self.lock_received_files()) else { return };
         let snapshots = services.snapshots.clone();
@@ -369,7 +369,12 @@ impl PeerService {
         let (services, install_lock) = (self.services()?, self.lock_received_files()?);
         self.catch_up.begin_snapshot();
         let installed = match snapshot_stream::receive(body, services.snapshots.clone(), install_lock).await {
-            Ok((vote, incoming)) => services.install(vote, incoming).await,
+            Ok((vote, incoming)) => {
+                let response = services.install(vote, incoming).await;
+                // If it was declined, its links would keep the segments that retention deletes.
+                self.discard_received_rows();
+                response
+            }
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {
                 self.catch_up.interrupt_snapshot(&error.to_string());
                 return Err(RpcError::failed(&error));

@@ -14,6 +14,7 @@
 
 use std::io::{self, BufRead, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
@@ -23,14 +24,14 @@ use campanile_storage::StorageError;
 use campanile_storage::archive::ArchiveWriter;
 use campanile_storage::codec::{CodecError, Kind};
 use campanile_storage::ledger::{
-    self, Head, Install, LedgerReader, Options as LedgerOptions, Position, Row, Staged, Syncer,
+    self, Head, Install, LedgerReader, Options as LedgerOptions, Row, Scan, Staged, Syncer,
 };
 use campanile_storage::snapshot::{BodyReader, SnapshotDir, StagedSnapshot};
 use openraft::RaftSnapshotBuilder;
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::SnapshotOf;
 use serde::{Deserialize, Serialize};
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::encoding::{self, LogIdV1, StoredMembershipV1};
@@ -170,6 +171,8 @@ pub struct SnapshotStore {
     pub(crate) newest: watch::Sender<Option<SnapshotHeader>>,
     /// The index of the last snapshot, and why it was discarded. `None` if it was valid.
     pub(crate) unsound: watch::Sender<Option<(u64, String)>>,
+    /// Notified when the file of the newest snapshot is found damaged.
+    pub(crate) needs_repair: Arc<Notify>,
     reader: LedgerReader,
     syncer: Syncer,
     ledger_dir: PathBuf,
@@ -191,6 +194,7 @@ impl SnapshotStore {
             dir,
             newest: watch::Sender::new(newest),
             unsound: watch::Sender::new(None),
+            needs_repair: Arc::default(),
             reader: ledger.reader(),
             syncer: ledger.syncer(),
             ledger_dir,
@@ -247,6 +251,10 @@ impl SnapshotStore {
 
     /// See [`Install::discard`]. Blocking.
     pub(crate) fn discard_received_rows(&self) -> Result<(), StorageError> {
+        // If an install has failed after it saved its snapshot, the next start completes it with these rows.
+        if self.newest().is_some_and(|newest| newest.ledger.position > self.reader.head().position) {
+            return Ok(());
+        }
         Install::discard(&self.ledger_dir)
     }
 
@@ -255,10 +263,17 @@ impl SnapshotStore {
         self.dir.remove_before(index)
     }
 
-    /// Returns the body of the newest snapshot, if it is still the one at `index`. Blocking.
-    fn body(&self, index: u64) -> Result<Option<BodyReader>, StorageError> {
-        let newest = self.dir.latest()?.snapshot;
-        Ok(newest.filter(|file| file.index == index).map(|file| file.body))
+    /// Returns the body of the newest snapshot, if it is still the one at `index`. Requests a new snapshot if its file
+    /// is damaged or missing. Blocking.
+    fn body(&self, index: u64) -> Result<BodyReader, CopyError> {
+        match self.dir.latest()?.snapshot {
+            Some(file) if file.index == index => Ok(file.body),
+            Some(file) if file.index > index => Err(CopyError::Outdated),
+            _ => {
+                self.needs_repair.notify_one();
+                Err(CopyError::Damaged)
+            }
+        }
     }
 }
 
@@ -347,15 +362,17 @@ pub struct LocalSnapshot {
     pub(crate) store: SnapshotStore,
 }
 
-/// A snapshot of this node that is about to be copied. Its file stays readable if newer snapshots replace it.
+/// A snapshot of this node that is about to be copied. It keeps its files open, so newer snapshots and retention do
+/// not affect it.
 #[derive(Debug)]
 pub struct OpenSnapshot {
-    snapshot: LocalSnapshot,
+    header: SnapshotHeader,
     body: BodyReader,
     /// The head before the first row that the receiver needs.
     pub(crate) base: Head,
-    /// The head before the first row that is sent. The receiver has the rows from `base` to here.
-    from: Head,
+    /// The rows to send. The receiver has those between `base` and the first of them.
+    rows: Scan,
+    pub(crate) limits: Limits,
 }
 
 /// A snapshot of a peer.
@@ -375,8 +392,10 @@ pub enum CopyError {
     /// A newer snapshot has replaced this one. Start again.
     #[error("a newer snapshot has replaced this one")]
     Outdated,
-    /// The ledger was replaced, or retention dropped its beginning, during the copy. Start again.
-    #[error("the ledger was replaced or cut while it was copied")]
+    #[error("the file of the snapshot is damaged or missing, so this node takes a new one; try again")]
+    Damaged,
+    /// The snapshot came from a peer, and its ledger was not in place yet. Start again.
+    #[error("the ledger was being replaced when the copy began")]
     Replaced,
     /// The disk fails, or the receiver has disconnected or has no space left.
     #[error(transparent)]
@@ -395,45 +414,21 @@ impl LocalSnapshot {
         self.clone().open()?.write(note, out)
     }
 
-    /// Opens it for a copy with all rows. Blocking.
+    /// Opens it for a copy with all rows that retention has left. Blocking.
     pub fn open(self) -> Result<OpenSnapshot, CopyError> {
-        let (body, base) = (self.body()?, self.base()?);
-        Ok(OpenSnapshot { snapshot: self, body, base, from: base })
-    }
-
-    /// Returns the encoded machine. Blocking.
-    fn body(&self) -> Result<BodyReader, CopyError> {
-        self.store.body(self.header.index())?.ok_or(CopyError::Outdated)
-    }
-
-    /// Returns the end of the ledger before the first row that is sent: the oldest row that retention has left, or the
-    /// end of the snapshot if retention has dropped more. Blocking.
-    fn base(&self) -> Result<Head, StorageError> {
-        if mutant::is_on(Mutant::ImageWithoutRows) {
-            return Ok(self.header.ledger); // As if retention had left nothing.
-        }
-        let behind = self.header.index().saturating_add(1);
-        self.store.reader.head_before(self.store.reader.floor().min(behind))
-    }
-
-    /// Returns the next rows of the snapshot after `after`; none at the end. Blocking.
-    fn rows(&self, after: Option<Position>) -> Result<Vec<Row>, StorageError> {
-        // Includes dropped rows, because retention may hide rows during the copy. It keeps the files that the newest
-        // snapshot needs.
-        let mut rows =
-            self.store.reader.read_with_dropped(after, usize::MAX, self.store.limits.page_bytes)?;
-        rows.retain(|row| Some(row.position) <= self.header.ledger.position);
-        Ok(rows)
+        let Self { header, store } = self;
+        // Before the body: while this snapshot is the newest, the files of the ledger reach back to its end.
+        let mut rows = store.reader.scan();
+        let body = store.body(header.index())?;
+        let floor = if mutant::is_on(Mutant::ImageWithoutRows) { u64::MAX } else { rows.floor() };
+        let base = rows.skip_to(floor.min(header.index() + 1))?;
+        Ok(OpenSnapshot { header, body, base, rows, limits: store.limits })
     }
 }
 
 impl OpenSnapshot {
-    pub(crate) fn limits(&self) -> Limits {
-        self.snapshot.store.limits
-    }
-
     pub(crate) fn end(&self) -> Head {
-        self.snapshot.header.ledger
+        self.header.ledger
     }
 
     /// Skips the rows that the receiver already has: those up to the first of its `heads` that is also in this ledger.
@@ -442,8 +437,9 @@ impl OpenSnapshot {
     pub fn skip_shared_rows(&mut self, heads: &[Head]) -> Result<(), StorageError> {
         let sent = self.base.position..=self.end().position;
         for head in heads.iter().filter(|head| sent.contains(&head.position)) {
-            if self.snapshot.store.reader.head_before(head.next_index())? == *head {
-                self.from = *head;
+            let mut rows = self.rows.clone();
+            if rows.skip_to(head.next_index())? == *head {
+                self.rows = rows;
                 break;
             }
         }
@@ -452,26 +448,22 @@ impl OpenSnapshot {
 
     /// Returns the approximate size of the archive, in bytes. Unlike a segment, it has the running hash of every row.
     pub fn size(&self) -> u64 {
-        let (from, end) = (self.from, self.end());
+        let (from, end) = (self.rows.head(), self.end());
         let hashes = end.rows.saturating_sub(from.rows) * size_of_val(&end.hash) as u64;
         self.body.get_ref().limit() + end.bytes.saturating_sub(from.bytes) + hashes
     }
 
     /// Writes the snapshot and its rows as an archive with this note. Blocking.
     pub(crate) fn write(self, note: &[u8], out: impl Write) -> Result<(), CopyError> {
-        let Self { snapshot, body, from, .. } = self;
+        let Self { header, body, mut rows, limits, .. } = self;
         let mut archive = ArchiveWriter::begin(out, note)?;
-        archive.snapshot(&snapshot.header.to_bytes(), body)?;
-        archive.base(from)?;
-        let mut after = from.position;
-        loop {
-            let page = snapshot.rows(after)?;
-            let Some(last) = page.last() else { break };
-            after = Some(last.position);
-            archive.rows(&page)?;
+        archive.snapshot(&header.to_bytes(), body)?;
+        archive.base(rows.head())?;
+        while let page @ [_, ..] = &rows.next_page(header.ledger, limits.page_bytes)?[..] {
+            archive.rows(page)?;
         }
         // Check this before the end is written: a complete archive can be restored and installed.
-        if archive.head() != snapshot.header.ledger {
+        if archive.head() != header.ledger {
             return Err(CopyError::Replaced);
         }
         archive.end()?;
@@ -490,13 +482,13 @@ impl ReceivedSnapshot {
         file: StagedSnapshot,
         base: Head,
         from: Head,
-        mut rows: impl FnMut(Option<Position>) -> Result<Vec<Row>, io::Error>,
+        mut rows: impl FnMut() -> Result<Vec<Row>, io::Error>,
     ) -> Result<Self, io::Error> {
         let machine = header.read_machine(&mut file.body()?).map_err(io::Error::other)?;
         let mut install =
             Install::resume(&store.reader, store.ledger_options, base, from).map_err(io::Error::other)?;
         loop {
-            let page = rows(install.head().position)?;
+            let page = rows()?;
             if page.is_empty() {
                 break;
             }
@@ -516,11 +508,12 @@ impl SnapshotData {
         match self {
             Self::Incoming(incoming) => Ok(*incoming),
             Self::Outgoing(outgoing) => {
-                let file =
-                    store.receive(&outgoing.header, &mut outgoing.body().map_err(io::Error::other)?)?;
-                let base = outgoing.base().map_err(io::Error::other)?;
-                ReceivedSnapshot::assemble(store, outgoing.header.clone(), file, base, base, |after| {
-                    outgoing.rows(after).map_err(io::Error::other)
+                let OpenSnapshot { header, mut body, base, mut rows, limits } =
+                    outgoing.open().map_err(io::Error::other)?;
+                let file = store.receive(&header, &mut body)?;
+                let end = header.ledger;
+                ReceivedSnapshot::assemble(store, header, file, base, base, || {
+                    rows.next_page(end, limits.page_bytes).map_err(io::Error::other)
                 })
             }
         }
@@ -530,8 +523,6 @@ impl SnapshotData {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-
-    use std::sync::Arc;
 
     use campanile_core::time::Timestamp;
 
@@ -550,7 +541,7 @@ mod tests {
             make_durable(&machine, &header, &store).unwrap();
         }
         assert_eq!(store.newest_index(), 9);
-        assert!(store.body(9).unwrap().is_some());
+        assert!(store.body(9).is_ok());
     }
 
     #[test]
@@ -564,6 +555,26 @@ mod tests {
         let refused = snapshot(header, store.clone()).snapshot.into_incoming(&store).unwrap_err();
         assert!(refused.to_string().contains("its state is that of 7"), "{refused}");
         assert!(matches!(NodeStorage::open(&options), Err(StorageError::Unloadable { .. })));
+    }
+
+    #[test]
+    fn a_copy_is_complete_although_retention_deletes_its_rows_meanwhile() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut options = Options::new("alpha", dir.path(), "localhost:1", Arc::new(|| Timestamp::EPOCH));
+        options.ledger.segment_bytes = 100;
+        let NodeStorage { mut ledger, snapshots: store, machine, .. } = NodeStorage::open(&options).unwrap();
+        let head = ledger.append_entries((1..=20).map(|index| (index, &["row"][..]))).unwrap();
+        let header = SnapshotHeader { last: Some(log_id(1, 20)), ledger: head, ..SnapshotHeader::default() };
+        make_durable(&machine, &header, &store).unwrap();
+        let local = LocalSnapshot { header, store };
+        let [mut undisturbed, mut copy] = [Vec::new(), Vec::new()];
+        local.write(&[], &mut undisturbed).unwrap();
+
+        let opened = local.open().unwrap();
+        assert!(ledger.drop_prefix(18) > 0);
+        drop(ledger);
+        opened.write(&[], &mut copy).unwrap();
+        assert_eq!(copy, undisturbed);
     }
 
     #[cfg(feature = "mutants")]

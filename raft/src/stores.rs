@@ -88,8 +88,13 @@ impl NodeStorage {
         check_log_covers_snapshot(&log, &header, log_dir)?;
         let ledger = Ledger::open_at(&ledger_dir, options.ledger, &header.ledger)?;
         purge_replaced_entries(&log, &header);
+        let newest_file = files.indexes()?.pop();
         let known = header.last.map(|_| header.clone());
         let snapshots = SnapshotStore::new(files, known, &ledger, ledger_dir, options.ledger, options.limits);
+        // The files of later snapshots are damaged.
+        if newest_file > Some(header.index()) {
+            snapshots.needs_repair.notify_one();
+        }
         Ok(Self { log, ledger, snapshots, machine: machine.with_capacities(options.capacities), header })
     }
 }

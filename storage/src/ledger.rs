@@ -410,13 +410,7 @@ impl Ledger {
         segment: &Segment,
         limit: Option<Position>,
     ) -> Result<Segment, StorageError> {
-        let walk = match limit {
-            Some(limit) => segment.walk(Some(limit))?,
-            None => segment.walk_nothing(),
-        };
-        if let Some(flaw) = &walk.flaw {
-            return Err(segment.damaged(walk.len, flaw));
-        }
+        let walk = segment.walk_intact(limit)?;
         self.shared.rewind_synced(Synced { segment: segment.id, offset: walk.len })?;
         let kept = Segment::open(&segment.path)?.map_err(|flaw| segment.damaged(0, &flaw))?;
         kept.adopt(&walk);

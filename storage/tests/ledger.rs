@@ -15,6 +15,7 @@ mod install;
 mod kill;
 mod retention;
 mod snapshot_files;
+mod stress;
 
 use std::path::{Path, PathBuf};
 
@@ -64,6 +65,14 @@ fn all_rows(ledger: &Ledger) -> Vec<Row> {
         }
         rows.extend(page);
     }
+}
+
+/// Returns the rows in the files from the entry `index` on, including those that retention hides.
+fn stored_rows(ledger: &Ledger, index: u64) -> Vec<Row> {
+    let mut scan = ledger.reader().scan();
+    assert_eq!(scan.skip_to(index / 2).unwrap(), ledger.reader().head_before(index / 2).unwrap());
+    assert_eq!(scan.skip_to(index).unwrap(), ledger.reader().head_before(index).unwrap());
+    scan.next_page(ledger.head(), usize::MAX).unwrap()
 }
 
 /// Reads and checks every row in the files. Returns the head after them.

@@ -90,7 +90,7 @@ pub(super) async fn send(
 /// Returns a body that contains a snapshot and its rows. It fails once `transfer` is dropped: otherwise a deposed
 /// leader could continue to send, and keep its successor from doing so.
 pub(crate) fn body(note: Bytes, snapshot: OpenSnapshot, transfer: Weak<Transfer>) -> Body {
-    let Limits { chunk_bytes, queued_chunks, .. } = snapshot.limits();
+    let Limits { chunk_bytes, queued_chunks, .. } = snapshot.limits;
     let (chunks, received) = mpsc::channel(runtime::blocking_channel_size(queued_chunks));
     runtime::blocking(move || {
         let out =
@@ -166,7 +166,7 @@ fn read(source: &mut impl Read, snapshots: &SnapshotStore) -> io::Result<(Vote, 
     let (vote, base) = message::snapshot_note(archive.note()).map_err(io::Error::other)?;
     let (header, file) = snapshot.ok_or_else(|| io::Error::other("it contains no snapshot"))??;
     let from = archive.base();
-    let incoming = ReceivedSnapshot::assemble(snapshots, header, file, base.unwrap_or(from), from, |_| {
+    let incoming = ReceivedSnapshot::assemble(snapshots, header, file, base.unwrap_or(from), from, || {
         page(&mut archive, snapshots.limits.page_bytes)
     })?;
     Ok((vote, incoming))

@@ -274,3 +274,17 @@ async fn all_rows_are_sent_if_the_follower_does_not_know_offers() {
     assert!(setup.link().received() > 10 * ROW);
     setup.cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
+    let mut setup = Setup::new(short_logs).await;
+    setup.stop_follower().await;
+    setup.purge(10).await;
+    let (leader, _) = setup.cluster.leader().await;
+    let index = setup.leader().await.snapshot_now().await.unwrap().index().0;
+    let file = setup.cluster.data(leader).join(format!("snapshots/snapshot-{index:020}.snap"));
+    std::fs::write(file, "damaged").unwrap();
+    setup.start_follower(0).await;
+    setup.caught_up().await;
+    setup.cluster.stop_all().await;
+}

@@ -17,7 +17,7 @@ const CHUNK: usize = 64 << 10;
 
 /// A position between two records of a segment. Reads up to the length that the segment had when the cursor
 /// was created.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Cursor<S> {
     segment: S,
     offset: u32,
@@ -27,7 +27,7 @@ pub(crate) struct Cursor<S> {
 }
 
 /// The unread rows of the record before the cursor.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct OpenRecord {
     rows: Bytes,
     next: Position,
@@ -43,6 +43,10 @@ impl<S: Deref<Target = Segment>> Cursor<S> {
 
     pub(crate) fn segment(&self) -> &Segment {
         &self.segment
+    }
+
+    pub(crate) fn into_segment(self) -> S {
+        self.segment
     }
 
     /// Returns the offset of the next record.

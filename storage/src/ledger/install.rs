@@ -59,7 +59,7 @@ impl Install {
     /// first.
     pub fn begin(dir: &Path, options: Options, base: Head) -> Result<Self, StorageError> {
         let installing = dir.with_added_extension(INSTALLING);
-        Self::discard(dir)?;
+        remove_dir(&installing)?;
         let options = Options { maintenance: MaintenanceMode::Inline, ..options };
         Ok(Self { dir: dir.to_owned(), ledger: Ledger::start(&installing, options, base)?, prefix: None })
     }
@@ -108,9 +108,11 @@ impl Install {
         Ok(Self { prefix: Some(own.clone()), ..Self::begin(own.dir(), options, from)? })
     }
 
-    /// Removes what an interrupted install has received for the ledger in `dir`. No install may run meanwhile.
+    /// Removes what was received or staged for the ledger in `dir`. No install may run meanwhile, and no saved snapshot
+    /// may wait for [`Ledger::adopt`].
     pub fn discard(dir: &Path) -> Result<(), StorageError> {
-        remove_dir(&dir.with_added_extension(INSTALLING))
+        remove_dir(&dir.with_added_extension(INSTALLING))?;
+        remove_staged(dir)
     }
 
     /// Opens an interrupted install. Returns `None` if there is none, if it is damaged, or if neither it nor `own` has
@@ -153,6 +155,15 @@ impl Install {
         self.ledger.head()
     }
 
+    /// Returns true if the received ledger and `own` both know their digest at the entry `index`, and the two differ.
+    /// Call it after the last row.
+    pub fn differs_at(&mut self, own: &LedgerReader, index: u64) -> Result<bool, StorageError> {
+        self.ledger.close_record();
+        self.ledger.flush()?;
+        let digests = self.ledger.reader().digest_at(index)?.zip(own.digest_at(index)?);
+        Ok(digests.is_some_and(|(received, own)| received != own))
+    }
+
     /// Makes the received ledger durable and moves it to where `Ledger::open_at` finds it. The caller then
     /// saves the snapshot and calls `adopt`.
     pub fn stage(self) -> Result<Staged, StorageError> {
@@ -163,13 +174,12 @@ impl Install {
         let start = ledger.reader().base();
         drop(ledger);
         let [staging, ready] = [STAGING, READY].map(|name| dir.with_added_extension(name));
-        remove_dir(&staging)?;
+        remove_staged(&dir)?;
         rename(&dir.with_added_extension(INSTALLING), &staging)?;
         if let Some(own) = prefix {
             add_prefix(&own, start, &staging)?;
         }
         sync_dir(&staging)?;
-        remove_dir(&ready)?;
         rename(&staging, &ready)?;
         sync_dir(parent(&dir))?;
         Ok(Staged { dir, head })
@@ -198,19 +208,20 @@ impl Ledger {
         assert_eq!(dir, self.shared.dir, "the ledger was staged for another directory");
         self.maintenance.quiesce();
         self.maintenance.discard_reserved();
-        swap(&dir)?;
-        let found = recover(&dir)?;
-        if found.head != head {
-            return Err(StorageError::corrupt(&dir, "it is not the ledger that was staged"));
-        }
-        self.shared.replace_synced(found.synced, found.file);
-        self.active = Arc::clone(found.segments.last().expect("a ledger has at least one segment"));
-        self.shared.change(|view| {
-            view.segments = found.segments.into();
-            view.head = head;
-            view.floor = 0;
-            view.generation += 1;
-        });
+        self.shared.replace(|| {
+            swap(&dir)?;
+            let found = recover(&dir)?;
+            if found.head != head {
+                return Err(StorageError::corrupt(&dir, "it is not the ledger that was staged"));
+            }
+            self.active = Arc::clone(found.segments.last().expect("a ledger has at least one segment"));
+            self.shared.change(|view| {
+                view.segments = found.segments.into();
+                view.head = head;
+                view.generation += 1;
+            });
+            Ok((found.synced, found.file))
+        })?;
         self.head = head;
         self.maintenance.submit(Job::Reserve);
         remove_dir(&dir.with_added_extension(OLD))?;
@@ -270,7 +281,7 @@ pub(crate) fn recover_unfinished(dir: &Path, head: Option<&Head>) -> Result<(), 
         if wanted {
             swap(dir)?;
         } else {
-            remove_dir(&ready)?;
+            remove_staged(dir)?;
         }
     }
     // The old ledger is removed last. It is kept if the new one is not in place.
@@ -279,6 +290,18 @@ pub(crate) fn recover_unfinished(dir: &Path, head: Option<&Head>) -> Result<(), 
         rename(&old, dir)?;
     }
     remove_dir(&old)
+}
+
+/// Removes a staged ledger. It loses its name first, because the next open would take a part of it for corruption.
+fn remove_staged(dir: &Path) -> Result<(), StorageError> {
+    let [staging, ready] = [STAGING, READY].map(|name| dir.with_added_extension(name));
+    remove_dir(&staging)?;
+    if ready.is_dir() {
+        rename(&ready, &staging)?;
+        sync_dir(parent(dir))?;
+        remove_dir(&staging)?;
+    }
+    Ok(())
 }
 
 /// Returns the head of a staged ledger. Scans its newest segment.

@@ -112,18 +112,6 @@ impl LedgerReader {
         self.with_stable_view(|view| rows_after(view, visible(view, after), limit, max_bytes))
     }
 
-    /// Like `read`, but includes rows that retention has dropped while their segment still exists. For
-    /// copies, which start at `base`.
-    pub fn read_with_dropped(
-        &self,
-        after: Option<Position>,
-        limit: usize,
-        max_bytes: usize,
-    ) -> Result<Vec<Row>, StorageError> {
-        let rows = self.with_stable_view(|view| rows_after(view, after, limit, max_bytes))?;
-        Ok(rows.into_iter().map(|(row, _)| row).collect())
-    }
-
     /// Returns an iterator that checks every row in the files, from `base` to `head`. Later appends,
     /// truncations and drops do not affect it.
     pub fn scan(&self) -> Scan {
@@ -245,7 +233,7 @@ impl LedgerReader {
         let limit = index.checked_sub(1).map(Position::end_of);
         self.with_stable_view(|view| match segment_of(view, limit) {
             Location::Newest => Ok(view.head),
-            Location::Segment(segment) => head_up_to(segment, limit),
+            Location::Segment(segment) => segment.walk_intact(limit).map(|walk| walk.head),
             Location::Dropped => Ok(view.segments[0].before),
         })
     }
@@ -330,15 +318,4 @@ fn segment_of(view: &LedgerView, limit: Option<Position>) -> Location<'_> {
     }
     let segment = &view.segments[view.segment_after(limit)];
     if segment.before.position > limit { Location::Dropped } else { Location::Segment(segment) }
-}
-
-fn head_up_to(segment: &Segment, limit: Option<Position>) -> Result<Head, StorageError> {
-    let walk = match limit {
-        Some(limit) => segment.walk(Some(limit))?,
-        None => segment.walk_nothing(),
-    };
-    match &walk.flaw {
-        Some(flaw) => Err(segment.damaged(walk.len, flaw)),
-        None => Ok(walk.head),
-    }
 }

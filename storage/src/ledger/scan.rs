@@ -1,4 +1,4 @@
-//! Reads and checks every row in the files, from front to back. For the verifier, exports and backups.
+//! Reads and checks every row in the files, from front to back. For the verifier, exports, backups and snapshots.
 //!
 //! A scan keeps its files open, so retention can drop them meanwhile. It reads, checksums and hashes every
 //! row.
@@ -16,7 +16,7 @@ use crate::StorageError;
 
 /// Reads and checks the rows from `base` to `end`. Includes rows that retention hides, because the hash chain
 /// needs them.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Scan {
     shared: Arc<Shared>,
     generation: u64,
@@ -114,6 +114,42 @@ impl Scan {
         self.cursor.as_ref().map(|cursor| (cursor.segment().path.clone(), self.at))
     }
 
+    /// Skips the rows of the entries before `index`, and returns the head after them. Reads at most one segment.
+    pub fn skip_to(&mut self, index: u64) -> Result<Head, StorageError> {
+        let limit = index.checked_sub(1).map(Position::end_of);
+        if self.end.position <= limit {
+            self.cursor = None;
+            self.head = self.end;
+        } else if self.head.next_index() < index {
+            let mut segment = self.cursor.take().map(Cursor::into_segment);
+            while let Some(next) = self.later.pop_front_if(|next| next.before.position <= limit) {
+                segment = Some(next);
+            }
+            let segment = segment.expect("the first segment begins at or before the head");
+            let walk = segment.walk_intact(limit).inspect_err(|error| self.report(error))?;
+            self.cursor = Some(Cursor::new(segment, walk.len));
+            self.head = walk.head;
+        }
+        Ok(self.head)
+    }
+
+    /// Returns the next rows up to `until`, and stops when their bodies have `max_bytes`. Unlike [`Scan::next_row`], it
+    /// fails at any break in the chain.
+    pub fn next_page(&mut self, until: Head, max_bytes: usize) -> Result<Vec<Row>, StorageError> {
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        while self.head.position < until.position && bytes < max_bytes {
+            let next = self.next_row().map_err(|broken| self.storage_error(&broken))?;
+            let Some(ScannedRow { row, flaw }) = next else { break };
+            if let Some(flaw) = flaw {
+                return Err(self.storage_error(&self.broken(flaw)));
+            }
+            bytes += row.body.len();
+            rows.push(row);
+        }
+        Ok(rows)
+    }
+
     /// Returns the next row, or `None` after the last one. Fails if the scan cannot continue: a record is unreadable,
     /// or the end is not the end of the ledger when the scan started. Later calls return `None`.
     pub fn next_row(&mut self) -> Result<Option<ScannedRow>, ChainError> {
@@ -122,8 +158,12 @@ impl Scan {
         }
         let next = self.advance();
         self.is_done = !matches!(next, Ok(Some(_)));
-        if let Err(broken) = &next {
-            self.report(broken);
+        match &next {
+            Err(broken) => self.report(&self.storage_error(broken)),
+            Ok(Some(ScannedRow { flaw: Some(flaw), .. })) => {
+                self.report(&self.storage_error(&self.broken(flaw.clone())))
+            }
+            Ok(_) => {}
         }
         next
     }
@@ -188,11 +228,18 @@ impl Scan {
     }
 
     /// Reports the error, unless the ledger was truncated or replaced meanwhile.
-    fn report(&self, broken: &ChainError) {
-        if let (ChainErrorKind::Record(flaw), Some(cursor)) = (&broken.why, &self.cursor)
-            && self.shared.view().generation == self.generation
-        {
-            self.shared.corruption.notify(&cursor.segment().damaged(broken.offset, flaw));
+    fn report(&self, error: &StorageError) {
+        if self.shared.view().generation == self.generation {
+            self.shared.corruption.notify(error);
+        }
+    }
+
+    /// Converts an error of the last row to the one that other reads of the ledger return.
+    pub fn storage_error(&self, broken: &ChainError) -> StorageError {
+        match (&broken.why, &self.cursor) {
+            (ChainErrorKind::Storage(error), _) => error.clone(),
+            (ChainErrorKind::Record(flaw), Some(cursor)) => cursor.segment().damaged(broken.offset, flaw),
+            (ChainErrorKind::Record(flaw), None) => StorageError::corrupt(&self.shared.dir, flaw.to_string()),
         }
     }
 

@@ -156,6 +156,15 @@ impl Segment {
         }
     }
 
+    /// Scans the records up to `limit`, and none without one. Fails if one of them is damaged.
+    pub(crate) fn walk_intact(&self, limit: Option<Position>) -> Result<SegmentScan, StorageError> {
+        let walk = if limit.is_some() { self.walk(limit)? } else { self.walk_nothing() };
+        match &walk.flaw {
+            Some(flaw) => Err(self.damaged(walk.len, flaw)),
+            None => Ok(walk),
+        }
+    }
+
     /// Returns the result of a scan without records.
     pub(crate) fn walk_nothing(&self) -> SegmentScan {
         SegmentScan { head: self.before, len: HEADER, sparse: SparseIndex::default(), flaw: None }

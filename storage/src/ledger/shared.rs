@@ -28,7 +28,7 @@ pub(crate) struct LedgerView {
     pub(crate) segments: Arc<[Arc<Segment>]>,
     pub(crate) head: Head,
     /// The first visible log index. Rows of earlier entries are dropped, but their segment may still contain
-    /// them.
+    /// them. It never decreases.
     pub(crate) floor: u64,
     /// Increased when rows at the end are removed or all rows are replaced. Concurrent readers then start
     /// again.
@@ -150,9 +150,17 @@ impl Shared {
         Ok(())
     }
 
-    /// Replaces the sync state after the directory was replaced by another one that is durable.
-    pub(crate) fn replace_synced(&self, synced: Synced, file: SyncedFile) {
-        *self.syncing() = Syncing { synced, file, failed: None };
+    /// Runs `swap`, which replaces the directory and the view by a durable ledger, and returns the sync state of that.
+    /// Syncs wait meanwhile: they could find no directory, or combine the segments of one ledger with the sync state of
+    /// the other.
+    pub(crate) fn replace(
+        &self,
+        swap: impl FnOnce() -> Result<(Synced, SyncedFile), StorageError>,
+    ) -> Result<(), StorageError> {
+        let mut syncing = self.syncing();
+        let (synced, file) = swap()?;
+        *syncing = Syncing { synced, file, failed: None };
+        Ok(())
     }
 
     fn syncing(&self) -> MutexGuard<'_, Syncing> {

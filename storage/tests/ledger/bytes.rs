@@ -151,6 +151,6 @@ fn a_scan_reads_the_rows_that_existed_at_its_start() {
     assert!(scan.base().rows > 0 && scan.base().index() < 350 && scan.floor() == 350);
     let read = scanned(&ledger.reader());
     assert!(errors(&read).is_empty() && read[0].row.position.index > scan.base().index());
-    let held = ledger.reader().read_with_dropped(scan.base().position, usize::MAX, usize::MAX).unwrap();
-    assert!(held.iter().eq(read.iter().map(|item| &item.row)));
+    let rows: Vec<Row> = read.into_iter().map(|item| item.row).collect();
+    assert_eq!(contents(&rows), expected(scan.base().next_index()..400));
 }

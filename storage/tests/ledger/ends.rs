@@ -37,8 +37,9 @@ fn hidden_rows_still_count_and_dropped_rows_do_not() {
     assert_eq!(contents(&all_rows(&ledger)), expected(201..400));
     assert_eq!(reader.size_on_disk(), held, "hidden rows keep their files");
     assert_eq!(reader.digest_at(100).unwrap(), Some(Digest::from(heads[100])));
-    let copy = reader.read_with_dropped(heads[100].position, usize::MAX, usize::MAX).unwrap();
-    assert_eq!(contents(&copy), expected(101..400));
+    for index in 1..402 {
+        assert_eq!(contents(&stored_rows(&ledger, index)), expected(index..400));
+    }
     assert!(ledger.drop_prefix(201) > 0);
     assert_eq!(reader.digest_at(1).unwrap(), None);
     assert_eq!(reader.head_before(201).unwrap(), heads[200]);

@@ -19,13 +19,7 @@ fn two(dir: &Path) -> (Ledger, Ledger) {
 fn receive(peer: &Ledger, dir: &Path) -> Staged {
     let reader = peer.reader();
     let mut install = Install::begin(dir, SMALL, reader.base()).unwrap();
-    let mut after = reader.base().position;
-    loop {
-        let rows = reader.read_with_dropped(after, 33, 10_000).unwrap();
-        let Some(last) = rows.last() else { break };
-        after = Some(last.position);
-        install.push(&rows).unwrap();
-    }
+    stored_rows(peer, 0).chunks(33).for_each(|page| install.push(page).unwrap());
     assert_eq!(install.head(), peer.head());
     install.stage().unwrap()
 }
@@ -49,6 +43,16 @@ fn an_adopted_ledger_has_the_peers_rows_and_readers_continue() {
     drop(ours);
     assert_eq!(checked_at(&dir.path().join("ours")), peer.head());
     assert_eq!(names(dir.path()), ["ours", "ours.lock", "peer", "peer.lock"]);
+}
+
+#[test]
+fn a_staged_ledger_that_is_not_adopted_can_be_discarded() {
+    let dir = tempfile::tempdir().unwrap();
+    let (peer, ours) = two(dir.path());
+    let _declined = receive(&peer, &dir.path().join("ours"));
+    Install::discard(&dir.path().join("ours")).unwrap();
+    assert_eq!(names(dir.path()), ["ours", "ours.lock", "peer", "peer.lock"]);
+    assert_eq!(contents(&all_rows(&ours)), expected(1..50));
 }
 
 #[test]
@@ -161,7 +165,7 @@ fn an_entry_received_in_pages_gives_the_same_records_as_at_the_peer() {
 
 /// Pushes the rows of the peer after those that the install has, at most `limit`.
 fn push_next(install: &mut Install, peer: &Ledger, limit: usize) {
-    let rows = peer.reader().read_with_dropped(install.head().position, limit, usize::MAX).unwrap();
+    let rows = peer.reader().read(install.head().position, limit, usize::MAX).unwrap();
     install.push(&rows).unwrap();
 }
 

@@ -21,8 +21,9 @@ use campanile_core::id::LogIndex;
 use campanile_core::verify::{Counts, Report, RowPosition, Scope, Verifier, Violation};
 use campanile_raft::prerelease::{self, WRITTEN_BEFORE_RELEASE};
 use campanile_raft::versioned as bytes;
+use campanile_storage::StorageError;
 use campanile_storage::archive::{ArchiveError, ArchiveErrorKind, ArchiveReader, CheckedRow};
-use campanile_storage::ledger::{Hash, Head, LedgerReader, Position, Row, chain_hash};
+use campanile_storage::ledger::{Hash, Head, LedgerReader, Position, Row, Scan, ScannedRow};
 
 use self::chain::FormatVersionCheck;
 
@@ -75,8 +76,6 @@ pub struct Batch {
     pub rows: Vec<(Row, Option<String>)>,
     /// Why nothing after these rows can be read.
     pub read_error: Option<String>,
-    /// Whether the remaining rows were dropped or replaced legitimately. The pass must then start again.
-    pub is_stale: bool,
     pub progress: Progress,
 }
 
@@ -145,9 +144,6 @@ pub enum VerifyAborted {
     /// The caller has cancelled it.
     #[error("the verification was interrupted")]
     Cancelled,
-    /// Retention, or a snapshot from a peer, removed rows before they were read.
-    #[error("ledger rows were removed while they were read; try again in a moment")]
-    LedgerChanged,
     /// The rows have a layout from before the first release.
     #[error(
         "it {WRITTEN_BEFORE_RELEASE}: verify it with that version; docs/operations/upgrade.md says how to move to this one"
@@ -216,9 +212,6 @@ fn check_batches(
         if let Some(why) = batch.read_error {
             chain.add_read_error(why);
         }
-        if batch.is_stale {
-            return Err(VerifyAborted::LedgerChanged);
-        }
         if !on_progress(batch.progress) {
             return Err(VerifyAborted::Cancelled);
         }
@@ -227,77 +220,55 @@ fn check_batches(
     Ok(VerifyResult { report: verifier.finish(), chain })
 }
 
-/// A ledger that is read while its node writes to it.
+/// A ledger as it was when the pass began. Its node can append, delete and replace rows meanwhile.
 #[derive(Debug)]
 pub struct LedgerSource {
-    ledger: LedgerReader,
-    /// Where the pass ends. Later rows are left for the next pass.
-    end: Head,
-    /// The hash before the next row; `None` if the row before it was dropped.
-    before: Option<Hash>,
-    after: Option<Position>,
-    done: u64,
-    total: u64,
+    scan: Scan,
+    /// The head before the first row that retention has left.
+    start: Head,
+    /// Why the rows up to there cannot be read.
+    start_error: Option<StorageError>,
     is_done: bool,
-    /// Changes when rows are cut off or replaced.
-    generation: u64,
 }
 
 impl LedgerSource {
     /// Starts a pass over the current ledger.
-    pub fn now(ledger: LedgerReader) -> Self {
-        let (generation, end) = (ledger.generation(), ledger.head());
-        // If the ledger cannot be read, the first batch reports that.
-        let has_all_rows = ledger.has_rows_since(None).unwrap_or(false);
-        let total = end.rows.saturating_sub(if has_all_rows { 0 } else { ledger.base().rows });
-        let before = has_all_rows.then_some(Hash::default());
-        Self { ledger, end, before, after: None, done: 0, total, is_done: false, generation }
+    pub fn now(ledger: &LedgerReader) -> Self {
+        let mut scan = ledger.scan();
+        let start_error = scan.skip_to(scan.floor()).err();
+        Self { start: scan.head(), scan, start_error, is_done: false }
     }
 
-    /// Returns true if the node has dropped or replaced rows after this one, as retention and snapshots do. What the
-    /// pass has read from there is then meaningless.
-    fn has_changed_after(&self, after: Option<Position>) -> bool {
-        let dropped = after.is_some() && !self.ledger.has_rows_since(after).unwrap_or(true);
-        dropped || self.ledger.generation() != self.generation
-    }
-
-    fn check(&mut self, row: Row) -> (Row, Option<String>) {
-        let expected = self.before.map(|before| chain_hash(&before, row.position, &row.body));
-        let flaw = expected.filter(|expected| *expected != row.hash);
-        self.before = Some(row.hash);
-        self.after = Some(row.position);
-        let problem = flaw.map(|_| "its hash does not follow from the row before it and its body".to_owned());
-        (row, problem)
+    /// Adds the next rows to a batch. Returns true if more may follow.
+    fn fill(&mut self, batch: &mut Batch) -> Result<bool, StorageError> {
+        self.start_error.take().map_or(Ok(()), Err)?;
+        let mut bytes = 0;
+        while batch.rows.len() < BATCH_ROWS && bytes < BATCH_BYTES {
+            let next = self.scan.next_row().map_err(|broken| self.scan.storage_error(&broken))?;
+            let Some(ScannedRow { row, flaw }) = next else { return Ok(false) };
+            bytes += row.body.len();
+            batch.rows.push((row, flaw.map(|flaw| flaw.to_string())));
+        }
+        Ok(true)
     }
 }
 
 impl Source for LedgerSource {
     fn is_truncated(&self) -> bool {
-        self.before.is_none()
+        self.start.position.is_some()
     }
 
     fn next(&mut self) -> Option<Batch> {
-        if self.is_done || self.after >= self.end.position {
+        if self.is_done {
             return None;
         }
         let mut batch = Batch::default();
-        let start = self.after;
-        match self.ledger.read(self.after, BATCH_ROWS, BATCH_BYTES) {
-            Err(error) => batch.read_error = Some(format!("the ledger cannot be read further: {error}")),
-            Ok(rows) if rows.is_empty() => batch.read_error = Some("rows at its end are missing".to_owned()),
-            Ok(rows) => {
-                let until = self.end.position;
-                let inside = rows.into_iter().take_while(|row| Some(row.position) <= until);
-                batch.rows = inside.map(|row| self.check(row)).collect();
-                if batch.rows.is_empty() {
-                    batch.read_error = Some("its last row is missing".to_owned());
-                }
-            }
-        }
-        batch.is_stale = self.has_changed_after(start);
-        self.is_done = batch.read_error.is_some() || batch.is_stale;
-        self.done += batch.rows.len() as u64;
-        batch.progress = Progress { done: self.done.min(self.total), total: self.total };
+        let has_more = self.fill(&mut batch);
+        self.is_done = !matches!(has_more, Ok(true));
+        batch.read_error = has_more.err().map(|error| format!("the ledger cannot be read further: {error}"));
+        let [done, total] =
+            [self.scan.head(), self.scan.end()].map(|head| head.rows.saturating_sub(self.start.rows));
+        batch.progress = Progress { done, total };
         Some(batch)
     }
 }

@@ -8,14 +8,11 @@ use campanile_api::verify::VerifyReport;
 use campanile_core::time::Timestamp;
 use campanile_raft::runtime;
 use campanile_raft::runtime::watch;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio::sync::Semaphore;
+use tokio_util::sync::DropGuard;
 
 use super::{RETRY_PAUSE, Service};
 use crate::archive::verify::{LedgerSource, Progress, VerifyAborted, VerifyRequest, VerifyResult, verify};
-
-/// Maximum number of passes. A pass starts again if retention removes rows that it still has to read.
-const MAX_PASSES: usize = 3;
 
 /// Default time to wait for decisions that are due. A leader makes them within milliseconds.
 pub const DEFAULT_WAIT: Duration = Duration::from_secs(1);
@@ -58,7 +55,12 @@ impl Service {
         let (progress_sender, progress) = watch::channel(Progress::default());
         let stopped = stop.clone();
         let pass = runtime::blocking(move || {
-            run(&permit, || LedgerSource::now(ledger.clone()), &request, &progress_sender, &stopped)
+            // Held until the thread ends, even if the request was dropped.
+            let _permit = permit;
+            verify(LedgerSource::now(&ledger), request, |progress| {
+                progress_sender.send_replace(progress);
+                !stopped.is_cancelled()
+            })
         });
         let node = self.cluster.node().0;
         Ok(Verification { node, is_up_to_date, progress, pass, _stop: stop.drop_guard() })
@@ -98,30 +100,6 @@ impl Service {
     }
 }
 
-/// Verifies the ledger. Holds the permit until the thread ends, even if the request was dropped.
-fn run(
-    _permit: &OwnedSemaphorePermit,
-    source: impl Fn() -> LedgerSource,
-    request: &VerifyRequest,
-    progress_sender: &watch::Sender<Progress>,
-    stopped: &CancellationToken,
-) -> Result<VerifyResult, VerifyAborted> {
-    let pass = || {
-        verify(source(), request.clone(), |progress| {
-            progress_sender.send_replace(progress);
-            !stopped.is_cancelled()
-        })
-    };
-    let mut ended = pass();
-    for _ in 1..MAX_PASSES {
-        if ended != Err(VerifyAborted::LedgerChanged) {
-            break;
-        }
-        ended = pass();
-    }
-    ended
-}
-
 /// Events of a verification.
 #[derive(Debug)]
 pub enum VerifyEvent {
@@ -145,8 +123,7 @@ impl Verification {
 
     /// Waits for the result.
     ///
-    /// Fails with `not_ready` if the node stops or the ledger was replaced in every pass, and with `internal` if the
-    /// work panicked.
+    /// Fails with `not_ready` if the node stops, and with `internal` if the work panicked.
     pub async fn verdict(mut self) -> Result<VerifyReport, Problem> {
         let found = (&mut self.pass).await;
         self.report(found)

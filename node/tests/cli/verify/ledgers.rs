@@ -23,7 +23,7 @@ fn a_correct_ledger_is_clean_as_an_export_and_in_the_files_of_a_node() {
     assert!(exported.is_clean(), "{:#?}", exported.report.violations);
     let dir = tempfile::tempdir().unwrap();
     let ledger = ledger_of(&sample.rows, dir.path());
-    let own = verify(LedgerSource::now(ledger.reader()), Scope::default(), |_| true).unwrap();
+    let own = verify(LedgerSource::now(&ledger.reader()), Scope::default(), |_| true).unwrap();
     assert_eq!(own, exported);
     let counts = &own.report.counts;
     println!("{counts:?}");
@@ -34,11 +34,22 @@ fn a_correct_ledger_is_clean_as_an_export_and_in_the_files_of_a_node() {
 }
 
 #[test]
+fn a_verification_covers_the_rows_that_retention_deletes_meanwhile() {
+    let sample = SampleLedger::get();
+    let dir = tempfile::tempdir().unwrap();
+    let mut ledger = ledger_of(&sample.rows, dir.path());
+    let source = LedgerSource::now(&ledger.reader());
+    ledger.drop_prefix(ledger.head().index());
+    let result = verify(source, Scope::default(), |_| true).unwrap();
+    assert!(result.is_clean() && result.chain.rows == sample.rows.len() as u64, "{:?}", result.chain.breaks);
+}
+
+#[test]
 fn a_cancelled_verification_ends() {
     let sample = SampleLedger::get();
     let dir = tempfile::tempdir().unwrap();
     let ledger = ledger_of(&sample.rows, dir.path());
-    let ended = verify(LedgerSource::now(ledger.reader()), Scope::default(), |_| false);
+    let ended = verify(LedgerSource::now(&ledger.reader()), Scope::default(), |_| false);
     assert_eq!(ended, Err(VerifyAborted::Cancelled));
 }
 
@@ -54,7 +65,7 @@ fn a_ledger_without_its_first_rows_is_clean_but_partly_unverified() {
     let dir = tempfile::tempdir().unwrap();
     let mut ledger = ledger_of(&sample.rows, dir.path());
     ledger.drop_prefix(sample.rows[sample.rows.len() / 2].position.index);
-    let result = verify(LedgerSource::now(ledger.reader()), Scope::default(), |_| true).unwrap();
+    let result = verify(LedgerSource::now(&ledger.reader()), Scope::default(), |_| true).unwrap();
     assert!(result.is_clean(), "{:#?}", result.report.violations);
     assert!(result.report.counts.unverified > 0 && result.report.counts.decided == 0);
 }

@@ -100,11 +100,11 @@ impl Log {
     /// Replaces the ledger with one that begins at `from`, as after a snapshot from a peer.
     pub(crate) fn install_snapshot(&self, from: u64) {
         let mut ledger = self.ledger();
-        let reader = ledger.reader();
-        let base = reader.head_before(from).unwrap();
+        let mut scan = ledger.reader().scan();
+        let base = scan.skip_to(from).unwrap();
         let dir = self.disk().dir.path().join("ledger");
         let mut install = Install::begin(&dir, options(), base).unwrap();
-        install.push(&reader.read_with_dropped(base.position, usize::MAX, usize::MAX).unwrap()).unwrap();
+        install.push(&scan.next_page(ledger.head(), usize::MAX).unwrap()).unwrap();
         ledger.adopt(install.stage().unwrap()).unwrap();
     }
 
