@@ -247,9 +247,14 @@ impl Cluster {
 
     /// Starts a node that is not running, with its old addresses and disk. Does not wait until it is ready.
     pub fn spawn(&mut self, node: usize) {
+        self.spawn_with(node, &[]);
+    }
+
+    /// Like [`Cluster::spawn`], with further environment variables.
+    pub fn spawn_with(&mut self, node: usize, environment: &[(&str, &Path)]) {
         let Node { layout, binary, process } = &mut self.nodes[node - 1];
         let mut command = with_file_size_limit(binary, self.options.open_files, layout.host);
-        command.args(["serve", "--config"]).arg(&layout.configuration);
+        command.args(["serve", "--config"]).arg(&layout.configuration).envs(environment.iter().copied());
         if let Some(bytes) = self.options.segment_bytes {
             command.env("CAMPANILE_TEST_SEGMENT_BYTES", bytes.to_string());
         }
@@ -485,6 +490,33 @@ impl Cluster {
     pub fn replace_data(&mut self, node: usize, copy: &Path) {
         self.wipe(node);
         copy_directory(copy, self.data(node));
+    }
+
+    /// Transfers the leadership to a node, and waits until it leads. Panics if it does not in time.
+    pub async fn make_leader(&mut self, node: usize) {
+        let to = serde_json::json!({ "to": self.id_of(node).await });
+        wait_for("the transfer of the leadership", READY_WITHIN, async || {
+            let leader = self.leader_now().await?;
+            if leader != node {
+                self.api(leader).post("/v1/cluster/transfer", &to).await.ok()?;
+            }
+            (leader == node).then_some(())
+        })
+        .await;
+    }
+
+    /// Changes the leader, at which all nodes hash their state. Panics unless the hashes are equal.
+    pub async fn assert_equal_states(&mut self) {
+        let node = self.leader().await % self.nodes.len() + 1;
+        self.make_leader(node).await;
+        let checks = wait_for("a comparison of the states", READY_WITHIN, async || {
+            let status = self.api(node).get("/v1/cluster").await.ok()?.body;
+            let others = status["nodes"].as_array()?.iter().filter(|other| other["id"] != status["node"]);
+            let checks: Vec<Value> = others.map(|other| other["state_check"].clone()).collect();
+            checks.iter().all(|check| check["index"].as_u64() >= status["epoch"].as_u64()).then_some(checks)
+        })
+        .await;
+        assert!(checks.iter().all(|check| check["equal"] == true), "the states differ: {checks:?}");
     }
 
     /// Returns true if a node has ever moved its data directory aside.

@@ -9,6 +9,8 @@ tests:
       - {series: 'up{job="campanile", instance="node1"}', values: 1x2000}
       - {series: 'campanile_has_quorum{instance="node1"}', values: 1x2000}
       - {series: 'campanile_clock_jumps{instance="node1"}', values: 0x2000}
+      - {series: 'campanile_ledger_mismatches{instance="node1"}', values: 0x2000}
+      - {series: 'campanile_state_mismatches{instance="node1"}', values: 0x2000}
       - {series: 'campanile_clock_offset_seconds{instance="node1"}', values: 0.01x2000}
       - {series: 'campanile_leader_changes_total{instance="node1"}', values: 3x2000}
       - {series: 'campanile_disk_free_bytes{instance="node1"}', values: 9000000000x2000}
@@ -38,6 +40,8 @@ tests:
       - {series: 'up{job="campanile", instance="node1"}', values: 0x2000}
       - {series: 'campanile_has_quorum{job="campanile", instance="node1"}', values: 0x2000}
       - {series: 'campanile_clock_jumps{instance="node1"}', values: 1x2000}
+      - {series: 'campanile_ledger_mismatches{instance="node1"}', values: 1x2000}
+      - {series: 'campanile_state_mismatches{instance="node1"}', values: 1x2000}
       - {series: 'campanile_clock_offset_seconds{instance="node1"}', values: -0.6x2000}
       - {series: 'campanile_leader_changes_total{instance="node1"}', values: 0+1x2000}
       - {series: 'campanile_disk_free_bytes{instance="node1"}', values: 900000000x2000}
@@ -72,12 +76,14 @@ tests:
           - {labels: '{alertname="CampanileJobsLate"}', value: 1}
           - {labels: '{alertname="CampanileJobsStartLate"}', value: 1}
           - {labels: '{alertname="CampanileLeaderChanges"}', value: 1}
+          - {labels: '{alertname="CampanileLedgersDiffer"}', value: 1}
           - {labels: '{alertname="CampanileNoLeader"}', value: 1}
           - {labels: '{alertname="CampanileNodeDown"}', value: 1}
           - {labels: '{alertname="CampanileNotificationsFail"}', value: 1}
           - {labels: '{alertname="CampanileQueueLong"}', value: 1}
           - {labels: '{alertname="CampanileQueueWaits"}', value: 1}
           - {labels: '{alertname="CampanileScheduleUnhealthy"}', value: 1}
+          - {labels: '{alertname="CampanileStatesDiffer"}', value: 1}
           - {labels: '{alertname="CampanileWorkerAway"}', value: 1}
 
   - name: a worker that is away causes one alert, although every node reports it, and only while it lasts

@@ -124,6 +124,25 @@ groups:
             Start the stopped nodes; `campanile cluster status` shows which ones are missing. No data is lost. Missed runs
             follow the `catch_up` rule of their schedule.
 
+      - alert: CampanileLedgersDiffer
+        expr: max(campanile_ledger_mismatches) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "The ledgers of two nodes differ, so one of them may lose or repeat runs."
+          description: >-
+            Start all nodes, and delete no data. `campanile cluster status` names the nodes. See "The ledgers of two nodes
+            differ" in the manual.
+
+      - alert: CampanileStatesDiffer
+        expr: max(campanile_state_mismatches) > 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Two nodes have different data after the same log entry."
+          description: >-
+            `campanile cluster status` names the nodes. See "The states of two nodes differ" in the manual.
+
       - alert: CampanileClockStopsJobs
         expr: max(campanile_clock_jumps) == 1
         for: 1m

@@ -16,6 +16,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::consensus::{Consensus, Inner};
 use crate::runtime::{self, poll_interval};
+use crate::snapshot::estimated_bytes;
 use crate::snapshot_trigger::SnapshotTrigger;
 use crate::transport::peer_info::Contact;
 
@@ -23,8 +24,6 @@ use crate::transport::peer_info::Contact;
 const LARGE_SNAPSHOT_BYTES: u64 = 32 << 20;
 /// A time slot lasts at least one second for this many bytes of the snapshot.
 const SLOT_BYTES_PER_SECOND: u64 = 128 << 20;
-/// About the bytes of a schedule or a firing in a snapshot.
-const BYTES_PER_ITEM: u64 = 500;
 
 /// Requests a snapshot whenever one is due, or the newest is damaged. openraft makes one at a time and ignores requests
 /// meanwhile, so the request is repeated after a pause.
@@ -65,9 +64,7 @@ pub(crate) async fn take_snapshots(inner: Weak<Inner>, trigger: Arc<SnapshotTrig
 /// quickly. So the wall clock is divided into time slots, which go round robin to the voters, and a node begins only at
 /// the start of its own.
 fn until_own_slot(node: &Inner) -> Duration {
-    let machine = node.view.machine();
-    let bytes = machine.timer_usage().bytes
-        + (machine.schedule_count() + machine.live_count()) as u64 * BYTES_PER_ITEM;
+    let bytes = estimated_bytes(&node.view.machine());
     let members = node.raft.server_metrics().borrow_watched().membership_config.clone();
     let voters: Vec<u64> = members.membership().voter_ids().collect();
     match voters.iter().position(|voter| *voter == node.node.0) {

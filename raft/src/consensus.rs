@@ -16,11 +16,13 @@ use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
 use campanile_storage::ledger::LedgerReader;
 use campanile_storage::log::Log;
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::consistency::{ConsistencyChecker, ConsistencyReport};
 use crate::fatal::Fatal;
 use crate::peer_service::{self, ForwardHandler, PeerService};
 use crate::proposer::{Proposer, ProposerContext};
@@ -111,6 +113,7 @@ pub(crate) struct Inner {
     pub(crate) peer_service: Arc<PeerService>,
     pub(crate) context: Arc<ProposerContext>,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) consistency: Arc<ConsistencyChecker>,
     pub(crate) is_removed: AtomicBool,
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
@@ -345,6 +348,17 @@ impl Consensus {
                 std::future::pending::<()>().await;
             }
         }
+    }
+
+    /// Returns what the comparisons of this node with the other members have found so far.
+    pub fn consistency(&self) -> ConsistencyReport {
+        self.0.consistency.report()
+    }
+
+    /// Compares this node with the other members now. It stops soon afterwards if a majority has another ledger.
+    pub fn compare_replicas(&self) -> BoxFuture<'static, ConsistencyReport> {
+        let checker = Arc::clone(&self.0.consistency);
+        Box::pin(async move { checker.compare().await })
     }
 
     /// Returns why the last snapshot of this node was discarded as unloadable. The log is not purged until a later one

@@ -9,6 +9,7 @@
 //! snapshot would spread the difference. Only a majority of the voters can show that, so one node cannot make the
 //! others give up their data. A node that differs is not repaired: it writes the file `ledger-differs`
 //! ([`crate::quarantine`]) and starts empty. That file reports what was found, not which ledger is right.
+//! [`crate::consistency`] reports the differences that no majority decides.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -19,9 +20,9 @@ use campanile_storage::StorageError;
 use campanile_storage::ledger::{Digest, Head, LedgerReader, Position};
 use futures_util::future::join_all;
 
-use crate::quarantine;
 use crate::transport::digest::{DigestResponse, FetchDigest};
 use crate::types::{Membership, Peer};
+use crate::{quarantine, runtime};
 
 /// How often the voters are asked while no majority agrees. Some may not have applied the entry yet.
 const ROUNDS: u32 = 5;
@@ -97,6 +98,19 @@ impl LedgerChecker {
         self.check_digests(end.index.0, response_of(end), &digests, agreed, members).await
     }
 
+    /// Returns true if a majority of the voters has the digest of this node at `index`. Fails like
+    /// [`LedgerChecker::compare`] if a majority has another one.
+    pub(crate) async fn is_confirmed(
+        &self,
+        index: u64,
+        members: &Membership,
+    ) -> Result<bool, LedgerCheckError> {
+        let Some(own) = self.own(index).await else { return Ok(false) };
+        let digests = self.fetch_from_voters(index, members).await;
+        self.check_digests(index, own, &digests, None, members).await?;
+        Ok(self.is_majority(digests.iter().filter(|(_, digest)| *digest == own).count(), members))
+    }
+
     /// Fails if a majority of the voters agrees on a digest other than `own`.
     async fn check_digests(
         &self,
@@ -109,7 +123,7 @@ impl LedgerChecker {
         for (witness, theirs) in digests {
             let agreeing = digests.iter().filter(|(_, digest)| digest == theirs).count();
             if is_known(*theirs) && *theirs != own && 2 * agreeing > members.voter_ids().count() {
-                return Err(self.record_divergence(index, own, *theirs, agreed, witness.clone()).await);
+                return Err(self.record_divergence(index, own, *theirs, agreed, witness).await);
             }
         }
         Ok(())
@@ -142,11 +156,13 @@ impl LedgerChecker {
         own: DigestResponse,
         stated: DigestResponse,
         agreed: Option<LedgerDigest>,
-        witness: (u64, Peer),
+        witness: &(u64, Peer),
     ) -> LedgerCheckError {
-        let from = agreed.filter(|agreed| self.own(agreed.index.0) == Some(response_of(*agreed)));
-        let from = from.map_or_else(|| self.reader.base().index(), |agreed| agreed.index.0).min(index);
-        let (after, first) = self.bisect(witness, from, index).await;
+        let from = match agreed {
+            Some(agreed) if self.own(agreed.index.0).await == Some(response_of(agreed)) => agreed.index.0,
+            _ => self.reader.base().index(),
+        };
+        let (after, first) = self.bisect(witness, from.min(index), index).await;
         let differs = Divergence { index, own, stated, after, first };
         match differs.write(&self.data) {
             Ok(()) => differs.into(),
@@ -156,14 +172,14 @@ impl LedgerChecker {
 
     /// Returns the last index at which both ledgers agree, if known, and the first at which they differ. Running hashes
     /// that differ once differ from then on, so a binary search finds it.
-    async fn bisect(&self, witness: (u64, Peer), from: u64, to: u64) -> (Option<u64>, u64) {
+    pub(crate) async fn bisect(&self, witness: &(u64, Peer), from: u64, to: u64) -> (Option<u64>, u64) {
         let (mut agreed, mut differs) = (from, to);
-        if self.digests_match(&witness, from).await == Some(false) {
+        if self.digests_match(witness, from).await == Some(false) {
             return (None, from);
         }
         while differs - agreed > 1 {
             let middle = agreed + (differs - agreed) / 2;
-            match self.digests_match(&witness, middle).await {
+            match self.digests_match(witness, middle).await {
                 Some(true) => agreed = middle,
                 Some(false) => differs = middle,
                 None => break,
@@ -173,14 +189,15 @@ impl LedgerChecker {
     }
 
     /// Returns whether both had the same digest at `index`; `None` if one of them does not know it.
-    async fn digests_match(&self, (node, peer): &(u64, Peer), index: u64) -> Option<bool> {
-        let own = self.own(index)?;
+    pub(crate) async fn digests_match(&self, (node, peer): &(u64, Peer), index: u64) -> Option<bool> {
+        let own = self.own(index).await?;
         let theirs = (self.fetch)(*node, peer, index).await.filter(|digest| is_known(*digest))?;
         Some(own == theirs)
     }
 
-    fn own(&self, index: u64) -> Option<DigestResponse> {
-        self.reader.digest_at(index).ok().flatten().map(DigestResponse::from)
+    async fn own(&self, index: u64) -> Option<DigestResponse> {
+        let reader = self.reader.clone();
+        runtime::blocking(move || reader.digest_at(index)).await.ok()?.ok()?.map(DigestResponse::from)
     }
 }
 

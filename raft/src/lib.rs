@@ -13,6 +13,7 @@
 mod catch_up;
 mod compaction;
 pub mod consensus;
+pub mod consistency;
 pub mod encoding;
 pub mod fatal;
 pub mod identity;
@@ -32,6 +33,7 @@ pub mod settings;
 pub mod snapshot;
 pub mod snapshot_trigger;
 pub mod startup;
+pub mod state_hash;
 pub mod state_machine;
 mod steps;
 pub mod stores;

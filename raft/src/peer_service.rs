@@ -31,6 +31,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::Instant;
 
 use crate::catch_up::CatchUp;
+use crate::consistency::ConsistencyChecker;
 use crate::fatal::Fatal;
 use crate::leader_contact::LeaderContact;
 use crate::snapshot::{ReceivedSnapshot, SnapshotData, SnapshotStore};
@@ -91,6 +92,7 @@ pub(crate) struct Services {
     pub(crate) snapshots: SnapshotStore,
     pub(crate) leader_contact: Arc<LeaderContact>,
     pub(crate) view: Arc<AppliedState>,
+    pub(crate) consistency: Arc<ConsistencyChecker>,
     pub(crate) join: JoinHandler,
     pub(crate) fatal: Fatal,
     pub(crate) peers: Arc<Peers>,
@@ -245,6 +247,7 @@ impl PeerService {
             path::JOIN => Ok(message::encode(&(self.services()?.join)(message::decode(&body)?).await)),
             path::READ_INDEX => Ok(message::encode(&read_index(self.raft()?).await)),
             path::LEDGER_END => self.ledger_end(message::decode(&body)?).await,
+            path::REPLICA_SUMMARY => Ok(message::encode(&self.services()?.consistency.summary())),
             path::APPEND => self.append(body).await,
             path::SNAPSHOT_OFFER => self.snapshot_offer(&body).await,
             path::REVERTED => self.reverted(message::decode(&body)?).await,
@@ -275,7 +278,8 @@ impl PeerService {
 
     async fn ledger_end(&self, call: DigestRequest) -> Result<Bytes, RpcError> {
         let reader = self.services()?.snapshots.reader();
-        let read = runtime::blocking(move || digest::respond(&reader, call)).await;
+        let view = Arc::clone(&self.services()?.view);
+        let read = runtime::blocking(move || digest::respond(&reader, &view, call)).await;
         let response =
             read.map_err(|error| RpcError::failed(&error))?.map_err(|error| RpcError::failed(&error))?;
         Ok(message::encode(&response))
@@ -527,6 +531,12 @@ impl PeerService {
 impl Services {
     async fn install(&self, vote: Vote, incoming: ReceivedSnapshot) -> Result<Bytes, RpcError> {
         self.check_history(&vote, incoming.header.last).await?;
+        if let Some(index) = incoming.contradiction {
+            // Even if the sender is right, the data is not overwritten: this node stops, and moves it aside.
+            self.consistency.ask_majority(index, incoming.header.membership.membership()).await;
+            let why = format!("its ledger differs from that of this node at entry {index}");
+            return Err(RpcError(StatusCode::CONFLICT, why));
+        }
         let snapshot = SnapshotOf::<TypeConfig, SnapshotData> {
             meta: incoming.header.meta(),
             snapshot: SnapshotData::Incoming(Box::new(incoming)),

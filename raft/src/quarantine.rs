@@ -26,7 +26,12 @@ pub const REVERTED: &str = "log-went-back";
 pub const REMOVED: &str = "removed";
 
 /// How long a node that must stop permanently continues to respond, so that its callers learn the reason.
-pub(crate) const STOP_DELAY: Duration = Duration::from_secs(1);
+const STOP_DELAY: Duration = Duration::from_secs(1);
+
+pub(crate) async fn stop_soon(fatal: Fatal, reason: String) {
+    tokio::time::sleep(STOP_DELAY).await;
+    fatal.stop(reason);
+}
 
 /// Writes a marker file and syncs it.
 pub fn mark_damaged(data: &Path, name: &str, reason: &str) -> Result<(), StorageError> {
@@ -65,11 +70,7 @@ pub(crate) fn stop_on_corruption(ledger: &Ledger, options: &Options, fatal: &Fat
             Err(unmarked) => format!("{error} ({unmarked})"),
         };
         tracing::error!(%error, "the ledger is damaged: this node stops, and is rebuilt from a peer at its next start");
-        let fatal = fatal.clone();
-        let stop = async move {
-            tokio::time::sleep(STOP_DELAY).await;
-            fatal.stop(why);
-        };
+        let stop = stop_soon(fatal.clone(), why);
         // Threads outside of any runtime can find corruption, too.
         match &process {
             Some(process) => drop(process.spawn(stop)),

@@ -10,6 +10,7 @@ use std::time::Duration;
 use campanile_core::capacity::Capacities;
 use campanile_core::format::FormatVersion;
 use campanile_core::mutant::{self, Mutant};
+use campanile_core::time::Span;
 use campanile_storage::StorageError;
 use campanile_storage::ledger::Options as LedgerOptions;
 use campanile_storage::log::{Limits as LogLimits, Log, LogStore, SledLog};
@@ -99,6 +100,10 @@ pub struct Options {
     pub max_held_log_bytes: u64,
     /// How often this node checks whether its disk still holds the text of a removed secret.
     pub erase_every: Duration,
+    /// How often this node compares its ledger and the hashes of its state with those of the other members.
+    pub compare_every: Duration,
+    /// The span of the log's time between two hashes of a small state. It must be the same on all nodes.
+    pub hash_state_every: Span,
     /// The maximum number of proposals in flight, apart from those of ticks. Further ones fail with
     /// [`crate::ProposeError::Busy`].
     pub in_flight: usize,
@@ -146,6 +151,8 @@ impl Options {
             max_held_log_bytes: 1 << 30,
             // However many secrets are removed, this costs at most one snapshot a minute.
             erase_every: Duration::from_secs(60),
+            compare_every: Duration::from_secs(5),
+            hash_state_every: Span::from_secs(60),
             in_flight: 1_024,
             limits: Limits::default(),
             ledger: LedgerOptions::default(),

@@ -114,6 +114,12 @@ impl SnapshotHeader {
     }
 }
 
+/// Returns about how large a snapshot of the machine is.
+pub(crate) fn estimated_bytes(machine: &Machine) -> u64 {
+    const BYTES_PER_ITEM: u64 = 500;
+    machine.timer_usage().bytes + (machine.schedule_count() + machine.live_count()) as u64 * BYTES_PER_ITEM
+}
+
 /// Encodes a machine at its own format version. Fails if it is larger than a reader accepts.
 #[inline] // Only tests and benchmarks call it, so a node need not compile a second encoder of the whole state.
 pub fn encode_machine(machine: &Machine) -> Result<Vec<u8>, CodecError> {
@@ -382,6 +388,8 @@ pub struct ReceivedSnapshot {
     pub(crate) machine: Machine,
     pub(crate) file: StagedSnapshot,
     pub(crate) staged: Staged,
+    /// An entry at which its ledger differs from that of this node. It must not be installed then.
+    pub(crate) contradiction: Option<u64>,
     /// Blocks other snapshots until this one is installed or dropped: they would replace its staged files.
     pub(crate) install_lock: Option<OwnedMutexGuard<()>>,
 }
@@ -432,8 +440,8 @@ impl OpenSnapshot {
     }
 
     /// Skips the rows that the receiver already has: those up to the first of its `heads` that is also in this ledger.
-    /// A head contains the running hash of all earlier rows, so a receiver with another history gets all rows.
-    /// Blocking.
+    /// A head contains the running hash of all earlier rows, so a receiver with another history gets all rows, and
+    /// finds the contradiction in them. Blocking.
     pub fn skip_shared_rows(&mut self, heads: &[Head]) -> Result<(), StorageError> {
         let sent = self.base.position..=self.end().position;
         for head in heads.iter().filter(|head| sent.contains(&head.position)) {
@@ -497,8 +505,17 @@ impl ReceivedSnapshot {
         if install.head() != header.ledger {
             return Err(io::Error::other("the received ledger does not end where its snapshot says"));
         }
+        let shared = store.reader.head().index().min(header.index());
+        let differs = install.differs_at(&store.reader, shared).map_err(io::Error::other)?;
         let staged = install.stage().map_err(io::Error::other)?;
-        Ok(Self { header, machine, file, staged, install_lock: None })
+        Ok(Self {
+            header,
+            machine,
+            file,
+            staged,
+            contradiction: differs.then_some(shared),
+            install_lock: None,
+        })
     }
 }
 

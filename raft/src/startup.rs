@@ -35,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::consensus::{Consensus, Inner, identities, membership, monitor};
+use crate::consistency::ConsistencyChecker;
 use crate::fatal::Fatal;
 use crate::identity::{DiskIds, Identity, Origin, random_id};
 use crate::leader_contact::LeaderContact;
@@ -286,7 +287,16 @@ async fn run(
     let fetch = digest::fetcher(Arc::clone(&client));
     let ledger_checker =
         || LedgerChecker::new(node, options.data.clone(), snapshots.reader(), Arc::clone(&fetch));
+    let consistency = Arc::new(ConsistencyChecker::new(
+        node,
+        &options,
+        snapshots.reader(),
+        Arc::clone(&view),
+        Arc::clone(&client),
+        fatal.clone(),
+    ));
     let links = PeerNetworkFactory {
+        snapshot_guard: consistency.clone(),
         client: Arc::clone(&client),
         node,
         append_timeout: options.append_timeout(),
@@ -310,6 +320,7 @@ async fn run(
         tasks.token(),
     )
     .with_local(Local::new(&options.clock, node))
+    .with_hasher(Arc::clone(&consistency.hasher))
     .with_steps(steps.clone())
     .with_max_format(options.max_format);
     let raft = Box::pin(Raft::new(node, Arc::new(config), links, log_adapter, state_machine))
@@ -318,6 +329,7 @@ async fn run(
     // openraft publishes the membership before it handles the first request. Until then, this node would tell a peer
     // with an empty disk that there is no cluster, and the peer would become a founder.
     raft.is_initialized().await.map_err(|error| StartError::Consensus(error.to_string()))?;
+    consistency.metrics.get_or_init(|| raft.server_metrics());
     let ids = match stored_ids {
         Some(ids) => ids,
         None => identify(create_ids(node, &view.machine(), &options)?),
@@ -364,6 +376,7 @@ async fn run(
         peer_service: Arc::clone(&peer_service),
         context,
         peers,
+        consistency: Arc::clone(&consistency),
         is_removed: AtomicBool::new(false),
         stop: stop.clone(),
         tasks: tasks.clone(),
@@ -386,6 +399,7 @@ async fn run(
         snapshots,
         leader_contact: Arc::clone(&leader_contact),
         view: Arc::clone(&inner.view),
+        consistency: Arc::clone(&consistency),
         join: join::handler(&inner),
         fatal: fatal.clone(),
         peers: Arc::clone(&inner.peers),
@@ -430,6 +444,7 @@ async fn run(
     let trimming = compaction::trim_after_bursts(Arc::downgrade(&inner), Arc::clone(&trigger));
     spawn(&tasks, &stop, "the task that shortens the log", trimming);
     spawn(&tasks, &stop, "the snapshot task", compaction::take_snapshots(Arc::downgrade(&inner), trigger));
+    spawn(&tasks, &stop, "the consistency checker", consistency.run(inner.options.compare_every));
     let core = watchdog::watch_core(raft.metrics(), inner.log.clone(), leader_contact, fatal, stop.clone());
     spawn(&tasks, &stop, "the consensus watchdog", core);
     Ok(Consensus::new(inner))

@@ -32,6 +32,7 @@ use crate::local::Local;
 use crate::runtime::run_blocking_if;
 use crate::snapshot::{self, ReceivedSnapshot, SnapshotBuilder, SnapshotData, SnapshotHeader, SnapshotStore};
 use crate::snapshot_trigger::SnapshotTrigger;
+use crate::state_hash::StateHasher;
 use crate::steps::{Stage, StepTimes};
 use crate::types::{
     ApplyResult, Entry, LogId, Membership, Payload, Proposal, RaftSnapshotMeta, StoredMembership, TypeConfig,
@@ -55,6 +56,7 @@ pub struct StateMachine {
     fatal: Fatal,
     local: Local,
     steps: StepTimes,
+    hasher: Option<Arc<StateHasher>>,
     /// The newest format version that this node reads.
     max_format: FormatVersion,
     /// Dropped last, so that a shutdown can wait until the disk is released.
@@ -101,6 +103,7 @@ impl StateMachine {
             fatal,
             local: Local::default(),
             steps: StepTimes::default(),
+            hasher: None,
             max_format: FormatVersion::NEWEST,
             open,
         };
@@ -116,6 +119,11 @@ impl StateMachine {
     /// Records in `steps` when entries are applied.
     pub(crate) fn with_steps(self, steps: StepTimes) -> Self {
         Self { steps, ..self }
+    }
+
+    /// Lets `hasher` see the state after each command.
+    pub(crate) fn with_hasher(self, hasher: Arc<StateHasher>) -> Self {
+        Self { hasher: Some(hasher), ..self }
     }
 
     /// Rejects everything of a newer format version than this.
@@ -236,11 +244,15 @@ impl StateMachine {
         command: &Command,
     ) -> Result<(ApplyResult, Vec<EventRow>), io::Error> {
         self.trigger.count(proposal.bytes().len());
+        let before = self.machine.clock();
         let (local, machine) = (&self.local, &mut self.machine);
         // A panic here means that an invariant of the machine is broken. openraft would lose its worker and never
         // report it.
         let (reply, rows) = catch_unwind(AssertUnwindSafe(|| local.apply(machine, index, command)))
             .map_err(|_| io::Error::other(format!("an invariant of the machine broke at entry {index}")))?;
+        if let Some(hasher) = &self.hasher {
+            hasher.observe(before, &self.machine);
+        }
         Ok((ApplyResult::Reply(reply), rows))
     }
 
@@ -269,7 +281,7 @@ impl StateMachine {
     async fn install(&mut self, meta: &RaftSnapshotMeta, data: SnapshotData) -> Result<(), io::Error> {
         let snapshots = self.snapshots.clone();
         let saved = TypeConfig::spawn_blocking(move || {
-            let ReceivedSnapshot { header, machine, file, staged, install_lock } =
+            let ReceivedSnapshot { header, machine, file, staged, install_lock, .. } =
                 data.into_incoming(&snapshots)?;
             snapshots.persist(&header, file).map_err(io::Error::other)?;
             Ok::<_, io::Error>((header, machine, staged, install_lock))

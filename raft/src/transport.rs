@@ -91,6 +91,8 @@ pub mod path {
     pub const READ_INDEX: &str = "/peer/read-index";
     /// Returns the digest of the ledger at an entry.
     pub const LEDGER_END: &str = "/peer/ledger-end";
+    /// Returns how far a node has applied the log, and the hashes of its state. Releases up to 0.1.0 answer 404.
+    pub const REPLICA_SUMMARY: &str = "/peer/replica-summary";
     /// Forwards a request of the node.
     pub const FORWARD: &str = "/peer/forward";
 }

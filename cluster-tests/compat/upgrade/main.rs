@@ -21,8 +21,6 @@ use campanile_cluster_tests::collect_history::collect_history_for;
 use campanile_cluster_tests::history_checker::{Expectation, check_history};
 use campanile_cluster_tests::receiver;
 use campanile_cluster_tests::seed::Seed;
-use campanile_cluster_tests::wait::wait_for;
-use serde_json::json;
 
 use clients::OldClients;
 use load::Load;
@@ -72,7 +70,7 @@ async fn main() {
     upgrade.restart(first, new).await;
 
     println!("== node {leader} leads, is killed with SIGKILL, and is upgraded");
-    upgrade.make_leader(leader).await;
+    upgrade.cluster.make_leader(leader).await;
     upgrade.cluster.kill(leader);
     upgrade.start(leader, new).await;
     upgrade.check_mixed("new-leader", first).await;
@@ -94,6 +92,10 @@ async fn main() {
 
     let Upgrade { mut cluster, load, .. } = upgrade;
     drop(load);
+    cluster.assert_equal_states().await;
+    for node in cluster.node_numbers() {
+        assert!(!cluster.output(node).contains("and another differ"), "node {node} has reported a mismatch");
+    }
     let raised_at = format::raised_at(&cluster, old_version).await;
     format::assert_release_is_refused(&mut cluster, last, old).await;
     cluster.kill_all();
@@ -120,21 +122,9 @@ impl Upgrade {
         self.load.wait_for_progress().await;
     }
 
-    async fn make_leader(&mut self, node: usize) {
-        let to = json!({ "to": self.cluster.id_of(node).await });
-        wait_for("the transfer of the leadership", WITHIN, async || {
-            let leader = self.cluster.leader_now().await?;
-            if leader != node {
-                self.cluster.api(leader).post("/v1/cluster/transfer", &to).await.ok()?;
-            }
-            (leader == node).then_some(())
-        })
-        .await;
-    }
-
     async fn check_mixed(&mut self, stage: &str, leader: usize) {
         println!("== {stage}: nodes {:?} are new, node {leader} leads", self.upgraded);
-        self.make_leader(leader).await;
+        self.cluster.make_leader(leader).await;
         format::wait_for_reports(&self.cluster, leader, self.old_version, self.upgraded.len()).await;
         behavior::check(&self.cluster, stage, self.old_version, &self.upgraded).await;
         self.clients.run(&self.cluster, stage).await;

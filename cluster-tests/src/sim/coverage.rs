@@ -109,6 +109,7 @@ pub const WANTED: &[&str] = &[
     "restart from snapshot",
     "ledger rows deleted",
     "snapshot installed",
+    "states compared",
     "stale leader rejected",
     "sync during a read of the log",
     "torn ledger tail",

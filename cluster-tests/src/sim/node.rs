@@ -13,6 +13,7 @@ use std::time::Duration;
 use campanile_core::format::FormatVersion;
 use campanile_core::id::NodeId;
 use campanile_core::plan;
+use campanile_core::time::Span;
 use campanile_raft::runtime::{SimProcess, watch};
 use campanile_raft::{Absence, Consensus, Options};
 use campanile_server::backup::BackupService;
@@ -392,6 +393,7 @@ impl SimNode {
             snapshot_every_entries: environment.settings.snapshot_every,
             keep_entries: environment.settings.keep_entries,
             erase_every: environment.settings.erase_every,
+            hash_state_every: Span::from_secs(6 * u64::from(environment.settings.poll_slowdown)),
             heartbeat: environment.settings.heartbeat,
             election_min: environment.settings.election_min,
             election_max: environment.settings.election_max,

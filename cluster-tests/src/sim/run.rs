@@ -114,6 +114,7 @@ const BACKUP_WITHIN: Duration = Duration::from_secs(10);
 // The names under which violations are reported.
 const RECOVERS: &str = "cluster recovers after faults end";
 const SECRETS_ERASED: &str = "removed secrets are erased";
+const NO_MISMATCH: &str = "no node reports a mismatch";
 const NO_SERVER_ERROR: &str = "no internal server error";
 /// A node has reported an old copy of its disk, although no such fault was injected.
 pub(super) const NO_LOG_GOES_BACK: &str = "no log goes back";
@@ -160,7 +161,7 @@ struct SimRun {
     permanent: Option<PermanentFault>,
     /// The highest term of any node.
     term: u64,
-    /// The snapshot and the purged index of each node at the last check.
+    /// The snapshot, the purged index and the last compared state of each node at the last check.
     logs: BTreeMap<(usize, &'static str), Option<LogIndex>>,
     checker: LogChecker,
     on_applied: Arc<Notify>,
@@ -317,7 +318,7 @@ impl SimRun {
         }
     }
 
-    /// Records the branches that the logs show, and snapshots that do not load.
+    /// Records the branches that the logs show, snapshots that do not load, and mismatches between nodes.
     fn watch_logs(&mut self) {
         for sim_node in self.sim_nodes.iter() {
             let Some(running) = sim_node.running() else { continue };
@@ -328,7 +329,18 @@ impl SimRun {
                     .found
                     .add(BACKUPS_OPEN, || format!("a snapshot of machine {}: {why}", sim_node.number()));
             }
-            let seen = [("snapshot taken", status.log.snapshot), ("log purged", status.log.purged)];
+            let replicas = running.consensus.consistency();
+            if !replicas.ledger_mismatches.is_empty() || replicas.states.values().any(|it| !it.is_equal) {
+                self.checker
+                    .found
+                    .add(NO_MISMATCH, || format!("machine {}: {replicas:?}", sim_node.number()));
+            }
+            let compared = replicas.states.values().map(|it| it.index).max();
+            let seen = [
+                ("states compared", compared),
+                ("snapshot taken", status.log.snapshot),
+                ("log purged", status.log.purged),
+            ];
             for (name, index) in seen {
                 if index.is_some() && self.logs.insert((sim_node.number(), name), index) != Some(index) {
                     self.trace.reach(name);

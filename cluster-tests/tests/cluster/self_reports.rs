@@ -16,8 +16,8 @@ use tokio::net::TcpListener;
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// A cluster with one job that works, and with a recipient.
-struct Site {
-    cluster: Cluster,
+pub(super) struct Site {
+    pub(super) cluster: Cluster,
     /// Each event as `schedule kind: reason`.
     events: Arc<Mutex<Vec<String>>>,
     _receiver: Receiver,
@@ -100,7 +100,7 @@ async fn a_clock_that_stops_all_jobs_is_one_problem_of_the_cluster() {
 }
 
 impl Site {
-    async fn start(nodes: usize) -> Self {
+    pub(super) async fn start(nodes: usize) -> Self {
         let options = Options {
             nodes,
             reports_early: true,
@@ -132,7 +132,7 @@ impl Site {
         self.cluster.spawn(1);
     }
 
-    async fn wait_for_event(&self, kind: &str, text: &str) {
+    pub(super) async fn wait_for_event(&self, kind: &str, text: &str) {
         let has =
             || self.events.lock().unwrap().iter().any(|event| event.contains(kind) && event.contains(text));
         assert!(
@@ -142,7 +142,7 @@ impl Site {
         );
     }
 
-    async fn status(&self, code: i32, text: &str) {
+    pub(super) async fn status(&self, code: i32, text: &str) {
         let status = || run_to_end(self.cluster.command(&["status"]));
         let right = async || Some(status()).filter(|it| it.code == Some(code) && it.stdout.contains(text));
         assert!(poll_until(WITHIN, right).await.is_some(), "{code} {text}: {}", status());

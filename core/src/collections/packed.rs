@@ -64,6 +64,11 @@ impl PackedMap {
         self.pages.values().flat_map(|page| Records(page))
     }
 
+    /// Returns the bytes of all records, in parts. Equal maps have the same bytes, but can divide them differently.
+    pub(crate) fn pages(&self) -> impl Iterator<Item = &[u8]> {
+        self.pages.values().map(|page| &**page)
+    }
+
     pub(crate) fn first(&self) -> Option<(&[u8], &[u8])> {
         Records(&self.pages.get_min()?.1).next()
     }

@@ -220,6 +220,15 @@ impl MachineSnapshot {
         self.applied
     }
 
+    /// Removes the timers and passes their bytes to `consume`, for a checksum. Equal machines give the same stream of
+    /// bytes, and the same encoding of what is left. The encoding of a whole snapshot can differ, because a restart
+    /// changes where the pages of timers are split.
+    pub fn drain_timers(&mut self, consume: &mut dyn FnMut(&[u8])) {
+        for (_, set) in &mut self.timers.0.0 {
+            *set = Arc::new(set.without_pages(consume));
+        }
+    }
+
     /// Allocates the next node id, for a node that starts a new cluster from this snapshot. Forgets the ids of
     /// the old cluster and its disks. So nodes of it that still run do not mistake the new one for their own.
     pub fn begin_new_cluster(&mut self) -> NodeId {

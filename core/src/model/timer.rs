@@ -178,6 +178,15 @@ impl TimerSet {
         self.with_payload(key, read_time(self.by_key.get(key.as_bytes())?))
     }
 
+    /// Passes the bytes of all timers to `consume`, and returns the set without them.
+    pub(crate) fn without_pages(&self, consume: &mut dyn FnMut(&[u8])) -> Self {
+        for map in [&self.by_time, &self.by_key] {
+            consume(&(map.len() as u64).to_le_bytes());
+            map.pages().for_each(&mut *consume);
+        }
+        Self { by_time: PackedMap::default(), by_key: PackedMap::default(), fired: self.fired }
+    }
+
     /// Returns the timer that fires next.
     pub fn first(&self) -> Option<Timer<'_>> {
         self.by_time.first().map(timer_of)

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use campanile_core::id::NodeId;
+use campanile_raft::consistency::{ConsistencyReport, DisputedLedger};
 use campanile_raft::{Consensus, LocalSnapshot, SnapshotUnavailable, runtime};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream};
@@ -27,11 +28,13 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Hides `Consensus` from the state of the HTTP handlers. The compiler proves again for every handler that this
 /// state is `Send`, which is slow for the types of openraft.
 type TakeSnapshot = dyn Fn() -> BoxFuture<'static, Result<LocalSnapshot, SnapshotUnavailable>> + Send + Sync;
+type CompareReplicas = dyn Fn() -> BoxFuture<'static, ConsistencyReport> + Send + Sync;
 
 /// Takes backups of this node. Clones share one permit.
 #[derive(Clone)]
 pub struct BackupService {
     take_snapshot: Arc<TakeSnapshot>,
+    compare_replicas: Arc<CompareReplicas>,
     node: NodeId,
     cluster: String,
     clock: Clock,
@@ -42,16 +45,32 @@ pub struct BackupService {
 impl BackupService {
     pub fn new(consensus: Consensus, cluster: String, clock: Clock, data_dir: PathBuf) -> Self {
         let node = consensus.node();
+        let replica = consensus.clone();
+        let compare_replicas = Arc::new(move || replica.compare_replicas());
         let take_snapshot: Arc<TakeSnapshot> = Arc::new(move || {
             let consensus = consensus.clone();
             Box::pin(async move { consensus.snapshot_now().await })
         });
-        Self { take_snapshot, node, cluster, clock, data_dir, permit: Arc::new(Semaphore::new(1)) }
+        Self {
+            take_snapshot,
+            compare_replicas,
+            node,
+            cluster,
+            clock,
+            data_dir,
+            permit: Arc::new(Semaphore::new(1)),
+        }
     }
 
     /// Returns the directory in which a backup waits for its upload.
     pub(crate) fn data_dir(&self) -> &Path {
         &self.data_dir
+    }
+
+    /// Compares the ledger with those of the other nodes. Fails if it may be the wrong one, so that a backup could lack
+    /// acknowledged writes.
+    pub(crate) async fn check_undisputed(&self) -> Result<(), DisputedLedger> {
+        (self.compare_replicas)().await.check_undisputed()
     }
 
     /// Starts a backup: a file with everything that this node had applied at the start, in chunks. A chunk that is an

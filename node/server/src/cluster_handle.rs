@@ -14,6 +14,7 @@ use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
 use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
+use campanile_raft::consistency::ConsistencyReport;
 use campanile_raft::{COMMAND_LIMIT, ForwardError, ProposeError};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -87,6 +88,11 @@ pub trait ClusterHandle: Send + Sync + 'static {
     /// Probes the other nodes, and returns the status with the results.
     fn probed_status(&self) -> BoxFuture<'_, ClusterStatus> {
         async { self.status() }.boxed()
+    }
+
+    /// Compares the ledger of this node with those of the others now.
+    fn compare_replicas(&self) -> BoxFuture<'_, ConsistencyReport> {
+        async { self.status().consistency }.boxed()
     }
 
     /// Returns which nodes are fit. It is cheap enough for every request.
@@ -218,6 +224,8 @@ pub struct ClusterStatus {
     pub last_log: LogIndex,
     /// Why the last snapshot of this node failed its verification.
     pub unsound_snapshot: Option<String>,
+    /// What the comparisons of this node with the others have found.
+    pub consistency: ConsistencyReport,
     pub nodes: Vec<Node>,
     /// The difference between this node's clock and the clocks of a quorum.
     pub clock_skew: ClockSkew,

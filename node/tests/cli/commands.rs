@@ -176,7 +176,7 @@ fn cluster_status_shows_the_view_of_the_leader() {
     let cells: Vec<&str> = row.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect();
     assert_eq!(
         cells,
-        ["2", "follower", "down", "7", "-", "-3 ms", "5.1 GB", "2025b", "4", "http://n2", "n2:1"]
+        ["2", "follower", "down", "7", "-", "-3 ms", "5.1 GB", "0.0.4", "2025b", "4", "http://n2", "n2:1"]
     );
     assert!(ran.out.contains("90 of 91"), "{}", ran.out);
     assert!(ran.out.ends_with("\nwarning: the nodes have different tz data\n"), "{}", ran.out);

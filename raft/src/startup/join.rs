@@ -204,7 +204,8 @@ async fn was_removed(
         return Err("a node without a ledger may belong to another cluster".into());
     };
     let reader = inner.snapshots.reader();
-    let own = runtime::blocking(move || digest::respond(&reader, DigestRequest { index })).await;
+    let view = Arc::clone(&inner.view);
+    let own = runtime::blocking(move || digest::respond(&reader, &view, DigestRequest { index })).await;
     match own.map_err(|error| error.to_string())?.map_err(|error| error.to_string())? {
         // Retention has dropped the rows if the node was away for long.
         own if own == known.ledger || own == DigestResponse::Dropped => Ok(JoinResponse::Removed),

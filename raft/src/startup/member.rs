@@ -147,8 +147,7 @@ async fn leave(inner: &Inner) {
     if let Ok(Err(error)) = marked {
         tracing::warn!(%error, "the next start has to ask again whether this node was removed");
     }
-    tokio::time::sleep(quarantine::STOP_DELAY).await;
-    inner.fatal.stop(REMOVED);
+    quarantine::stop_soon(inner.fatal.clone(), REMOVED.into()).await;
 }
 
 #[cfg(test)]

@@ -33,6 +33,9 @@ pub enum CallError {
     /// There is no connection. The request was never sent.
     #[error("cannot connect to {address}: {why}")]
     Unreachable { address: String, why: String },
+    /// This node cannot send it yet.
+    #[error("not sent: {0}")]
+    Withheld(String),
     /// The peer rejected the request or is not ready. The request was not handled.
     #[error("{address} refused with {status}: {why}")]
     Refused { address: String, status: StatusCode, why: String },
@@ -51,7 +54,10 @@ impl CallError {
     /// Returns true if the request was certainly not handled. It is then safe to send it again, also to
     /// another node.
     pub const fn is_unhandled(&self) -> bool {
-        matches!(self, Self::Unreachable { .. } | Self::Refused { .. } | Self::Foreign { .. })
+        matches!(
+            self,
+            Self::Unreachable { .. } | Self::Withheld(_) | Self::Refused { .. } | Self::Foreign { .. }
+        )
     }
 }
 

@@ -1,4 +1,4 @@
-//! Requests the digest of a peer's ledger at an entry.
+//! Requests the digest of a peer's ledger at an entry, and the hashes of its state.
 //!
 //! A peer responds from its files, even while its state machine is busy. So two nodes can request each other's digest
 //! while both apply an entry. [`crate::ledger_check`] compares the digests.
@@ -6,17 +6,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use campanile_storage::StorageError;
 use campanile_storage::ledger::{Digest, LedgerReader, Position};
 use futures_util::future::BoxFuture;
+use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
-use super::client::{PeerClient, Target};
+use super::client::{CallError, PeerClient, Target};
 use super::{Purpose, message, path};
+use crate::state_hash::StateHash;
 use crate::types::Peer;
+use crate::view::AppliedState;
 
 /// The timeout of a request. The peer reads 32 KiB, or scans a segment once.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// A summary comes from memory. A silent node delays each snapshot, backup and verification by this time.
+const SUMMARY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Requests the digest of the ledger at an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,10 +52,28 @@ pub enum DigestResponse {
 pub type FetchDigest =
     Arc<dyn Fn(u64, &Peer, u64) -> BoxFuture<'static, Option<DigestResponse>> + Send + Sync>;
 
+/// What a node offers for a comparison.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaSummary {
+    /// The last entry for which it has a digest.
+    pub applied: u64,
+    /// The last hashes of its state, the newest first.
+    pub states: Vec<StateHash>,
+}
+
+/// Returns the entry up to which the ledger is complete. The rows of an entry are written at once, and before the state
+/// is published.
+pub(crate) fn applied(reader: &LedgerReader, view: &AppliedState) -> u64 {
+    view.applied().0.max(reader.head().index())
+}
+
 /// Returns the response of this node. Blocking.
-pub fn respond(reader: &LedgerReader, call: DigestRequest) -> Result<DigestResponse, StorageError> {
-    // The rows of an entry are written at once, so a ledger with one of them has all of them.
-    if reader.head().index() < call.index {
+pub fn respond(
+    reader: &LedgerReader,
+    view: &AppliedState,
+    call: DigestRequest,
+) -> Result<DigestResponse, StorageError> {
+    if applied(reader, view) < call.index {
         return Ok(DigestResponse::NotYet);
     }
     Ok(reader.digest_at(call.index)?.map_or(DigestResponse::Dropped, DigestResponse::from))
@@ -74,4 +98,19 @@ pub(crate) fn fetcher(client: Arc<PeerClient>) -> FetchDigest {
             message::decode(&response.ok()?).ok()
         })
     })
+}
+
+/// Requests the summary of a member. Returns `None` if its release has none.
+pub(crate) async fn fetch_summary(
+    client: &PeerClient,
+    (node, peer): &(u64, Peer),
+) -> Result<Option<ReplicaSummary>, CallError> {
+    let target = Target { address: peer.peer_address.clone(), node: *node };
+    match client
+        .request(&target, Purpose::Forward, path::REPLICA_SUMMARY, Bytes::new(), SUMMARY_TIMEOUT)
+        .await
+    {
+        Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(None),
+        response => Ok(message::decode(&response?).ok()),
+    }
 }

@@ -31,6 +31,7 @@ use tokio::time::Instant;
 
 use super::client::{CallError, PeerClient, Target};
 use super::peer_info::{Contact, Transfer};
+use super::snapshot_stream::SnapshotGuard;
 use super::{Purpose, SLOWEST_LINK, message, path, snapshot_stream};
 use crate::encoding::ENTRY_HEADER;
 use crate::limits::Limits;
@@ -54,6 +55,7 @@ pub struct PeerNetworkFactory {
     /// Stretches the timeouts.
     pub pace: Pace,
     pub limits: Limits,
+    pub(crate) snapshot_guard: Arc<dyn SnapshotGuard>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
@@ -136,9 +138,10 @@ impl PeerNetwork {
 
     fn failed(&self, error: &CallError, action: RPCTypes) -> RPCError<TypeConfig> {
         match error {
-            CallError::Unreachable { .. } | CallError::Refused { .. } | CallError::Foreign { .. } => {
-                Unreachable::new(error).into()
-            }
+            CallError::Unreachable { .. }
+            | CallError::Withheld(_)
+            | CallError::Refused { .. }
+            | CallError::Foreign { .. } => Unreachable::new(error).into(),
             CallError::Broken { .. } => NetworkError::new(error).into(),
             CallError::Timeout { ttl, .. } => {
                 Timeout { action, id: self.links.node, target: self.target.node, timeout: *ttl }.into()
@@ -273,11 +276,13 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         // purge before, this one cannot be opened any more.
         let transfer = Arc::new(Transfer::new(snapshot.index().0));
         self.contact(|contact| contact.transfer = Arc::downgrade(&transfer));
-        let (client, ttl) = (&self.links.client, option.hard_ttl());
+        let client = &self.links.client;
+        let guard = &*self.links.snapshot_guard;
+        let ttl = option.hard_ttl();
         let response = tokio::select! {
             biased;
             closed = cancel => return Err(closed.into()),
-            response = snapshot_stream::send(client, &self.target, vote, *snapshot, &transfer, ttl) => response,
+            response = snapshot_stream::send(client, guard, &self.target, vote, *snapshot, &transfer, ttl) => response,
         };
         self.contact(|contact| contact.installed = response.is_ok().then_some(transfer.index));
         let failure = response.as_ref().err();

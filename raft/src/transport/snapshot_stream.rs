@@ -24,6 +24,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use campanile_storage::archive::ArchiveReader;
 use campanile_storage::ledger::Row;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::StatusCode;
@@ -45,10 +46,17 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of an offer. The follower scans a few segments.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Decides whether the data of this node may be copied to another.
+pub(crate) trait SnapshotGuard: std::fmt::Debug + Send + Sync {
+    /// Fails with the reason if it may not.
+    fn check(&self) -> BoxFuture<'_, Result<(), String>>;
+}
+
 /// Sends a snapshot with the rows that the peer lacks, and returns the response. It may take any time, but fails if it
 /// makes no progress for `stall_timeout`.
 pub(super) async fn send(
     client: &PeerClient,
+    guard: &dyn SnapshotGuard,
     target: &Target,
     vote: Vote,
     snapshot: LocalSnapshot,
@@ -58,7 +66,8 @@ pub(super) async fn send(
     let address = || target.address.clone();
     let broken = |why: &dyn std::error::Error| CallError::Broken { address: address(), why: why.to_string() };
     let opened = runtime::blocking(move || snapshot.open()).await.map_err(|error| broken(&error))?;
-    let snapshot = opened.map_err(|error| broken(&error))?;
+    let snapshot = opened.map_err(|error| CallError::Withheld(error.to_string()))?;
+    guard.check().await.map_err(CallError::Withheld)?;
     let offer = message::heads_bytes(&[snapshot.base, snapshot.end()]);
     let (snapshot, base) =
         match client.request(target, Purpose::Forward, path::SNAPSHOT_OFFER, offer, OFFER_TIMEOUT).await {

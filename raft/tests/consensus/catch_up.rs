@@ -238,8 +238,16 @@ async fn rows_are_left_out_only_if_the_receiver_has_the_same_history() {
     setup.cluster.stop_all().await;
 }
 
-/// Answers offers like a release that does not know them.
-struct OlderPeers(HttpPool);
+/// Lets the requests of a node to one path fail, as if its peers did not know that path.
+pub(super) fn without_path(options: &mut Options, unknown: &'static str) {
+    let credentials = Credentials::new("test", Some(&ClusterSecret::new("not told")));
+    options.network = Some(Arc::new(OlderPeers { pool: HttpPool::new(credentials), unknown }));
+}
+
+struct OlderPeers {
+    pool: HttpPool,
+    unknown: &'static str,
+}
 
 impl Network for OlderPeers {
     fn send(
@@ -248,13 +256,13 @@ impl Network for OlderPeers {
         purpose: Purpose,
         request: Request<Body>,
     ) -> BoxFuture<'static, Result<Response<Body>, RequestFailed>> {
-        if request.uri().path() == path::SNAPSHOT_OFFER {
+        if request.uri().path() == self.unknown {
             return Box::pin(ready(Ok(Response::builder()
                 .status(404)
                 .body(full_body("unknown path".into()))
                 .unwrap())));
         }
-        self.0.send(address, purpose, request)
+        self.pool.send(address, purpose, request)
     }
 }
 
@@ -262,8 +270,7 @@ impl Network for OlderPeers {
 async fn all_rows_are_sent_if_the_follower_does_not_know_offers() {
     let mut setup = Setup::new(|options| {
         short_logs(options);
-        let credentials = Credentials::new("test", Some(&ClusterSecret::new("not told")));
-        options.network = Some(Arc::new(OlderPeers(HttpPool::new(credentials))));
+        without_path(options, path::SNAPSHOT_OFFER);
     })
     .await;
     setup.write_rows(10 * ROW).await;

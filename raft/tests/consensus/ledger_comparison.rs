@@ -1,13 +1,24 @@
 //! Ledger comparison: a node whose ledger differs from the majority stops, reports the first difference, and rejoins
-//! without data.
+//! without data. Without a majority, both sides keep their data and report the mismatch.
 
+use std::time::Duration;
+
+use super::catch_up::without_path;
+use super::short_logs;
 use crate::cluster::tamper::tamper;
 use crate::cluster::{Cluster, Disk, fatal_reason, poll, short_lease, within};
 use campanile_core::command::Operation;
 use campanile_core::event::LedgerDigest;
 use campanile_core::id::LogIndex;
 use campanile_core::reply::Reply;
-use campanile_raft::quarantine;
+use campanile_raft::transport::path;
+use campanile_raft::{AwaitedSnapshot, Options, quarantine};
+use campanile_storage::ledger::Ledger;
+
+/// Turns the comparisons in the background off, so that a test decides which one finds a difference.
+fn only_on_request(options: &mut Options) {
+    options.compare_every = Duration::from_secs(3_600);
+}
 
 /// Commits `count` commands that each write a row. Returns the index of the first one.
 async fn rows(cluster: &Cluster, count: usize) -> LogIndex {
@@ -62,7 +73,7 @@ async fn nodes_with_equal_ledgers_continue_after_a_comparison() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_ledger_differs_stops_reports_the_first_index_and_rejoins_empty() {
-    let mut cluster = Cluster::started(3, Disk::Sled).await;
+    let mut cluster = Cluster::started_with(3, Disk::Sled, only_on_request).await;
     rows(&cluster, 20).await;
     check(&cluster).await.unwrap();
     let at = rows(&cluster, 20).await;
@@ -92,7 +103,7 @@ async fn a_node_whose_ledger_differs_stops_reports_the_first_index_and_rejoins_e
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_ledger_differs_from_the_majority_stops_alone() {
-    let mut cluster = Cluster::started(3, Disk::Sled).await;
+    let mut cluster = Cluster::started_with(3, Disk::Sled, only_on_request).await;
     let at = rows(&cluster, 20).await;
     let (leader, proposer) = cluster.leader().await;
     cluster.agreed(at).await;
@@ -126,5 +137,105 @@ async fn the_digest_of_one_node_makes_no_other_give_up_its_data() {
     cluster.stop(follower).await;
     cluster.start(follower).await;
     assert!(!cluster.data(follower).join(quarantine::LEDGER_DIFFERS).exists());
+    cluster.stop_all().await;
+}
+
+/// Returns a cluster in which one node has diverged at the returned entry, with its number and those of the correct
+/// nodes. These are stopped: the first needs a snapshot, and the second does not.
+async fn diverged_node_alone(tune: fn(&mut Options)) -> (Cluster, [usize; 3], LogIndex) {
+    let mut cluster = Cluster::started_with(3, Disk::Sled, tune).await;
+    let at = rows(&cluster, 20).await;
+    let last = cluster.rows(1).await;
+    cluster.agreed(last).await;
+    let (current, _) = cluster.leader().await;
+    let [wrong, lagging] = [(current + 1) % 3, (current + 2) % 3];
+    cluster.stop(lagging).await;
+    while cluster.nodes[&wrong].status().log.purged <= Some(LogIndex(last.0 + 5)) {
+        cluster.rows(10).await;
+    }
+    cluster.stop(current).await;
+    diverge(&mut cluster, wrong, at).await;
+    (cluster, [wrong, lagging, current], at)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_disputed_ledger_is_not_sent_and_the_third_node_decides() {
+    let (mut cluster, [wrong, lagging, current], at) = diverged_node_alone(short_logs).await;
+    cluster.start(lagging).await;
+    let correct = cluster.nodes[&lagging].ledger().head();
+    poll(async || cluster.nodes[&lagging].leader().filter(|(id, _)| *id == cluster.nodes[&wrong].node()))
+        .await;
+    for node in [wrong, lagging] {
+        let (_, mismatch) =
+            poll(async || cluster.nodes[&node].consistency().ledger_mismatches.pop_first()).await;
+        assert_eq!((mismatch.index, mismatch.is_own_confirmed), (at, false));
+    }
+    assert_eq!(cluster.nodes[&lagging].status().awaited_snapshot, None);
+    assert_eq!(cluster.nodes[&lagging].ledger().head(), correct);
+
+    cluster.stop_all().await;
+    cluster.start(wrong).await;
+    let report = cluster.nodes[&wrong].compare_replicas().await;
+    assert!(report.check_undisputed().is_err(), "the mismatch outlasts a restart without the other node");
+
+    cluster.start(lagging).await;
+    cluster.start(current).await;
+    let reason = stopped(&mut cluster, wrong).await;
+    assert!(reason.contains(&format!("the first differing index is {at} ")), "{reason}");
+    cluster.agreed(cluster.ticks(1).await).await;
+    assert_eq!(cluster.nodes[&lagging].ledger().head_before(correct.next_index()).unwrap(), correct);
+    cluster.stop_all().await;
+}
+
+/// A leader of an older release compares nothing before it sends a snapshot.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_refuses_a_snapshot_that_contradicts_its_ledger() {
+    let (mut cluster, [_, lagging, _], _) = diverged_node_alone(|options| {
+        short_logs(options);
+        without_path(options, path::LEDGER_END);
+    })
+    .await;
+    cluster.tune = short_logs;
+    cluster.start(lagging).await;
+    let node = &cluster.nodes[&lagging];
+    let refusal =
+        poll(async || node.status().awaited_snapshot.filter(|it| *it != AwaitedSnapshot::Arriving)).await;
+    assert!(
+        matches!(&refusal, AwaitedSnapshot::Refused(why) if why.contains("ledger differs")),
+        "{refusal:?}"
+    );
+    assert_eq!(node.ledger().generation(), 0);
+    quarantine::check(&cluster.data(lagging)).unwrap();
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_keeps_the_ledger_that_a_confirmed_snapshot_contradicts_in_quarantine() {
+    let mut cluster = Cluster::started_with(3, Disk::Sled, |options| {
+        short_logs(options);
+        only_on_request(options);
+    })
+    .await;
+    let at = rows(&cluster, 20).await;
+    let last = cluster.rows(1).await;
+    cluster.agreed(last).await;
+    let wrong = (cluster.leader().await.0 + 1) % 3;
+    diverge(&mut cluster, wrong, at).await;
+    let head = cluster.nodes[&wrong].ledger().head();
+    cluster.stop(wrong).await;
+    while cluster.nodes.values().any(|node| node.status().log.purged <= Some(LogIndex(last.0 + 5))) {
+        cluster.rows(10).await;
+    }
+    cluster.start(wrong).await;
+    stopped(&mut cluster, wrong).await;
+
+    cluster.tune = short_lease;
+    cluster.start(wrong).await;
+    cluster.agreed(cluster.ticks(1).await).await;
+    let aside = cluster.data(wrong).with_extension("damaged-1").join("ledger");
+    Ledger::open_at(&aside, Default::default(), &head).unwrap();
+    for node in cluster.nodes.values() {
+        poll(async || node.compare_replicas().await.ledger_mismatches.is_empty().then_some(())).await;
+    }
     cluster.stop_all().await;
 }

@@ -9,7 +9,8 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use campanile_raft::encoding;
 use campanile_raft::snapshot::SnapshotHeader;
-use campanile_raft::transport::digest::{DigestRequest, DigestResponse};
+use campanile_raft::state_hash::StateHash;
+use campanile_raft::transport::digest::{DigestRequest, DigestResponse, ReplicaSummary};
 use campanile_raft::transport::message::{
     self, Hello, JoinRequest, JoinResponse, KnownMember, MemberForm, ReadIndexResponse,
 };
@@ -59,6 +60,7 @@ const JOIN_REMOVED: &str = "07010005000000";
 const READ_AT: &str = "070100000000000900000000000000";
 const READ_NOT_LEADER: &str = "07010001000000";
 const READ_NO_QUORUM: &str = "070100020000000500000000000000616c6f6e65";
+const REPLICA_SUMMARY: &str = "0701000900000000000000010000000000000007000000000000000b000000";
 const DIGEST_REQUEST: &str = "0701000900000000000000";
 const DIGEST_NOT_YET: &str = "07010000000000";
 const DIGEST_DROPPED: &str = "07010001000000";
@@ -240,6 +242,7 @@ fn peer_requests_and_responses_keep_their_format() {
     check(&DigestResponse::Dropped, DIGEST_DROPPED);
     check(&DigestResponse::Empty, DIGEST_EMPTY);
     check(&ledger, DIGEST_AT);
+    check(&ReplicaSummary { applied: 9, states: vec![StateHash { index: 7, hash: 0x0b }] }, REPLICA_SUMMARY);
     check(&ReadIndexResponse::At(9), READ_AT);
     check(&ReadIndexResponse::NotLeader, READ_NOT_LEADER);
     check(&ReadIndexResponse::NoQuorum("alone".into()), READ_NO_QUORUM);

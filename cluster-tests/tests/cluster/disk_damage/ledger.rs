@@ -3,8 +3,6 @@
 
 use std::path::Path;
 
-use campanile_cluster_tests::wait::wait_for;
-
 use crate::cluster::disk_damage::files::{
     change, cut, flip, newest, promised, segments, size, synced_segments,
 };
@@ -78,7 +76,7 @@ async fn an_old_segment_is_damaged(harness: &mut Harness, leads: bool) {
     };
     let node = harness.damage(name, leads, harm, Recovery::Healed("starting")).await;
     if leads {
-        harness.make_leader(node).await;
+        harness.cluster.make_leader(node).await;
     }
     let old = harness.cluster.id_of(node).await;
     let verified = harness.verify(node);
@@ -92,21 +90,4 @@ async fn an_old_segment_is_damaged(harness: &mut Harness, leads: bool) {
     harness.cluster.spawn(node);
     harness.cluster.wait_ready_of(node).await;
     harness.wait_rebuilt(name, node, old).await;
-}
-
-impl Harness {
-    /// Waits until a node leads, by transferring the leadership to it.
-    async fn make_leader(&mut self, node: usize) {
-        let id = self.cluster.id_of(node).await;
-        let body = serde_json::json!({ "to": id });
-        wait_for("the leadership transfer", SOON, async || {
-            let leader = self.cluster.leader_now().await?;
-            if leader == node {
-                return Some(());
-            }
-            let _response = self.cluster.api(leader).post("/v1/cluster/transfer", &body).await;
-            None
-        })
-        .await;
-    }
 }

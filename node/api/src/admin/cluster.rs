@@ -67,7 +67,8 @@ pub struct Cluster {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterProblem {
     /// `jobs_stopped`, `node_lost`, `node_unfit`, `disk_low`, `backup` (the node cannot write one), `certificate`,
-    /// `api_certificate`, `restore_held`, `secrets_key` (no node can decrypt some secrets) or `notification_failed`.
+    /// `api_certificate`, `restore_held`, `secrets_key` (no node can decrypt some secrets), `ledger_mismatch` or
+    /// `notification_failed`.
     pub kind: String,
     /// The id of the node that has it. `null` for a problem of the whole cluster.
     pub node: Option<u64>,
@@ -85,6 +86,8 @@ impl ClusterProblem {
     pub const NODE_LOST: &str = "node_lost";
     /// The kind for a cluster that starts nothing until a person ends the hold of its restore.
     pub const RESTORE_HELD: &str = "restore_held";
+    /// The kind for nodes whose ledgers contradict each other.
+    pub const LEDGER_MISMATCH: &str = "ledger_mismatch";
     /// The kind for a notification channel that does not accept its notifications.
     pub const NOTIFICATION_FAILED: &str = "notification_failed";
 
@@ -157,6 +160,31 @@ pub struct Node {
     /// The progress of the snapshot that the node is receiving. `null` if there is none. Only the leader knows it.
     #[serde(default)]
     pub snapshot_transfer: Option<SnapshotTransfer>,
+    /// The release that the node runs. `null` if it does not respond.
+    #[serde(default)]
+    pub version: Option<String>,
+    /// The last comparison of its state with that of the responding node. `null` for that node itself, for a release
+    /// before 0.2.0, and until the first comparison.
+    #[serde(default)]
+    pub state_check: Option<StateCheck>,
+}
+
+/// A comparison of the states of two nodes: their schedules, timers, unfinished firings and all other current data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct StateCheck {
+    /// The log entry after which both nodes have hashed their state.
+    pub index: u64,
+    /// Whether the hashes are equal.
+    pub equal: bool,
+}
+
+impl StateCheck {
+    /// Combines a log index with its result.
+    #[must_use]
+    pub fn new(index: u64, equal: bool) -> Self {
+        Self { index, equal }
+    }
 }
 
 /// The progress of a snapshot that the leader sends to a node that is too far behind for the log.
@@ -210,6 +238,16 @@ impl Node {
     #[must_use]
     pub fn is_up(&self) -> bool {
         self.reachable == Some(true) && self.problem.is_none()
+    }
+
+    /// Returns the version of a release before 0.2.0. They all call themselves 0.1.0, but each has its own format.
+    #[must_use]
+    pub fn early_release(&self) -> Option<String> {
+        match self.max_format_version? {
+            format @ 4..=6 => Some(format!("0.0.{format}")),
+            7 => Some("0.1.0".into()),
+            _ => None,
+        }
     }
 
     /// Returns true if the node has this kind of problem.

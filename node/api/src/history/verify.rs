@@ -16,7 +16,7 @@ pub const MAX_WAIT: Span = Span::from_secs(120);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VerifyReport {
     /// Whether the ledger has no errors: nothing is missing, doubled, phantom, early, never started or out of order,
-    /// and the hash chain is intact.
+    /// the hash chain is intact, and no other node has a ledger that contradicts it.
     pub clean: bool,
     /// The node whose ledger was verified. Left out for a file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -65,6 +65,10 @@ pub struct VerifyReport {
     /// last row. Left out for a file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub up_to_date: Option<bool>,
+    /// The other nodes whose ledgers were compared with this one and are equal, as far as both have applied the log.
+    /// Left out for a file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub matching_nodes: Option<Vec<u64>>,
     /// The result for the hash chain.
     pub chain: ChainReport,
     /// The errors in the order of the ledger. At most 100 of each kind.
@@ -115,7 +119,7 @@ pub struct ChainBreak {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VerifyFailure {
     /// `missing`, `doubled`, `phantom`, `early`, `never_started` or `out_of_order`. `chain` for a break in the hash
-    /// chain.
+    /// chain, or for a hash that differs from that of another node.
     #[schema(pattern = "^(missing|doubled|phantom|early|never_started|out_of_order|chain)$")]
     pub fault: String,
     /// The position of the row, `index.n`. `null` if the error shows only at the end of the ledger.

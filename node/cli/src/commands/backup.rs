@@ -30,7 +30,8 @@ pub(super) struct BackupArgs {
     /// Output flags for the summary of the backup; only with FILE.
     #[command(flatten)]
     output: Output,
-    /// Fail if no quorum confirms that the data is current, instead of writing the backup with a warning
+    /// Fail if no quorum confirms that the data is current, instead of writing the backup with a warning. This includes
+    /// a ledger that contradicts that of another node
     #[arg(long)]
     require_current: bool,
     /// File to write. Unless the nodes have secrets.key_file, it contains secrets in plain text [default: standard
@@ -107,7 +108,7 @@ async fn open(
             time::parse(since).map(|since| (now + span(started.elapsed())).since(since).as_millis() / 1_000);
         let age = age.map(|seconds| format!(", {} ago", Span::from_secs(seconds))).unwrap_or_default();
         format!(
-            "THIS BACKUP MAY BE STALE: the node has no quorum, and its data is from {since}{age}; \
+            "THIS BACKUP MAY BE STALE: no quorum confirms the data of the node, which is from {since}{age}; \
              keep your older backups, and use --require-current in scripts"
         )
     });

@@ -61,6 +61,7 @@ static NODES: TableSpec<Node> = TableSpec {
         Column::new("CLOCK", |node: &Node| optional(node.clock_offset_ms.map(|it| format!("{it:+} ms"))))
             .minor(6),
         Column::new("FREE DISK", free_disk).minor(5),
+        Column::new("VERSION", |node: &Node| optional(version(node))),
         Column::new("TZDB", |node: &Node| optional(node.tzdb_version.as_ref())).minor(3),
         Column::new("MAX FORMAT", |node: &Node| optional(node.max_format_version.as_ref())).minor(2),
         Column::new("API", |node: &Node| shown(&node.api_address)),
@@ -175,6 +176,7 @@ async fn from_leader(client: &Client, cluster: &Cluster) -> Option<Value> {
 }
 
 fn summary(cluster: &Cluster, now: Timestamp) -> Vec<(&'static str, String)> {
+    let own_version = cluster.nodes.iter().find(|node| node.id == cluster.node).and_then(version);
     let rows = [
         ("Cluster", shown(&cluster.name)),
         ("Id", optional(cluster.id.as_ref())),
@@ -184,10 +186,18 @@ fn summary(cluster: &Cluster, now: Timestamp) -> Vec<(&'static str, String)> {
         ("Format version", shown(&cluster.format_version)),
         // In the form that `verify --head` accepts.
         ("Ledger", format!("{}:{}", optional(cluster.ledger.position.as_ref()), shown(&cluster.ledger.hash))),
+        ("State check", state_checks(cluster)),
         ("Schedules", shown(&cluster.schedules)),
         ("Unfinished firings", shown(&cluster.live_firings)),
         ("Certificates", expiring_certificates(cluster, now)),
-        ("Answered by", format!("node {}, version {}", cluster.node, shown(&cluster.version))),
+        (
+            "Answered by",
+            format!(
+                "node {}, version {}",
+                cluster.node,
+                shown(own_version.as_ref().unwrap_or(&cluster.version))
+            ),
+        ),
     ];
     let known = |text: &str| !text.is_empty() && !text.starts_with(format::NOTHING);
     rows.into_iter().filter(|(_, text)| known(text)).collect()
@@ -238,6 +248,21 @@ fn state(node: &Node) -> String {
         (None, Some(true)) if node.unfit.is_some() => "unfit".to_owned(),
         (None, reachable) => optional(reachable.map(|is_up| if is_up { "up" } else { "down" })),
     }
+}
+
+/// Returns the release of a node, also from the response of a release that does not report it.
+fn version(node: &Node) -> Option<String> {
+    node.version.clone().or_else(|| node.early_release())
+}
+
+/// Returns a line for each node whose state the responding node has compared with its own.
+fn state_checks(cluster: &Cluster) -> String {
+    let lines = cluster.nodes.iter().filter_map(|node| {
+        let check = node.state_check?;
+        let result = if check.equal { "are equal" } else { "DIFFER" };
+        Some(format!("nodes {} and {} {result} at entry {}", cluster.node, node.id, check.index))
+    });
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 fn free_disk(node: &Node) -> String {

@@ -125,12 +125,15 @@ pub(super) async fn run(args: VerifyArgs, io: &mut Io<'_>) -> Result<(), CliErro
         checked.push(CheckedNode { address, report, body });
     }
     let reports: Vec<_> = checked.iter().map(|node| node.report.clone().ok()).collect();
+    let are_compared = are_compared(&reports);
     match format {
         Format::Json | Format::Yaml => {
             print_one(io, format, &checked.into_iter().map(|node| node.body).collect(), "", |_, _| Ok(()))?;
         }
         Format::Table
-            if !io.wide && reports.iter().all(|report| report.as_ref().is_some_and(is_all_well)) =>
+            if !io.wide
+                && are_compared
+                && reports.iter().all(|report| report.as_ref().is_some_and(is_all_well)) =>
         {
             // The node that is furthest behind limits what holds for all of them.
             if let Some(report) = reports.iter().flatten().min_by_key(|report| report.until) {
@@ -139,7 +142,25 @@ pub(super) async fn run(args: VerifyArgs, io: &mut Io<'_>) -> Result<(), CliErro
         }
         _ => checked.iter().try_for_each(|node| print_node(io, format, node))?,
     }
+    if !are_compared && reports.iter().flatten().all(|report| report.clean) {
+        io.warn(
+            "the ledgers were not compared with each other, because the nodes do not reach each other or run a release \
+             before 0.2.0; to compare them, pass the Ledger line of `campanile cluster status` to --head",
+        );
+    }
     exit_status(&reports, args.wait)
+}
+
+/// Returns true if one node has found its ledger equal to those of all others that were verified, or if they all
+/// contain a head that the user gave.
+fn are_compared(reports: &[Option<VerifyReport>]) -> bool {
+    let all = || reports.iter().flatten();
+    let matches = |one: &VerifyReport, other: &VerifyReport| {
+        one.chain.head == other.chain.head
+            || one.node == other.node
+            || one.matching_nodes.iter().flatten().any(|node| Some(*node) == other.node)
+    };
+    all().all(|report| report.chain.heads > 0) || all().any(|one| all().all(|other| matches(one, other)))
 }
 
 /// The report of a node, or why it has given none.

@@ -18,6 +18,7 @@ use campanile_api::ledger::hex;
 use campanile_api::time::Rfc3339;
 use campanile_api::verify::{ChainBreak, ChainHead, ChainReport, VerifyFailure, VerifyReport};
 use campanile_core::id::LogIndex;
+use campanile_core::time::Timestamp;
 use campanile_core::verify::{Counts, Report, RowPosition, Scope, Verifier, Violation};
 use campanile_raft::prerelease::{self, WRITTEN_BEFORE_RELEASE};
 use campanile_raft::versioned as bytes;
@@ -99,7 +100,7 @@ impl VerifyResult {
         self.report.is_clean() && self.chain.is_intact()
     }
 
-    /// Returns the report on a file. A node adds its id and whether it was up to date.
+    /// Returns the report on a file. A node adds what only it knows.
     pub fn report(&self) -> VerifyReport {
         let Report { counts, violations, until, retry_at, zones_differ } = &self.report;
         let Counts { schedules, rows, decided, fired, skipped, .. } = counts;
@@ -125,6 +126,7 @@ impl VerifyResult {
             until: (*rows > 0).then_some(Rfc3339(*until)),
             retry_at: retry_at.map(Rfc3339),
             up_to_date: None,
+            matching_nodes: None,
             chain: self.chain.report(),
             violations: self
                 .chain
@@ -161,6 +163,7 @@ pub fn verify(
     on_progress: impl FnMut(Progress) -> bool,
 ) -> Result<VerifyResult, VerifyAborted> {
     let VerifyRequest { scope, heads } = request.into();
+    let after = scope.after;
     let mut verifier = Verifier::new(scope);
     if source.is_truncated() {
         verifier.begins_midway();
@@ -169,7 +172,7 @@ pub fn verify(
     std::thread::scope(|threads| {
         let (send, batches) = sync_channel(MAX_QUEUED_BATCHES);
         threads.spawn(move || read_batches(source, &send));
-        check_batches(&batches, verifier, chain, on_progress)
+        check_batches(&batches, verifier, chain, after, on_progress)
     })
 }
 
@@ -186,6 +189,7 @@ fn check_batches(
     batches: &Receiver<Batch>,
     mut verifier: Verifier,
     mut chain: ChainCheck,
+    after: Option<Timestamp>,
     mut on_progress: impl FnMut(Progress) -> bool,
 ) -> Result<VerifyResult, VerifyAborted> {
     let mut versions = FormatVersionCheck::default();
@@ -197,7 +201,7 @@ fn check_batches(
                     if let Some(why) = versions.check_row(row.position, version, &decoded.event) {
                         chain.add_problem(row.position, why);
                     }
-                    chain.check_event(row.position, &decoded.event);
+                    chain.check_event(row.position, &decoded.event, Some(decoded.at) > after);
                     verifier.push(
                         RowPosition { index: LogIndex(row.position.index), n: row.position.n },
                         &decoded,

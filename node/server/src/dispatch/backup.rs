@@ -63,6 +63,8 @@ async fn store(
         Destination::Directory(directory) => directory,
         Destination::Bucket { .. } => backups.data_dir(),
     };
+    // A doubtful backup must not push out the older ones.
+    backups.check_undisputed().await.map_err(io::Error::other)?;
     // This node has just applied the lease of the attempt, so its state is current.
     let (header, chunks) = backups.begin(None).await.map_err(|problem| io::Error::other(problem.detail))?;
     let stem = format!("{}-{}.{}-", header.cluster, request.name.namespace(), request.name.name());

@@ -70,7 +70,7 @@ pub(crate) struct StagedRestore {
 /// `secrets.key_file`. An incomplete download cannot be restored.
 ///
 /// If no quorum confirms that the state is current, the response has the header `Campanile-Stale-Since` with the time of
-/// the last change that it contains.
+/// the last change that it contains. That includes a ledger that another node contradicts and no quorum confirms.
 #[utoipa::path(
     get, path = "/v1/backup", operation_id = "take_backup", tag = "cluster",
     params((
@@ -94,9 +94,15 @@ pub(crate) async fn take(
     let backups = &backup_services(&app)?.backups;
     let confirmed = app.service.replica.read(Consistency::Linearizable);
     let is_current = if must_be_current {
-        confirmed.await.map(|_| true)?
+        confirmed.await?;
+        backups
+            .check_undisputed()
+            .await
+            .map_err(|disputed| Problem::new(Code::NoQuorum, disputed.to_string()))?;
+        true
     } else {
         matches!(timeout(CONFIRM_TIMEOUT, confirmed).await, Ok(Ok(_)))
+            && backups.check_undisputed().await.is_ok()
     };
     let stale_since = (!is_current).then(|| Rfc3339(app.service.cluster_handle().state().clock()));
     let (note, chunks) = backups.begin(stale_since).await?;

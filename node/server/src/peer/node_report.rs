@@ -36,9 +36,12 @@ pub(crate) struct NodeReport {
     /// Whether it is fit. `None` from the releases with the format versions 4 and 5.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fitness: Option<FitnessReport>,
-    /// What is wrong with its disk, its snapshots, its certificates and the notifications that it sends.
+    /// What is wrong with its disk, its ledger, its snapshots, its certificates and the notifications that it sends.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) problems: Vec<ClusterProblem>,
+    /// The release that it runs. `None` up to 0.1.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) version: Option<String>,
 }
 
 /// The verdict of a node about itself, and its settings.

@@ -72,6 +72,8 @@ impl MetricsSource {
             ("clock_ahead", "1 if clock_offset is more than max_clock_ahead; no schedules run while this node leads", cluster_status.clock_skew.is_too_far_ahead.into()),
             ("clock_jumps", "1 if the clock is ahead of the log's time by more than max_clock_jump; no schedules run until it is right or accepted", cluster_status.jump.is_some().into()),
             ("tzdb_versions", "Number of different tz database versions in the cluster; more than 1 needs an upgrade of some nodes", cluster_status.tz_versions().len() as u64),
+            ("ledger_mismatches", "Other nodes whose ledger contradicts that of this node", cluster_status.consistency.ledger_mismatches.len() as u64),
+            ("state_mismatches", "Other nodes whose state differed from that of this node at the last comparison", cluster_status.consistency.states.values().filter(|it| !it.is_equal).count() as u64),
             ("format_version", "Version of the data format that the cluster writes", view.format_level().0.into()),
             ("disk_guard", "1 if the disks have less space than watchdog.min_free_disk, and users can only delete, pause and cancel; 2 below half of it, when no schedules run", self.service.disk_guard().level() as u64),
             ("disk_hanging", "1 if a write to the log hangs; this node does not lead", status.watchdogs.disk_hangs_now.into()),

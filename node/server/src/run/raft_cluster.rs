@@ -9,6 +9,7 @@ use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
 use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
+use campanile_raft::consistency::ConsistencyReport;
 use campanile_raft::runtime::watch;
 use campanile_raft::tls::CertificateStore;
 use campanile_raft::{Absence, Consensus, Member, MembershipError, Proposer, TransferProgress};
@@ -23,7 +24,7 @@ use crate::cluster_handle::{
 };
 use crate::fitness::{Fitness, Statement};
 use crate::service::restore::WriteGate;
-use campanile_api::cluster::{Node, NodeProblem, SnapshotTransfer};
+use campanile_api::cluster::{Node, NodeProblem, SnapshotTransfer, StateCheck};
 use campanile_api::time::Rfc3339;
 
 /// How long a probe waits for a node.
@@ -186,6 +187,7 @@ impl ClusterHandle for RaftCluster {
                 .clone()
                 .filter(|(why, _)| !leads || member.answers() != Some(true) || *why == Absence::Reverted)
         };
+        let consistency = self.consensus.consistency();
         let node = |member: &Member| Node {
             id: member.node.0,
             peer_address: member.peer.peer_address.clone(),
@@ -206,6 +208,10 @@ impl ClusterHandle for RaftCluster {
             max_format_version: member.max_format_version.map(|level| level.0),
             certificate_expires_at: Rfc3339::known(member.certificate_expires_at),
             snapshot_transfer: member.snapshot_transfer.map(snapshot_transfer),
+            state_check: consistency
+                .states
+                .get(&member.node)
+                .map(|it| StateCheck::new(it.index.0, it.is_equal)),
             ..Node::default()
         };
         ClusterStatus {
@@ -218,6 +224,7 @@ impl ClusterHandle for RaftCluster {
             term: status.term.0,
             last_log: status.last_log,
             nodes: status.members.iter().map(node).collect(),
+            consistency,
             clock_skew: self.clocks.skew(),
             max_clock_ahead: self.clocks.policy().max_ahead,
             // A node that lags behind has an old log time.
@@ -247,6 +254,10 @@ impl ClusterHandle for RaftCluster {
             status
         }
         .boxed()
+    }
+
+    fn compare_replicas(&self) -> BoxFuture<'_, ConsistencyReport> {
+        self.consensus.compare_replicas()
     }
 
     fn fitness(&self) -> Arc<Fitness> {

@@ -58,6 +58,7 @@ impl Service {
         let notifier = self.notifier.as_ref().filter(|_| status.leader == Some(status.node));
         let refusals = notifier.map(|notifier| notifier.refusals(&cluster.state()));
         NodeReport {
+            version: Some(env!("CARGO_PKG_VERSION").into()),
             free_disk: self.disk.own_free(),
             secret_keys,
             leader: status.leader.map(|leader| leader.0),
@@ -103,8 +104,10 @@ impl Service {
         let ClusterSurvey { status, progress, mut warnings, .. } = survey;
         let (tolerates_failures, summary) = summary::summarize(&status.nodes, &progress);
         warnings.extend(problems::status_warnings(&status, now));
-        let is_warning =
-            |kind: &str| kind.ends_with("certificate") || kind == ClusterProblem::NOTIFICATION_FAILED;
+        let is_warning = |kind: &str| {
+            kind.ends_with("certificate")
+                || [ClusterProblem::LEDGER_MISMATCH, ClusterProblem::NOTIFICATION_FAILED].contains(&kind)
+        };
         warnings.extend(problems.iter().filter(|it| is_warning(&it.kind)).map(|it| it.detail.clone()));
         warnings.extend(problems::full_tables(machine.shared_fills()));
         warnings.extend(self.secret_warnings(machine, &fitness));
@@ -214,6 +217,8 @@ fn add_reports(status: &mut ClusterStatus, reports: &BTreeMap<u64, NodeReport>) 
     let lead = status.leader.and_then(|leader| reports.get(&leader.0)?.lead.as_ref());
     for node in &mut status.nodes {
         node.free_disk_bytes = reports.get(&node.id).and_then(|report| report.free_disk);
+        node.version =
+            reports.get(&node.id).and_then(|report| report.version.clone().or_else(|| node.early_release()));
         if node.is_up() && lead.is_some_and(|lead| !lead.followers.contains(&node.id)) {
             node.problem = Some(detached());
         }

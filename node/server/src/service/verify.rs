@@ -4,13 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_api::problem::{Code, Problem};
-use campanile_api::verify::VerifyReport;
+use campanile_api::verify::{VerifyFailure, VerifyReport};
+use campanile_core::id::NodeId;
 use campanile_core::time::Timestamp;
+use campanile_raft::consistency::ConsistencyReport;
 use campanile_raft::runtime;
 use campanile_raft::runtime::watch;
 use tokio::sync::Semaphore;
 use tokio_util::sync::DropGuard;
 
+use super::cluster::problems::ledger_mismatches;
 use super::{RETRY_PAUSE, Service};
 use crate::archive::verify::{LedgerSource, Progress, VerifyAborted, VerifyRequest, VerifyResult, verify};
 
@@ -30,7 +33,8 @@ impl Default for VerifyPermit {
 /// A running verification. Dropping it stops the work.
 #[derive(Debug)]
 pub struct Verification {
-    node: u64,
+    node: NodeId,
+    replicas: ConsistencyReport,
     is_up_to_date: bool,
     progress: watch::Receiver<Progress>,
     pass: runtime::Blocking<Result<VerifyResult, VerifyAborted>>,
@@ -39,13 +43,14 @@ pub struct Verification {
 
 impl Service {
     /// Starts to verify the ledger of this node. The range ends now, or with the scope if that is earlier. First waits,
-    /// at most for `wait`, until all scheduled times up to there are decided.
+    /// at most for `wait`, until all scheduled times up to there are decided, and compares the ledger with the others.
     ///
     /// Fails with `rate_limited` if another verification is running.
     pub async fn verify(&self, mut request: VerifyRequest, wait: Duration) -> Result<Verification, Problem> {
         // Wait before taking the permit, so that other verifications can run meanwhile.
         let (until, is_up_to_date) = self.wait_for_decisions(request.scope.until, wait).await;
         request.scope.until = Some(until);
+        let replicas = self.cluster.compare_replicas().await;
         let Ok(permit) = self.verify_permit.0.clone().try_acquire_owned() else {
             let why = "this node is already verifying its ledger; try again when that has ended";
             return Err(Problem::new(Code::RateLimited, why));
@@ -62,8 +67,8 @@ impl Service {
                 !stopped.is_cancelled()
             })
         });
-        let node = self.cluster.node().0;
-        Ok(Verification { node, is_up_to_date, progress, pass, _stop: stop.drop_guard() })
+        let node = self.cluster.node();
+        Ok(Verification { node, replicas, is_up_to_date, progress, pass, _stop: stop.drop_guard() })
     }
 
     /// Waits until this node has every decision up to `until`, at most for `wait`. The default and the latest `until`
@@ -134,11 +139,25 @@ impl Verification {
         found: Result<Result<VerifyResult, VerifyAborted>, tokio::task::JoinError>,
     ) -> Result<VerifyReport, Problem> {
         match found {
-            Ok(Ok(found)) => Ok(VerifyReport {
-                node: Some(self.node),
-                up_to_date: Some(self.is_up_to_date),
-                ..found.report()
-            }),
+            Ok(Ok(found)) => {
+                let own = found.report();
+                let mismatches = ledger_mismatches(self.node, &self.replicas).map(|detail| VerifyFailure {
+                    fault: "chain".into(),
+                    position: None,
+                    schedule: None,
+                    uid: None,
+                    scheduled_at: None,
+                    detail,
+                });
+                Ok(VerifyReport {
+                    clean: own.clean && self.replicas.ledger_mismatches.is_empty(),
+                    node: Some(self.node.0),
+                    up_to_date: Some(self.is_up_to_date),
+                    matching_nodes: Some(self.replicas.equal_ledgers.iter().map(|node| node.0).collect()),
+                    violations: mismatches.chain(own.violations).collect(),
+                    ..own
+                })
+            }
             Ok(Err(VerifyAborted::Cancelled)) => Err(Problem::new(Code::NotReady, "the node is stopping")),
             Ok(Err(aborted)) => Err(Problem::new(Code::NotReady, aborted.to_string())),
             Err(_) => Err(Problem::new(

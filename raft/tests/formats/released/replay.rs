@@ -15,6 +15,7 @@ use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_core::reply::{Rejection, Reply};
 use campanile_raft::snapshot::{decode_machine, encode_machine};
+use campanile_raft::state_hash::StateHash;
 use campanile_raft::versioned;
 use campanile_storage::Kind;
 use campanile_storage::ledger::{Hash, Position, chain_hash};
@@ -119,6 +120,34 @@ fn a_restart_from_a_snapshot_that_the_release_could_not_load_changes_no_decision
         let [restarted, steady] = [true, false].map(|restarts| hashes(release, log, restarts));
         assert_eq!(restarted.split(" snapshots=").next(), steady.split(" snapshots=").next(), "{name}");
     }
+}
+
+/// Nodes compare this hash, although they have restarted at different times and can run different releases.
+#[test]
+fn the_hash_of_a_state_depends_only_on_its_log() {
+    let sums = RELEASED.map(|release| {
+        let mut sum = 0_u32;
+        for (name, log) in logs(release) {
+            let mut steady = Machine::at_version(log.first_version);
+            let mut restarted = steady.clone();
+            for (command, index) in log.commands.iter().zip(1..) {
+                steady.apply(LogIndex(index), command);
+                restarted.apply(LogIndex(index), command);
+                if index % 7 == 0 && steady.format_level() <= release {
+                    restarted = decode_machine(&encode_machine(&restarted).unwrap()).unwrap();
+                    let hash = StateHash::compute(&steady).unwrap();
+                    assert_eq!(StateHash::compute(&restarted).unwrap(), hash, "version {release}, {name}");
+                    sum = sum.wrapping_add(hash.hash);
+                }
+            }
+        }
+        sum
+    });
+    assert_eq!(
+        sums,
+        [3_619_832_410, 4_141_881_242, 1_365_119_070, 512_178_679],
+        "the hash of a released version has changed"
+    );
 }
 
 #[test]

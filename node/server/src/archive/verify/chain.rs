@@ -38,6 +38,9 @@ pub struct ChainCheck {
     pub broken: u64,
     recent: VecDeque<(Position, Hash)>,
     heads: TrustedHeads,
+    /// The wrong digests from before the range of time that is verified. They are breaks unless a later digest is right,
+    /// which shows that no row was changed: a leader had diverged, and the user has chosen to look past that.
+    before_range: Vec<BrokenChain>,
 }
 
 /// A break in the chain.
@@ -84,6 +87,9 @@ impl ChainCheck {
 
     /// Ends the check after the last row.
     pub(super) fn end(&mut self) {
+        for BrokenChain { position, why } in std::mem::take(&mut self.before_range) {
+            self.add(position, why);
+        }
         let missing = self.heads.end(self.head.map(|(position, _)| position));
         self.add_missing_heads(missing);
     }
@@ -93,10 +99,10 @@ impl ChainCheck {
     }
 
     /// Compares the digest in a row, if it has one.
-    pub(super) fn check_event(&mut self, position: Position, event: &Event) {
+    pub(super) fn check_event(&mut self, position: Position, event: &Event, is_in_range: bool) {
         match event {
             Event::LeaderEpoch { ledger: Some(end), .. } | Event::LedgerCompared { end } => {
-                self.compare(position, end);
+                self.compare(position, end, is_in_range);
             }
             _ => {}
         }
@@ -117,7 +123,7 @@ impl ChainCheck {
         self.add(last, why);
     }
 
-    fn compare(&mut self, row: Position, end: &LedgerDigest) {
+    fn compare(&mut self, row: Position, end: &LedgerDigest, is_in_range: bool) {
         let target = Position::new(end.index.0, end.n);
         let Some((oldest, _)) = self.recent.front().copied() else { return };
         if target < oldest {
@@ -127,17 +133,26 @@ impl ChainCheck {
         // Rows that are out of order are reported as a separate break. They can make this search miss its row, which is
         // reported too.
         let found = self.recent.binary_search_by_key(&target, |(position, _)| *position);
-        match found.ok().map(|index| self.recent[index].1) {
-            Some(hash) if hash == end.hash => {}
-            Some(hash) => self.add(
-                Some(target),
+        let (position, why) = match found.ok().map(|index| self.recent[index].1) {
+            Some(hash) if hash == end.hash => {
+                return self.before_range.retain(|earlier| earlier.position > Some(target));
+            }
+            Some(hash) => (
+                target,
                 format!(
-                    "row {row} states that the hash here was {}, but it is {}: a row up to here was changed",
+                    "row {row} states that the hash here was {}, but it is {}",
                     hex(&end.hash),
                     hex(&hash)
                 ),
             ),
-            None => self.add(Some(row), format!("it refers to row {target}, which does not exist")),
+            None => (row, format!("it refers to row {target}, which does not exist")),
+        };
+        let why =
+            format!("{why}: a row up to here was changed, or the leader of that time had a different ledger");
+        if is_in_range {
+            self.add(Some(position), why);
+        } else {
+            self.before_range.push(BrokenChain { position: Some(position), why });
         }
     }
 
@@ -316,6 +331,23 @@ mod tests {
             remaining.len() == 1 && remaining[0].1.contains("ends at 6.0, before the head 9.0"),
             "{remaining:?}"
         );
+    }
+
+    #[test]
+    fn a_wrong_digest_is_a_break_unless_it_is_before_the_range_and_a_later_one_is_right() {
+        let is_intact = |digests: &[(bool, bool)]| {
+            let mut chain = ChainCheck::default();
+            for (&(is_right, is_in_range), index) in digests.iter().zip(1..) {
+                chain.add_row(Position::new(index, 0), [1; 16], None);
+                let end = LedgerDigest { index: LogIndex(index), n: 0, hash: [is_right.into(); 16] };
+                chain.check_event(Position::new(index, 1), &Event::LedgerCompared { end }, is_in_range);
+            }
+            chain.end();
+            chain.is_intact()
+        };
+        assert!(is_intact(&[(false, false), (true, false)]));
+        assert!(!is_intact(&[(true, false), (false, false)]));
+        assert!(!is_intact(&[(false, true), (true, true)]));
     }
 
     #[test]

@@ -6,8 +6,10 @@
 use campanile_api::cluster::{ClusterProblem, Node};
 use campanile_api::time::Rfc3339;
 use campanile_core::capacity::SharedFill;
+use campanile_core::id::NodeId;
 use campanile_core::machine::Machine;
 use campanile_core::time::{Span, Timestamp};
+use campanile_raft::consistency::ConsistencyReport;
 
 use super::{ClusterSurvey, summary};
 use crate::cluster_handle::ClusterStatus;
@@ -41,7 +43,16 @@ pub(super) fn cluster_problems(
         secrets_without_key(fitness).map(|detail| ClusterProblem::of_cluster("secrets_key", detail));
     let seen = nodes.iter().filter_map(lost).chain(nodes.iter().filter_map(unfit));
     let stated = reports.values().flat_map(|report| report.problems.iter().cloned());
-    stop.into_iter().chain(held).chain(seen).chain(secrets).chain(stated).collect()
+    // Both sides report a mismatch, and it is one problem.
+    let (mismatches, stated): (Vec<_>, Vec<_>) =
+        stated.partition(|it| it.kind == ClusterProblem::LEDGER_MISMATCH);
+    stop.into_iter()
+        .chain(mismatches.into_iter().take(1))
+        .chain(held)
+        .chain(seen)
+        .chain(secrets)
+        .chain(stated)
+        .collect()
 }
 
 /// Returns the problems that this node tells the others about.
@@ -59,7 +70,42 @@ pub(super) fn local_problems(
     });
     let unsound = status.unsound_snapshot.as_deref().map(|why| unsound_snapshot(status, why));
     let backup = unsound.map(|detail| ClusterProblem::of_node("backup", id, detail));
-    low.into_iter().chain(backup).chain(certificates(status, now)).collect()
+    let mismatch = ledger_mismatches(status.node, &status.consistency).next();
+    let mismatch = mismatch.map(|detail| ClusterProblem::of_cluster(ClusterProblem::LEDGER_MISMATCH, detail));
+    mismatch.into_iter().chain(low).chain(backup).chain(certificates(status, now)).collect()
+}
+
+/// Describes each ledger that contradicts that of the node `own`.
+pub(in crate::service) fn ledger_mismatches(
+    own: NodeId,
+    report: &ConsistencyReport,
+) -> impl Iterator<Item = String> {
+    report.ledger_mismatches.iter().map(move |(other, mismatch)| {
+        let remedy = match mismatch.is_own_confirmed {
+            true => format!("a quorum confirms node {own}, so node {other} stops, and is rebuilt at its next start"),
+            false => format!(
+                "no quorum confirms node {own}; start all nodes, delete no data, and see \"The ledgers of two nodes differ\""
+            ),
+        };
+        format!("the ledgers of nodes {own} and {other} differ at log entry {}: {remedy}", mismatch.index)
+    })
+}
+
+/// Warns if the state of another node differs from that of this one. Names the nodes on both sides.
+fn state_mismatch(status: &ClusterStatus) -> Option<String> {
+    let states = &status.consistency.states;
+    let differing: Vec<_> = states.iter().filter(|(_, state)| !state.is_equal).collect();
+    let index = differing.first()?.1.index;
+    let list = |nodes: Vec<NodeId>| {
+        nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(" and ")
+    };
+    let equal =
+        states.iter().filter(|(_, state)| state.is_equal && state.index >= index).map(|(node, _)| *node);
+    Some(format!(
+        "the state of {} differs from that of {} at log entry {index}: see \"The states of two nodes differ\"",
+        list(differing.iter().map(|(node, _)| **node).collect()),
+        list([status.node].into_iter().chain(equal).collect()),
+    ))
 }
 
 fn lost(node: &Node) -> Option<ClusterProblem> {
@@ -79,6 +125,7 @@ pub(super) fn status_warnings(status: &ClusterStatus, now: Timestamp) -> Vec<Str
     let mut warnings = different_clocks(status);
     warnings.extend(status.nodes.iter().filter_map(wrong_data));
     warnings.extend(status.unsound_snapshot.as_deref().map(|why| unsound_snapshot(status, why)));
+    warnings.extend(state_mismatch(status));
     warnings.extend(too_far(status));
     warnings.extend(mixed_tz(status));
     warnings.extend(old_tz(status, now));
@@ -225,7 +272,7 @@ fn millis(offset: i64) -> Span {
 #[cfg(test)]
 mod tests {
     use campanile_api::cluster::UnfitNode;
-    use campanile_core::id::{LogIndex, NodeId};
+    use campanile_core::id::LogIndex;
 
     use super::*;
 
