@@ -272,7 +272,7 @@ fuzz-api:
 
 crash-tests:
 	KILLS=$(KILLS) CUTS=$(CUTS) $(CARGO) test --locked -p campanile-storage --test storage_tests log_faults:: -- --nocapture
-	KILLS=$(KILLS) $(CARGO) test --locked -p campanile-cluster-tests --test cluster_tests cluster::at_most_once -- --nocapture
+	KILLS=$(KILLS) $(CARGO) test --locked -p campanile-cluster-tests --test cluster_tests -- cluster::at_most_once cluster::kills --nocapture
 
 # SCENARIOS="delay stop" runs those whose names begin so. The scenarios with wrong disks need no namespaces, and are also
 # part of `make test`.
