@@ -46,6 +46,11 @@ pub(crate) fn synced_segments(data: &Path) -> Vec<PathBuf> {
     found
 }
 
+/// Returns the log index in the name of a segment or a snapshot.
+pub(crate) fn log_index(file: &Path) -> u64 {
+    file.file_stem().unwrap().to_str().unwrap().trim_start_matches("snapshot-").parse().unwrap()
+}
+
 pub(crate) fn size(file: &Path) -> usize {
     fs::metadata(file).unwrap().len() as usize
 }

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use crate::cluster::disk_damage::files::{
-    change, cut, flip, newest, promised, segments, size, synced_segments,
+    change, cut, flip, log_index, newest, promised, segments, size, snapshots, synced_segments,
 };
 use crate::cluster::disk_damage::harness::{Harness, Recovery, SOON};
 
@@ -70,6 +70,14 @@ async fn corrupt_ledger_is_rebuilt_from_a_peer() {
 /// A node does not read older segments when it starts. A reader finds the damage and gets an error, and the node stops.
 async fn an_old_segment_is_damaged(harness: &mut Harness, leads: bool) {
     let name = "a flipped byte in an old segment";
+    // A start writes the rows after its snapshot again, which would undo the damage. A node that was just rebuilt from
+    // the log can have such an early snapshot.
+    harness
+        .wait_data("a snapshot after the segment", |data| {
+            let next = segments(data).get(3).map(|segment| log_index(segment));
+            next.is_some() && snapshots(data).last().map(|snapshot| log_index(snapshot)) >= next
+        })
+        .await;
     let harm = |data: &Path| {
         let old = &segments(data)[1];
         flip(old, size(old) / 2);
