@@ -7,6 +7,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
+use std::time::Duration;
 
 use bytes::Bytes;
 use campanile_storage::StorageError;
@@ -20,6 +21,9 @@ use crate::encoding;
 use crate::runtime;
 use crate::steps::{Stage, StepTimes};
 use crate::types::{Entry, LogId, Payload, TypeConfig, Vote};
+
+/// A log that has written nothing for this long is idle.
+const IDLE_AFTER: Duration = Duration::from_millis(500);
 
 /// Openraft's view of a [`Log`]. Clones share the log.
 #[derive(Clone)]
@@ -40,6 +44,19 @@ impl LogAdapter {
     fn read(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, io::Error> {
         let stored = self.log.read_range(range.clone(), max_bytes).map_err(io::Error::other)?;
         stored.iter().zip(range).map(|((_, bytes), index)| read_entry(index, bytes)).collect()
+    }
+}
+
+/// Stores the commit position of an idle log. A node that restarts without a quorum applies only the entries up to the
+/// stored position, so its backup would lack the last acknowledged write, however long ago that was.
+pub(crate) async fn flush_commit_position(log: Log) {
+    let mut batches = log.stats().batches;
+    loop {
+        tokio::time::sleep(runtime::poll_interval(IDLE_AFTER)).await;
+        let before = std::mem::replace(&mut batches, log.stats().batches);
+        if batches == before {
+            log.flush_committed();
+        }
     }
 }
 

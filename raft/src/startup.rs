@@ -42,7 +42,7 @@ use crate::leader_contact::LeaderContact;
 use crate::leadership::LeadershipTask;
 use crate::ledger_check::LedgerChecker;
 use crate::local::Local;
-use crate::log::{LogAdapter, forget_own_term};
+use crate::log::{LogAdapter, flush_commit_position, forget_own_term};
 use crate::peer_service::{PeerService, Services};
 use crate::prerelease::{self, MIGRATION_HINT, WRITTEN_BEFORE_RELEASE};
 use crate::proposer::{ProposerContext, TICK_PERMITS};
@@ -445,6 +445,12 @@ async fn run(
     spawn(&tasks, &stop, "the task that shortens the log", trimming);
     spawn(&tasks, &stop, "the snapshot task", compaction::take_snapshots(Arc::downgrade(&inner), trigger));
     spawn(&tasks, &stop, "the consistency checker", consistency.run(inner.options.compare_every));
+    spawn(
+        &tasks,
+        &stop,
+        "the task that stores the commit position",
+        flush_commit_position(inner.log.clone()),
+    );
     let core = watchdog::watch_core(raft.metrics(), inner.log.clone(), leader_contact, fatal, stop.clone());
     spawn(&tasks, &stop, "the consensus watchdog", core);
     Ok(Consensus::new(inner))

@@ -61,7 +61,7 @@ pub struct Cluster {
     reserved: BTreeMap<usize, TcpListener>,
     /// Bound without listening, so that no other test gets the port of a stopped node.
     _port_guards: Vec<TcpSocket>,
-    logs: BTreeMap<usize, MemoryDisk>,
+    pub logs: BTreeMap<usize, MemoryDisk>,
     pub nodes: BTreeMap<usize, Consensus>,
     /// The certificates of the nodes that use TLS.
     pub tls: BTreeMap<usize, PeerTls>,

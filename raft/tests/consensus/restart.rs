@@ -2,9 +2,9 @@
 
 use campanile_raft::encoding;
 use campanile_raft::types::{Entry, Payload, log_id};
-use campanile_storage::log::{LogStore, SledLog};
+use campanile_storage::log::{LogStore, MemoryLog, SledLog};
 
-use crate::cluster::{Cluster, Disk};
+use crate::cluster::{Cluster, Disk, poll};
 
 fn change_log(cluster: &Cluster, node: usize, change: impl FnOnce(&mut SledLog)) {
     let mut log = SledLog::open(&cluster.data(node).join("log")).unwrap();
@@ -47,5 +47,19 @@ async fn entries_of_a_later_term_that_a_snapshot_has_replaced_are_purged() {
     });
     cluster.start(0).await;
     assert!(cluster.rows(1).await > in_snapshot);
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_node_stores_that_its_last_entry_is_committed() {
+    let mut cluster = Cluster::started(3, Disk::Memory).await;
+    let last = cluster.rows(1).await;
+    for disk in cluster.logs.values() {
+        poll(async || {
+            let stored = MemoryLog::open(&disk.copy()).committed().unwrap()?;
+            (encoding::decode_log_id(&stored).unwrap().index >= last.0).then_some(())
+        })
+        .await;
+    }
     cluster.stop_all().await;
 }

@@ -131,9 +131,18 @@ impl Log {
     }
 
     /// Saves the commit position, after all previous calls. It may be outdated after a restart, because it causes no
-    /// write of its own.
+    /// write of its own until [`Log::flush_committed`].
     pub fn save_committed(&self, committed: Bytes) {
         self.shared.lock().set_committed(committed);
+    }
+
+    /// Writes the commit position now, if no other write would carry it.
+    pub fn flush_committed(&self) {
+        let mut state = self.shared.lock();
+        if state.committed_waits && !state.has_work() {
+            state.push(LogOp::Barrier, None);
+            self.shared.notify(state);
+        }
     }
 
     /// Removes every entry from `index` on.
