@@ -102,6 +102,7 @@ async fn a_difference_that_no_ledger_row_shows_causes_a_warning() {
     wait_for_metric(cluster, correct, "campanile_state_mismatches 1").await;
     let warning = format!("the state of node {} differs", cluster.id_of(wrong).await);
     assert!(cluster.wait_status(correct).await["warnings"].to_string().contains(&warning));
+    cluster.wait_for_command(&["status"], |output| output.stderr.contains("different data")).await;
     assert_eq!(cluster.running().len(), 3);
 }
 

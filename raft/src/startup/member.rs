@@ -126,7 +126,12 @@ async fn request_status(inner: &Inner) -> Result<JoinResponse, String> {
     let node = inner.node.0;
     let committed = inner.raft.server_metrics().borrow_watched().committed_membership_config.clone();
     let member = committed.log_id().filter(|_| committed.membership().get_node(&node).is_some());
-    let ledger = Digest::from(inner.snapshots.reader().head()).into();
+    // The leader recognizes a node of its cluster by the ledger, so name a row from before any divergence.
+    let mismatches = inner.consistency.report().ledger_mismatches;
+    let agreed = mismatches.values().map(|mismatch| mismatch.index.0.saturating_sub(1)).min();
+    let reader = inner.snapshots.reader();
+    let agreed = agreed.and_then(|index| reader.digest_at(index).ok()?);
+    let ledger = agreed.unwrap_or_else(|| Digest::from(reader.head())).into();
     let known = member.map(|id| KnownMember { index: id.index, ledger });
     let call = JoinRequest { peer: (&inner.options.own_peer()).into(), node: Some(node), known };
     // The configuration of the first node may not contain the nodes that joined later.

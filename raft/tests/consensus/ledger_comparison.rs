@@ -239,3 +239,19 @@ async fn a_node_keeps_the_ledger_that_a_confirmed_snapshot_contradicts_in_quaran
     }
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_decides_a_mismatch_by_removing_one_node() {
+    let mut cluster = Cluster::started(2, Disk::Sled).await;
+    let at = rows(&cluster, 5).await;
+    cluster.agreed(cluster.rows(1).await).await;
+    diverge(&mut cluster, 0, at).await;
+    for node in cluster.nodes.values() {
+        poll(async || node.compare_replicas().await.check_undisputed().err()).await;
+    }
+    let (kept, _) = cluster.leader_in_contact().await;
+    within(cluster.nodes[&kept].remove_node(cluster.nodes[&(1 - kept)].node())).await.unwrap();
+    assert_eq!(stopped(&mut cluster, 1 - kept).await, campanile_raft::REMOVED);
+    assert!(cluster.nodes[&kept].compare_replicas().await.ledger_mismatches.is_empty());
+    cluster.stop_all().await;
+}

@@ -255,12 +255,18 @@ fn version(node: &Node) -> Option<String> {
     node.version.clone().or_else(|| node.early_release())
 }
 
-/// Returns a line for each node whose state the responding node has compared with its own.
+/// Returns how the state of each other node compares with that of the responding one. Nodes before format version 8
+/// compare nothing.
 fn state_checks(cluster: &Cluster) -> String {
-    let lines = cluster.nodes.iter().filter_map(|node| {
-        let check = node.state_check?;
-        let result = if check.equal { "are equal" } else { "DIFFER" };
-        Some(format!("nodes {} and {} {result} at entry {}", cluster.node, node.id, check.index))
+    let others = cluster.nodes.iter().filter(|node| node.id != cluster.node);
+    let lines = others.filter_map(|node| {
+        let result = match node.state_check {
+            Some(check) if check.equal => format!("are equal at entry {}", check.index),
+            Some(check) => format!("DIFFER at entry {}", check.index),
+            None if cluster.format_version >= 8 => "are not compared yet".into(),
+            None => return None,
+        };
+        Some(format!("nodes {} and {} {result}", cluster.node, node.id))
     });
     lines.collect::<Vec<_>>().join("\n")
 }

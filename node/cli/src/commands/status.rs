@@ -71,7 +71,7 @@ struct Item {
 }
 
 pub(super) async fn run(args: StatusArgs, io: &mut Io<'_>) -> Result<(), CliError> {
-    let status = read(&connect(&args.connect)?, args.namespace.as_deref()).await?;
+    let status = read(&connect(&args.connect)?, args.namespace.as_deref(), io).await?;
     match args.output.format {
         Format::Name => status.attention.iter().try_for_each(|item| writeln!(io.out, "{}", item.subject))?,
         format => print_one(io, format, &json!(status), "", |io, _| Ok(print(io, &status)?))?,
@@ -83,7 +83,7 @@ pub(super) async fn run(args: StatusArgs, io: &mut Io<'_>) -> Result<(), CliErro
     }
 }
 
-async fn read(client: &Client, namespace: Option<&str>) -> Result<Status, CliError> {
+async fn read(client: &Client, namespace: Option<&str>, io: &mut Io<'_>) -> Result<Status, CliError> {
     let stale = |path| ApiRequest::get(path).query("consistency", "stale");
     let (jobs_run, summary, problems) = match client.send(&stale("/v1/cluster")).await {
         // If no jobs run, this user sees it in the health of the schedules, or as an error of the next request.
@@ -91,7 +91,10 @@ async fn read(client: &Client, namespace: Option<&str>) -> Result<Status, CliErr
             (None, "This user cannot see the nodes.".into(), Vec::new())
         }
         response => {
-            let Cluster { committing, leader, summary, problems, .. } = read_as(&response?.body)?;
+            let Cluster { committing, leader, summary, problems, nodes, .. } = read_as(&response?.body)?;
+            if nodes.iter().any(|node| node.state_check.is_some_and(|check| !check.equal)) {
+                io.warn("the nodes have different data; see `campanile cluster status`");
+            }
             (committing.or(Some(leader.is_some())), summary, problems)
         }
     };

@@ -298,9 +298,15 @@ fn print_report(io: &mut Io<'_>, source: &str, report: &VerifyReport) -> Result<
     if report.chain.rows == 0 {
         return print_empty(io, &format!("{prefix}{source}"), report);
     }
-    let not = if report.clean { "" } else { "NOT " };
+    let verdict = if report.clean {
+        "every scheduled time is accounted for"
+    } else if report.chain.ok && report.violations.iter().all(|violation| violation.fault == "chain") {
+        "its ledger DIFFERS from that of another node"
+    } else {
+        "NOT every scheduled time is accounted for"
+    };
     let until = report.until.map(|until| format!(", up to {until}")).unwrap_or_default();
-    writeln!(io.out, "{prefix}{source}: {not}every scheduled time is accounted for{until}")?;
+    writeln!(io.out, "{prefix}{source}: {verdict}{until}")?;
     print_open_end(io, report)?;
     let VerifyReport { schedules, decided, fired, timers_fired, timers_waiting, .. } = *report;
     let skipped = if report.skipped.is_empty() { "none".to_owned() } else { key_values(&report.skipped) };
@@ -374,7 +380,7 @@ fn print_chain(io: &mut Io<'_>, chain: &ChainReport) -> Result<(), CliError> {
         Some(head) => format!("ends at {}:{}", shown(&head.position), shown(&head.hash)),
         None => "has no row".to_owned(),
     };
-    let state = if *ok { "intact".to_owned() } else { format!("BROKEN at {breaks} places") };
+    let state = if *ok { "intact".to_owned() } else { format!("BROKEN (breaks: {breaks})") };
     let given = if *heads == 0 { String::new() } else { format!("; given heads found: {heads}") };
     writeln!(
         io.out,

@@ -83,28 +83,25 @@ pub(in crate::service) fn ledger_mismatches(
     report.ledger_mismatches.iter().map(move |(other, mismatch)| {
         let remedy = match mismatch.is_own_confirmed {
             true => format!("a quorum confirms node {own}, so node {other} stops, and is rebuilt at its next start"),
-            false => format!(
-                "no quorum confirms node {own}; start all nodes, delete no data, and see \"The ledgers of two nodes differ\""
-            ),
+            false => "either can be the wrong one until a third node decides, so keep all nodes running and delete no \
+                      data; see docs/reference/recovery.md".into(),
         };
         format!("the ledgers of nodes {own} and {other} differ at log entry {}: {remedy}", mismatch.index)
     })
 }
 
-/// Warns if the state of another node differs from that of this one. Names the nodes on both sides.
+/// Warns if the state of another node differs from that of this one. Names the smaller side first.
 fn state_mismatch(status: &ClusterStatus) -> Option<String> {
     let states = &status.consistency.states;
-    let differing: Vec<_> = states.iter().filter(|(_, state)| !state.is_equal).collect();
-    let index = differing.first()?.1.index;
-    let list = |nodes: Vec<NodeId>| {
-        nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(" and ")
-    };
-    let equal =
-        states.iter().filter(|(_, state)| state.is_equal && state.index >= index).map(|(node, _)| *node);
+    let index = states.values().filter(|state| !state.is_equal).map(|state| state.index).min()?;
+    let mut sides = [Vec::new(), vec![format!("node {}", status.node)]];
+    for (node, state) in states.iter().filter(|(_, state)| state.index >= index) {
+        sides[usize::from(state.is_equal)].push(format!("node {node}"));
+    }
+    sides.sort_by_key(Vec::len);
+    let [fewer, more] = sides.map(|nodes| nodes.join(" and "));
     Some(format!(
-        "the state of {} differs from that of {} at log entry {index}: see \"The states of two nodes differ\"",
-        list(differing.iter().map(|(node, _)| **node).collect()),
-        list([status.node].into_iter().chain(equal).collect()),
+        "the state of {fewer} differs from that of {more} at log entry {index}: see docs/reference/recovery.md"
     ))
 }
 
