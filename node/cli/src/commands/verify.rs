@@ -142,7 +142,8 @@ pub(super) async fn run(args: VerifyArgs, io: &mut Io<'_>) -> Result<(), CliErro
         }
         _ => checked.iter().try_for_each(|node| print_node(io, format, node))?,
     }
-    if !are_compared && reports.iter().flatten().all(|report| report.clean) {
+    check_heads(&reports)?;
+    if !are_compared && args.heads.is_empty() && reports.iter().flatten().all(|report| report.clean) {
         io.warn(
             "the ledgers were not compared with each other, because the nodes do not reach each other or run a release \
              before 0.2.0; to compare them, pass the Ledger line of `campanile cluster status` to --head",
@@ -151,8 +152,20 @@ pub(super) async fn run(args: VerifyArgs, io: &mut Io<'_>) -> Result<(), CliErro
     exit_status(&reports, args.wait)
 }
 
-/// Returns true if one node has found its ledger equal to those of all others that were verified, or if they all
-/// contain a head that the user gave.
+/// Returns an error if two clean ledgers end at the same position with different hashes. Nodes that have not
+/// compared their ledgers cannot report that themselves.
+fn check_heads(reports: &[Option<VerifyReport>]) -> Result<(), CliError> {
+    let heads = || reports.iter().flatten().filter(|it| it.clean).filter_map(|it| it.chain.head.as_ref());
+    match heads().find(|one| heads().any(|other| one.position == other.position && one.hash != other.hash)) {
+        None => Ok(()),
+        Some(head) => Err(CliError::failed(
+            format!("the ledgers of the nodes differ at or before position {}", shown(&head.position)),
+            "replace the node whose hash differs from that of the majority",
+        )),
+    }
+}
+
+/// Returns true if one node has found its ledger equal to those of all others that were verified.
 fn are_compared(reports: &[Option<VerifyReport>]) -> bool {
     let all = || reports.iter().flatten();
     let matches = |one: &VerifyReport, other: &VerifyReport| {
@@ -160,7 +173,7 @@ fn are_compared(reports: &[Option<VerifyReport>]) -> bool {
             || one.node == other.node
             || one.matching_nodes.iter().flatten().any(|node| Some(*node) == other.node)
     };
-    all().all(|report| report.chain.heads > 0) || all().any(|one| all().all(|other| matches(one, other)))
+    all().any(|one| all().all(|other| matches(one, other)))
 }
 
 /// The report of a node, or why it has given none.

@@ -127,3 +127,38 @@ fn missing_rows_at_a_single_node_fail_the_verification() {
     let ran = node.cli(&["verify"]);
     assert_eq!(ran.exit, ExitStatus::Failed, "{}{}", ran.out, ran.err);
 }
+
+/// A node that has not compared its ledger with others. The ledger is clean and contains the head that was given.
+fn node_with_head(id: u64, position: &str, hash: &str) -> Node {
+    let scope = campanile_core::verify::Scope::default();
+    let mut report = json!(super::verify_report(export(&SampleLedger::get().rows), scope));
+    report["node"] = json!(id);
+    report["chain"]["head"] = json!({ "position": position, "hash": hash });
+    report["chain"]["heads"] = json!(1);
+    Node::start(move |_: &ReceivedRequest| ScriptedResponse {
+        status: 200,
+        headers: vec![("content-type", "text/event-stream".to_owned())],
+        body: format!("event: verdict\ndata: {report}\n\n"),
+    })
+}
+
+#[test]
+fn ledgers_that_the_nodes_have_not_compared_are_ok_only_if_their_heads_are_equal() {
+    let first = node_with_head(1, "9.0", "aa");
+    let given = head(&SampleLedger::get().rows[0]).to_string();
+    for (position, hash, exit, is_ok) in [
+        ("9.0", "aa", ExitStatus::Done, true),
+        ("9.0", "bb", ExitStatus::Failed, false),
+        ("8.0", "bb", ExitStatus::Done, false),
+    ] {
+        let second = node_with_head(2, position, hash);
+        let endpoints = format!("{},{}", first.url(), second.url());
+        let ran = cli(&["verify", "--only", "--endpoint", &endpoints, "--head", &given]);
+        assert_eq!((ran.exit, ran.out.starts_with("ok:")), (exit, is_ok), "{ran:?}");
+        assert_eq!(
+            ran.err.contains("differ at or before position 9.0"),
+            exit == ExitStatus::Failed,
+            "{ran:?}"
+        );
+    }
+}
