@@ -34,7 +34,7 @@ use crate::settings::Options;
 use crate::state_hash::{StateHash, StateHasher};
 use crate::transport::client::PeerClient;
 use crate::transport::digest::{self, ReplicaSummary};
-use crate::transport::snapshot_stream::SnapshotGuard;
+use crate::transport::snapshot_stream::SnapshotPrecondition;
 use crate::types::{Membership, Peer, TypeConfig};
 use crate::view::AppliedState;
 use crate::{quarantine, runtime};
@@ -255,7 +255,7 @@ impl ConsistencyChecker {
     }
 }
 
-impl SnapshotGuard for ConsistencyChecker {
+impl SnapshotPrecondition for ConsistencyChecker {
     fn check(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async { self.compare().await.check_undisputed().map_err(|disputed| disputed.to_string()) })
     }

@@ -296,7 +296,7 @@ async fn run(
         fatal.clone(),
     ));
     let links = PeerNetworkFactory {
-        snapshot_guard: consistency.clone(),
+        snapshot_precondition: consistency.clone(),
         client: Arc::clone(&client),
         node,
         append_timeout: options.append_timeout(),

@@ -51,11 +51,11 @@ impl StateHash {
 #[derive(Debug)]
 pub(crate) struct StateHasher {
     period: Span,
-    hashes: Mutex<Hashes>,
+    hashes: Mutex<HashQueue>,
 }
 
 #[derive(Debug, Default)]
-struct Hashes {
+struct HashQueue {
     /// The state to hash next. A later one replaces it, so a node that replays its log hashes only the last.
     pending: Option<Machine>,
     /// The newest first.
@@ -94,7 +94,7 @@ impl StateHasher {
         self.lock().recent.iter().copied().collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Hashes> {
+    fn lock(&self) -> MutexGuard<'_, HashQueue> {
         self.hashes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -31,7 +31,7 @@ use tokio::time::Instant;
 
 use super::client::{CallError, PeerClient, Target};
 use super::peer_info::{Contact, Transfer};
-use super::snapshot_stream::SnapshotGuard;
+use super::snapshot_stream::SnapshotPrecondition;
 use super::{Purpose, SLOWEST_LINK, message, path, snapshot_stream};
 use crate::encoding::ENTRY_HEADER;
 use crate::limits::Limits;
@@ -55,7 +55,7 @@ pub struct PeerNetworkFactory {
     /// Stretches the timeouts.
     pub pace: Pace,
     pub limits: Limits,
-    pub(crate) snapshot_guard: Arc<dyn SnapshotGuard>,
+    pub(crate) snapshot_precondition: Arc<dyn SnapshotPrecondition>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
@@ -277,12 +277,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let transfer = Arc::new(Transfer::new(snapshot.index().0));
         self.contact(|contact| contact.transfer = Arc::downgrade(&transfer));
         let client = &self.links.client;
-        let guard = &*self.links.snapshot_guard;
+        let precondition = &*self.links.snapshot_precondition;
         let ttl = option.hard_ttl();
         let response = tokio::select! {
             biased;
             closed = cancel => return Err(closed.into()),
-            response = snapshot_stream::send(client, guard, &self.target, vote, *snapshot, &transfer, ttl) => response,
+            response = snapshot_stream::send(client, precondition, &self.target, vote, *snapshot, &transfer, ttl) => response,
         };
         self.contact(|contact| contact.installed = response.is_ok().then_some(transfer.index));
         let failure = response.as_ref().err();

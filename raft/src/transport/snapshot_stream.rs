@@ -47,7 +47,7 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Decides whether the data of this node may be copied to another.
-pub(crate) trait SnapshotGuard: std::fmt::Debug + Send + Sync {
+pub(crate) trait SnapshotPrecondition: std::fmt::Debug + Send + Sync {
     /// Fails with the reason if it may not.
     fn check(&self) -> BoxFuture<'_, Result<(), String>>;
 }
@@ -56,7 +56,7 @@ pub(crate) trait SnapshotGuard: std::fmt::Debug + Send + Sync {
 /// makes no progress for `stall_timeout`.
 pub(super) async fn send(
     client: &PeerClient,
-    guard: &dyn SnapshotGuard,
+    precondition: &dyn SnapshotPrecondition,
     target: &Target,
     vote: Vote,
     snapshot: LocalSnapshot,
@@ -67,7 +67,7 @@ pub(super) async fn send(
     let broken = |why: &dyn std::error::Error| CallError::Broken { address: address(), why: why.to_string() };
     let opened = runtime::blocking(move || snapshot.open()).await.map_err(|error| broken(&error))?;
     let snapshot = opened.map_err(|error| CallError::Withheld(error.to_string()))?;
-    guard.check().await.map_err(CallError::Withheld)?;
+    precondition.check().await.map_err(CallError::Withheld)?;
     let offer = message::heads_bytes(&[snapshot.base, snapshot.end()]);
     let (snapshot, base) =
         match client.request(target, Purpose::Forward, path::SNAPSHOT_OFFER, offer, OFFER_TIMEOUT).await {
