@@ -99,7 +99,18 @@ fn build(target: &Path, arguments: &[&str]) {
 /// Returns the last modification time of the product's source files.
 fn newest_source() -> SystemTime {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is in the workspace");
-    let crates = ["core", "storage", "raft", "node", "node/api", "node/client", "node/server", "node/cli"];
+    let crates = [
+        "core",
+        "storage",
+        "raft",
+        "node",
+        "node/api",
+        "node/client",
+        "node/archive",
+        "node/process",
+        "node/server",
+        "node/cli",
+    ];
     let sources = crates.iter().map(|folder| root.join(folder).join("src"));
     sources.map(|folder| newest_in(&folder)).max().expect("the list is not empty")
 }

@@ -9,7 +9,7 @@ mod name_lookup;
 use std::process::ExitCode;
 
 use campanile_cli::{self as cli, ServerCommand};
-use campanile_server::{config, run};
+use campanile_server::{config, http, run};
 
 fn main() -> ExitCode {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -26,6 +26,7 @@ fn main() -> ExitCode {
         }
         ServerCommand::ConfigCheck(args) => config::check(&args),
         ServerCommand::Demo(args) => demo::run(&args),
+        ServerCommand::Schema => cli::print_schema(&http::openapi_document()),
         ServerCommand::Worker(args) => cli::worker(&args),
     })
 }

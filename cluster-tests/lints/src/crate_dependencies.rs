@@ -80,11 +80,25 @@ const RULES: &[CrateRules] = &[
         never: &["openraft", "sled", "axum", "hyper", "clap", "jiff", "croner"],
     },
     CrateRules {
+        folder: "node/archive",
+        below: &["campanile-api", "campanile-core", "campanile-raft", "campanile-storage"],
+        only: None,
+        never: DOERS,
+    },
+    CrateRules {
+        folder: "node/process",
+        below: &[],
+        only: Some(&["clap", "serde", "tokio", "tracing-subscriber"]),
+        never: &[],
+    },
+    CrateRules {
         folder: "node/server",
         below: &[
             "campanile-api",
+            "campanile-archive",
             "campanile-client",
             "campanile-core",
+            "campanile-process",
             "campanile-raft",
             "campanile-storage",
         ],
@@ -95,9 +109,10 @@ const RULES: &[CrateRules] = &[
         folder: "node/cli",
         below: &[
             "campanile-api",
+            "campanile-archive",
             "campanile-client",
             "campanile-core",
-            "campanile-server",
+            "campanile-process",
             "campanile-storage",
         ],
         only: None,
@@ -107,6 +122,7 @@ const RULES: &[CrateRules] = &[
         folder: "node",
         below: &[
             "campanile-api",
+            "campanile-archive",
             "campanile-cli",
             "campanile-client",
             "campanile-core",
@@ -121,6 +137,7 @@ const RULES: &[CrateRules] = &[
         folder: "cluster-tests",
         below: &[
             "campanile-api",
+            "campanile-archive",
             "campanile-cli",
             "campanile-client",
             "campanile-core",

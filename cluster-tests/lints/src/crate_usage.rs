@@ -100,12 +100,7 @@ const RESTRICTED_CRATES: &[CrateUsage] = &[
     CrateUsage { krate: "libmimalloc_sys", inside: &["node/src/allocator.rs"] },
     CrateUsage {
         krate: "clap",
-        inside: &[
-            "node/cli/src/",
-            "node/server/src/config/args.rs",
-            "node/src/main.rs",
-            "node/tests/reference/",
-        ],
+        inside: &["node/cli/src/", "node/process/src/args.rs", "node/src/main.rs", "node/tests/reference/"],
     },
     CrateUsage {
         krate: "prometheus_client",

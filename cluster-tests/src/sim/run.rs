@@ -12,13 +12,13 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use campanile_archive::backup::put;
 use campanile_core::event::{Event, EventRow};
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_core::mutant::Mutant;
 use campanile_core::time::Timestamp;
 use campanile_raft::REMOVED;
-use campanile_server::archive::backup::put;
 use campanile_server::history::read_row;
 use serde_json::json;
 use tokio::sync::Notify;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! args ──▶ command ──▶ client requests ──▶ output
-//!             ├── serve, demo, config check: returned to `main`, which runs the server code
+//!             ├── serve, demo, config check, schedule schema: returned to `main`, which runs the server code
 //!             └── worker: also returned, because the commands it runs print their own output
 //! ```
 //!
@@ -48,7 +48,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use campanile_core::maintenance::MaintenanceKind;
-use campanile_server::config::{ConfigCheckArgs, ServeArgs};
+use campanile_process::args::{ConfigCheckArgs, ServeArgs};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
@@ -197,6 +197,8 @@ pub enum ServerCommand {
     Demo(DemoArgs),
     /// Validate a configuration.
     ConfigCheck(ConfigCheckArgs),
+    /// Print the JSON Schema of schedule files with [`print_schema`], which needs the OpenAPI document.
+    Schema,
     /// Process a queue with [`worker`](crate::worker()).
     Worker(Box<WorkerArgs>),
 }
@@ -223,6 +225,11 @@ pub fn main(local: impl FnOnce(ServerCommand) -> ExitCode) -> ExitCode {
     }
 }
 
+/// Prints the JSON Schema of schedule files, which it derives from the OpenAPI document of the server.
+pub fn print_schema(openapi: &serde_json::Value) -> ExitCode {
+    Io::with_process(|io| error::finish(schedule::schema::print(openapi, io), io)).into()
+}
+
 /// Parses `args`, with the program name first, and runs the command with the streams and clock of
 /// `io`.
 pub fn run(args: impl IntoIterator<Item = OsString>, io: &mut Io<'_>) -> CliResult {
@@ -242,6 +249,9 @@ pub fn run(args: impl IntoIterator<Item = OsString>, io: &mut Io<'_>) -> CliResu
         }
         Command::Config { command: ConfigCommand::Check(args) } => {
             return CliResult::Local(ServerCommand::ConfigCheck(args));
+        }
+        Command::Schedule(RemoteArgs { command: schedule::ScheduleCommand::Schema, .. }) => {
+            return CliResult::Local(ServerCommand::Schema);
         }
         command => client_command(command, &matches, io),
     };

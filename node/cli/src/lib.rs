@@ -24,4 +24,4 @@ pub use worker::{DevWorker, ENV_VARIABLES, EnvVariable, WorkerArgs, main as work
 
 // One file for each command.
 mod commands;
-pub use commands::{CliResult, ServerCommand, command, main, run};
+pub use commands::{CliResult, ServerCommand, command, main, print_schema, run};

@@ -43,7 +43,7 @@ use campanile_api::worker::Worker;
 use campanile_client::worker::Options;
 use campanile_client::{ApiRequest, Client};
 use campanile_core::time::Span;
-use campanile_server::telemetry::{self, Log, LogFormat};
+use campanile_process::telemetry::{self, Log, LogFormat};
 use clap::{Args, Subcommand};
 use rustix::process::geteuid;
 use serde_json::json;

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use campanile_api::problem::{Code, Problem};
+use campanile_api::time::Rfc3339;
+use campanile_archive::backup::{BackupHeader, FORMAT, KIND};
 use campanile_core::id::NodeId;
 use campanile_raft::consistency::{ConsistencyReport, DisputedLedger};
 use campanile_raft::{Consensus, LocalSnapshot, SnapshotUnavailable, runtime};
@@ -13,10 +16,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream};
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::archive::backup::{BackupHeader, FORMAT, KIND};
 use crate::clock::Clock;
-use campanile_api::problem::{Code, Problem};
-use campanile_api::time::Rfc3339;
 
 /// Size of a chunk in bytes, and the number of chunks that are buffered. Limits the memory of a backup, beside the
 /// encoded state.

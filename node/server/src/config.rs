@@ -10,7 +10,6 @@
 //! one pass; each is one line that says where it is and what to do. Secrets are read from files, held in a [`Secret`]
 //! and never printed. This module opens no port and no data directory.
 
-mod args;
 mod notify;
 mod secret;
 mod security;
@@ -22,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use campanile_core::time::Span;
+use campanile_process::telemetry::Log;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -29,13 +29,12 @@ use self::source::Settings;
 use self::value::{duration, optional, size};
 use crate::egress::{EgressRule, EgressRules};
 use crate::fitness::SharedSettings;
-use crate::telemetry::Log;
 
-pub use self::args::{ConfigCheckArgs, ServeArgs};
 pub use self::notify::{NotifyRule, PagerDuty, Smtp, SmtpTls};
 pub use self::secret::Secret;
 pub use self::security::{EncryptionKey, Oidc, OidcRole, Secrets, Tls};
 pub use self::value::ListenAddress;
+pub use campanile_process::args::{ConfigCheckArgs, ServeArgs};
 
 /// The peer address of a node that listens to no peers. It is stored in the membership, so it must never change.
 const NO_ADDRESS: &str = "none";

@@ -20,7 +20,6 @@
 //! A write runs on the leader, unless `http/forward_to_leader.rs` exempts it. CONTRIBUTING.md says how to generate the
 //! OpenAPI document, the reference and the types of the dashboard again.
 
-pub mod archive;
 pub mod auth;
 pub mod backup;
 mod cancellation;
@@ -49,7 +48,5 @@ pub mod run;
 pub mod schedule_lookup;
 pub mod secret_cipher;
 pub mod service;
-pub mod signals;
-pub mod telemetry;
 mod text;
 mod worker_registry;

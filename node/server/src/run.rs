@@ -25,11 +25,11 @@ mod tzdata;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use campanile_process::telemetry;
 use campanile_raft::StartError;
 use campanile_storage::StorageError;
 
 use crate::config::{self, LoadedConfig, ServeArgs};
-use crate::telemetry;
 
 /// How long remaining tasks may take to end once the node has stopped.
 const QUIET_WITHIN: Duration = Duration::from_millis(500);

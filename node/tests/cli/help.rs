@@ -106,7 +106,7 @@ fn sources(directory: &Path, texts: &mut Vec<String>) {
 #[test]
 fn each_command_in_a_hint_exists_with_its_flags() {
     let (mut texts, mut root) = (Vec::new(), campanile_cli::command());
-    for part in ["cli", "server", "api"] {
+    for part in ["cli", "server", "api", "archive", "process"] {
         sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(part).join("src"), &mut texts);
     }
     root.build();

@@ -11,7 +11,7 @@ mod sample_ledger;
 use std::io::Cursor;
 
 use campanile_api::verify::VerifyReport;
-use campanile_server::archive::verify::{ArchiveSource, TrustedHead, VerifyRequest, VerifyResult, verify};
+use campanile_archive::verify::{ArchiveSource, TrustedHead, VerifyRequest, VerifyResult, verify};
 use campanile_storage::archive::ArchiveWriter;
 use campanile_storage::ledger::Row;
 

@@ -5,16 +5,20 @@ use std::fmt::Write;
 use serde_json::Value;
 
 use super::{cell, check, check_file, items};
-use crate::cli_support::cli;
+use crate::serve_support::campanile;
+
+fn printed_schema() -> String {
+    String::from_utf8(campanile().args(["schedule", "schema"]).output().unwrap().stdout).unwrap()
+}
 
 #[test]
 fn the_schema_is_current() {
-    check_file("schedule.schema.json", &cli(&["schedule", "schema"]).out);
+    check_file("schedule.schema.json", &printed_schema());
 }
 
 #[test]
 fn the_page_of_the_fields_is_current() {
-    let schema: Value = serde_json::from_str(&cli(&["schedule", "schema"]).out).unwrap();
+    let schema: Value = serde_json::from_str(&printed_schema()).unwrap();
     let mut page = Page { definitions: &schema["definitions"], sections: vec![("Schedule", String::new())] };
     let mut body = String::new();
     // Writing a section adds those of its objects, so each object is named by its shortest path.

@@ -8,9 +8,9 @@ use std::time::Instant;
 
 use campanile_api::problem::Code;
 use campanile_api::time;
+use campanile_archive::backup::{STALE_SINCE, inspect};
 use campanile_client::{ApiRequest, Client, Download, Error};
 use campanile_core::time::{Span, Timestamp};
-use campanile_server::archive::backup::{STALE_SINCE, inspect};
 use campanile_storage::files;
 use clap::Args;
 

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use campanile_api::ledger::LedgerEvent;
 use campanile_api::suggest::did_you_mean;
+use campanile_archive::download_check::ArchiveChecker;
 use campanile_client::{self, ApiRequest, Client, Error, StreamEvent};
 use campanile_core::definition::ScheduleName;
-use campanile_server::archive::download_check::ArchiveChecker;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::Value;
 

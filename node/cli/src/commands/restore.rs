@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use campanile_server::archive::backup::{BackupSummary, RestoreError, inspect, put, stage_definitions};
+use campanile_archive::backup::{BackupSummary, RestoreError, inspect, put, stage_definitions};
 use clap::Args;
 use serde_json::json;
 

@@ -6,7 +6,7 @@ mod edit;
 mod flags;
 mod put;
 mod remove;
-mod schema;
+pub(super) mod schema;
 mod view;
 mod watermark;
 
@@ -290,7 +290,7 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
             apply::apply(&client, &set.files, set.label, mode, format, io).await
         }
         ScheduleCommand::Diff { set } => apply::diff(&client, &set.files, set.label, format, io).await,
-        ScheduleCommand::Schema => schema::print(io),
+        ScheduleCommand::Schema => unreachable!("returned to the caller as a `ServerCommand`"),
         ScheduleCommand::Create(args) => create::run(&client, &args, format, io).await,
         ScheduleCommand::Edit(args) => edit::run(&client, &args, format, io).await,
         ScheduleCommand::Rm(args) => remove::run(&client, &args, format, io).await,

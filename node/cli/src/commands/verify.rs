@@ -9,13 +9,11 @@ use std::time::Duration;
 
 use campanile_api::cluster::Cluster;
 use campanile_api::verify::{self as api, ChainReport, MAX_WAIT, VerifyFailure, VerifyReport};
+use campanile_archive::verify::{ArchiveSource, OpenArchiveError, TrustedHead, VerifyRequest, verify};
 use campanile_client::{ApiRequest, Client, Endpoint, Error, Problem};
 use campanile_core::cron::timestamp_text;
 use campanile_core::time::Timestamp;
 use campanile_core::verify::Scope;
-use campanile_server::archive::verify::{
-    ArchiveSource, OpenArchiveError, TrustedHead, VerifyRequest, verify,
-};
 use clap::Args;
 use serde_json::{Value, json};
 

@@ -1,9 +1,9 @@
 //! Streams, terminal properties and clock of a command. Tests replace them.
 
 use std::io::{self, BufWriter, IsTerminal, Read, Write};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use campanile_core::time::Timestamp;
-use campanile_server::clock::Clock;
 
 use super::local_time::terminal_zone;
 use super::wrap::{indentation, wrap};
@@ -46,7 +46,7 @@ impl Io<'_> {
             columns: terminal.then(terminal_columns).flatten(),
             wide: false,
             color,
-            now: Clock::system().now(),
+            now: wall_clock(),
             zone: terminal_zone(),
         });
         // The command has already flushed and reported errors. Dropping the writer would flush again after
@@ -78,6 +78,11 @@ impl Io<'_> {
     pub(crate) fn paint(&self, code: &str, word: &str) -> String {
         if self.color { format!("\x1b[{code}m{word}\x1b[0m") } else { word.to_owned() }
     }
+}
+
+fn wall_clock() -> Timestamp {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Timestamp::from_millis(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))
 }
 
 /// Returns the width of the terminal of standard output. The variable `COLUMNS` overrides it.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use campanile_api::command::DEFAULT_QUEUE;
 use campanile_client::worker::Options;
 use campanile_client::{ApiRequest, Client};
-use campanile_server::telemetry::Log;
+use campanile_process::telemetry::Log;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 

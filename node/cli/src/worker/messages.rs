@@ -11,7 +11,7 @@ use std::time::Duration;
 use campanile_api::lease::LeasedFiring;
 use campanile_client::worker::Outcome;
 use campanile_client::worker::parts::{ClientSettings, Grant, JobResult};
-use campanile_server::telemetry::Log;
+use campanile_process::telemetry::Log;
 use rustix::time::{ClockId, clock_gettime};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use campanile_api::output::grouped;
-use campanile_server::telemetry::{self, Log};
+use campanile_process::telemetry::{self, Log};
 use rustix::io::Errno;
 
 /// Maximum number of bytes that wait for the reader. Further lines are dropped until it has caught up.

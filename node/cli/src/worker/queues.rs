@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use campanile_client::worker::{Options, Worker, WorkerStats};
 use campanile_client::{Client, Error};
-use campanile_server::signals::Signals;
+use campanile_process::signals::Signals;
 use futures_util::future::join_all;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};

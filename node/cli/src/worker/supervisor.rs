@@ -13,7 +13,7 @@ use std::time::Duration;
 use campanile_client::Client;
 use campanile_client::worker::Outcome;
 use campanile_client::worker::parts::{Attempt, Holder, JobResult};
-use campanile_server::signals::Signals;
+use campanile_process::signals::Signals;
 use rustix::process::{getpid, setsid};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;

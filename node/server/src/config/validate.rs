@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use campanile_core::time::Span;
+use campanile_process::telemetry;
 
 use super::source::Settings;
 use super::{Config, notify, secret, security, value};
-use crate::telemetry;
 
 /// Maximum for requests in flight. More would exceed the size of one `Begin` entry, and the usual limit of open files.
 const MAX_IN_FLIGHT: usize = 4_096;

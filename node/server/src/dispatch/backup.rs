@@ -8,6 +8,8 @@ use std::io;
 use std::path::PathBuf;
 use std::pin::pin;
 
+use campanile_api::backup::Destination;
+use campanile_archive::backup::inspect;
 use campanile_client::S3Bucket;
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::cron::timestamp_text;
@@ -20,9 +22,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
 
 use super::webhook::WebhookRequest;
-use crate::archive::backup::inspect;
 use crate::backup::BackupService;
-use campanile_api::backup::Destination;
 
 const EXTENSION: &str = ".campanile";
 /// The shape of the time in a name.

@@ -10,6 +10,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use campanile_api::problem::Problem;
 use campanile_api::verify::{MAX_WAIT, Progress, VerifyReport};
+use campanile_archive::verify::{ParseHeadError, TrustedHead, VerifyRequest};
 use campanile_core::verify::Scope;
 use futures_util::stream::unfold;
 use serde::Serialize;
@@ -18,7 +19,6 @@ use super::App;
 use super::extract::accept_weight;
 use super::query::QueryParams;
 use super::response::{ApiResult, ok};
-use crate::archive::verify::{ParseHeadError, TrustedHead, VerifyRequest};
 use crate::service::verify::{DEFAULT_WAIT, Verification, VerifyEvent};
 
 const EVENTS: &str = "text/event-stream";

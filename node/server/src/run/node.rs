@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use campanile_core::timer::TimerLimits;
 use campanile_core::{cron, plan};
+use campanile_process::signals::Signals;
+use campanile_process::telemetry::LogFormat;
 use campanile_raft::tls::{CertificateStore, PeerTls};
 use campanile_raft::{ClusterSecret, Consensus, Options, WatchdogLimits, runtime};
 use campanile_storage::ledger::Options as LedgerOptions;
@@ -33,8 +35,6 @@ use crate::output_store::{OutputLimits, OutputStore};
 use crate::platform;
 use crate::secret_cipher::SecretCipher;
 use crate::service::restore::RestoreService;
-use crate::signals::Signals;
-use crate::telemetry::LogFormat;
 
 /// How long open connections may take to finish during a stop.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use campanile_api::problem::{Code, Problem};
+use campanile_archive::backup::{BackupSummary, inspect};
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
 use campanile_raft::restore::{RestoreError, StagedBackup, check_not_future};
@@ -18,7 +19,6 @@ use futures_util::{Stream, StreamExt};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, Semaphore, mpsc};
 
 use super::{Consistency, Service};
-use crate::archive::backup::{BackupSummary, inspect};
 use crate::cluster_handle::NotCommitted;
 
 /// Number of chunks that are buffered for the disk.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use campanile_api::problem::{Code, Problem};
 use campanile_api::verify::{VerifyFailure, VerifyReport};
+use campanile_archive::verify::{LedgerSource, Progress, VerifyAborted, VerifyRequest, VerifyResult, verify};
 use campanile_core::id::NodeId;
 use campanile_core::time::Timestamp;
 use campanile_raft::consistency::ConsistencyReport;
@@ -15,7 +16,6 @@ use tokio_util::sync::DropGuard;
 
 use super::cluster::problems::ledger_mismatches;
 use super::{RETRY_PAUSE, Service};
-use crate::archive::verify::{LedgerSource, Progress, VerifyAborted, VerifyRequest, VerifyResult, verify};
 
 /// Default time to wait for decisions that are due. A leader makes them within milliseconds.
 pub const DEFAULT_WAIT: Duration = Duration::from_secs(1);

@@ -1,8 +1,8 @@
 //! Tests trusted heads: a forged archive is valid in itself, but does not match heads that were stored elsewhere.
 
+use campanile_archive::verify::{TrustedHead, VerifyRequest};
 use campanile_cli::ExitStatus;
 use campanile_core::verify::Scope;
-use campanile_server::archive::verify::{TrustedHead, VerifyRequest};
 use campanile_storage::archive::ArchiveWriter;
 use campanile_storage::ledger::{Head, Row};
 use serde_json::Value;

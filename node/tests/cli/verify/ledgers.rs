@@ -1,7 +1,7 @@
 //! Tests that a correct ledger has no violations: from an export, from a node's files, from the middle, and in parts.
 
+use campanile_archive::verify::{LedgerSource, VerifyAborted, verify};
 use campanile_core::verify::Scope;
-use campanile_server::archive::verify::{LedgerSource, VerifyAborted, verify};
 use campanile_storage::ledger::{Ledger, Options, Row};
 
 use super::sample_ledger::SampleLedger;

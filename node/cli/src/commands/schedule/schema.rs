@@ -21,15 +21,14 @@ const STRINGS_OR_SECRETS: [&str; 5] = [
     "/Notify/properties/webhook",
 ];
 
-pub(super) fn print(io: &mut Io<'_>) -> Result<(), CliError> {
-    Ok(writeln!(io.out, "{:#}", file_schema())?)
+pub(crate) fn print(openapi: &Value, io: &mut Io<'_>) -> Result<(), CliError> {
+    Ok(writeln!(io.out, "{:#}", file_schema(&openapi["components"]["schemas"]))?)
 }
 
 /// Returns the schema of one YAML or JSON document, in each form that [`crate::input::manifest`] reads.
-fn file_schema() -> Value {
-    let components = campanile_server::http::openapi_document()["components"]["schemas"].take();
+fn file_schema(components: &Value) -> Value {
     let mut definitions = Map::new();
-    define("Schedule", schedule(&components), &components, &mut definitions);
+    define("Schedule", schedule(components), components, &mut definitions);
     let mut definitions = Value::Object(definitions);
     allow_shorthands(&mut definitions);
 

@@ -7,7 +7,7 @@ use std::process::{Command, ExitStatus, Stdio};
 
 use campanile_api::command::service::{End, Line, Service, Step};
 use campanile_core::time::Span;
-use campanile_server::signals::Signals;
+use campanile_process::signals::Signals;
 use rustix::fs::{Mode, RawMode};
 use rustix::process::umask;
 

@@ -1,7 +1,7 @@
 //! Reads backup files without a node.
 //!
 //! ```text
-//!   GET /v1/backup ──▶ crate::backup ──▶ new snapshot (raft) ──▶ archive, piece by piece ──▶ client
+//!   GET /v1/backup ──▶ server ──▶ new snapshot (raft) ──▶ archive, piece by piece ──▶ client
 //!   campanile restore FILE ──▶ inspect ──▶ a summary, after every byte was checked
 //! ```
 //! The container is `campanile_storage::archive`, as for exports. This module defines the header of a backup. It does
