@@ -31,7 +31,7 @@ const RESTRICTED_CRATES: &[CrateUsage] = &[
         inside: &[
             "storage/src/ledger/position.rs",
             "storage/src/log/sled/keys.rs",
-            "node/server/src/secret_cipher.rs",
+            "node/server/src/auth/secret_cipher.rs",
             "node/server/src/auth/oidc/tests.rs",
         ],
     },
@@ -78,7 +78,7 @@ const RESTRICTED_CRATES: &[CrateUsage] = &[
             "node/server/src/http",
             "node/server/src/dispatch/transport/http.rs",
             "node/server/src/egress/resolver.rs",
-            "node/server/src/platform.rs",
+            "node/server/src/platform/",
         ],
     },
     CrateUsage { krate: "hyper_rustls", inside: &["node/server/src/dispatch/transport/http.rs"] },
@@ -108,7 +108,7 @@ const RESTRICTED_CRATES: &[CrateUsage] = &[
     },
     CrateUsage {
         krate: "regex",
-        inside: &["node/server/src/schedule_lookup.rs", "node/server/src/history/error_line.rs"],
+        inside: &["node/server/src/reports/schedule_lookup.rs", "node/server/src/history/error_line.rs"],
     },
     CrateUsage { krate: "sd_notify", inside: &["node/server/src/run"] },
     CrateUsage { krate: "tun_tap", inside: &["cluster-tests/network-faults/network.rs"] },

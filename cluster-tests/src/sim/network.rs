@@ -18,7 +18,7 @@ use campanile_raft::transport::network::{
     Body, Handler, Listener, Network, Request, RequestFailed, Response, buffer_response, full_body, read_body,
 };
 use campanile_raft::transport::{KEEP_ALIVE, Purpose, path};
-use campanile_server::peer::forward_frame;
+use campanile_server::cluster::peer::forward_frame;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;

@@ -4,9 +4,11 @@
 //! `Authorization: Bearer …`, or else the session cookie
 //!     ─▶ the admin token of the configuration ─▶ the tokens of the cluster ─▶ a JWT of the OIDC issuer
 //! ```
-//! Tokens are compared in constant time and never logged. The cluster stores only their hashes.
+//! Tokens are compared in constant time and never logged. The cluster stores only their hashes. The credentials
+//! of jobs must stay readable, so [`secret_cipher`] encrypts them instead.
 
 pub mod oidc;
+pub mod secret_cipher;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};

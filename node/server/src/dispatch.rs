@@ -21,6 +21,7 @@ mod attempt;
 mod backup;
 pub mod breaker;
 mod cancellation;
+pub mod firing_request;
 pub mod hosts;
 mod lease_recovery;
 mod limiter;
@@ -48,9 +49,9 @@ use tokio_util::task::TaskTracker;
 
 pub use limiter::{DispatchLimiter, DispatchLimits};
 
-use crate::backup::BackupService;
 use crate::clock::Clock;
-use crate::cluster_handle::{ClusterHandle, NotCommitted};
+use crate::cluster::handle::{ClusterHandle, NotCommitted};
+use crate::disk::backup::BackupService;
 use crate::lease_commands::LeaseCommands;
 use crate::metrics::Metrics;
 use affinity::ScheduleAffinity;

@@ -4,6 +4,7 @@
 //! This module only reads. Functions that are not `async` read files, so they belong on a blocking thread.
 
 mod audit;
+pub(crate) mod cancellation;
 pub(crate) mod changes;
 mod error_line;
 pub mod event_filter;
@@ -18,6 +19,7 @@ pub(crate) mod pending;
 mod recent;
 pub(crate) mod results;
 pub(crate) mod tail;
+pub(crate) mod text;
 pub(crate) mod timers;
 
 use std::collections::BTreeMap;
@@ -451,7 +453,7 @@ pub fn read_row(row: &Row) -> Result<CoreRow, Problem> {
 /// Decodes the event in the body of the row at a position.
 fn read_body(position: Position, body: &[u8]) -> Result<CoreRow, Problem> {
     // Every report decodes rows, so this single check cancels any of them when its client disconnects.
-    crate::cancellation::check()?;
+    cancellation::check()?;
     versioned::decode_row(body).map_err(|error| {
         Problem::new(Code::Internal, format!("row {position} of the ledger cannot be read: {error}"))
     })

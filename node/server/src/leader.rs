@@ -34,13 +34,13 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::auth::secret_cipher::SecretCipher;
 use crate::clock::Clock;
-use crate::disk_guard::{DiskGuard, DiskLevel};
+use crate::disk::guard::{DiskGuard, DiskLevel};
 use crate::fitness::FitnessSource;
 use crate::history::HistoryStore;
 use crate::metrics::Metrics;
 use crate::notify::{Notifier, Pace};
-use crate::secret_cipher::SecretCipher;
 use callers::CallerUpdater;
 use cluster_problems::ClusterProblemTask;
 use flapping::Flapping;

@@ -33,8 +33,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::clock::Now;
-use crate::cluster_handle::{ClusterHandle, NotCommitted};
-use crate::peer::FrameType;
+use crate::cluster::handle::{ClusterHandle, NotCommitted};
+use crate::cluster::peer::FrameType;
 
 /// Maximum number of waiting commands. Further callers wait until there is space.
 const MAX_WAITING_COMMANDS: usize = 4_096;

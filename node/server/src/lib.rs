@@ -1,10 +1,30 @@
 //! A Campanile node.
 //!
-//! Start with [`run`], which starts a node from its [`config`] and connects all parts. [`leader`] runs the scheduler on the
-//! leader, [`dispatch`] sends webhooks, and [`service`] and [`http`] implement the API.
+//! Each module uses only those before it. Start reading at the last one.
+//!
+//! | module | job |
+//! |---|---|
+//! | `platform` | what differs between Linux and macOS |
+//! | [`clock`] | reads the wall clock, and checks it |
+//! | [`metrics`] | the Prometheus metrics |
+//! | [`fitness`] | decides whether the node is ready to lead and to run jobs |
+//! | [`egress`] | decides which addresses a webhook may call |
+//! | [`config`] | reads and validates the configuration |
+//! | [`auth`] | identifies callers, and encrypts secrets |
+//! | [`disk`] | free space, the output of jobs, and backups |
+//! | [`cluster`] | reads the state, proposes commands, and reaches the other nodes |
+//! | [`lease_commands`] | combines concurrent lease commands and timer changes into log entries |
+//! | [`history`] | reads the ledger |
+//! | [`reports`] | explains the past, the health and the planned future of schedules |
+//! | [`dispatch`] | sends webhooks, and writes scheduled backups |
+//! | [`notify`] | chooses the notification channels of an alert, and formats it |
+//! | [`leader`] | the tasks that run only on the leader, such as the ticker |
+//! | [`service`] | turns requests into commands and reads |
+//! | [`http`] | serves the API and the dashboard |
+//! | [`run`] | starts a node, and connects all parts |
 //!
 //! All changes go through proposals to `campanile_raft`. Only the outputs of jobs are stored by this crate itself, in
-//! [`output_store`].
+//! [`disk::output_store`].
 //!
 //! # Adding a route
 //!
@@ -21,32 +41,20 @@
 //! OpenAPI document, the reference and the types of the dashboard again.
 
 pub mod auth;
-pub mod backup;
-mod cancellation;
 pub mod clock;
-pub mod cluster_handle;
+pub mod cluster;
 pub mod config;
-pub mod disk_guard;
+pub mod disk;
 pub mod dispatch;
 pub mod egress;
-pub mod firing_request;
 pub mod fitness;
-mod forecast;
-mod health;
 pub mod history;
 pub mod http;
 pub mod leader;
 pub mod lease_commands;
 pub mod metrics;
 pub mod notify;
-pub mod output_store;
-pub mod peer;
-mod planners;
 mod platform;
 pub mod reports;
 pub mod run;
-pub mod schedule_lookup;
-pub mod secret_cipher;
 pub mod service;
-mod text;
-mod worker_registry;

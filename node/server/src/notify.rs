@@ -33,8 +33,8 @@ use serde::Serialize;
 use tokio::time::timeout;
 use url::{Host, Position, Url};
 
+use crate::auth::secret_cipher::SecretCipher;
 use crate::config::Config;
-use crate::secret_cipher::SecretCipher;
 use email::Mailer;
 use pagerduty::PagerDuty;
 use refusals::Refusals;

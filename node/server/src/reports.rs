@@ -3,7 +3,11 @@
 
 pub mod as_of;
 mod explain;
+pub(crate) mod forecast;
+pub(crate) mod health;
 pub mod outages;
+pub(crate) mod planners;
+pub mod schedule_lookup;
 mod stats;
 pub mod timeline;
 mod upcoming;
@@ -12,7 +16,7 @@ use campanile_core::time::Timestamp;
 
 use crate::clock::Now;
 use crate::history::HistoryStore;
-use crate::planners::Planners;
+use planners::Planners;
 pub use upcoming::PlannedFreeze;
 
 /// Builds reports. It holds their sources, apart from the state, which each call is given.

@@ -73,20 +73,20 @@ use self::leases::Leases;
 use self::ledger_stream::LedgerStreams;
 use self::output::Outputs;
 use self::replica::Replica;
-use crate::cancellation;
+use crate::auth::secret_cipher::SecretCipher;
 use crate::clock::Now;
-use crate::cluster_handle::ClusterHandle;
-use crate::disk_guard::DiskGuard;
+use crate::cluster::handle::ClusterHandle;
+use crate::cluster::worker_registry::WorkerRegistry;
+use crate::disk::guard::DiskGuard;
+use crate::disk::output_store::OutputStore;
 use crate::egress::EgressPolicy;
 use crate::history::HistoryStore;
+use crate::history::cancellation;
 use crate::lease_commands::LeaseCommands;
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
-use crate::output_store::OutputStore;
-use crate::planners::Planners;
 use crate::reports::Reports;
-use crate::secret_cipher::SecretCipher;
-use crate::worker_registry::WorkerRegistry;
+use crate::reports::planners::Planners;
 
 /// Timeouts of the service, and the options for planning.
 #[derive(Debug, Clone, Copy)]

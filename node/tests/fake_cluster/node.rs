@@ -13,7 +13,7 @@ use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime::watch;
 use campanile_server::clock::skew::ClockSkewPolicy;
-use campanile_server::cluster_handle::{
+use campanile_server::cluster::handle::{
     ClusterHandle, ClusterStatus, Leader, MembershipChangeError, NotCommitted, Plan,
 };
 use campanile_server::http::ForwardHandler;

@@ -21,7 +21,7 @@ use campanile_core::plan::PlannerOptions;
 use campanile_core::time::{Span, Timestamp};
 use campanile_server::auth::Authenticator;
 use campanile_server::clock::Clock;
-use campanile_server::cluster_handle::ClusterHandle;
+use campanile_server::cluster::handle::ClusterHandle;
 use campanile_server::egress::{EgressPolicy, EgressRules};
 use campanile_server::http::{App, AppState, forwarded_request_handler, router};
 use campanile_server::leader::{BackfillTask, LeaderTask};

@@ -7,8 +7,8 @@ use axum::http::Request;
 use bytes::Bytes;
 use campanile_core::time::Span;
 use campanile_core::token::{Access, Scope};
+use campanile_server::cluster::peer::forward_frame::{ForwardedRequest, ForwardedResponse, RequestHead};
 use campanile_server::http::forwarded_request_handler;
-use campanile_server::peer::forward_frame::{ForwardedRequest, ForwardedResponse, RequestHead};
 use serde_json::{Value, json};
 use tower::ServiceExt;
 

@@ -14,7 +14,7 @@ use campanile_core::hash::mix;
 use campanile_core::id::{AttemptNumber, NodeId, ScheduleUid};
 use campanile_core::time::Span;
 
-use crate::cluster_handle::ClusterHandle;
+use crate::cluster::handle::ClusterHandle;
 
 /// Waiting time after which the leader, and then any node, takes over. The leader is first because it is nearest to the
 /// log.

@@ -22,7 +22,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
 
 use super::webhook::WebhookRequest;
-use crate::backup::BackupService;
+use crate::disk::backup::BackupService;
 
 const EXTENSION: &str = ".campanile";
 /// The shape of the time in a name.

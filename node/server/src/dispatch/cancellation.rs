@@ -16,7 +16,7 @@ use campanile_raft::runtime::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::limiter::DispatchLimiter;
-use crate::cluster_handle::ClusterHandle;
+use crate::cluster::handle::ClusterHandle;
 
 /// Minimum time between two checks. A check visits all running attempts, and a busy log applies thousands of entries a
 /// second.

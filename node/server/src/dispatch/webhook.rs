@@ -23,11 +23,11 @@ use super::breaker::RequestResult;
 use super::response_verdict::RequestFailure;
 use super::transport::{ClientBuildError, HttpTransport, OutgoingRequest, TransportError, WebhookTransport};
 use super::{response_verdict, webhook_of};
+use crate::auth::secret_cipher::SecretCipher;
 use crate::clock::Clock;
+use crate::disk::output_store::OutputStore;
+use crate::dispatch::firing_request::body_of;
 use crate::egress::EgressPolicy;
-use crate::firing_request::body_of;
-use crate::output_store::OutputStore;
-use crate::secret_cipher::SecretCipher;
 
 /// Sends webhooks. Clones share their connections.
 #[derive(Debug, Clone)]

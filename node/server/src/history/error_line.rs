@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use campanile_api::firing::Attempt;
 use regex::Regex;
 
-use crate::text::{printable, shortened};
+use crate::history::text::{printable, shortened};
 
 /// Maximum number of characters of an error, and of a line of the output.
 const MAX_CHARS: usize = 150;

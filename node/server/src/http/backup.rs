@@ -29,7 +29,7 @@ use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, json, search_ledger};
 use super::{App, ClientAddress};
 use crate::auth::Principal;
-use crate::backup::BackupService;
+use crate::disk::backup::BackupService;
 use crate::service::Consistency;
 use crate::service::audit::{RESTORE, TAKE_BACKUP};
 use crate::service::restore::RestoreService;

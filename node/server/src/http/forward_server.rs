@@ -22,11 +22,11 @@ use tower::ServiceExt;
 use super::BODY_LIMIT;
 use super::response::problem_response;
 use crate::auth::Principal;
-use crate::lease_commands;
-use crate::peer::forward_frame::{
+use crate::cluster::peer::forward_frame::{
     ForwardFailure, ForwardedRequest, ForwardedResponse, RequestHead, ResponseHead,
 };
-use crate::peer::{FrameType, node_report};
+use crate::cluster::peer::{FrameType, node_report};
+use crate::lease_commands;
 use crate::service::write::{Caller, RequestKey, fingerprint, time_limit};
 use crate::service::{Service, audit, workers};
 

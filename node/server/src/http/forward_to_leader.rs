@@ -33,7 +33,7 @@ use super::not_found::is_unknown_route;
 use super::response::problem_response;
 use super::{App, ClientAddress, operations};
 use crate::auth::Principal;
-use crate::peer::forward_frame::{
+use crate::cluster::peer::forward_frame::{
     FailureKind, ForwardFailure, ForwardedRequest, ForwardedResponse, RequestHead, ResponseHead,
 };
 use crate::service::write::{Caller, RequestKey, fingerprint, time_limit};

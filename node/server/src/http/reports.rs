@@ -25,8 +25,8 @@ use crate::auth::Principal;
 use crate::history::NamespaceFilter;
 use crate::reports::PlannedFreeze;
 use crate::reports::outages::OutageFilter;
+use crate::reports::schedule_lookup::has_labels;
 use crate::reports::timeline::TimeRangeQuery;
-use crate::schedule_lookup::has_labels;
 use crate::service::Consistency;
 
 const DAY: Span = Span::from_secs(86_400);

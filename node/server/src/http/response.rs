@@ -12,8 +12,8 @@ use campanile_core::reply::Change;
 use serde::Serialize;
 
 use super::App;
-use crate::cluster_handle::NotCommitted;
-use crate::peer::forward_frame::{FailureKind, ForwardFailure};
+use crate::cluster::handle::NotCommitted;
+use crate::cluster::peer::forward_frame::{FailureKind, ForwardFailure};
 use crate::service::named_resource::WrittenResource;
 use crate::service::write::WriteError;
 use crate::service::{Consistency, Service};

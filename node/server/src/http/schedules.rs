@@ -35,7 +35,9 @@ use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{self, ApiResult, json, ok, read_state, search_ledger, with_etag};
 use crate::auth::Principal;
 use crate::reports::as_of::AsOf;
-use crate::schedule_lookup::{ScheduleFilter, ScheduleOrder, TARGETS, TextSearch, schedule_not_found};
+use crate::reports::schedule_lookup::{
+    ScheduleFilter, ScheduleOrder, TARGETS, TextSearch, schedule_not_found,
+};
 use crate::service::Consistency;
 use crate::service::schedule_view::{Detail, add_recent};
 use crate::service::schedules::WrittenSchedule;

@@ -24,8 +24,8 @@ use super::flapping::{Flapping, Verdict};
 use super::handle::LeaderHandle;
 use super::workers::LIVE_FOR;
 use crate::clock::Clock;
-use crate::health::detail;
 use crate::notify::{Notifier, audience};
+use crate::reports::health::detail;
 
 /// The number of checks per grace period.
 pub(super) const CHECKS: u64 = 12;

@@ -15,9 +15,9 @@ use tokio::time::sleep;
 
 use super::LeaderTask;
 use super::handle::LeaderHandle;
+use crate::auth::secret_cipher::SecretCipher;
 use crate::clock::Clock;
 use crate::fitness::FitnessSource;
-use crate::secret_cipher::SecretCipher;
 
 /// Time between two checks. It can be long, because keys change about once a year.
 const INTERVAL: Duration = Duration::from_secs(10);

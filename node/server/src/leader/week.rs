@@ -39,11 +39,11 @@ use super::{
     Flapping, LeaderHandle, LeaderTask, NotificationTask, ProblemTask, Sender, WorkerFinder, WorkersTask,
 };
 use crate::clock::{Clock, WallClock};
+use crate::cluster::worker_registry::{Announcement, WorkerRegistry};
 use crate::config::{NotifyRule, ServeArgs, load_from};
 use crate::history::HistoryStore;
 use crate::metrics::Metrics;
 use crate::notify::{Notifier, PostJson};
-use crate::worker_registry::{Announcement, WorkerRegistry};
 
 /// A Monday at midnight.
 const START: Timestamp = Timestamp::from_millis(1_799_020_800_000);

@@ -30,7 +30,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::LeaderTask;
 use super::handle::LeaderHandle;
 use crate::clock::Clock;
-use crate::worker_registry::{Announcement, SeenWorker, WorkerQuery};
+use crate::cluster::worker_registry::{Announcement, SeenWorker, WorkerQuery};
 
 /// Longest time between two updates of the lists. A new worker waits this long for its first firing.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -374,7 +374,7 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
-    use crate::worker_registry::WorkerRegistry;
+    use crate::cluster::worker_registry::WorkerRegistry;
 
     #[tokio::test(start_paused = true)]
     async fn the_view_has_all_workers_of_a_fleet_with_several_pages() {

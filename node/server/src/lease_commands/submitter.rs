@@ -16,8 +16,8 @@ use tokio_util::task::TaskTracker;
 
 use super::{Batch, PendingCommand, Route};
 use crate::clock::Now;
-use crate::cluster_handle::{ClusterHandle, NotCommitted};
-use crate::peer::lease_frame;
+use crate::cluster::handle::{ClusterHandle, NotCommitted};
+use crate::cluster::peer::lease_frame;
 
 /// Maximum number of batches in flight.
 const MAX_IN_FLIGHT: usize = 2;

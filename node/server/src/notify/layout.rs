@@ -8,7 +8,7 @@ use campanile_core::cron::local_text;
 use campanile_core::time::Timestamp;
 
 use super::refusals;
-use crate::text::{printable, shortened};
+use crate::history::text::{printable, shortened};
 
 /// Maximum number of sections with details, and of events with their runs.
 pub(super) const DETAILED: usize = 10;

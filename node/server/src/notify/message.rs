@@ -23,8 +23,8 @@ use url::{Position, Url};
 
 use super::ClusterInfo;
 use super::layout::{self, DETAILED};
-use crate::health;
 use crate::history::{HistoryStore, pending};
+use crate::reports::health;
 
 /// Maximum number of events whose runs are read from the ledger.
 const MAX_RUNS_READ: usize = 100;

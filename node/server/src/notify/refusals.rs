@@ -11,7 +11,7 @@ use campanile_core::machine::Machine;
 use sha2::{Digest, Sha256};
 
 use super::{Notifier, Recipient};
-use crate::text::{printable, shortened};
+use crate::history::text::{printable, shortened};
 
 /// The start of the text of such a problem, by which a message ranks it.
 pub(super) const PREFIX: &str = "notifications by";

@@ -32,7 +32,7 @@ use super::Reports;
 use crate::history::changes::{Defined, ScheduleAt, until_index};
 use crate::history::index_keys::{CHECKPOINTS, SCHEDULES, calendar_named};
 use crate::history::{HistoryStore, SKIPS, read_row};
-use crate::schedule_lookup::{ScheduleFilter, schedule_not_found};
+use crate::reports::schedule_lookup::{ScheduleFilter, schedule_not_found};
 
 /// Number of next scheduled times of one schedule. In lists, only the first is shown.
 const NEXT_SHOWN: usize = 5;

@@ -32,10 +32,10 @@ use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};
 
 use super::Reports;
-use crate::forecast::Forecast;
 use crate::history::changes::ScheduleAt;
 use crate::history::occurrence::{ActiveDefinition, NOTABLE_DELAY, OccurrenceRecord, SkipRecord};
 use crate::history::pending::{describe_hold, waiting_reason};
+use crate::reports::forecast::Forecast;
 use text::format_time;
 
 /// Daylight saving gaps and overlaps are not longer than this: 3 hours.

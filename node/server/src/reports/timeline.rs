@@ -16,8 +16,8 @@ use campanile_core::time::{Span, Timestamp};
 use super::Reports;
 use crate::history::NamespaceFilter;
 use crate::history::outcomes::{OutcomeEvent, OutcomeQuery};
-use crate::planners::report_budget;
-use crate::schedule_lookup::schedule_not_found;
+use crate::reports::planners::report_budget;
+use crate::reports::schedule_lookup::schedule_not_found;
 
 /// Maximum length of a time range: 400 days.
 const MAX_RANGE: Span = Span::from_secs(400 * 86_400);

@@ -17,8 +17,8 @@ use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};
 
 use super::Reports;
-use crate::forecast::Forecast;
-use crate::planners::report_budget;
+use crate::reports::forecast::Forecast;
+use crate::reports::planners::report_budget;
 use campanile_api::hold::Hold as ShownHold;
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;

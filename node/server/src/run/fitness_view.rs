@@ -11,8 +11,8 @@ use campanile_raft::{ClusterStatus, Consensus, Member, runtime};
 use tokio::time::Instant;
 
 use super::clock_skew::ClockSkewMonitor;
+use crate::auth::secret_cipher;
 use crate::fitness::{Facts, Fitness, NodeFitness, Statement, Verdict};
-use crate::secret_cipher;
 
 /// How long a result is cached, because computing it counts the keys of up to 10,000 secrets.
 const MAX_AGE: Duration = Duration::from_millis(50);

@@ -18,8 +18,8 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Registry, Unit};
 
 use super::raft_cluster::RaftCluster;
-use crate::cluster_handle::{self, ClusterHandle};
-use crate::disk_guard;
+use crate::cluster::handle::{self, ClusterHandle};
+use crate::disk::guard;
 use crate::dispatch::DispatchContext;
 use crate::metrics::{self, Format, epoch_seconds};
 use crate::service::Service;
@@ -156,7 +156,7 @@ impl EncodeMetric for SyncHistogram {
 
 /// Returns the free space on the disk of the ledger that a process without privileges can use.
 fn free_bytes(ledger: &LedgerReader) -> Option<u64> {
-    disk_guard::free_space(&ledger.segments().pop()?.path)
+    guard::free_space(&ledger.segments().pop()?.path)
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -197,7 +197,7 @@ struct ByCertificate {
 }
 
 /// Registers when the certificates of this node expire. Without TLS, there is no series.
-fn register_certificates(status: &cluster_handle::ClusterStatus, to: &mut Registry) {
+fn register_certificates(status: &handle::ClusterStatus, to: &mut Registry) {
     let family = Family::<ByCertificate, Gauge<f64, AtomicU64>>::default();
     let own = status.nodes.iter().find(|node| node.id == status.node.0);
     let peer = own.and_then(|node| node.certificate_expires_at).map(|at| at.0);
@@ -252,11 +252,11 @@ mod tests {
     #[test]
     fn each_certificate_has_the_time_at_which_it_expires() {
         let at = Timestamp::from_millis(1_800_000_000_000);
-        let status = cluster_handle::ClusterStatus {
+        let status = handle::ClusterStatus {
             node: NodeId(2),
             nodes: vec![Node { id: 2, certificate_expires_at: Some(Rfc3339(at)), ..Node::default() }],
             api_certificate_expires_at: Some(at + Span::from_secs(60)),
-            ..cluster_handle::ClusterStatus::default()
+            ..handle::ClusterStatus::default()
         };
         let mut now = metrics::registry();
         register_certificates(&status, &mut now);

@@ -18,12 +18,14 @@ use super::open_files::OpenFiles;
 use super::ports::PeerPort;
 use super::services::{NodeDependencies, NodeServices};
 use super::{ServeError, oidc, ports, services, systemd, test_segment_size};
+use crate::auth::secret_cipher::SecretCipher;
 use crate::auth::{self, AuthOptions};
-use crate::backup::BackupService;
 use crate::clock::Clock;
 use crate::clock::skew::ClockSkewPolicy;
 use crate::config::{Config, ServeArgs, Watchdog};
-use crate::disk_guard::DiskGuard;
+use crate::disk::backup::BackupService;
+use crate::disk::guard::DiskGuard;
+use crate::disk::output_store::{OutputLimits, OutputStore};
 use crate::dispatch::transport::{HttpTransport, post_json, read_certificates};
 use crate::dispatch::{DispatchLimits, webhook};
 use crate::egress::{EgressPolicy, MemberAddresses};
@@ -31,9 +33,7 @@ use crate::history::{HISTORY_KEYS, HistoryStore};
 use crate::http::{self, ApiServer, ApiTls, BackupServices};
 use crate::leader::Retention;
 use crate::notify::{Notifier, PostJson};
-use crate::output_store::{OutputLimits, OutputStore};
 use crate::platform;
-use crate::secret_cipher::SecretCipher;
 use crate::service::restore::RestoreService;
 
 /// How long open connections may take to finish during a stop.

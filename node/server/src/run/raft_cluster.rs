@@ -19,7 +19,7 @@ use futures_util::future::BoxFuture;
 use super::clock_skew::ClockSkewMonitor;
 use super::fitness_view::FitnessView;
 use crate::clock::skew::ClockJump;
-use crate::cluster_handle::{
+use crate::cluster::handle::{
     ClusterHandle, ClusterStatus, Leader, MembershipChangeError, NotCommitted, Plan, detached,
 };
 use crate::fitness::{Fitness, Statement};

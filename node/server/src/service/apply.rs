@@ -29,7 +29,7 @@ use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::schedules::unexpected;
 use super::validate::{PastTimes, cannot_evaluate};
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
-use crate::cluster_handle::NotCommitted;
+use crate::cluster::handle::NotCommitted;
 use crate::history::NamespaceFilter;
 
 /// The schedule names for the parts of the last planned command: first puts, then prunes.

@@ -16,8 +16,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Service;
 use super::write::{Caller, WriteError, rejection_error};
-use crate::cluster_handle::NotCommitted;
-use crate::peer::{self, FrameType, forward_frame};
+use crate::cluster::handle::NotCommitted;
+use crate::cluster::peer::{self, FrameType, forward_frame};
 
 pub(crate) const ACTIONS: [&str; 5] = [REMOVE_NODE, TRANSFER_LEADERSHIP, ACCEPT_CLOCK, TAKE_BACKUP, RESTORE];
 pub(crate) const REMOVE_NODE: &str = "remove_node";

@@ -26,7 +26,7 @@ use super::write_with_history::{
     FieldPointers, PlanWithHistory, find_backfill, plan_problem, require_no_running_backfill,
 };
 use crate::history::NamespaceFilter;
-use crate::schedule_lookup::schedule_not_found;
+use crate::reports::schedule_lookup::schedule_not_found;
 
 /// JSON pointers to the times in the request body.
 const FIELD_POINTERS: FieldPointers = FieldPointers { from: "/after", to: "/until" };

@@ -25,7 +25,7 @@ use super::named_resource::{WrittenResource, referencing_schedules, refused_name
 use super::write::{Caller, WriteError};
 use super::{Consistency, Service};
 use crate::history::NamespaceFilter;
-use crate::planners::MAX_SEARCH_UNITS;
+use crate::reports::planners::MAX_SEARCH_UNITS;
 
 /// Maximum number of schedules that a dry run checks.
 const MAX_CHECKED_SCHEDULES: usize = 100;

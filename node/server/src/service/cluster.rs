@@ -22,9 +22,9 @@ use self::summary::Progress;
 use super::Service;
 use super::audit::{ACCEPT_CLOCK, REMOVE_NODE, TRANSFER_LEADERSHIP};
 use super::write::{Caller, WriteError, rejection_error};
-use crate::cluster_handle::{ClusterStatus, MembershipChangeError, detached};
+use crate::cluster::handle::{ClusterStatus, MembershipChangeError, detached};
+use crate::cluster::peer::node_report::{self, FitnessReport, LeaderReport, NodeReport};
 use crate::fitness::{self, Fitness};
-use crate::peer::node_report::{self, FitnessReport, LeaderReport, NodeReport};
 
 /// Maximum difference between the time that an operator accepts and the clock. A larger one means that the clock has
 /// jumped again.

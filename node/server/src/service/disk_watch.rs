@@ -12,9 +12,9 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::Service;
-use crate::disk_guard::DiskGuard;
+use crate::cluster::peer::node_report;
+use crate::disk::guard::DiskGuard;
 use crate::fitness::NodeFitness;
-use crate::peer::node_report;
 
 /// Time between two measurements.
 const INTERVAL: Duration = Duration::from_secs(1);

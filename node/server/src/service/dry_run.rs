@@ -23,7 +23,7 @@ use super::validate::{cannot_evaluate, without_exclusions};
 use super::write::{WriteError, rejection_error};
 use super::{Consistency, Service, lint};
 use crate::history::NamespaceFilter;
-use crate::planners::MAX_SEARCH_UNITS;
+use crate::reports::planners::MAX_SEARCH_UNITS;
 
 impl Service {
     /// Returns what [`Service::put`] would do.

@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::Service;
+use crate::cluster::peer::node_report;
 use crate::fitness::{Cause, Difference, Fitness, NodeFitness};
-use crate::peer::node_report;
 
 /// Time between two checks of this node.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);

@@ -41,13 +41,13 @@ use super::replica::Replica;
 use super::schedules::unexpected;
 use super::workers::{WorkerOptions, worker_labels};
 use super::write::{Caller, WriteError, recorded_reply, rejection_error};
-use crate::cluster_handle::NotCommitted;
-use crate::firing_request::{body_of, traceparent};
+use crate::auth::secret_cipher::SecretCipher;
+use crate::cluster::handle::NotCommitted;
+use crate::cluster::worker_registry::WorkerRegistry;
+use crate::dispatch::firing_request::{body_of, traceparent};
 use crate::history::HistoryStore;
 use crate::lease_commands::LeaseCommands;
 use crate::metrics::Metrics;
-use crate::secret_cipher::SecretCipher;
-use crate::worker_registry::WorkerRegistry;
 
 /// Maximum time to wait for a scheduled time or a log entry before the wall clock is read again.
 const MAX_SLEEP: Duration = Duration::from_secs(1);

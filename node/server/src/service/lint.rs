@@ -14,7 +14,7 @@ use campanile_core::spec::{Exclusion, Spec};
 use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};
 
-use crate::planners::MAX_SEARCH_UNITS;
+use crate::reports::planners::MAX_SEARCH_UNITS;
 
 /// How far ahead exclusions are checked: 365 days.
 const HORIZON: Span = Span::from_secs(365 * 86_400);

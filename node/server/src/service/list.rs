@@ -21,7 +21,7 @@ use campanile_core::time::Timestamp;
 use super::Service;
 use super::schedule_view::{Detail, next_time};
 use crate::history::{NamespaceFilter, pending};
-use crate::schedule_lookup::{ScheduleFilter, ScheduleOrder};
+use crate::reports::schedule_lookup::{ScheduleFilter, ScheduleOrder};
 
 /// Maximum number of schedules that are checked for one page.
 const MAX_SCANNED: usize = 20_000;

@@ -22,7 +22,7 @@ use super::validate::unknown_secret;
 use super::write::{Caller, WriteError};
 use crate::egress::EgressDenied;
 use crate::history::NamespaceFilter;
-use crate::schedule_lookup::schedule_not_found;
+use crate::reports::schedule_lookup::schedule_not_found;
 
 impl Service {
     /// Sends a test alert to the recipients of a schedule, a namespace or the cluster.

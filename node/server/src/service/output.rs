@@ -29,9 +29,9 @@ use super::firing_commands::no_such_firing;
 use super::lease_lookup::leased;
 use super::replica::{Replica, stopping};
 use super::team::RequestSlots;
+use crate::auth::secret_cipher::SecretCipher;
+use crate::disk::output_store::OutputStore;
 use crate::history::HistoryStore;
-use crate::output_store::OutputStore;
-use crate::secret_cipher::SecretCipher;
 
 /// Time between two checks for new output.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

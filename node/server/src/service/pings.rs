@@ -30,8 +30,8 @@ use tokio::time::Instant;
 use super::named_resource::referencing_schedules;
 use super::write::{Caller, WriteError};
 use super::{Consistency, Service};
-use crate::schedule_lookup::schedule_not_found;
-use crate::secret_cipher;
+use crate::auth::secret_cipher;
+use crate::reports::schedule_lookup::schedule_not_found;
 
 /// A ping that arrives up to this long before a scheduled time waits for that firing, because the job's clock can be
 /// ahead.

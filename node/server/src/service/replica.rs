@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Consistency, RETRY_PAUSE, ServiceOptions};
 use crate::clock::Now;
-use crate::cluster_handle::{ClusterHandle, NotCommitted};
+use crate::cluster::handle::{ClusterHandle, NotCommitted};
 
 /// The cluster as this node sees it, with the clock and the timeouts of requests.
 pub struct Replica {

@@ -19,7 +19,7 @@ use futures_util::{Stream, StreamExt};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, Semaphore, mpsc};
 
 use super::{Consistency, Service};
-use crate::cluster_handle::NotCommitted;
+use crate::cluster::handle::NotCommitted;
 
 /// Number of chunks that are buffered for the disk.
 const MAX_QUEUED_CHUNKS: usize = 16;

@@ -31,10 +31,10 @@ use campanile_core::time::Timestamp;
 use super::diff::local;
 use super::validate::cannot_evaluate;
 use super::{Service, lint};
-use crate::forecast::Forecast;
-use crate::health::detail;
 use crate::history::pending;
-use crate::planners::MAX_SEARCH_UNITS;
+use crate::reports::forecast::Forecast;
+use crate::reports::health::detail;
+use crate::reports::planners::MAX_SEARCH_UNITS;
 
 /// Number of next scheduled times in the view of one schedule.
 const NEXT_SHOWN: usize = 5;

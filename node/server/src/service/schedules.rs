@@ -27,7 +27,7 @@ use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::validate::cannot_evaluate;
 use super::write::{Caller, PlanOutcome, PlanWithService, PlanWrite, WriteError, rejection_error};
 use crate::history::{self, NamespaceFilter};
-use crate::schedule_lookup::schedule_not_found;
+use crate::reports::schedule_lookup::schedule_not_found;
 
 /// Maximum number of attempts to merge a patch while other requests change the schedule.
 const MAX_PATCH_ATTEMPTS: usize = 16;

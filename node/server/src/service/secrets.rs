@@ -18,9 +18,9 @@ use campanile_core::time::Span;
 use super::Service;
 use super::named_resource::{WrittenResource, referencing_schedules};
 use super::write::{Caller, WriteError};
+use crate::cluster::peer::node_report;
 use crate::fitness::Fitness;
 use crate::history::NamespaceFilter;
-use crate::peer::node_report;
 
 impl Service {
     /// Returns a page of secrets, without their texts.

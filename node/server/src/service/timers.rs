@@ -25,8 +25,8 @@ use super::Service;
 use super::schedules::unexpected;
 use super::write::guard::check_payload;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
-use crate::cluster_handle::NotCommitted;
-use crate::schedule_lookup::schedule_not_found;
+use crate::cluster::handle::NotCommitted;
+use crate::reports::schedule_lookup::schedule_not_found;
 
 /// The maximum size of the changes in one log entry, which may have 100 KiB. A single change always fits, because a
 /// payload has at most 64 KiB.

@@ -16,7 +16,7 @@ use super::Service;
 use super::schedules::unexpected;
 use super::write::{Caller, PlanOutcome, WriteError};
 use super::write_with_history::{FieldPointers, PlanWithHistory, plan_problem, require_no_running_backfill};
-use crate::schedule_lookup::schedule_not_found;
+use crate::reports::schedule_lookup::schedule_not_found;
 
 /// Both pointers name `/to`, the only time in the body.
 const FIELD_POINTERS: FieldPointers = FieldPointers { from: "/to", to: "/to" };

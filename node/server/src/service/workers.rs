@@ -33,9 +33,9 @@ use tokio::time::timeout;
 
 use super::write::{Caller, WriteError};
 use super::{Service, lint};
+use crate::cluster::peer::{self, FrameType, forward_frame};
+use crate::cluster::worker_registry::{Announcement, MAX_WORKERS, SeenWorker, WorkerQuery};
 use crate::history::NamespaceFilter;
-use crate::peer::{self, FrameType, forward_frame};
-use crate::worker_registry::{Announcement, MAX_WORKERS, SeenWorker, WorkerQuery};
 
 /// The maximum length of the name of a worker's program, in characters.
 const MAX_CLIENT_LENGTH: usize = 100;

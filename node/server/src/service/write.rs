@@ -23,7 +23,7 @@ use campanile_core::reply::{Rejection, Reply};
 use campanile_core::time::Timestamp;
 
 use super::Service;
-use crate::cluster_handle::NotCommitted;
+use crate::cluster::handle::NotCommitted;
 
 pub use caller::{CLIENT_KEY_KEPT, Caller, RequestKey, fingerprint, time_limit};
 

@@ -15,7 +15,7 @@ use campanile_core::{definition::ScheduleName, query};
 
 use super::Service;
 use super::write::{Caller, PlanOutcome, PlanWithService, WriteError, rejection_error};
-use crate::schedule_lookup::schedule_not_found;
+use crate::reports::schedule_lookup::schedule_not_found;
 
 /// Plans a write from the state and the past runs.
 pub(super) type PlanWithHistory =

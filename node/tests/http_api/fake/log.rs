@@ -14,8 +14,8 @@ use campanile_core::id::{AttemptNumber, LogIndex, NodeId, Term};
 use campanile_core::plan::{self, Planner};
 use campanile_core::query;
 use campanile_core::time::{Span, Timestamp};
+use campanile_server::disk::output_store::{OutputLimits, OutputStore};
 use campanile_server::history::{HISTORY_KEYS, HistoryStore};
-use campanile_server::output_store::{OutputLimits, OutputStore};
 use campanile_storage::ledger::{self, Install, Ledger};
 
 use super::{Api, START};

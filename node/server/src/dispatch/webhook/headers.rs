@@ -10,7 +10,7 @@ use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::WebhookRequest;
-use crate::firing_request::traceparent;
+use crate::dispatch::firing_request::traceparent;
 
 /// Space for the content type, the signature, and the three headers that the transport adds.
 const SPARE_HEADERS: usize = 5;

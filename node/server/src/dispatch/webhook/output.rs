@@ -11,7 +11,7 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use tokio::time::timeout;
 
-use crate::output_store::OutputStore;
+use crate::disk::output_store::OutputStore;
 
 /// Maximum number of bytes that are read: 1 MiB.
 const READ_LIMIT: u64 = 1 << 20;

@@ -17,8 +17,8 @@ use super::{BucketGrid, TimeRangeQuery, UpcomingCounts};
 use crate::history::index_keys::ChangeKind;
 use crate::history::phase_of;
 use crate::history::results::{PastFiring, PastResult};
-use crate::planners::report_budget;
 use crate::reports::Reports;
+use crate::reports::planners::report_budget;
 
 /// Maximum number of changes of a schedule that are searched for pauses.
 const MAX_CHANGES: usize = 200;

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::{ValidSet, change_by};
 use crate::history::NamespaceFilter;
-use crate::planners::MAX_SEARCH_UNITS;
+use crate::reports::planners::MAX_SEARCH_UNITS;
 use crate::service::diff::{self, DiffLimits, DiffSide};
 use crate::service::dry_run::{change_name, changed_fields};
 use crate::service::schedule_view::upcoming;

@@ -24,7 +24,7 @@ use campanile_raft::COMMAND_LIMIT;
 
 use super::deployment::check_deployment;
 use super::{change_by, refuse, refused_part};
-use crate::cluster_handle::NotCommitted;
+use crate::cluster::handle::NotCommitted;
 use crate::service::Service;
 use crate::service::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
 

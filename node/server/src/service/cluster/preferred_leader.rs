@@ -10,7 +10,7 @@ use campanile_api::cluster::Node;
 use campanile_core::id::NodeId;
 use campanile_raft::runtime;
 
-use crate::peer::node_report;
+use crate::cluster::peer::node_report;
 use crate::service::Service;
 
 /// Time between two checks. A node must be ready in two in a row.

@@ -12,8 +12,8 @@ use campanile_core::time::{Span, Timestamp};
 use campanile_raft::consistency::ConsistencyReport;
 
 use super::{ClusterSurvey, summary};
-use crate::cluster_handle::ClusterStatus;
-use crate::disk_guard::DiskGuard;
+use crate::cluster::handle::ClusterStatus;
+use crate::disk::guard::DiskGuard;
 use crate::fitness::{Cause, Fitness};
 
 /// The fill of a shared table that causes a warning, in percent.

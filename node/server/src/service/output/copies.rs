@@ -13,7 +13,7 @@ use campanile_core::id::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::Outputs;
-use crate::peer::{self, FrameType, forward_frame};
+use crate::cluster::peer::{self, FrameType, forward_frame};
 
 /// Requests the kept output of an attempt.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,7 +13,7 @@ use campanile_core::id::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{FrameType, forward_frame, request};
-use crate::cluster_handle::ClusterHandle;
+use crate::cluster::handle::ClusterHandle;
 use crate::fitness::{SharedSettings, Statement, Unfit, Verdict};
 
 /// What a node reports about itself.

@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::{FrameType, forward_frame};
-use crate::cluster_handle::ClusterHandle;
+use crate::cluster::handle::ClusterHandle;
 
 /// How long a node can take to respond. It only reads its memory or a file.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use campanile_core::describe;
 use campanile_core::occurrences::SearchBudget;
 use campanile_core::plan::{self, Planner};
 
-use crate::cancellation;
+use crate::history::cancellation;
 
 /// Search budget of one request: up to half a second if almost everything is excluded.
 pub(crate) const MAX_SEARCH_UNITS: u64 = 500_000;

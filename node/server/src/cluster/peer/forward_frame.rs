@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::FrameType;
-use crate::cluster_handle::NotCommitted;
+use crate::cluster::handle::NotCommitted;
 
 /// Version of the request and the response frame.
 pub const VERSION: u8 = FrameType::Forward as u8;

@@ -65,7 +65,7 @@ pub trait ClusterHandle: Send + Sync + 'static {
     /// Waits until this node has applied everything that was committed before the call.
     fn read_barrier(&self) -> BoxFuture<'_, Result<LogIndex, NotCommitted>>;
 
-    /// Sends a frame of `crate::peer::forward_frame` to the leader and returns the response.
+    /// Sends a frame of `crate::cluster::peer::forward_frame` to the leader and returns the response.
     fn forward(&self, frame: Bytes, within: Duration) -> BoxFuture<'_, Result<Bytes, NotCommitted>>;
 
     /// Sends a frame to one node and returns the response. The same handler receives it as with [`Self::forward`].

@@ -16,7 +16,7 @@ use campanile_raft::versioned;
 use campanile_storage::Kind;
 
 use super::FrameType;
-use crate::cluster_handle::NotCommitted;
+use crate::cluster::handle::NotCommitted;
 
 /// The first byte of a frame.
 const FRAME_TYPE: u8 = FrameType::Lease as u8;

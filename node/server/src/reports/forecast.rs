@@ -11,7 +11,7 @@ use campanile_core::schedule::Schedule;
 use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};
 
-use crate::planners::Planners;
+use crate::reports::planners::Planners;
 
 const MILLISECOND: Span = Span::from_millis(1);
 

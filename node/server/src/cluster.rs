@@ -1,0 +1,5 @@
+//! The rest of the cluster as a node sees it: the replicated state, the other nodes and the workers.
+
+pub mod handle;
+pub mod peer;
+pub(crate) mod worker_registry;

@@ -1,0 +1,14 @@
+//! The code for macOS.
+
+use std::time::Duration;
+
+use hyper_util::client::legacy::connect::HttpConnector;
+use rustix::time::ClockId;
+
+/// On macOS, this clock continues while the machine sleeps.
+pub(crate) const BOOT_CLOCK: ClockId = ClockId::Monotonic;
+
+pub(crate) fn disable_huge_pages() {}
+
+/// Does nothing. The keepalive probes and the timeout of a request still end a dead connection.
+pub(crate) fn limit_unacknowledged_time<R>(_: &mut HttpConnector<R>, _: Duration) {}
