@@ -7,9 +7,9 @@ use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::collect_history::check_after_delivery;
 use campanile_cluster_tests::receiver::{Receiver, now};
 use campanile_cluster_tests::schedule_fixtures::{create_all, every};
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::wait_for;
 use campanile_core::time::Timestamp;
+use campanile_testkit::seed::Seed;
 
 use crate::network::{Network, OWN_IP};
 

@@ -20,7 +20,7 @@ mod two_clusters;
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use campanile_cluster_tests::seed::{Seed, env_number};
+use campanile_testkit::seed::{Seed, env_number};
 
 /// Names the scenario that a child process runs.
 const INSIDE: &str = "NETWORK_FAULTS_SCENARIO";

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use campanile_cluster_tests::cluster::Host;
 use campanile_cluster_tests::process::Process;
-use campanile_cluster_tests::seed::{Rng, Seed};
+use campanile_testkit::seed::{Rng, Seed};
 use tempfile::TempDir;
 use tun_tap::{Iface, Mode};
 

@@ -13,6 +13,8 @@ use std::process::{Command, ExitStatus};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use campanile_testkit::files::copy_directory;
+use campanile_testkit::seed::Seed;
 use reqwest::Client;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -21,9 +23,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use self::config_files::NodeLayout;
 use crate::api::{self, Api};
 use crate::binary::{self, CommandOutput};
-use crate::files::copy_directory;
 use crate::process::{Process, tail};
-use crate::seed::Seed;
 use crate::wait::{poll_until, wait_for};
 
 /// How long a node may take to find a leader and catch up; a healthy start takes about a second.

@@ -5,11 +5,11 @@
 use std::fmt;
 use std::time::Duration;
 
+use campanile_testkit::seed::Seed;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::Cluster;
 use crate::receiver::Call;
-use crate::seed::Seed;
 use crate::workers::Workers;
 
 /// Longer than any lease of a node in these tests: a timeout of 1 s and the 10 s that a node reserves for its report.

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use campanile_cluster_tests::api::Api;
 use campanile_cluster_tests::cluster::{Cluster, Options};
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::wait_for;
+use campanile_testkit::seed::Seed;
 use process::Example;
 use recorded_requests::{Capture, Delivery};
 use serde_json::{Value, json};

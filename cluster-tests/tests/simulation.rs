@@ -4,9 +4,9 @@
 
 use std::ops::Range;
 
-use campanile_cluster_tests::seed::env_number;
 use campanile_cluster_tests::sim::fault::FaultKind;
 use campanile_cluster_tests::sim::run::{RunConfig, RunReport, run};
+use campanile_testkit::seed::env_number;
 
 /// Number of seeds that run twice to compare their traces. `make determinism` runs ten.
 const SAME_SEEDS: u64 = 2;

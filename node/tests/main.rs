@@ -13,5 +13,4 @@ mod worker;
 mod cli_support;
 mod fake_cluster;
 mod family;
-mod ports;
 mod serve_support;

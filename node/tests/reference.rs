@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::Path;
 
+use campanile_testkit::ports::free_port;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::ports::free_port;
 use crate::serve_support::{Running, tls_config};
 
 /// Compares a page with the committed one, or writes it.

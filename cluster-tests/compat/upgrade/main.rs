@@ -20,7 +20,7 @@ use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::collect_history::collect_history_for;
 use campanile_cluster_tests::history_checker::{Expectation, check_history};
 use campanile_cluster_tests::receiver;
-use campanile_cluster_tests::seed::Seed;
+use campanile_testkit::seed::Seed;
 
 use clients::OldClients;
 use load::Load;

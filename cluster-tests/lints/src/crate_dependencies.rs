@@ -148,6 +148,7 @@ const RULES: &[CrateRules] = &[
         only: None,
         never: &[],
     },
+    CrateRules { folder: "cluster-tests/testkit", below: &[], only: None, never: &[] },
     CrateRules { folder: "cluster-tests/lints", below: &[], only: Some(&[]), never: DOERS },
 ];
 
@@ -196,6 +197,10 @@ impl CrateRules {
         if dependency.in_tests && (self.folder, name) == ("core", "campanile-storage") {
             // The random test encodes what a node would store.
             return None;
+        }
+        if name == "campanile-testkit" {
+            let is_product = !dependency.in_tests && !self.folder.starts_with("cluster-tests");
+            return is_product.then_some("is only for tests");
         }
         if name == "campanile" || name.starts_with("campanile-") {
             return (!self.below.contains(&name)).then_some("is not a lower crate");

@@ -44,7 +44,10 @@ const RESTRICTED_CRATES: &[CrateUsage] = &[
             "node/tests/",
         ],
     },
-    CrateUsage { krate: "rcgen", inside: &["node/cli/src/commands/cert.rs", "node/tests/", "raft/"] },
+    CrateUsage {
+        krate: "rcgen",
+        inside: &["node/cli/src/commands/cert.rs", "node/tests/", "cluster-tests/testkit/", "raft/"],
+    },
     CrateUsage { krate: "jsonwebtoken", inside: &["node/server/src/auth/oidc"] },
     CrateUsage { krate: "oauth2", inside: &["node/server/src/auth/oidc/provider.rs"] },
     CrateUsage { krate: "openraft", inside: &["raft/"] },

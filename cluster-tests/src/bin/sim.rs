@@ -19,7 +19,6 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use campanile_cluster_tests::seed::env_number;
 use campanile_cluster_tests::sim::fault::FaultKind;
 use campanile_cluster_tests::sim::fault_schedule::FaultSchedule;
 use campanile_cluster_tests::sim::mutants::{VARIABLE, expected, is_detected, requested};
@@ -27,6 +26,7 @@ use campanile_cluster_tests::sim::shrink::shrink;
 use campanile_cluster_tests::sim::soak;
 use campanile_cluster_tests::sim::sweep::{SeedResult, Sweep, run_catching_panics};
 use campanile_core::mutant::Mutant;
+use campanile_testkit::seed::env_number;
 
 /// Only the first few failing seeds are shrunk, because each takes many runs.
 const MAX_SHRUNK: usize = 3;

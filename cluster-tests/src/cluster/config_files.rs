@@ -4,10 +4,10 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use campanile_testkit::ports::Reserved;
 use toml::{Table, Value};
 
 use super::{Host, Options};
-use crate::ports::Reserved;
 
 /// File name of the admin token.
 pub(super) const TOKEN: &str = "admin.token";

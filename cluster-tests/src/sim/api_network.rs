@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::http::Request;
+use campanile_testkit::seed::Rng;
 use serde_json::Value;
 
 use super::backup::OpenedBackup;
 use super::history::{Backup, Call, CallResult, Condition, History, SimMillis};
 use super::node::SimNode;
 use super::trace::Trace;
-use crate::seed::Rng;
 
 /// Sends API calls to the nodes. Clones share the same state.
 #[derive(Clone)]

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use campanile_testkit::seed::Seed;
 use tokio::sync::Notify;
 
 use super::api_network::ApiNetwork;
@@ -14,7 +15,6 @@ use super::node::{Environment, SimNode};
 use super::node_settings::NodeSettings;
 use super::trace::Trace;
 use super::webhook_receivers::Receivers;
-use crate::seed::Seed;
 
 pub(super) struct SimCluster {
     /// The founders come first.

@@ -15,11 +15,11 @@ use campanile_storage::StorageError;
 use campanile_storage::log::{
     Bounds, Entry, Log, LogReader, LogStore, MemoryDisk, MemoryLog, UnsyncedBatch, Writer,
 };
+use campanile_testkit::files::copy_directory;
+use campanile_testkit::seed::Rng;
 use tokio::sync::Notify;
 
 use super::trace::Trace;
-use crate::files::copy_directory;
-use crate::seed::Rng;
 
 /// How a disk behaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

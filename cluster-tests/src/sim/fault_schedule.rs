@@ -3,9 +3,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use campanile_testkit::seed::{Rng, Seed};
+
 use super::fault::{Fault, FaultKind, Target};
 use super::permanent_fault::PermanentFault;
-use crate::seed::{Rng, Seed};
 
 /// Number of nodes that form the cluster.
 pub const FOUNDERS: usize = 3;

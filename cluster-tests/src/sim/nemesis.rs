@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::http::Request;
 use campanile_core::format::FormatVersion;
 use campanile_core::id::{LogIndex, NodeId};
+use campanile_testkit::seed::Rng;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::fault::{Fault, FaultKind, Target};
@@ -14,7 +15,6 @@ use super::network::{LinkConditions, SimNetwork};
 use super::node::{SimNode, can_lose_disk};
 use super::port;
 use super::trace::Trace;
-use crate::seed::Rng;
 
 /// In milliseconds.
 const YEAR: i64 = 365 * 24 * 3_600 * 1_000;

@@ -19,12 +19,12 @@ use campanile_raft::transport::network::{
 };
 use campanile_raft::transport::{KEEP_ALIVE, Purpose, path};
 use campanile_server::cluster::peer::forward_frame;
+use campanile_testkit::seed::Rng;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::trace::{Trace, digest};
-use crate::seed::Rng;
 
 /// The conditions of a link in one direction.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -355,7 +355,7 @@ fn host_number(net: &Inner, address: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::seed::Seed;
+    use campanile_testkit::seed::Seed;
 
     #[tokio::test(start_paused = true)]
     async fn a_request_on_a_cut_link_fails_as_soon_as_with_sockets() {

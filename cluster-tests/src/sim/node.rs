@@ -30,6 +30,7 @@ use campanile_server::notify::{Notifier, PostJson};
 use campanile_server::run::services::{self, NodeDependencies, NodeServices};
 use campanile_server::service::restore::RestoreService;
 use campanile_storage::ledger::{MaintenanceMode, Options as LedgerOptions};
+use campanile_testkit::seed::Rng;
 use tempfile::TempDir;
 use tokio::sync::Notify;
 
@@ -39,7 +40,6 @@ use super::network::SimNetwork;
 use super::node_settings::NodeSettings;
 use super::port::Port;
 use super::trace::Trace;
-use crate::seed::Rng;
 
 /// The configuration of all nodes. Every notice has a recipient, unless its schedule or its namespace says otherwise.
 static CONFIG: LazyLock<Config> = LazyLock::new(|| {

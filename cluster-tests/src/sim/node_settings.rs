@@ -8,8 +8,7 @@ use campanile_raft::Limits;
 use campanile_server::leader::Retention;
 use campanile_server::notify::Pace;
 use campanile_storage::{ledger, log};
-
-use crate::seed::Rng;
+use campanile_testkit::seed::Rng;
 
 /// A time zone of tz data 2025b, which earlier releases lack.
 pub const NEW_ZONE: &str = "America/Coyhaique";

@@ -5,11 +5,11 @@ use std::fmt;
 use std::str::FromStr;
 
 use campanile_core::id::NodeId;
+use campanile_testkit::seed::Rng;
 
 use super::fault::FaultKind;
 use super::nemesis::Nemesis;
 use super::node::SimNode;
-use crate::seed::Rng;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PermanentFault {

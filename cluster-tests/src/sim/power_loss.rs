@@ -8,7 +8,7 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use crate::seed::Rng;
+use campanile_testkit::seed::Rng;
 
 /// Size of the `synced` record: `magic 4, version u16, segment u64, offset u32, crc32c u32` (see
 /// `storage/src/ledger/synced.rs`).

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use campanile_testkit::seed::Rng;
 use serde_json::Value;
 
 use super::api_network::{ApiCall, ApiNetwork};
 use super::history::{CallResult, Condition};
-use crate::seed::Rng;
 
 /// A client or a worker.
 pub struct RetryingClient {

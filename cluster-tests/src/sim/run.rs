@@ -20,6 +20,7 @@ use campanile_core::mutant::Mutant;
 use campanile_core::time::Timestamp;
 use campanile_raft::REMOVED;
 use campanile_server::history::read_row;
+use campanile_testkit::seed::Seed;
 use serde_json::json;
 use tokio::sync::Notify;
 
@@ -39,7 +40,6 @@ use super::node_settings::NodeSettings;
 use super::permanent_fault::PermanentFault;
 use super::trace::Trace;
 use super::{log_capture, workload};
-use crate::seed::Seed;
 
 #[derive(Debug, Clone)]
 pub struct RunConfig {

@@ -26,6 +26,7 @@ use axum::http::Request;
 use campanile_core::time::{Span, Timestamp};
 use campanile_server::leader::Retention;
 use campanile_storage::ledger::Head;
+use campanile_testkit::seed::Seed;
 use tokio::sync::Notify;
 
 use self::compaction_checker::CompactionChecker;
@@ -40,7 +41,6 @@ use super::network::SimNetwork;
 use super::node::{Environment, SimNode};
 use super::node_settings::NodeSettings;
 use super::trace::Trace;
-use crate::seed::Seed;
 
 pub use compaction_checker::CompactionStats;
 pub use ledger_checker::Counted;

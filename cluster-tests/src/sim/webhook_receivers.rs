@@ -12,12 +12,12 @@ use campanile_server::dispatch::transport::{
     OutgoingRequest, TransportError, WebhookResponse, WebhookTransport,
 };
 use campanile_server::notify::PostJson;
+use campanile_testkit::seed::Rng;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use super::history::{History, Message, WebhookRequest};
 use super::trace::{Trace, digest};
-use crate::seed::Rng;
 
 /// How long a node waits for the response to a message.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);

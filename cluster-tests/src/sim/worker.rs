@@ -13,13 +13,13 @@
 use std::time::Duration;
 
 use campanile_core::cron::parse_timestamp;
+use campanile_testkit::seed::Rng;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::history::{CallResult, LeaseHistory, LeaseResult, SettleCall, SimMillis};
 use super::retrying_client::{Request, RetryingClient, is_final};
 use super::workload::{Phases, names};
-use crate::seed::Rng;
 
 /// A worker of one queue.
 pub struct Worker {

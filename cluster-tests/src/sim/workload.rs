@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use campanile_testkit::seed::{Rng, Seed};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -31,7 +32,6 @@ use super::clock::SimTime;
 use super::history::CallResult;
 use super::retrying_client::{Request, RetryingClient};
 use super::worker::Worker;
-use crate::seed::{Rng, Seed};
 
 pub use coverage::WANTED;
 

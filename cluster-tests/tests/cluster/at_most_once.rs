@@ -10,7 +10,7 @@ use campanile_cluster_tests::collect_history::check_after_settling;
 use campanile_cluster_tests::history_checker::CheckResult;
 use campanile_cluster_tests::receiver::{Behavior, ConnectionFault, Receiver, now};
 use campanile_cluster_tests::schedule_fixtures::{self, Schedule};
-use campanile_cluster_tests::seed::{Rng, Seed, env_number};
+use campanile_testkit::seed::{Rng, Seed, env_number};
 use serde_json::json;
 
 /// Each fires every second, so that requests are in progress at every kill.

@@ -7,10 +7,10 @@ use std::time::Duration;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::ledger_reader::{Ledger, LedgerEvent};
 use campanile_cluster_tests::receiver::{Receiver, now};
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
 use campanile_core::cron::timestamp_text;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::Seed;
 use reqwest::Method;
 use serde_json::{Value, json};
 

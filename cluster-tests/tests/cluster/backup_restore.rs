@@ -18,9 +18,9 @@ use campanile_cluster_tests::history_checker::{Expectation, check_history};
 use campanile_cluster_tests::ledger_reader::{Ledger, LedgerEvent, Row};
 use campanile_cluster_tests::receiver::{Behavior, Call, Receiver, now};
 use campanile_cluster_tests::schedule_fixtures::{self, Schedule};
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::wait_for;
 use campanile_core::time::Timestamp;
+use campanile_testkit::seed::Seed;
 use reqwest::Method;
 use serde_json::{Value, json};
 

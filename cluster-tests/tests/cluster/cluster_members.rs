@@ -5,9 +5,9 @@ use std::time::Duration;
 use campanile_cluster_tests::binary::run_to_end;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::receiver::Receiver;
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
 use campanile_raft::REMOVED;
+use campanile_testkit::seed::Seed;
 
 /// Waits for a new firing.
 async fn fires(receiver: &Receiver) {

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::receiver::Receiver;
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
+use campanile_testkit::seed::Seed;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The usual limit in a shell or a container.

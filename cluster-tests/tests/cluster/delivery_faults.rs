@@ -13,9 +13,9 @@ use campanile_cluster_tests::collect_history::check_after_settling;
 use campanile_cluster_tests::nemesis::{plan_process_faults, run_process_faults};
 use campanile_cluster_tests::receiver::{Behavior, Call, ConnectionFault, Receiver, now};
 use campanile_cluster_tests::schedule_fixtures::{self, Schedule};
-use campanile_cluster_tests::seed::{Rng, Seed};
 use campanile_cluster_tests::wait::wait_for;
 use campanile_cluster_tests::workers::{WorkerOptions, Workers};
+use campanile_testkit::seed::{Rng, Seed};
 use serde_json::{Value, json};
 
 const WEBHOOKS: usize = 24;

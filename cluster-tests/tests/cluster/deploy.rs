@@ -9,8 +9,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use campanile_cluster_tests::binary::{CommandOutput, campanile, run_to_end};
-use campanile_cluster_tests::ports::free_port;
 use campanile_cluster_tests::wait::wait_for;
+use campanile_testkit::ports::free_port;
 use serde_json::Value;
 use tempfile::TempDir;
 

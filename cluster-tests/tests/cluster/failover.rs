@@ -14,7 +14,7 @@ use campanile_cluster_tests::history_checker::CheckResult;
 use campanile_cluster_tests::nemesis::{plan_leader_kills, run_leader_kills};
 use campanile_cluster_tests::receiver::{Behavior, Receiver, now};
 use campanile_cluster_tests::schedule_fixtures::{self, Schedule};
-use campanile_cluster_tests::seed::{Seed, env_number};
+use campanile_testkit::seed::{Seed, env_number};
 use serde_json::json;
 
 const IMPORTED: usize = 200;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::process::Process;
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::wait_for;
+use campanile_testkit::seed::Seed;
 use serde_json::json;
 
 /// Number of new lines before and after each kill.

@@ -9,8 +9,8 @@ use campanile_cluster_tests::api::Api;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::collect_history::check_after_delivery;
 use campanile_cluster_tests::receiver::{Receiver, now};
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
+use campanile_testkit::seed::Seed;
 
 use super::written_schedules;
 

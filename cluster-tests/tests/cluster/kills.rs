@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use campanile_cluster_tests::cluster::{Cluster, Options};
-use campanile_cluster_tests::seed::{Seed, env_number};
 use campanile_cluster_tests::wait::wait_for;
+use campanile_testkit::seed::{Seed, env_number};
 use futures_util::future::join_all;
 use serde_json::json;
 use tokio::task::JoinSet;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use campanile_cluster_tests::api::{Api, ApiResponse};
 use campanile_cluster_tests::cluster::{Cluster, Options};
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::wait_for;
+use campanile_testkit::seed::Seed;
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -10,9 +10,9 @@ use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::ledger_reader::{Ledger, Position, Row};
 use campanile_cluster_tests::process::Process;
 use campanile_cluster_tests::receiver::Receiver;
-use campanile_cluster_tests::seed::{Rng, Seed, env_number};
 use campanile_cluster_tests::stream_readers::{ReadSpeed, Reader};
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
+use campanile_testkit::seed::{Rng, Seed, env_number};
 use serde_json::Value;
 
 /// Each fires every second, spread over it, with three rows for each firing.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::collect_history::check_after_delivery;
 use campanile_cluster_tests::receiver::{Behavior, Receiver, now};
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
+use campanile_testkit::seed::Seed;
 
 const ROUNDS: usize = 3;
 const WITHIN: Duration = Duration::from_secs(30);

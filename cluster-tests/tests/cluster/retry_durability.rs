@@ -7,10 +7,10 @@ use std::time::Duration;
 use campanile_cluster_tests::api::Api;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::receiver::{Behavior, Receiver, now};
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
 use campanile_core::cron::{parse_timestamp, timestamp_text};
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::Seed;
 use serde_json::{Value, json};
 
 /// Several schedules, so that every node sends some firings.

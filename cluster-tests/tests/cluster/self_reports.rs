@@ -8,8 +8,8 @@ use axum::{Json, Router};
 use campanile_cluster_tests::binary::{campanile, run_to_end};
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::receiver::Receiver;
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::poll_until;
+use campanile_testkit::seed::Seed;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 

@@ -7,9 +7,9 @@ use campanile_cluster_tests::api::Api;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::ledger_reader::Ledger;
 use campanile_cluster_tests::process::tail;
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::wait_for;
 use campanile_cluster_tests::workers::{CommandRun, WorkerOptions, Workers};
+use campanile_testkit::seed::Seed;
 use serde_json::{Value, json};
 
 const QUEUE: &str = "stalled";

@@ -6,9 +6,9 @@ use campanile_cluster_tests::api::Api;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::ledger_reader::Ledger;
 use campanile_cluster_tests::receiver::now;
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::verify_command::verify_every_ledger;
 use campanile_cluster_tests::wait::wait_for;
+use campanile_testkit::seed::Seed;
 use reqwest::Method;
 use serde_json::{Value, json};
 

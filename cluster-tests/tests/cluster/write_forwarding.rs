@@ -12,7 +12,7 @@ use campanile_cluster_tests::ledger_reader::{Ledger, LedgerEvent};
 use campanile_cluster_tests::nemesis::{plan_leader_kills, run_leader_kills};
 use campanile_cluster_tests::receiver::{Receiver, now};
 use campanile_cluster_tests::schedule_fixtures::{self, Schedule};
-use campanile_cluster_tests::seed::Seed;
+use campanile_testkit::seed::Seed;
 use reqwest::Method;
 use serde_json::{Value, json};
 

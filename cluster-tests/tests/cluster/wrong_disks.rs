@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use campanile_cluster_tests::binary::{CommandOutput, campanile, run_to_end};
 use campanile_cluster_tests::cluster::{Cluster, Options};
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::wait_for;
+use campanile_testkit::seed::Seed;
 use serde_json::json;
 
 const WITHIN: Duration = Duration::from_secs(60);

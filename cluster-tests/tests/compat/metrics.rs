@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use campanile_cluster_tests::cluster::{Cluster, Options};
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::poll_until;
+use campanile_testkit::seed::Seed;
 use serde_json::json;
 
 use crate::compat::configuration::certificates;

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_cluster_tests::cluster::{Cluster, Options};
-use campanile_cluster_tests::seed::Seed;
+use campanile_testkit::seed::Seed;
 use serde_json::{Value, json};
 
 use crate::compat::frozen;

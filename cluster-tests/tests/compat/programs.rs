@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::frozen_program::assert_sdk_is_below;
-use campanile_cluster_tests::seed::Seed;
+use campanile_testkit::seed::Seed;
 use tempfile::TempDir;
 
 use crate::compat::frozen;

@@ -4,8 +4,9 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
+use campanile_testkit::ports::free_address;
+
 use crate::cli_support::{cli, cli_at_terminal};
-use crate::ports::free_address;
 
 /// Returns the words of each command, starting with none for the first help.
 fn commands() -> Vec<Vec<String>> {

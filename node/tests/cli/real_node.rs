@@ -3,12 +3,12 @@
 use std::process::{Child, Command, Stdio};
 
 use campanile_cli::ExitStatus;
+use campanile_testkit::ports::free_address;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cli_support::{CommandOutput, cli};
 use crate::family;
-use crate::ports::free_address;
 
 /// A process of `campanile` that is killed with its descendants when it is dropped.
 pub(crate) struct Process(Child, TempDir);

@@ -12,6 +12,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::{Request, Response};
 use campanile_cli::{CliResult, ExitStatus, Io, run};
 use campanile_core::cron::parse_timestamp;
+use campanile_testkit::ports::free_address;
 use serde_json::{Value, json};
 
 #[derive(Debug, Clone)]
@@ -194,11 +195,9 @@ where
     response.body(Body::from(scripted.body)).unwrap()
 }
 
-/// Returns a URL at which nothing listens. Its port stays bound, so that no other test gets it.
+/// Returns a URL at which nothing listens.
 pub(crate) fn dead_url() -> String {
-    let socket = std::mem::ManuallyDrop::new(tokio::net::TcpSocket::new_v4().unwrap());
-    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    format!("http://{}", socket.local_addr().unwrap())
+    format!("http://{}", free_address())
 }
 
 #[derive(Debug)]

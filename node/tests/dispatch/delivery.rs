@@ -11,12 +11,12 @@ use campanile_core::firing::FiringResult;
 use campanile_core::id::NodeId;
 use campanile_core::schedule::ScheduleState;
 use campanile_core::time::Span;
+use campanile_testkit::ports::free_address;
 use tokio::io::AsyncReadExt as _;
 
 use super::receiver::{Receiver, ok};
 use super::test_cluster::{TestCluster, in_time, on_demand, with_policy, with_webhook};
 use crate::fake_cluster::faults::Fault;
-use crate::ports::free_address;
 
 /// Returns the attempts from the ledger: the number, the result, and the result of the firing if it ended.
 fn attempts(events: &[Event]) -> Vec<(u32, Option<AttemptResult>, Option<FiringResult>)> {

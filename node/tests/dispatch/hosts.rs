@@ -14,12 +14,12 @@ use campanile_server::dispatch::response_verdict::RequestFailure;
 use campanile_server::dispatch::transport::{
     OutgoingRequest, TransportError, WebhookResponse, WebhookTransport,
 };
+use campanile_testkit::ports::free_address;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use super::receiver::{Receiver, ok};
 use super::test_cluster::{TestCluster, in_time, on_demand, started_attempts, with_policy};
-use crate::ports::free_address;
 
 const LONGEST: Span = Span::from_secs(LONGEST_PAUSE.as_secs());
 

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use crate::serve_support::TestCa;
 use axum::http::{HeaderMap, Method};
 use campanile_server::dispatch::response_verdict::RequestFailure;
 use campanile_server::dispatch::transport::{
     HttpTransport, OutgoingRequest, TransportError, WebhookTransport,
 };
 use campanile_server::egress::{DnsLookup, EgressPolicy, EgressRules};
+use campanile_testkit::tls::TestCa;
 use futures_util::StreamExt;
 use rustls::{ServerConnection, StreamOwned};
 

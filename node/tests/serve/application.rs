@@ -9,12 +9,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use campanile_client::app::{App, Definition, Overlap, ScheduleFilter, State};
 use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Error, Options, OutputRange};
+use campanile_testkit::ports::free_port;
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-use crate::ports::free_port;
 use crate::serve_support::{Running, config};
 
 const HOUR: Duration = Duration::from_secs(3600);

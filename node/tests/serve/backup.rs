@@ -6,10 +6,10 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Error, Options};
+use campanile_testkit::ports::free_port;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::ports::free_port;
 use crate::serve_support::{Running, config};
 
 /// More than the buffers of the sockets and the node. Each payload is in the state and in the ledger.

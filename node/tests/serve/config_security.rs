@@ -3,10 +3,10 @@
 use std::fs;
 
 use campanile_server::config::LoadedConfig;
+use campanile_testkit::tls::TestCa;
 use tempfile::TempDir;
 
 use super::load_config;
-use crate::serve_support::TestCa;
 
 const TLS: &str =
     "[tls]\ncert_file = \"DIR/node.pem\"\nkey_file = \"DIR/node-key.pem\"\nca_file = \"DIR/ca.pem\"\n";

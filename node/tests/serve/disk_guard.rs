@@ -5,10 +5,10 @@ use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use campanile_testkit::ports::free_port;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::ports::free_port;
 use crate::serve_support::{Running, config, get, send, serve};
 
 #[test]

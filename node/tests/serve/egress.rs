@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
+use campanile_testkit::ports::free_port;
 use tempfile::TempDir;
 
-use crate::ports::free_port;
 use crate::serve_support::{Running, campanile};
 
 const TOKEN: &str = "token-of-an-administrator";

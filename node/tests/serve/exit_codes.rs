@@ -4,9 +4,9 @@ use std::fs;
 use std::net::TcpListener;
 use std::process::{Command, Output};
 
+use campanile_testkit::ports::free_port;
 use tempfile::TempDir;
 
-use crate::ports::free_port;
 use crate::serve_support::{Running, campanile, config, serve};
 
 /// Returns the one error line of a process that exited with code 2.

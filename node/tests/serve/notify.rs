@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::cli_support::{Node as Receiver, json_response};
-use crate::ports::free_port;
 use crate::serve_support::{Running, campanile, config, send, serve};
+use campanile_testkit::ports::free_port;
 use mail_server::MailServer;
 use workers::until;
 

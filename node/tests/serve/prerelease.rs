@@ -7,10 +7,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use campanile_testkit::ports::free_port;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::ports::free_port;
 use crate::serve_support::{Running, campanile, config, get, serve};
 
 const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/prerelease.tar.gz");

@@ -7,10 +7,10 @@ use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use campanile_api::sign::{SignatureHeaders, SigningKey, verify};
+use campanile_testkit::ports::free_port;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::ports::free_port;
 use crate::serve_support::{Running, config, send};
 
 const KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";

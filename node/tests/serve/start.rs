@@ -4,11 +4,12 @@ use std::fs;
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
+use campanile_testkit::ports::free_port;
+use campanile_testkit::tls::TestCa;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::ports::free_port;
-use crate::serve_support::{Running, TestCa, config, get, serve, tls_config};
+use crate::serve_support::{Running, config, get, serve, tls_config};
 
 #[test]
 fn a_node_that_waits_for_other_founders_answers_health_checks_and_stops_on_request() {

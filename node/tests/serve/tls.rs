@@ -6,11 +6,10 @@ use axum::Router;
 use axum::routing::get;
 use campanile_raft::tls::{CertificateFiles, CertificateStore};
 use campanile_server::http::{ApiServer, ApiTls};
+use campanile_testkit::tls::TestCa;
 use reqwest::{Client, Identity, Version};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
-
-use crate::serve_support::TestCa;
 
 /// An API server with a certificate for 127.0.0.1.
 struct Server {

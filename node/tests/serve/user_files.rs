@@ -8,6 +8,8 @@ use std::path::PathBuf;
 use campanile_cli::ExitStatus;
 use campanile_client::Token;
 use campanile_server::config::{ServeArgs, load_from};
+use campanile_testkit::ports::free_port;
+use campanile_testkit::tls::TestCa;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, RngSeed, TestRunner};
@@ -15,8 +17,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::cli_support::{CommandOutput, Node as Receiver, cli, json_response};
-use crate::ports::free_port;
-use crate::serve_support::{Running, TestCa, config};
+use crate::serve_support::{Running, config};
 
 /// A node that may call receivers on this machine, and a folder for files.
 struct Fixture {

@@ -2,8 +2,9 @@
 
 use std::os::unix::fs::PermissionsExt;
 
+use campanile_testkit::ports::free_address;
+
 use super::process::{Process, is_running, lines, wait_for};
-use crate::ports::free_address;
 use crate::serve_support::binary;
 
 #[test]

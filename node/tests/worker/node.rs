@@ -9,10 +9,10 @@ use std::time::Duration;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, Response};
 use campanile_api::output::OutputBuffer;
+use campanile_testkit::ports::free_address;
 use serde_json::{Value, json};
 
 use super::fake::Queue;
-use crate::ports::free_address;
 
 /// The kind of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -27,9 +27,10 @@ use campanile_raft::transport::pool::HttpPool;
 use campanile_raft::transport::{Purpose, path};
 use campanile_raft::{ClusterSecret, Consensus, LogOpener, Options, ProposeError, Proposer, StartError};
 use campanile_storage::log::{MemoryDisk, MemoryLog};
+use campanile_testkit::ports::free_port;
 use proxy::Proxy;
 use tempfile::TempDir;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 
 /// Maximum duration of any wait. It is generous, because the machine is shared.
 pub const DEADLINE: Duration = Duration::from_secs(60);
@@ -59,8 +60,6 @@ pub struct Cluster {
     /// The addresses on which the nodes listen. They differ from the others behind proxies.
     ports: Vec<String>,
     reserved: BTreeMap<usize, TcpListener>,
-    /// Bound without listening, so that no other test gets the port of a stopped node.
-    _port_guards: Vec<TcpSocket>,
     pub logs: BTreeMap<usize, MemoryDisk>,
     pub nodes: BTreeMap<usize, Consensus>,
     /// The certificates of the nodes that use TLS.
@@ -77,13 +76,9 @@ impl Cluster {
 
     /// Reserves an address on each of these hosts, and starts no node.
     pub async fn on(hosts: &[&str], disk: Disk) -> Self {
-        let (mut listeners, mut port_guards) = (Vec::new(), Vec::new());
+        let mut listeners = Vec::new();
         for host in hosts {
-            let guard = TcpSocket::new_v4().unwrap();
-            guard.bind(format!("{host}:0").parse().unwrap()).unwrap();
-            guard.set_reuseaddr(true).unwrap();
-            let listener = TcpListener::bind(guard.local_addr().unwrap()).await.unwrap();
-            port_guards.push(guard);
+            let listener = TcpListener::bind((*host, free_port())).await.unwrap();
             listeners.push((listener.local_addr().unwrap().to_string(), listener));
         }
         // Node ids follow the order of addresses, so node `n` of a test gets the id `n + 1`.
@@ -96,7 +91,6 @@ impl Cluster {
             ports: addresses.clone(),
             addresses,
             reserved,
-            _port_guards: port_guards,
             logs: BTreeMap::new(),
             nodes: BTreeMap::new(),
             tls: BTreeMap::new(),

@@ -86,13 +86,13 @@ async fn a_removed_secret_is_erased_from_every_disk() {
     wait_until_erased(&cluster, rotated, &[0, 1, 2]).await;
 
     cluster.stop_all().await;
-    assert_eq!([deleted, rotated].map(|text| nodes_with(&cluster, text)), [vec![], vec![]]);
+    assert_eq!([deleted, rotated].map(|text| nodes_with(&cluster, text)), [[0_usize; 0]; 2]);
     for node in 0..3 {
         cluster.start(node).await;
     }
     let index = cluster.ticks(1).await;
     cluster.agreed(index).await;
-    assert_eq!([deleted, rotated].map(|text| nodes_with(&cluster, text)), [vec![], vec![]]);
+    assert_eq!([deleted, rotated].map(|text| nodes_with(&cluster, text)), [[0_usize; 0]; 2]);
     assert_eq!(nodes_with(&cluster, current), [0, 1, 2]);
     cluster.stop_all().await;
 }

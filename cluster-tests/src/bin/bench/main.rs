@@ -27,7 +27,7 @@ mod week;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use campanile_cluster_tests::seed::Seed;
+use campanile_testkit::seed::Seed;
 
 use report::Report;
 use steal::CpuTimes;

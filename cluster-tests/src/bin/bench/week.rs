@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use campanile_cluster_tests::binary::campanile;
-use campanile_cluster_tests::seed::env_number;
 use campanile_core::cron::parse_timestamp;
 use campanile_core::event::EventRow;
 use campanile_core::format::FormatVersion;
@@ -24,6 +23,7 @@ use campanile_core::time::Span;
 use campanile_raft::versioned;
 use campanile_storage::archive::ArchiveWriter;
 use campanile_storage::ledger::{Head, Position, Row as Stored, chain_hash};
+use campanile_testkit::seed::env_number;
 
 use crate::Plan;
 use crate::report::Report;

@@ -2,10 +2,10 @@
 //! the checker, which does not use the product's code.
 
 use campanile_core::time::Timestamp;
+use campanile_testkit::seed::Rng;
 use serde_json::{Value, json};
 
 use super::wall_clocks::{MINUTE, RealTimes, ZONES, Zone};
-use crate::seed::Rng;
 
 /// Minutes per day.
 const DAY: i64 = 24 * 60;

@@ -1,11 +1,11 @@
 //! Requests about the cluster and its teams: freezes, silences, limits, recipients, tokens, deployments and workers.
 
 use campanile_core::time::Timestamp;
+use campanile_testkit::seed::Rng;
 use serde_json::{Value, json};
 
 use super::generators::{self, later};
 use super::{CLIENTS, WORKERS, names};
-use crate::seed::Rng;
 use crate::sim::retrying_client::Request;
 
 /// Returns a random request.

@@ -4,11 +4,11 @@
 
 use campanile_core::cron::timestamp_text;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::Rng;
 use serde_json::{Map, Value, json};
 
 use super::super::node_settings::NEW_ZONE;
 use super::names;
-use crate::seed::Rng;
 
 /// Earlier releases lack the last one.
 const ZONES: [&str; 6] =
@@ -280,7 +280,7 @@ fn date(now: Timestamp, days: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::seed::Seed;
+    use campanile_testkit::seed::Seed;
 
     #[test]
     fn every_field_and_kind_of_spec_is_generated_within_500_draws() {

@@ -1,6 +1,6 @@
 //! The names of all resources. There are few, so that clients interfere with each other.
 
-use crate::seed::Rng;
+use campanile_testkit::seed::Rng;
 
 /// Number of schedules that clients create one by one.
 pub const JOBS: u64 = 28;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use campanile_core::time::Timestamp;
+use campanile_testkit::seed::Rng;
 use serde_json::{Value, json};
 
 use super::generators::{self, later};
 use super::names::{self, job};
 use super::{administration, pings};
-use crate::seed::Rng;
 use crate::sim::history::{CallResult, Condition};
 use crate::sim::retrying_client::Request;
 

@@ -1,10 +1,10 @@
 //! Pings of jobs that run elsewhere, sometimes after manual firings that the pings must then be matched to.
 
+use campanile_testkit::seed::Rng;
 use serde_json::json;
 
 use super::operations::Known;
 use super::{generators, names};
-use crate::seed::Rng;
 use crate::sim::retrying_client::Request;
 
 /// Returns the requests about one run of a watched job.

@@ -9,8 +9,8 @@ use campanile_cluster_tests::cluster::FIRST_ASSIGNED_ID;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::ledger_reader::{Ledger, Row};
 use campanile_cluster_tests::receiver::Receiver;
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::{binary, schedule_fixtures, wait::wait_for};
+use campanile_testkit::seed::Seed;
 use serde_json::Value;
 use tokio::task::JoinHandle;
 

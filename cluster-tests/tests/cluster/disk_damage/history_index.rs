@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::wait_for;
+use campanile_testkit::seed::Seed;
 use serde_json::Value;
 
 use crate::cluster::disk_damage::files::{all, flip, size};

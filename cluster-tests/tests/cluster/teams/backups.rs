@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use campanile_cluster_tests::binary::{campanile, run_to_end};
 use campanile_cluster_tests::cluster::{Cluster, Options};
-use campanile_cluster_tests::seed::Seed;
+use campanile_testkit::seed::Seed;
 use serde_json::json;
 
 use super::run;

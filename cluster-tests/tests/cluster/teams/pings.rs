@@ -3,10 +3,10 @@
 use campanile_cluster_tests::api::client;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::receiver::now;
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::wait_for;
 use campanile_core::cron::timestamp_text;
 use campanile_core::time::Span;
+use campanile_testkit::seed::Seed;
 use serde_json::json;
 
 use super::{WITHIN, post, until};

@@ -6,8 +6,8 @@ use std::path::Path;
 use campanile_cluster_tests::binary::{self, run_to_end};
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::process::Process;
-use campanile_cluster_tests::seed::Seed;
 use campanile_cluster_tests::wait::wait_for;
+use campanile_testkit::seed::Seed;
 use serde_json::json;
 
 use super::{Inbox, WITHIN, run};

@@ -3,12 +3,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use campanile_testkit::tls::TestCa;
 use rustls::{ServerConnection, StreamOwned};
 use serde_json::json;
 
 use super::{Fixture, MailServer};
 use crate::cli_support::{Node as Receiver, json_response};
-use crate::serve_support::{TestCa, get};
+use crate::serve_support::get;
 
 impl Fixture {
     fn replace(&self, old: &str, new: &str) {

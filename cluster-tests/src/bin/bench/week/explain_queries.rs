@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use campanile_cluster_tests::seed::Rng;
 use campanile_core::event::{Event, EventRow, SkipReason};
 use campanile_core::firing::FiringKind;
 use campanile_core::id::ScheduleUid;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::Rng;
 
 use super::schedules;
 

@@ -8,7 +8,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use anyhow::{Context, Result};
-use campanile_cluster_tests::seed::Rng;
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::backfill::BackfillPlan;
 use campanile_core::command::{BeginAttempt, LeaseOps, Operation, SettleAttempt};
@@ -21,6 +20,7 @@ use campanile_core::plan::{FiringHistory, PauseOptions, ResumeFrom};
 use campanile_core::query;
 use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::Rng;
 
 use super::schedules;
 use crate::in_memory_leader::{Committed, InMemoryLeader, wanted};

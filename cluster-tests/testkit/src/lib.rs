@@ -1,0 +1,8 @@
+//! Helpers for the tests of several crates. They use no crate of the product, so an edit of it never rebuilds them.
+
+#![allow(clippy::unwrap_used)]
+
+pub mod files;
+pub mod ports;
+pub mod seed;
+pub mod tls;
