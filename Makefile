@@ -209,7 +209,7 @@ bench: export CAMPANILE_BINARY = $(abspath $(or $(BINARY),target/release/campani
 bench: ui
 	@echo "Building the release binaries (some minutes the first time) ..."
 	@$(if $(BINARY),,$(CARGO) build --release --locked -p campanile --bin campanile)
-	@$(CARGO) build --release --locked -p campanile-cluster-tests --no-default-features --bin bench
+	@$(CARGO) build --release --locked -p campanile-cluster-tests --bin bench
 	target/release/bench
 	@if $(HAS_BROWSER); then node node/ui/test/speed.js; fi
 
@@ -220,8 +220,8 @@ bench-peers:
 		$(CARGO) build --release --locked -p campanile --bin campanile)
 	go -C cluster-tests/peers run . -campanile "$(abspath $(or $(BINARY),target/release/campanile))" -nats "$(abspath $(NATS))" $(LOADS)
 
-SIM := -p campanile-cluster-tests --bin sim
-DETERMINISM := -p campanile-cluster-tests --test cluster_tests simulation::same_seed -- --nocapture
+SIM := -p campanile-sim --bin sim
+DETERMINISM := -p campanile-sim --test simulation same_seed -- --nocapture
 
 # Complete nodes with a simulated network, disks and clocks. docs/development/simulation.md lists MINUTES, THREADS, FAULTS and
 # the other variables.

@@ -26,6 +26,3 @@ pub mod stream_readers;
 pub mod verify_command;
 pub mod wait;
 pub mod workers;
-
-#[cfg(feature = "sim")]
-pub mod sim;

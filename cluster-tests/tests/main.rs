@@ -5,4 +5,3 @@
 mod cluster;
 mod compat;
 mod examples;
-mod simulation;

@@ -137,9 +137,20 @@ const RULES: &[CrateRules] = &[
         folder: "cluster-tests",
         below: &[
             "campanile-api",
-            "campanile-archive",
             "campanile-cli",
             "campanile-client",
+            "campanile-core",
+            "campanile-raft",
+            "campanile-storage",
+        ],
+        only: None,
+        never: &[],
+    },
+    CrateRules {
+        folder: "cluster-tests/sim",
+        below: &[
+            "campanile-api",
+            "campanile-archive",
             "campanile-core",
             "campanile-raft",
             "campanile-server",

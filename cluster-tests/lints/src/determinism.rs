@@ -22,11 +22,11 @@ const FOLDERS: &[&str] = &[
     "node/server/src/cluster/handle.rs",
     "node/server/src/http",
     "node/server/src/run/",
-    "cluster-tests/src/sim",
+    "cluster-tests/sim/src",
 ];
 
 /// Exceptions that never run in the simulation: sockets, files of tests, ports, signals, sweeps.
-const OUTSIDE: [&str; 9] = [
+const OUTSIDE: [&str; 10] = [
     "raft/src/runtime",
     "raft/src/transport/pool.rs",
     "node/server/src/clock.rs",
@@ -34,8 +34,9 @@ const OUTSIDE: [&str; 9] = [
     "node/server/src/dispatch/transport/http.rs",
     "node/server/src/run/ports.rs",
     "node/server/src/run/systemd.rs",
-    "cluster-tests/src/sim/sweep",
-    "cluster-tests/src/sim/stall_detector",
+    "cluster-tests/sim/src/bin",
+    "cluster-tests/sim/src/sweep",
+    "cluster-tests/sim/src/stall_detector",
 ];
 
 /// Forbidden names, and what to use instead.
@@ -98,6 +99,6 @@ mod tests {
         assert_eq!(found.len(), 2, "{found:?}");
         assert!(found[0].starts_with("node/server/src/leader/x.rs:2: SystemTime::now"));
         assert!(found[1].starts_with("node/server/src/leader/x.rs:3: select!"));
-        assert!(check("cluster-tests/src/sim/network.rs", "tokio::spawn(x);\n").is_empty());
+        assert!(check("cluster-tests/sim/src/network.rs", "tokio::spawn(x);\n").is_empty());
     }
 }

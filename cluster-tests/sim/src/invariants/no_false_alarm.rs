@@ -1,0 +1,66 @@
+//! A schedule whose work succeeds causes no alert, even across failovers.
+//!
+//! The steady sentinel, a schedule that always works, may be reported only if one leader has had the whole grace period
+//! to get its work done. No schedule is reported as failed unless the ledger has a failure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use campanile_core::event::{AfterAttempt, Event};
+use campanile_core::firing::FiringResult;
+use campanile_core::time::Timestamp;
+
+use super::trouble_is_reported::{events_for, is_end};
+use super::{Bounds, Findings, Invariant};
+use crate::history::FinalState;
+use crate::workload::names::STEADY;
+
+#[derive(Debug)]
+pub(super) struct NoFalseAlarm(Bounds);
+
+impl NoFalseAlarm {
+    pub(super) const fn new(bounds: Bounds) -> Self {
+        Self(bounds)
+    }
+}
+
+impl Invariant for NoFalseAlarm {
+    fn name(&self) -> &'static str {
+        "no false alarm"
+    }
+
+    fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
+        let (mut names, mut first_failures) = (BTreeMap::new(), BTreeMap::new());
+        // When a leader began, and when the steady sentinel succeeded.
+        let mut fresh_starts = BTreeSet::<Timestamp>::new();
+        for (_, row) in end.rows {
+            match &row.event {
+                Event::Defined { uid, name, .. } => _ = names.insert(*uid, name.as_str()),
+                Event::LeaderEpoch { .. } => _ = fresh_starts.insert(row.at),
+                Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } => {
+                    let Some(name) = names.get(&firing.uid) else { continue };
+                    if state.is_failure() {
+                        first_failures.entry(*name).or_insert(row.at);
+                    } else if *state == FiringResult::Succeeded && *name == STEADY {
+                        fresh_starts.insert(row.at);
+                    }
+                }
+                _ => {}
+            }
+        }
+        for event in events_for(end.history, |_| true).iter().filter(|event| !is_end(event)) {
+            let at = event.first_at.0;
+            let is_true = match event.kind.as_str() {
+                "failed" => first_failures.get(event.schedule.as_str()).is_some_and(|first| *first <= at),
+                _ => {
+                    event.schedule != STEADY
+                        || fresh_starts.range(..at).all(|start| at.since(*start) >= self.0.grace_period)
+                }
+            };
+            if !is_true {
+                found.add(self.name(), || {
+                    format!("{} is reported as {} at {at:?}: {:?}", event.schedule, event.kind, event.reason)
+                });
+            }
+        }
+    }
+}

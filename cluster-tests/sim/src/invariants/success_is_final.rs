@@ -1,0 +1,71 @@
+//! A firing is not run again after a success that was accepted, or that nothing disputed: its attempt was the last one
+//! when the cluster answered, and had no other result. Format version 4 accepts a result only with a lease.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use campanile_core::event::Event;
+use campanile_core::firing::FiringId;
+
+use super::{Bounds, Findings, Invariant};
+use crate::history::{CallResult, CommittedEntry, FinalState, SimMillis};
+
+#[derive(Debug)]
+pub(super) struct SuccessIsFinal {
+    bounds: Bounds,
+    /// When each attempt after the first was applied.
+    retries: BTreeMap<(FiringId, u32), SimMillis>,
+    /// The attempts that a report has ended.
+    reported: BTreeSet<(FiringId, u32)>,
+    /// From when on late results count.
+    counts_from: Option<SimMillis>,
+}
+
+impl SuccessIsFinal {
+    pub(super) fn new(bounds: Bounds) -> Self {
+        Self { bounds, retries: BTreeMap::new(), reported: BTreeSet::new(), counts_from: None }
+    }
+}
+
+impl Invariant for SuccessIsFinal {
+    fn name(&self) -> &'static str {
+        "a success is not run again"
+    }
+
+    fn step(&mut self, step: &CommittedEntry<'_>, _: &mut Findings) {
+        if step.after.format_level().0 >= 5 {
+            self.counts_from.get_or_insert(step.seen);
+        }
+        for row in step.rows {
+            match &row.event {
+                Event::AttemptStarted { firing, lease } if lease.attempt.0 > 1 => {
+                    self.retries.insert((*firing, lease.attempt.0), step.seen);
+                }
+                Event::AttemptEnded { firing, attempt, report: Some(_), .. } => {
+                    _ = self.reported.insert((*firing, attempt.0))
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
+        for held in &end.history.leases {
+            let (firing, attempt) = (held.firing, held.attempt);
+            let Some(began) = self.retries.get(&(firing, attempt + 1)) else { continue };
+            for settle in held.settles.iter().filter(|settle| settle.outcome == "succeeded") {
+                let is_undisputed = *began > settle.ended_at + self.bounds.watch.as_millis()
+                    && !self.reported.contains(&(firing, attempt))
+                    && self.counts_from.is_some_and(|from| from < settle.sent_at);
+                let answer = match &settle.response {
+                    CallResult::Ok(..) => "accepted",
+                    CallResult::Fail(_, code) if code == "lease_lost" && is_undisputed => "dropped",
+                    _ => continue,
+                };
+                found.add(self.name(), || {
+                    let at = settle.ended_at;
+                    format!("the success of {firing:?} attempt {attempt} was {answer} at {at}, and the next began at {began}")
+                });
+            }
+        }
+    }
+}
