@@ -33,7 +33,7 @@ def examples():
 
 
 def imports():
-    for file in sorted((ROOT / "node/tests/data").glob("*.imported")):
+    for file in sorted((ROOT / "node/cli/tests/data").glob("*.imported")):
         output = file.read_text().split("=== standard error ===")[0]
         yield from ((file.name, document) for document in documents(output))
 
@@ -83,7 +83,7 @@ class Schema(unittest.TestCase):
             "on_success": [{"schedule": "b"}],
             "notify": {"slack": secret, "pagerduty": secret, "webhook": secret},
         }
-        response = json.loads((ROOT / "node/tests/http_api/schedule.json").read_text())
+        response = json.loads((ROOT / "node/server/tests/http_api/schedule.json").read_text())
         for document in [None, [MINIMAL], {"items": [MINIMAL]}, {**MINIMAL, **shorthands}, response]:
             self.assertEqual(errors(document), [], document)
 

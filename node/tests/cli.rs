@@ -1,24 +1,13 @@
-//! Tests the command line: in this process against a scripted node, and as the real binary.
+//! Tests the command line: as the real binary, or against a real node. node/cli/tests has the rest.
 
-mod access;
-mod agenda;
-mod client;
-mod commands;
 mod contexts;
-mod delivery;
 mod edit;
-mod guesses;
-mod help;
 mod import;
-mod past_firings;
+mod import_machine;
 mod process;
 mod real_node;
-mod remove;
-mod schedule;
+mod secrets;
 mod short_output;
 mod teams;
 mod terminal;
-mod time_ranges;
-mod timers;
 mod tls;
-mod verify;

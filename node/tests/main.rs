@@ -3,14 +3,22 @@
 #![allow(clippy::unwrap_used)]
 
 mod cli;
-mod dispatch;
-mod http_api;
+mod cli_with_api;
 mod reference;
 mod serve;
 mod worker;
 
 // Shared by the suites.
-mod cli_support;
-mod fake_cluster;
 mod family;
 mod serve_support;
+
+// Helpers of the two crates that the binary joins. These suites use only a part of each.
+#[allow(dead_code, unused_imports)]
+#[path = "../cli/tests/cli_support/mod.rs"]
+mod cli_support;
+#[allow(dead_code, unused_imports)]
+#[path = "../server/tests/fake_api/mod.rs"]
+mod fake_api;
+#[allow(dead_code, unused_imports)]
+#[path = "../server/tests/fake_cluster/mod.rs"]
+mod fake_cluster;

@@ -116,7 +116,7 @@ const RULES: &[CrateRules] = &[
             "campanile-storage",
         ],
         only: None,
-        never: &["openraft", "sled", "bincode", "postcard", "croner", "jiff", "axum", "reqwest"],
+        never: &["openraft", "sled", "bincode", "postcard", "croner", "jiff", "reqwest"],
     },
     CrateRules {
         folder: "node",
@@ -207,6 +207,10 @@ impl CrateRules {
         }
         if dependency.in_tests && (self.folder, name) == ("core", "campanile-storage") {
             // The random test encodes what a node would store.
+            return None;
+        }
+        if dependency.in_tests && (self.folder, name) == ("node/cli", "campanile-raft") {
+            // The tests of `verify` write ledgers.
             return None;
         }
         if name == "campanile-testkit" {

@@ -35,7 +35,7 @@
 //! | `http/RESOURCE.rs` | the handler, with its `#[utoipa::path]` |
 //! | `http.rs` | a line in `operations` |
 //! | `http/access.rs` | a line in `RULES`, with the scope and the namespaces that a user needs |
-//! | `node/tests/http_api/RESOURCE.rs` | its tests |
+//! | `node/server/tests/http_api/RESOURCE.rs` | its tests |
 //!
 //! A write runs on the leader, unless `http/forward_to_leader.rs` exempts it. CONTRIBUTING.md says how to generate the
 //! OpenAPI document, the reference and the types of the dashboard again.

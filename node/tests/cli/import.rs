@@ -1,73 +1,139 @@
-//! Tests the import from other schedulers, field by field and with golden files.
+//! Tests imported lines with a real node, and with the worker that the import suggests.
 
-mod crontab;
-mod dkron;
-mod golden;
-mod invalid_input;
-mod k8s;
-mod machine;
-mod machine_update;
-mod meanings;
-mod paused;
-mod real_node;
-mod systemd;
+use std::time::{Duration, Instant};
 
-use campanile_cli::importers::CommandTarget;
-use campanile_cli::importers::{Import, ImportOptions};
-use campanile_core::cron::parse_timestamp;
+use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 
-use crate::cli_support::{Node, complete, json_response};
+use crate::cli::real_node::{Process, RealNode};
+use crate::cli_support::cli_reading;
 
-/// Starts a node without schedules, which responds to an apply with `applied`.
-fn empty_node(applied: Value) -> Node {
-    Node::start(move |request| {
-        json_response(
-            200,
-            if request.method == "GET" {
-                json!({"items": []})
-            } else {
-                complete("ApplyResponse", applied.clone())
-            },
-        )
-    })
-}
-
-/// Returns the schedules that were applied last.
-fn applied(node: &Node) -> Value {
-    node.requests().last().unwrap().body["schedules"].clone()
-}
-
-/// Returns options for a webhook that runs the jobs.
-fn settings() -> ImportOptions {
-    ImportOptions {
-        namespace: None,
-        target: CommandTarget::Webhook("http://run".into()),
-        time_zone: None,
-        labels: [].into(),
-        now: parse_timestamp("2026-12-01T00:00:00Z").unwrap(),
+#[test]
+fn with_the_suggested_worker_a_hanging_line_does_not_block_the_others() {
+    let node = RealNode::start();
+    // Each firing of the first line runs until the folder is deleted. Three of them are more than there are lines.
+    let crontab = "# campanile: seconds\n* * * * * * echo >> hung; while [ -e hung ]; do sleep 1; done\n\
+                   # campanile: seconds\n* * * * * * [ $(cat hung | wc -l) -lt 3 ] || touch ran\n";
+    let imported = cli_reading(&["import", "crontab", "-", "--apply", "--endpoint", &node.url], crontab);
+    let suggested = imported.err.lines().last().unwrap().strip_prefix("  campanile ").unwrap();
+    let _worker = Process::start(suggested.split(' ').chain(["--endpoint", &node.url]), &node.folder);
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !node.folder.path().join("ran").exists() {
+        assert!(Instant::now() < deadline, "the second line did not run");
+        std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// Returns options for workers that run the jobs.
-fn for_workers() -> ImportOptions {
-    ImportOptions { target: CommandTarget::Queue("q".into()), ..settings() }
-}
-
-/// Returns the value at a JSON pointer of the first schedule, and all notes as `line severity detail`.
-fn value_and_notes(import: &Import, pointer: &str) -> (Value, Vec<String>) {
-    let draft = import.schedules.first().map(|found| found.draft.to_json());
-    let value = draft.and_then(|draft| draft.pointer(pointer).cloned()).unwrap_or_default();
-    let notes = import.diagnostics.iter();
-    (value, notes.map(|note| format!("{} {:?} {}", note.line, note.severity, note.detail)).collect())
-}
-
-/// Checks a table. Each row has fields of a job, a JSON pointer, the expected value, and a word of a note.
-fn check_table(table: &[(&str, &str, Value, &str)], read: impl Fn(&str) -> Import) {
-    for (fields, pointer, expected, word) in table {
-        let (value, notes) = value_and_notes(&read(fields), pointer);
-        assert_eq!(&value, expected, "{fields}: {notes:#?}");
-        let reported = notes.iter().any(|note| note.contains(word));
-        assert!(reported || word.is_empty(), "{fields}: no {word:?} in {notes:#?}");
+#[test]
+fn a_password_moves_into_a_secret_only_on_request() {
+    let node = RealNode::start();
+    let import = |more: &[&str]| {
+        let args = [&["import", "crontab", "-", "--endpoint", &node.url], more].concat();
+        cli_reading(&args, "PGPASSWORD=hunter2\n0 1 * * * dump\n0 2 * * * vacuum\n")
+    };
+    let offered = import(&[]);
+    assert!(offered.out.contains("hunter2") && offered.err.contains("add --secrets"), "{offered:?}");
+    let moved = import(&["--secrets", "--apply"]);
+    assert_eq!(moved.exit, ExitStatus::Done, "{}", moved.err);
+    assert!(!format!("{moved:?}{:?}", node.schedules()).contains("hunter2"));
+    assert_eq!(node.run(&["secret", "ls", "-o", "name"]).out, "default.dump.pgpassword\n");
+    for schedule in node.schedules() {
+        assert_eq!(schedule["target"]["command"]["secret_env"]["PGPASSWORD"], "default.dump.pgpassword");
     }
+}
+
+#[test]
+fn an_import_says_where_a_password_stays_readable() {
+    let node = RealNode::start();
+    let import = |more: &[&str]| {
+        let args = [&["import", "crontab", "-", "--apply", "--endpoint", &node.url], more].concat();
+        cli_reading(&args, "PGPASSWORD=hunter2\n0 1 * * * dump --password=hunter3\n").err
+    };
+    import(&[]);
+    let again = import(&["--secrets"]);
+    for part in ["removed, but earlier revisions still show it", "may contain a password"] {
+        assert!(again.contains(part), "{part}: {again}");
+    }
+}
+
+/// An import of one file must not replace the jobs of another machine.
+#[test]
+fn a_schedule_of_another_queue_is_only_replaced_on_request() {
+    let node = RealNode::start();
+    let import = |crontab: &str, more: &[&str]| {
+        let args = ["import", "crontab", "-", "--tz", "UTC", "--apply", "--endpoint", &node.url];
+        cli_reading(&[&args, more].concat(), crontab)
+    };
+    assert_eq!(import("0 1 * * * backup\n", &["--queue", "web-1"]).out, "created default/backup\n");
+    assert_eq!(import("0 2 * * * backup\n", &["--queue", "web-1"]).out, "changed default/backup\n");
+
+    let other = "0 3 * * * backup\n0 4 * * * vacuum\n";
+    for target in [["--queue", "db-1"], ["--url", "https://jobs.example/run"]] {
+        let refused = import(other, &target);
+        assert_eq!((refused.exit, refused.out.as_str()), (ExitStatus::Conflict, ""), "{}", refused.err);
+        for part in ["default/backup (queue web-1)", "--namespace", "--replace"] {
+            assert!(refused.err.contains(part), "{part}: {}", refused.err);
+        }
+    }
+    let schedules = node.schedules();
+    assert_eq!((schedules.len(), &schedules[0]["specs"][0]["cron"]), (1, &"0 2 * * *".into()));
+
+    assert_eq!(import(other, &["--queue", "db-1", "-n", "db"]).out, "created db/backup\ncreated db/vacuum\n");
+    let moved = import(other, &["--queue", "db-1", "--replace"]);
+    assert_eq!(moved.out, "created default/vacuum\nchanged default/backup\n");
+}
+
+#[test]
+fn a_second_import_neither_pauses_nor_resumes_and_says_what_it_changes() {
+    let node = RealNode::start();
+    let dkron = |name: &str, hour: u8, is_off: bool| {
+        let config = json!({"command": "true", "env": format!("A=value-{hour}")});
+        json!({"name": name, "schedule": format!("0 0 {hour} * * *"), "disabled": is_off, "executor": "shell", "executor_config": config})
+    };
+    let k8s = |name: &str, hour: u8, is_off: bool| json!({"kind": "CronJob", "metadata": {"name": name}, "spec": {"schedule": format!("0 {hour} * * *"), "suspend": is_off}});
+    for format in ["dkron", "k8s"] {
+        let import = |hour: u8, jobs: &[(&str, bool)]| {
+            let job = if format == "dkron" { dkron } else { k8s };
+            let jobs: Vec<Value> = jobs.iter().map(|(name, is_off)| job(name, hour, *is_off)).collect();
+            let input = if format == "dkron" { json!(jobs) } else { json!({"kind": "List", "items": jobs}) };
+            let args = ["import", format, "-", "-n", format, "--apply", "--endpoint", &node.url];
+            cli_reading(&args, &input.to_string())
+        };
+        import(1, &[("moved", false), ("off", true), ("resumed", true), ("stopped", false)]);
+        node.run(&["schedule", "resume", &format!("{format}/resumed")]);
+        node.run(&["schedule", "pause", &format!("{format}/stopped")]);
+        let ran = import(
+            2,
+            &[("moved", true), ("new", true), ("off", false), ("resumed", true), ("stopped", false)],
+        );
+        let schedules = node.schedules();
+        let own = schedules.iter().filter(|schedule| schedule["namespace"] == format);
+        let states: Vec<&Value> = own.map(|schedule| &schedule["status"]["state"]).collect();
+        assert_eq!(states, ["active", "paused", "paused", "active", "paused"], "{}", ran.err);
+        for part in ["/moved: not paused, although", "/off: stays paused", "/moved: /specs/0/cron: \"0 "] {
+            assert!(ran.err.contains(part), "{part}: {}", ran.err);
+        }
+        assert!(!ran.err.contains("value-"), "{}", ran.err);
+    }
+}
+
+#[test]
+fn an_imported_service_runs_with_the_values_and_arguments_of_systemd() {
+    let node = RealNode::start();
+    let file = node.folder.path().join("login.env");
+    std::fs::write(&file, "PASSWORD=pa$word7&`id`\n").unwrap();
+    let service = format!(
+        "Type=oneshot\nEnvironmentFile={}\nWorkingDirectory=/etc\nEnvironment=\"OPTIONS=--exclude 'a b' host*\"\n\
+         ExecStart=printf [%%s] ${{PASSWORD}} $OPTIONS\nExecStart=sh -c 'exit 24'\nSuccessExitStatus=24\n\
+         ExecStartPost=echo pruned",
+        file.display()
+    );
+    let args = ["import", "systemd", "-", "--apply", "--endpoint", &node.url];
+    let units =
+        format!("# /lib/a@b.timer\n[Timer]\nOnCalendar=yearly\n\n# /lib/a@.service\n[Service]\n{service}\n");
+    let imported = cli_reading(&args, &units);
+    assert_eq!(imported.out, "created default/a-b\n", "{}", imported.err);
+    let _worker = Process::start(["worker", "--endpoint", &node.url], &node.folder);
+    node.run(&["schedule", "trigger", "a-b", "--wait"]);
+    assert_eq!(node.run(&["logs", "a-b"]).out, "[pa$word7&`id`][--exclude][a b][host*]pruned\n");
 }

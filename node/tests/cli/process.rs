@@ -1,6 +1,11 @@
-//! Tests with the real process: exit codes as a shell receives them, and a pipe whose reader closes.
+//! Tests with the real process: its exit codes, its pipes, its greeting and its working directory.
 
+use std::io::{BufRead, BufReader};
 use std::process::{Command, Output, Stdio};
+
+use campanile_testkit::ports::free_address;
+
+use crate::cli_support::{dead_url, shell_words};
 
 fn campanile(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_campanile"));
@@ -59,4 +64,38 @@ fn endpoint_flags_override_the_environment() {
         campanile(&["schedule", "ls", "--endpoint", "127.0.0.1:3"]).env("CAMPANILE_ENDPOINT", both),
     );
     assert!(stderr.contains("127.0.0.1:3: ") && !stderr.contains("127.0.0.1:1: "), "{stderr}");
+}
+
+#[test]
+fn a_test_node_names_its_dashboard_and_the_next_command() {
+    let (folder, address) = (tempfile::tempdir().unwrap(), free_address().to_string());
+    let mut node = Command::new(env!("CARGO_BIN_EXE_campanile"));
+    node.env_clear().current_dir(folder.path()).args(["serve", "--dev", "--listen", &address]);
+    let mut node = node.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(node.stderr.take().unwrap()).lines().map_while(Result::ok);
+    let (send, received) = std::sync::mpsc::sync_channel(1);
+    std::thread::spawn(move || lines.try_for_each(|line| send.send(line)));
+    let next_line = || received.recv_timeout(std::time::Duration::from_secs(120)).ok();
+    let log: Vec<String> =
+        std::iter::from_fn(next_line).take_while(|line| !line.starts_with("  campanile worker")).collect();
+    node.kill().unwrap();
+    node.wait().unwrap();
+    assert!(log.iter().all(|line| !line.contains(" INFO ")), "{log:?}");
+    let is_greeting = |line: &&String| !line.is_empty() && !line.contains(" WARN ");
+    let greeting: Vec<&String> = log.iter().filter(is_greeting).collect();
+    assert_eq!(*greeting[0], format!("Dashboard: http://{address}"));
+    assert_eq!(*greeting[1], format!("Process id: {}", node.id()));
+    assert_eq!(*greeting[3], format!("  export CAMPANILE_ENDPOINT=http://{address}"));
+    assert!(campanile_cli::command().try_get_matches_from(shell_words(greeting[4])).is_ok(), "{greeting:?}");
+}
+
+#[test]
+fn a_directory_whose_name_is_a_time_stays_a_directory_for_the_agenda() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join("2026-12-24")).unwrap();
+    std::fs::write(folder.path().join("2026-12-24/a.yaml"), "{name: a, specs: [{every: 24h}]}").unwrap();
+    let mut agenda = Command::new(env!("CARGO_BIN_EXE_campanile"));
+    agenda.env_clear().current_dir(folder.path()).args(["agenda", "--from", "2026-12-24", "-o", "name"]);
+    let ran = agenda.args(["--endpoint", &dead_url()]).output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&ran.stdout), "default/a\n", "{ran:?}");
 }

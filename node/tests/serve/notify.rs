@@ -1,6 +1,5 @@
 //! Tests notifications with a real node, a mail server and a receiver for Slack messages.
 
-mod configuration;
 mod health;
 mod mail_server;
 mod services;

@@ -1,0 +1,125 @@
+//! Tests that one team cannot use the queues and workers of another.
+//!
+//! The token `right` is the admin, and the others are users such as `write@a`.
+
+use serde_json::{Value, json};
+
+use crate::fake_api::{Api, Response, minutely};
+use crate::http_api::access::authenticator;
+
+fn command(queue: &str) -> Value {
+    let mut body = minutely();
+    body["target"] = json!({"command": {"run": "id", "queue": queue}});
+    body
+}
+
+/// Returns a cluster in which the queue `qb` is for the namespace `b`.
+async fn cluster() -> Api {
+    let api = Api::with_authenticator(authenticator());
+    assert_eq!(api.send_as("right", "PUT", "/v1/queues/qb", &json!({"namespaces": ["b"]})).await.status, 201);
+    api
+}
+
+async fn lease(api: &Api, user: &str, queue_and_query: &str) -> Response {
+    api.send_as(user, "POST", &format!("/v1/queues/{queue_and_query}"), &json!({"worker": user, "max": 9}))
+        .await
+}
+
+#[tokio::test]
+async fn a_queue_refuses_the_targets_and_follow_ups_of_other_namespaces() {
+    let api = cluster().await;
+    // A program that does not know namespaces keeps them.
+    api.send_as("right", "PUT", "/v1/queues/qb", &json!({"max_in_flight": 5})).await;
+    let mut follow_up = minutely();
+    follow_up["on_success"] = json!({"queue": {"name": "qb"}});
+    for (body, pointer) in [(command("qb"), "/target"), (follow_up, "/on_success")] {
+        for user in ["write@a", "right"] {
+            let refused = api.send_as(user, "PUT", "/v1/schedules/a/x", &body).await;
+            assert_eq!(refused.body["errors"][0]["pointer"], pointer, "{}", refused.text);
+            assert!(refused.text.contains("campanile queue put qb --namespace"), "{}", refused.text);
+        }
+        let mut named = body.clone();
+        (named["namespace"], named["name"]) = ("a".into(), "x".into());
+        assert_eq!(
+            api.send_as("write@a", "POST", "/v1/apply", &json!({"schedules": [named]})).await.status,
+            422
+        );
+        assert!(api.send_as("write@b", "PUT", "/v1/schedules/b/x", &body).await.status.is_success());
+    }
+}
+
+#[tokio::test]
+async fn a_limited_worker_gets_and_settles_only_the_firings_of_its_namespaces() {
+    let api = cluster().await;
+    for name in ["a/x", "b/x", "c/x"] {
+        api.send_as("right", "PUT", &format!("/v1/schedules/{name}"), &command("shared")).await;
+    }
+    api.next_minute();
+    assert_eq!(lease(&api, "worker@b", "shared/lease?namespace=a").await.problem(), (403, "forbidden"));
+    let of_b = lease(&api, "worker@b", "shared/lease").await.body;
+    let of_c = lease(&api, "worker", "shared/lease?namespace=c").await.body;
+    for (leased, name) in [(&of_b, "b/x"), (&of_c, "c/x")] {
+        assert_eq!((leased.as_array().unwrap().len(), &leased[0]["schedule"]), (1, &json!(name)));
+    }
+    let settle = format!("/v1/leases/{}/settle", of_c[0]["lease"].as_str().unwrap());
+    assert_eq!(api.send_as("worker@b", "POST", &settle, &json!({"outcome": "failed"})).await.status, 403);
+}
+
+#[tokio::test]
+async fn what_a_limited_user_wrote_is_untrusted_also_after_an_edit_by_an_admin() {
+    let api = cluster().await;
+    let mut applied = command("shared");
+    (applied["namespace"], applied["name"]) = ("a".into(), "applied".into());
+    api.send_as("write@a", "POST", "/v1/apply", &json!({"schedules": [applied]})).await;
+    api.send_as("write@a", "PUT", "/v1/schedules/a/put", &command("shared")).await;
+    api.send_as("right", "PATCH", "/v1/schedules/a/put", &json!({"description": "reviewed?"})).await;
+    api.send_as("right", "PUT", "/v1/schedules/a/trusted", &command("shared")).await;
+    // A request that changes nothing leaves the author.
+    api.send_as("write@a", "PUT", "/v1/schedules/a/trusted", &command("shared")).await;
+    for (query, expected) in [("", [true, true, false]), ("?namespace=a", [false; 3])] {
+        api.next_minute();
+        let leased = lease(&api, "worker", &format!("shared/lease{query}")).await.body;
+        let untrusted = ["a/applied", "a/put", "a/trusted"].map(|name| {
+            let own = leased.as_array().unwrap().iter().find(|lease| lease["schedule"] == name);
+            own.unwrap()["untrusted"] == true
+        });
+        assert_eq!(untrusted, expected, "{query}");
+    }
+}
+
+#[tokio::test]
+async fn a_team_sees_its_own_queues_and_workers() {
+    let api = cluster().await;
+    api.send_as("right", "PUT", "/v1/queues/open", &json!({"max_in_flight": 5})).await;
+    for (user, queue) in [("worker:qb", "qb"), ("worker@b", "open"), ("worker", "open")] {
+        lease(&api, user, &format!("{queue}/lease")).await;
+    }
+    let names = async |user: &str, path: &str| {
+        let items = api.send_as(user, "GET", path, &Value::Null).await.body["items"].clone();
+        items.as_array().unwrap().iter().map(|item| item["name"].clone()).collect::<Value>()
+    };
+    assert_eq!(names("read@b", "/v1/queues").await, json!(["qb"]));
+    assert_eq!(names("read@b", "/v1/workers").await, json!(["worker@b", "worker:qb"]));
+    assert_eq!(
+        (names("read@a", "/v1/queues").await, names("read@a", "/v1/workers").await),
+        (json!([]), json!([]))
+    );
+}
+
+#[tokio::test]
+async fn the_status_warns_about_a_queue_that_a_limited_token_can_reach() {
+    let api = cluster().await;
+    let warnings =
+        async || api.send_as("right", "GET", "/v1/cluster", &Value::Null).await.body["warnings"].to_string();
+    api.send_as("right", "PUT", "/v1/schedules/b/x", &command("open")).await;
+    assert!(!warnings().await.contains("queue"));
+    let token = json!({"name": "team-a", "scopes": ["write"], "namespaces": ["a"]});
+    api.send_as("right", "POST", "/v1/tokens", &token).await;
+    assert!(
+        warnings()
+            .await
+            .contains("the token team-a is for some namespaces, but can send work to queue open:")
+    );
+    api.send_as("right", "PUT", "/v1/queues/open", &json!({"namespaces": ["b"]})).await;
+    assert!(!warnings().await.contains("queue"));
+}
