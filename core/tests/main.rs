@@ -12,5 +12,4 @@ mod verify;
 
 // Shared by the suites.
 mod seed;
-mod stopwatch;
 mod world;

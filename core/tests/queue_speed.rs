@@ -19,8 +19,8 @@ use campanile_core::plan::{Planner, PlannerOptions};
 use campanile_core::query;
 use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::stopwatch::Stopwatch;
 
-use crate::stopwatch::Stopwatch;
 use crate::world::values::{every, leader_epoch, write_target};
 
 /// 100,000 firings wait: 10 for each of these schedules.

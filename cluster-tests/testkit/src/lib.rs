@@ -5,4 +5,6 @@
 pub mod files;
 pub mod ports;
 pub mod seed;
+pub mod stopwatch;
+#[cfg(feature = "tls")]
 pub mod tls;

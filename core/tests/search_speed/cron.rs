@@ -8,8 +8,7 @@ use std::time::Duration;
 use campanile_core::cron::{Cron, CronSpec, DstGap, parse_timestamp};
 use campanile_core::occurrences::ParseCache;
 use campanile_core::time::{Span, Timestamp};
-
-use crate::stopwatch::Stopwatch;
+use campanile_testkit::stopwatch::Stopwatch;
 
 const YEAR: Span = Span::from_secs(365 * 86_400);
 

@@ -13,8 +13,7 @@ use campanile_core::occurrences::{CalendarLookup, Occurrences, ParseCache};
 use campanile_core::rrule::Rule;
 use campanile_core::spec::{Exclusion, RRuleSpec, Spec, Window};
 use campanile_core::time::{Span, Timestamp};
-
-use crate::stopwatch::Stopwatch;
+use campanile_testkit::stopwatch::Stopwatch;
 
 fn spec(rule: &str) -> RRuleSpec {
     RRuleSpec {

@@ -11,10 +11,9 @@ use campanile_core::format::Since;
 use campanile_core::id::{AttemptNumber, FencingToken, LogIndex, NodeId, RerunNumber, Revision, ScheduleUid};
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::{RowPosition, Scope, Verifier};
+use campanile_testkit::stopwatch::Stopwatch;
 
 use crate::verify::sample_ledger::{every, s};
-
-use crate::stopwatch::Stopwatch;
 
 /// Number of schedules. Each fires every second.
 const SCHEDULES: usize = 2_000;

@@ -1,7 +1,7 @@
 //! Tests requests in flight whose firing was cancelled or has ended: they are aborted at once, and reported only if
 //! needed.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use campanile_core::attempt::AttemptResult;
 use campanile_core::command::{CancelFiring, Operation, RequestMeta};
@@ -9,12 +9,13 @@ use campanile_core::definition::Overlap;
 use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::FiringResult;
 use campanile_core::reply::Reply;
+use tokio::time::Instant;
 
 use super::receiver::{Receiver, ok};
 use super::test_cluster::{TestCluster, in_time, on_demand, with_policy};
 
-/// Much less than the timeout of the request (20 s), and much more than a busy machine needs.
-const AT_ONCE: Duration = Duration::from_secs(5);
+/// Much less than the timeout of the request (20 s).
+const AT_ONCE: Duration = Duration::from_millis(100);
 
 /// Starts a schedule with this overlap policy. One of its firings is in flight at a receiver that never responds.
 async fn with_hanging_firing(overlap: Overlap) -> (TestCluster, Receiver, campanile_core::firing::FiringId) {
@@ -26,7 +27,7 @@ async fn with_hanging_firing(overlap: Overlap) -> (TestCluster, Receiver, campan
     (cluster, receiver, first)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_replaced_firing_is_aborted_and_the_newer_one_is_sent() {
     let (cluster, receiver, first) = with_hanging_firing(Overlap::Replace).await;
     let start = Instant::now();
@@ -51,7 +52,7 @@ async fn a_replaced_firing_is_aborted_and_the_newer_one_is_sent() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_terminated_firing_is_aborted_without_a_report() {
     let (cluster, receiver, first) = with_hanging_firing(Overlap::Terminate).await;
     let second = cluster.trigger("a/b").await;

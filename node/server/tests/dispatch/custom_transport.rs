@@ -29,7 +29,7 @@ impl WebhookTransport for ScriptedTransport {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_custom_transport_sends_each_attempt_and_its_responses_are_used() {
     let broken = stream::iter([Ok(Bytes::from_static(b"half an ")), Err("the cable was cut".into())]).boxed();
     let responses = vec![

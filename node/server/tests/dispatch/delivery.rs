@@ -79,7 +79,7 @@ async fn a_request_has_the_values_of_its_committed_attempt() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_failed_request_is_retried_with_a_greater_fencing_token() {
     fn third_time(attempt: u32) -> axum::response::Response {
         if attempt < 3 { StatusCode::INTERNAL_SERVER_ERROR.into_response() } else { ok(attempt) }
@@ -129,7 +129,7 @@ async fn a_rejected_webhook_is_not_retried_and_redirects_are_not_followed() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_response_with_status_410_pauses_the_schedule() {
     fn gone(_: u32) -> axum::response::Response {
         StatusCode::GONE.into_response()
@@ -183,7 +183,7 @@ async fn an_at_most_once_firing_is_unknown_after_a_broken_connection() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_at_most_once_firing_is_unknown_after_a_timeout() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::held(ok).await);
     let once = with_policy(on_demand(&receiver.url), |policy| policy.delivery = Delivery::AtMostOnce);
@@ -198,7 +198,7 @@ async fn an_at_most_once_firing_is_unknown_after_a_timeout() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_invalid_header_fails_the_firing_without_a_retry() {
     let cluster = TestCluster::one_node();
     let definition = with_webhook(on_demand("http://127.0.0.1:1/"), |webhook| {
@@ -213,7 +213,7 @@ async fn an_invalid_header_fails_the_firing_without_a_retry() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn lost_replies_do_not_settle_or_send_an_attempt_twice() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::held(ok).await);
     cluster.put("a/b", &on_demand(&receiver.url)).await;

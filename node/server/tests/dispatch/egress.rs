@@ -109,7 +109,7 @@ async fn outside(port: u16) -> Receiver {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_connects_only_to_the_checked_address() {
-    let inside = Receiver::at("127.0.0.1:0", ok).await;
+    let inside = Receiver::start(ok).await;
     let port = inside.port();
     let outside = outside(port).await;
     let url = format!("http://rebind.example:{port}/");

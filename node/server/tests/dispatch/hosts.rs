@@ -2,12 +2,11 @@
 //! their firings use up no attempts meanwhile.
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::body::Bytes;
 use campanile_core::event::Event;
 use campanile_core::time::Span;
-use campanile_server::clock::Clock;
 use campanile_server::dispatch::breaker::{CircuitState, LONGEST_PAUSE, THRESHOLD};
 use campanile_server::dispatch::hosts::hosts;
 use campanile_server::dispatch::response_verdict::RequestFailure;
@@ -17,6 +16,7 @@ use campanile_server::dispatch::transport::{
 use campanile_testkit::ports::free_address;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use tokio::time::Instant;
 
 use super::receiver::{Receiver, ok};
 use super::test_cluster::{TestCluster, in_time, on_demand, started_attempts, with_policy};
@@ -30,15 +30,9 @@ fn closed() -> String {
 
 /// Returns the circuit of a host, and its number of requests in a row without a response.
 fn circuit(cluster: &TestCluster, host: &str) -> Option<(CircuitState, u32)> {
-    let read_breaker = || cluster.limiter().breakers().into_iter().find(|breaker| breaker.host == host);
-    // Requests fail and pauses end meanwhile, so the report can be compared only with a breaker that has not changed.
-    let (breaker, now, all) = loop {
-        let (breaker, now) = (read_breaker()?, Clock::system().now());
-        let all = hosts(cluster.limiter(), &cluster.log.view(), now);
-        if read_breaker().as_ref() == Some(&breaker) {
-            break (breaker, now, all);
-        }
-    };
+    let breaker = cluster.limiter().breakers().into_iter().find(|breaker| breaker.host == host)?;
+    let now = cluster.now();
+    let all = hosts(cluster.limiter(), &cluster.log.view(), now);
     assert_eq!(breaker.open_until.is_some(), breaker.state == CircuitState::Open);
     let reported = all.into_iter().find(|reported| reported.host == host).unwrap();
     assert_eq!((reported.state.as_str(), reported.failures), (breaker.state.as_str(), breaker.failures));
@@ -76,7 +70,7 @@ fn successful_attempts(events: &[Event]) -> usize {
     events.iter().filter(is_ok).count()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_host_with_an_open_circuit_gets_only_probes_and_delays_no_other_host() {
     let (cluster, host) = unreachable_host(30).await;
     let quick = Receiver::start(ok).await;
@@ -86,7 +80,7 @@ async fn a_host_with_an_open_circuit_gets_only_probes_and_delays_no_other_host()
         cluster.trigger("quick/q").await;
         quick.wait_for(n).await;
     }
-    assert!(start.elapsed() < Duration::from_secs(10), "{:?}", start.elapsed());
+    assert!(start.elapsed() < Duration::from_millis(100), "{:?}", start.elapsed());
     let (_, failures) = circuit(&cluster, &host).unwrap();
     assert!(failures >= THRESHOLD, "{failures}");
     // Requests that were in flight when the circuit opened have ended. After that, only one probe per pause is sent.
@@ -98,7 +92,7 @@ async fn a_host_with_an_open_circuit_gets_only_probes_and_delays_no_other_host()
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_single_probe_detects_that_a_host_responds_again() {
     let (cluster, host) = unreachable_host(20).await;
     let receiver = Receiver::holding_at(&host, "/", ok).await;
@@ -116,7 +110,7 @@ async fn a_single_probe_detects_that_a_host_responds_again() {
         quick.wait_for(n).await;
     }
     assert_eq!(receiver.requests().len(), 1);
-    let reported = hosts(cluster.limiter(), &cluster.log.view(), Clock::system().now());
+    let reported = hosts(cluster.limiter(), &cluster.log.view(), cluster.now());
     let reported = reported.iter().find(|reported| reported.host == host).unwrap();
     assert_eq!((reported.in_flight, &*reported.state), (1, "half_open"));
     assert_eq!(cluster.limiter().open_circuits(), 1);
@@ -128,7 +122,7 @@ async fn a_single_probe_detects_that_a_host_responds_again() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn error_responses_keep_the_circuit_of_a_host_closed() {
     fn fails(_: u32) -> axum::response::Response {
         axum::response::IntoResponse::into_response(axum::http::StatusCode::INTERNAL_SERVER_ERROR)
@@ -146,13 +140,13 @@ async fn error_responses_keep_the_circuit_of_a_host_closed() {
 /// Rejects every request until the outage ends, then responds at once. Records the times of the responses.
 #[derive(Debug)]
 struct Outage {
-    back_at: tokio::time::Instant,
-    responses: Mutex<Vec<tokio::time::Instant>>,
+    back_at: Instant,
+    responses: Mutex<Vec<Instant>>,
 }
 
 impl WebhookTransport for Outage {
     fn send(&self, _: OutgoingRequest) -> BoxFuture<'_, Result<WebhookResponse, TransportError>> {
-        let now = tokio::time::Instant::now();
+        let now = Instant::now();
         let result = if now < self.back_at {
             Err(TransportError::new(RequestFailure::NotConnected, "connection refused"))
         } else {
@@ -166,9 +160,9 @@ impl WebhookTransport for Outage {
 #[tokio::test(start_paused = true)]
 async fn a_recovered_host_receives_waiting_requests_at_a_growing_rate() {
     const WAITING: usize = 300;
-    let back_at = tokio::time::Instant::now() + Duration::from_secs(5);
+    let back_at = Instant::now() + Duration::from_secs(5);
     let outage = Arc::new(Outage { back_at, responses: Mutex::default() });
-    let cluster = TestCluster::in_paused_time(&(Arc::clone(&outage) as Arc<dyn WebhookTransport>));
+    let cluster = TestCluster::with_transport(&(Arc::clone(&outage) as Arc<dyn WebhookTransport>));
     let definition = with_policy(on_demand("http://down.world/"), |policy| policy.retry.max_attempts = 1_000);
     cluster.put("down/d", &definition).await;
     for _ in 0..WAITING {
@@ -185,7 +179,7 @@ async fn a_recovered_host_receives_waiting_requests_at_a_growing_rate() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_open_circuit_of_one_namespace_does_not_hold_the_requests_of_another() {
     let (cluster, host) = unreachable_host(20).await;
     cluster.put("other/o", &on_demand(&format!("http://{host}/other"))).await;

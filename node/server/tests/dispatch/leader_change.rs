@@ -28,7 +28,7 @@ fn reports(events: &[Event]) -> Vec<(FiringId, Option<AttemptResult>, Option<Fir
 const DONE: (Option<AttemptResult>, Option<FiringResult>) =
     (Some(AttemptResult::Succeeded), Some(FiringResult::Succeeded));
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_report_is_settled_once_after_a_leader_failure_and_a_lost_reply() {
     let (cluster, receiver) = (TestCluster::with_nodes(2, HIGH_LIMITS), Receiver::held(ok).await);
     cluster.members[0].stop.drain.cancel();
@@ -56,7 +56,7 @@ async fn a_report_is_settled_once_after_a_leader_failure_and_a_lost_reply() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn waiting_firings_start_as_soon_as_there_is_a_leader() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
     cluster.put("a/b", &on_demand(&receiver.url)).await;
@@ -76,7 +76,7 @@ async fn waiting_firings_start_as_soon_as_there_is_a_leader() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_draining_node_starts_no_attempt_and_settles_those_in_flight() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::held(ok).await);
     cluster.put("a/b", &on_demand(&receiver.url)).await;
@@ -93,7 +93,7 @@ async fn a_draining_node_starts_no_attempt_and_settles_those_in_flight() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_attempt_that_starts_while_its_node_drains_is_not_lost() {
     let (cluster, receiver) = (TestCluster::with_nodes(2, HIGH_LIMITS), Receiver::start(ok).await);
     cluster.members[0].stop.drain.cancel();

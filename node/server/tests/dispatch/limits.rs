@@ -1,16 +1,18 @@
 //! Tests the limits for requests in flight, in total and per host, and that a slow host does not delay others.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use campanile_core::event::Event;
 use campanile_core::time::Span;
 use campanile_server::dispatch::DispatchLimits;
+use campanile_testkit::stopwatch::Stopwatch;
+use tokio::time::Instant;
 
 use super::receiver::{Receiver, ok};
 use super::test_cluster::{TestCluster, in_time, on_demand, with_webhook};
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_limit_for_requests_in_flight_is_reached_but_not_exceeded() {
     let (cluster, receiver) =
         (TestCluster::with_limits(DispatchLimits { in_flight: 5, per_host: 64 }), Receiver::held(ok).await);
@@ -28,7 +30,7 @@ async fn the_limit_for_requests_in_flight_is_reached_but_not_exceeded() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_host_at_its_limit_does_not_delay_other_hosts() {
     let cluster = TestCluster::with_limits(DispatchLimits { in_flight: 64, per_host: 4 });
     let (slow, quick) = (Receiver::held(ok).await, Receiver::start(ok).await);
@@ -49,7 +51,7 @@ async fn a_host_at_its_limit_does_not_delay_other_hosts() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_burst_starts_in_batches_and_each_firing_once() {
     let (cluster, receiver) = (
         TestCluster::with_limits(DispatchLimits { in_flight: 1_024, per_host: 1_024 }),
@@ -77,7 +79,7 @@ async fn a_burst_starts_in_batches_and_each_firing_once() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_slow_schedule_does_not_block_another_one_on_the_same_host() {
     let cluster = TestCluster::with_limits(DispatchLimits { in_flight: 64, per_host: 4 });
     let receiver = Receiver::holding("/slow", ok).await;
@@ -98,7 +100,7 @@ async fn a_slow_schedule_does_not_block_another_one_on_the_same_host() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_backlog_of_ten_thousand_firings_for_one_host_does_not_delay_another() {
     let cluster = TestCluster::with_limits(DispatchLimits { in_flight: 64, per_host: 4 });
     let (full, other) = (Receiver::held(ok).await, Receiver::start(ok).await);
@@ -115,17 +117,18 @@ async fn a_backlog_of_ten_thousand_firings_for_one_host_does_not_delay_another()
     let mut slowest = Duration::ZERO;
     for n in 1..=20 {
         let start = Instant::now();
+        let work = Stopwatch::start();
         cluster.trigger("other/o").await;
         other.wait_for(n).await;
-        slowest = slowest.max(start.elapsed());
+        slowest = slowest.max(start.elapsed() + work.elapsed());
     }
-    // Usually some milliseconds; the rest is for a busy machine. Scanning the whole backlog would take longer.
+    // Waiting and processor time together are some milliseconds. Scanning the whole backlog would take longer.
     assert!(slowest < Duration::from_secs(1), "{slowest:?}");
     assert_eq!((full.requests().len(), cluster.log.view().live_count() >= 10_000), (4, true));
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_slow_request_does_not_keep_an_old_state_in_memory() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::held(ok).await);
     // Longer than the test waits, because a request that times out releases the state too.
@@ -138,7 +141,7 @@ async fn a_slow_request_does_not_keep_an_old_state_in_memory() {
     // One reference is `old`, and the log of the test keeps the other.
     in_time(async {
         while Arc::strong_count(&old) > 2 {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(Duration::from_millis(1)).await;
         }
     })
     .await;
@@ -157,7 +160,7 @@ async fn hang(cluster: &TestCluster, receiver: &Receiver) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_namespace_whose_requests_hang_leaves_places_of_the_host_and_of_the_node() {
     for (in_flight, per_host) in [(256, 18), (18, 256)] {
         let cluster = TestCluster::with_limits(DispatchLimits { in_flight, per_host });
@@ -176,7 +179,7 @@ async fn a_namespace_whose_requests_hang_leaves_places_of_the_host_and_of_the_no
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn fifty_namespaces_that_hang_on_one_host_cost_another_no_webhook() {
     for (in_flight, per_host) in [(256, 18), (8, 256)] {
         let cluster = TestCluster::with_limits(DispatchLimits { in_flight, per_host });

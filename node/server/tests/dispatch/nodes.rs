@@ -31,7 +31,7 @@ fn last_index(cluster: &TestCluster) -> u64 {
     cluster.log.view().applied().0
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_nodes_share_the_schedules_and_send_each_firing_once() {
     let (cluster, receiver) = (TestCluster::with_nodes(3, HIGH_LIMITS), Receiver::start(ok).await);
     for n in 0..30 {
@@ -45,7 +45,7 @@ async fn the_nodes_share_the_schedules_and_send_each_firing_once() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn firings_of_a_disconnected_node_are_sent_by_others() {
     let (mut cluster, receiver) = (TestCluster::with_nodes(3, HIGH_LIMITS), Receiver::start(ok).await);
     let third = cluster.members.pop().unwrap();
@@ -63,7 +63,7 @@ async fn firings_of_a_disconnected_node_are_sent_by_others() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_attempt_is_sent_once_if_the_reply_to_its_start_was_lost() {
     // The second try succeeds, after the node has stopped waiting, and through the leader.
     for (nodes, lost) in [(1, 1), (1, usize::MAX), (2, 1), (2, usize::MAX)] {
@@ -86,7 +86,7 @@ async fn an_attempt_is_sent_once_if_the_reply_to_its_start_was_lost() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_applies_late_sends_no_attempt_twice() {
     fn second_time(attempt: u32) -> axum::response::Response {
         if attempt == 1 { StatusCode::INTERNAL_SERVER_ERROR.into_response() } else { ok(attempt) }
@@ -111,7 +111,7 @@ async fn a_node_that_applies_late_sends_no_attempt_twice() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_restarted_node_does_not_repeat_the_requests_of_its_last_process() {
     let (mut cluster, receiver) = (TestCluster::with_nodes(2, HIGH_LIMITS), Receiver::held(ok).await);
     cluster.wait_for_first_tick().await;
@@ -139,7 +139,7 @@ async fn a_restarted_node_does_not_repeat_the_requests_of_its_last_process() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn frames_of_another_kind_are_ignored_and_invalid_ones_are_rejected() {
     let cluster = TestCluster::one_node();
     let member = &cluster.members[0];

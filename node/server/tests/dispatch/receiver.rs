@@ -9,8 +9,11 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use campanile_testkit::ports::free_address;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
+
+use super::memory_transport::{self, is_time_paused};
 
 #[derive(Debug, Clone)]
 pub(crate) struct ReceivedRequest {
@@ -54,7 +57,7 @@ struct Recorder {
 impl Receiver {
     /// Starts a receiver that responds at once.
     pub(crate) async fn start(script: Script) -> Self {
-        Self::at("127.0.0.1:0", script).await
+        Self::at(&free_address().to_string(), script).await
     }
 
     /// Starts a receiver at an address. It responds at once.
@@ -69,7 +72,7 @@ impl Receiver {
 
     /// Starts a receiver that delays responses below `path` until `release`, and no others.
     pub(crate) async fn holding(path: &'static str, script: Script) -> Self {
-        Self::holding_at("127.0.0.1:0", path, script).await
+        Self::holding_at(&free_address().to_string(), path, script).await
     }
 
     /// Like `holding`, at a given address.
@@ -78,8 +81,6 @@ impl Receiver {
     }
 
     async fn with(address: &str, script: Script, held: Option<&'static str>) -> Self {
-        let listener = TcpListener::bind(address).await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
         let state = Arc::new(Recorder {
             script,
             requests: watch::Sender::new(Vec::new()),
@@ -89,8 +90,13 @@ impl Receiver {
             gate: Semaphore::new(0),
         });
         let router = Router::new().fallback(any(receive)).with_state(Arc::clone(&state));
-        tokio::spawn(async move { axum::serve(listener, router).await });
-        Self { url, state }
+        if is_time_paused() {
+            memory_transport::listen(address, router);
+        } else {
+            let listener = TcpListener::bind(address).await.unwrap();
+            tokio::spawn(async move { axum::serve(listener, router).await });
+        }
+        Self { url: format!("http://{address}"), state }
     }
 
     pub(crate) fn port(&self) -> u16 {

@@ -1,7 +1,7 @@
 //! Tests the content of a request besides its payload: signatures, CloudEvents headers, notifications, the cause of a
 //! firing, the key of a timer, and the timeout with a deadline.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
@@ -26,6 +26,7 @@ use campanile_server::clock::Clock;
 use campanile_server::dispatch::DispatchLimits;
 use serde_json::{Value, json};
 use standardwebhooks::Webhook as Oracle;
+use tokio::time::Instant;
 
 use super::receiver::{ReceivedRequest, Receiver, ok};
 use super::test_cluster::{TestCluster, on_demand, request, with_policy, with_webhook};
@@ -96,7 +97,7 @@ async fn a_request_is_signed_with_its_secret_and_during_a_rotation_also_with_the
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_request_of_a_timer_has_its_payload_and_its_percent_encoded_key() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
     cluster.propose(|_, _| Some(Operation::SetFormatVersion(FormatVersion(5)))).await;
@@ -132,7 +133,7 @@ async fn the_request_of_a_timer_has_its_payload_and_its_percent_encoded_key() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn without_a_secret_there_is_no_signature() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
     cluster.put("a/b", &on_demand(&receiver.url)).await;
@@ -141,7 +142,7 @@ async fn without_a_secret_there_is_no_signature() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_missing_or_invalid_secret_fails_the_firing_without_a_request() {
     let cluster = TestCluster::with_limits(DispatchLimits { in_flight: 1, per_host: 2 });
     let receiver = Receiver::held(ok).await;
@@ -172,7 +173,7 @@ async fn a_missing_or_invalid_secret_fails_the_firing_without_a_request() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_cloud_events_option_adds_headers_and_keeps_the_body() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
     let definition = with_webhook(on_demand(&receiver.url), |webhook| webhook.cloud_events = true);
@@ -196,7 +197,7 @@ async fn the_cloud_events_option_adds_headers_and_keeps_the_body() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_notification_sends_the_result_of_a_firing_to_another_target() {
     fn refuses(_: u32) -> axum::response::Response {
         (StatusCode::BAD_REQUEST, "no").into_response()
@@ -230,7 +231,7 @@ async fn a_notification_sends_the_result_of_a_firing_to_another_target() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_follow_up_firing_names_its_cause() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
     cluster.put("a/next", &on_demand(&format!("{}/next", receiver.url))).await;
@@ -249,7 +250,7 @@ async fn a_follow_up_firing_names_its_cause() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_deadline_aborts_a_request_before_its_timeout() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::held(ok).await);
     let definition = with_policy(on_demand(&receiver.url), |policy| {
@@ -262,7 +263,7 @@ async fn a_deadline_aborts_a_request_before_its_timeout() {
     receiver.wait_for_aborted(1).await;
     let events = cluster.settled(1).await;
     assert!(
-        start.elapsed() < Duration::from_secs(10),
+        start.elapsed() < Duration::from_secs(2),
         "the deadline of 1 s did not abort the request: {:?}",
         start.elapsed()
     );
@@ -279,7 +280,7 @@ async fn a_deadline_aborts_a_request_before_its_timeout() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_request_of_a_schedule_with_after_has_its_period() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
     cluster.propose(|_, _| Some(Operation::SetFormatVersion(FormatVersion::NEWEST))).await;

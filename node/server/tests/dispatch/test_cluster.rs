@@ -1,8 +1,8 @@
 //! Runs the leader's tasks and a dispatcher for each node on the fake cluster, and creates schedules.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,8 +31,10 @@ use campanile_server::metrics::Metrics;
 use campanile_storage::ledger::{self, Ledger};
 use futures_util::FutureExt;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
+use super::memory_transport::{MemoryTransport, is_time_paused};
 use crate::fake_cluster::leader::Leader;
 use crate::fake_cluster::log::Log;
 use crate::fake_cluster::node::{Members, Node};
@@ -49,13 +51,11 @@ pub(crate) async fn in_time<T>(future: impl Future<Output = T>) -> T {
 pub(crate) const HIGH_LIMITS: DispatchLimits = DispatchLimits { in_flight: 256, per_host: 64 };
 
 /// A wall clock that follows the time of the runtime.
-struct PausedTime;
+struct PausedTime(Instant);
 
 impl WallClock for PausedTime {
     fn micros(&self) -> i128 {
-        static START: OnceLock<tokio::time::Instant> = OnceLock::new();
-        let start = START.get_or_init(tokio::time::Instant::now);
-        1_800_000_000_000_000 + start.elapsed().as_micros() as i128
+        1_800_000_000_000_000 + self.0.elapsed().as_micros() as i128
     }
 }
 
@@ -92,35 +92,26 @@ impl TestCluster {
     /// Starts `count` nodes. The first one leads.
     pub(crate) fn with_nodes(count: u64, limits: DispatchLimits) -> Self {
         let egress = || EgressPolicy::new(EgressRules::allow_private(), Arc::new(Vec::new));
-        Self::build(count, limits, Clock::system(), &|| sender(egress()))
+        Self::build(count, limits, &|| sender(egress()))
     }
 
     /// Starts one node with this egress policy.
     pub(crate) fn with_egress(egress: EgressPolicy) -> Self {
         let egress = std::cell::Cell::new(Some(egress));
-        Self::build(1, HIGH_LIMITS, Clock::system(), &|| sender(egress.take().unwrap()))
+        Self::build(1, HIGH_LIMITS, &|| sender(egress.take().unwrap()))
     }
 
     /// Starts one node with this transport.
     pub(crate) fn with_transport(transport: &Arc<dyn WebhookTransport>) -> Self {
-        Self::build(1, HIGH_LIMITS, Clock::system(), &|| {
-            webhook::WebhookSender::with_transport(Arc::clone(transport))
-        })
+        Self::build(1, HIGH_LIMITS, &|| webhook::WebhookSender::with_transport(Arc::clone(transport)))
     }
 
-    /// Starts one node with this transport, in paused time: minutes pass at once.
-    pub(crate) fn in_paused_time(transport: &Arc<dyn WebhookTransport>) -> Self {
-        Self::build(1, HIGH_LIMITS, Clock::from_source(&PausedTime), &|| {
-            webhook::WebhookSender::with_transport(Arc::clone(transport))
-        })
-    }
-
-    fn build(
-        count: u64,
-        limits: DispatchLimits,
-        clock: Clock,
-        sender: &dyn Fn() -> webhook::WebhookSender,
-    ) -> Self {
+    fn build(count: u64, limits: DispatchLimits, sender: &dyn Fn() -> webhook::WebhookSender) -> Self {
+        let clock = if is_time_paused() {
+            Clock::from_source(Box::leak(Box::new(PausedTime(Instant::now()))))
+        } else {
+            Clock::system()
+        };
         let mut log = Log::new(FormatVersion::OLDEST, Timestamp::EPOCH, None);
         log.yields = true;
         log.elect(1);
@@ -159,6 +150,10 @@ impl TestCluster {
         }
     }
 
+    pub(crate) fn now(&self) -> Timestamp {
+        self.members[0].context.clock.now()
+    }
+
     /// Makes another node the leader.
     pub(crate) fn elect(&self, node: u64) {
         self.log.elect(node);
@@ -182,7 +177,7 @@ impl TestCluster {
         plan: impl FnOnce(Timestamp, &Machine) -> Option<Operation> + Send,
     ) -> Option<Reply> {
         let leader = self.log.leader().unwrap();
-        leader.propose(self.members[0].context.clock.now(), plan).await.unwrap()
+        leader.propose(self.now(), plan).await.unwrap()
     }
 
     /// Creates or replaces a schedule.
@@ -202,7 +197,7 @@ impl TestCluster {
             let plan = move |at, machine: &Machine| planner.trigger(machine, at, target, Default::default());
             match self.propose(plan).await {
                 Some(Reply::Fired(firing)) => return firing.id,
-                None => tokio::task::yield_now().await,
+                None => tokio::time::sleep(Duration::from_millis(1)).await,
                 other => panic!("not fired: {other:?}"),
             }
         }
@@ -300,6 +295,9 @@ impl Node {
 }
 
 fn sender(egress: EgressPolicy) -> webhook::WebhookSender {
+    if is_time_paused() {
+        return webhook::WebhookSender::with_transport(Arc::new(MemoryTransport));
+    }
     webhook::WebhookSender::new(Arc::new(egress)).unwrap().0
 }
 

@@ -9,7 +9,7 @@ use campanile_core::id::ScheduleUid;
 use campanile_core::time::Timestamp;
 
 use super::receiver::{Receiver, ok};
-use super::test_cluster::{TestCluster, every_second, in_time, on_demand};
+use super::test_cluster::{TestCluster, every_second, on_demand};
 use crate::fake_cluster::faults::Fault;
 
 /// Number of schedules. Each has its own millisecond of the second, so there are many small ticks.
@@ -31,7 +31,7 @@ async fn put_all(cluster: &TestCluster, url: &str) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn each_scheduled_time_is_decided_once_and_never_early() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
     put_all(&cluster, &receiver.url).await;
@@ -45,12 +45,12 @@ async fn each_scheduled_time_is_decided_once_and_never_early() {
             scheduled_times.windows(2).map(|pair| pair[1].since(pair[0]).as_millis()).collect();
         assert!(gaps.iter().all(|gap| *gap == 1_000), "{uid}: {scheduled_times:?}");
     }
-    let now = campanile_server::clock::Clock::system().now();
+    let now = cluster.now();
     assert!(scheduled_times(&events).values().flatten().all(|scheduled_at| *scheduled_at <= now));
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_lost_reply_to_a_tick_causes_no_duplicate_firing() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
     put_all(&cluster, &receiver.url).await;
@@ -74,7 +74,7 @@ async fn a_lost_reply_to_a_tick_causes_no_duplicate_firing() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_tick_that_is_too_large_for_an_entry_is_split() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
     cluster.log.largest_tick.store(3, Ordering::Relaxed);
@@ -90,25 +90,28 @@ async fn a_tick_that_is_too_large_for_an_entry_is_split() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_idle_leader_advances_the_log_time_once_an_hour() {
     // The time of this log begins in 1970.
-    let (start, cluster) = (campanile_server::clock::Clock::system().now(), TestCluster::one_node());
+    let cluster = TestCluster::one_node();
+    let start = cluster.now();
     cluster.wait_for_first_tick().await;
     assert!(cluster.log.view().clock() >= start);
+    // The leader also raises the format version.
+    tokio::time::sleep(Duration::from_secs(10)).await;
     let moved = cluster.log.view().applied();
     cluster.put("a/b", &on_demand("http://127.0.0.1:1/")).await;
     assert_eq!(cluster.log.view().applied().0, moved.0 + 1, "the leader advances the time only once");
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_with_a_clock_ahead_settles_but_decides_nothing_until_corrected() {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::held(ok).await);
     cluster.put("a/slow", &every_second(&receiver.url, 0)).await;
     receiver.wait_for(1).await;
     // From here on, the peers' clocks stop, and this one continues.
-    let stopped_at = campanile_server::clock::Clock::system().now();
+    let stopped_at = cluster.now();
     cluster.log.latest.store(stopped_at.as_millis(), Ordering::Relaxed);
     // When the reports of its attempts are settled, no earlier tick or `Begin` is in flight.
     receiver.release(100);
@@ -121,12 +124,7 @@ async fn a_leader_with_a_clock_ahead_settles_but_decides_nothing_until_corrected
             .all(|event| !matches!(event, Event::Fired { firing, .. } if firing.scheduled_at > stopped_at))
     );
     // Wait for the next two scheduled times.
-    in_time(async {
-        while campanile_server::clock::Clock::system().now().since(stopped_at).as_millis() < 2_100 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+    tokio::time::sleep(Duration::from_millis(2_100)).await;
     assert_eq!(
         decided(&cluster.log.events()),
         decided(&before),

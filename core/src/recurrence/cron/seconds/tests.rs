@@ -2,15 +2,12 @@
 //!
 //! proptest prints the seed and the smallest failing case. Set PROPTEST_CASES=20000 for a longer run.
 
+use campanile_testkit::stopwatch::Stopwatch;
 use proptest::prelude::*;
 
 use super::SecondSet;
 use crate::primitives::time::Timestamp;
 use crate::recurrence::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap, parse_timestamp};
-use stopwatch::Stopwatch;
-
-#[path = "../../../../tests/stopwatch/mod.rs"]
-mod stopwatch;
 
 /// Zones, each with the time of one of its time changes.
 const CHANGES: [(&str, &str); 14] = [

@@ -98,7 +98,7 @@ fn at_most_fifty_errors_are_reported() {
 #[test]
 fn many_unknown_fields_are_rejected_quickly() {
     let body = Value::Object((0..75_000).map(|n| (format!("k{n}"), Value::Null)).collect());
-    let started = std::time::Instant::now();
+    let started = campanile_testkit::stopwatch::Stopwatch::start();
     let problem = read_object(&body, |fields| {
         fields.ignore(&["specs", "target", "payload", "overlap", "catch_up", "retry", "labels", "time_zone"]);
         Some(())
