@@ -1,6 +1,10 @@
-//! A cluster in one process, with real transport on loopback and real files. Every wait has a deadline.
+//! A cluster in one process, with real files. Every wait has a deadline.
+//!
+//! In a test with `start_paused`, the nodes talk in memory, so that a stall of the machine causes no timeout. A test with
+//! `multi_thread` uses sockets and the real clock, and is only for the transport and for disks that hang.
 #![allow(unreachable_pub)]
 
+pub mod paused_time;
 pub mod proxy;
 pub mod store;
 pub mod tamper;
@@ -10,7 +14,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use campanile_core::command::{AdmitNode, Operation, RequestMeta, Tick};
@@ -23,14 +27,17 @@ use campanile_raft::transport::auth::PeerAuth;
 use campanile_raft::transport::client::{CallError, PeerClient, Target};
 use campanile_raft::transport::handshake::Credentials;
 use campanile_raft::transport::message::{self, Hello};
+use campanile_raft::transport::network::Network;
 use campanile_raft::transport::pool::HttpPool;
 use campanile_raft::transport::{Purpose, path};
 use campanile_raft::{ClusterSecret, Consensus, LogOpener, Options, ProposeError, Proposer, StartError};
+use campanile_storage::ledger::MaintenanceMode;
 use campanile_storage::log::{MemoryDisk, MemoryLog};
 use campanile_testkit::ports::free_port;
+use paused_time::{MemoryNetwork, PeerListener, is_time_paused, run_until_idle};
 use proxy::Proxy;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
+use tokio::time::Instant;
 
 /// Maximum duration of any wait. It is generous, because the machine is shared.
 pub const DEADLINE: Duration = Duration::from_secs(60);
@@ -59,7 +66,7 @@ pub struct Cluster {
     addresses: Vec<String>,
     /// The addresses on which the nodes listen. They differ from the others behind proxies.
     ports: Vec<String>,
-    reserved: BTreeMap<usize, TcpListener>,
+    reserved: BTreeMap<usize, PeerListener>,
     pub logs: BTreeMap<usize, MemoryDisk>,
     pub nodes: BTreeMap<usize, Consensus>,
     /// The certificates of the nodes that use TLS.
@@ -76,15 +83,13 @@ impl Cluster {
 
     /// Reserves an address on each of these hosts, and starts no node.
     pub async fn on(hosts: &[&str], disk: Disk) -> Self {
-        let mut listeners = Vec::new();
-        for host in hosts {
-            let listener = TcpListener::bind((*host, free_port())).await.unwrap();
-            listeners.push((listener.local_addr().unwrap().to_string(), listener));
-        }
+        let mut addresses: Vec<_> = hosts.iter().map(|host| format!("{host}:{}", free_port())).collect();
         // Node ids follow the order of addresses, so node `n` of a test gets the id `n + 1`.
-        listeners.sort_by(|one, other| one.0.cmp(&other.0));
-        let addresses: Vec<_> = listeners.iter().map(|(address, _)| address.clone()).collect();
-        let reserved = listeners.into_iter().map(|(_, listener)| listener).enumerate().collect();
+        addresses.sort();
+        let mut reserved = BTreeMap::new();
+        for (node, address) in addresses.iter().enumerate() {
+            reserved.insert(node, PeerListener::bind(address).await.unwrap());
+        }
         Self {
             dir: tempfile::tempdir().unwrap(),
             disk,
@@ -194,14 +199,20 @@ impl Cluster {
             let open: LogOpener = Arc::new(move |_, _| Ok(Box::new(MemoryLog::open(&disk))));
             options.open_log = open;
         }
+        if is_time_paused() {
+            options.network = Some(Arc::new(MemoryNetwork));
+            options.start_log = Arc::new(paused_time::start_log);
+            options.ledger.maintenance = MaintenanceMode::Inline;
+        }
         (self.tune)(&mut options);
         options
     }
 
-    pub async fn listener(&mut self, node: usize) -> TcpListener {
+    pub async fn listener(&mut self, node: usize) -> PeerListener {
+        run_until_idle().await;
         match self.reserved.remove(&node) {
             Some(listener) => listener,
-            None => poll(|| async { TcpListener::bind(&self.ports[node]).await.ok() }).await,
+            None => poll(|| async { PeerListener::bind(&self.ports[node]).await.ok() }).await,
         }
     }
 
@@ -219,6 +230,7 @@ impl Cluster {
     pub async fn stop(&mut self, node: usize) {
         let consensus = self.nodes.remove(&node).unwrap();
         within(consensus.stop()).await;
+        run_until_idle().await;
         let reason = consensus.fatal().borrow().clone();
         assert!(
             reason.is_none() || consensus.is_removed(),
@@ -316,14 +328,15 @@ impl Cluster {
 
     /// Commits `count` empty ticks through the current leader. Returns the last applied index.
     pub async fn ticks(&self, count: usize) -> LogIndex {
-        let (mut ticked, mut last) = (0, LogIndex(0));
-        while ticked < count {
-            self.advance_clock(1);
-            let (leader, proposer) = self.leader().await;
-            if let Ok(Some(Reply::TickResult(_))) = within(proposer.propose(self.now(), tick)).await {
-                ticked += 1;
-                last = self.nodes[&leader].applied();
-            }
+        let mut last = LogIndex(0);
+        for _ in 0..count {
+            last = poll(|| async {
+                self.advance_clock(1);
+                let (leader, proposer) = self.leader().await;
+                let reply = within(proposer.propose(self.now(), tick)).await;
+                matches!(reply, Ok(Some(Reply::TickResult(_)))).then(|| self.nodes[&leader].applied())
+            })
+            .await;
         }
         last
     }
@@ -349,11 +362,18 @@ impl Cluster {
     }
 }
 
+/// Returns the network of this test.
+pub fn network(cluster: &str, secret: &str) -> Arc<dyn Network> {
+    if is_time_paused() {
+        return Arc::new(MemoryNetwork);
+    }
+    Arc::new(HttpPool::new(Credentials::new(cluster, Some(&ClusterSecret::new(secret)))))
+}
+
 /// Returns a client for peer requests that has no node id.
 pub fn dialer(cluster: &str, secret: &str) -> PeerClient {
-    let lanes = HttpPool::new(Credentials::new(cluster, Some(&ClusterSecret::new(secret))));
     let guard = Arc::new(PeerAuth::new(cluster.into()));
-    PeerClient::new(Arc::new(lanes), guard, Arc::default())
+    PeerClient::new(network(cluster, secret), guard, Arc::default())
 }
 
 /// Sends `hello` to a node. Connects again if the handshake times out, because it has less than a second.

@@ -29,7 +29,7 @@ async fn backup_of_one() -> (Vec<u8>, LogIndex) {
     (file, applied)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_cluster_restored_from_a_backup_continues_its_log_and_accepts_new_nodes() {
     let (file, index) = backup_of_one().await;
     let mut backup = BackupReader::open(&file[..]).unwrap();
@@ -85,7 +85,7 @@ async fn a_cluster_restored_from_a_backup_continues_its_log_and_accepts_new_node
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_restore_sets_the_clock_to_now_and_a_future_backup_restores_only_definitions() {
     let (file, _) = backup_of_one().await;
     let time = BackupReader::open(&file[..]).unwrap().machine().clock();
@@ -110,7 +110,7 @@ async fn a_restore_sets_the_clock_to_now_and_a_future_backup_restores_only_defin
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_backup_is_not_restored_beside_a_running_cluster_nor_over_data() {
     let (file, _) = backup_of_one().await;
     let mut cluster = Cluster::started(3, Disk::Sled).await;
@@ -130,7 +130,7 @@ async fn a_backup_is_not_restored_beside_a_running_cluster_nor_over_data() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_truncated_or_damaged_backup_is_rejected_and_leaves_no_file() {
     let (file, _) = backup_of_one().await;
     let check = |bytes: &[u8]| BackupReader::open(bytes)?.rows(|_, _| Ok(()));
@@ -200,7 +200,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_interrupted_restore_starts_again_and_keeps_the_old_data() {
     let (file, index) = backup_of_one().await;
     let mut cluster = Cluster::started(1, Disk::Sled).await;

@@ -4,17 +4,15 @@ use std::future::ready;
 use std::sync::Arc;
 
 use campanile_core::command::{AdmitNode, Operation};
-use campanile_raft::transport::handshake::Credentials;
 use campanile_raft::transport::network::{Body, Network, Request, RequestFailed, Response, full_body};
-use campanile_raft::transport::pool::HttpPool;
 use campanile_raft::transport::{Purpose, path};
-use campanile_raft::{ClusterSecret, Consensus, Options, TransferProgress};
+use campanile_raft::{Consensus, Options, TransferProgress};
 use campanile_storage::ledger::Head;
 use futures_util::future::{BoxFuture, join_all};
 
 use super::short_logs;
 use crate::cluster::proxy::Proxy;
-use crate::cluster::{Cluster, Disk, poll, request, short_lease, tick, within};
+use crate::cluster::{Cluster, Disk, network, poll, request, short_lease, tick, within};
 
 /// Half a megabit per second, in bytes.
 const SLOW: u32 = 65_000;
@@ -240,12 +238,11 @@ async fn rows_are_left_out_only_if_the_receiver_has_the_same_history() {
 
 /// Lets the requests of a node to one path fail, as if its peers did not know that path.
 pub(super) fn without_path(options: &mut Options, unknown: &'static str) {
-    let credentials = Credentials::new("test", Some(&ClusterSecret::new("not told")));
-    options.network = Some(Arc::new(OlderPeers { pool: HttpPool::new(credentials), unknown }));
+    options.network = Some(Arc::new(OlderPeers { network: network("test", "not told"), unknown }));
 }
 
 struct OlderPeers {
-    pool: HttpPool,
+    network: Arc<dyn Network>,
     unknown: &'static str,
 }
 
@@ -262,7 +259,7 @@ impl Network for OlderPeers {
                 .body(full_body("unknown path".into()))
                 .unwrap())));
         }
-        self.pool.send(address, purpose, request)
+        self.network.send(address, purpose, request)
     }
 }
 

@@ -32,7 +32,7 @@ fn holds(path: &Path, text: &str) -> bool {
         return fs::read_dir(path)
             .is_ok_and(|entries| entries.flatten().any(|entry| holds(&entry.path(), text)));
     }
-    fs::read(path).is_ok_and(|bytes| bytes.windows(text.len()).any(|window| window == text.as_bytes()))
+    fs::read(path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(text))
 }
 
 /// Returns the nodes that have `text` on disk.
@@ -52,7 +52,7 @@ async fn wait_until_erased(cluster: &Cluster, text: &str, from: &[usize]) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_removed_secret_is_erased_from_every_disk() {
     let tune = |options: &mut campanile_raft::Options| options.erase_every = Duration::from_millis(300);
     let mut cluster = Cluster::started_with(3, Disk::Sled, tune).await;

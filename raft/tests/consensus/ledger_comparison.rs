@@ -54,7 +54,7 @@ async fn stopped(cluster: &mut Cluster, node: usize) -> String {
     reason
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn nodes_with_equal_ledgers_continue_after_a_comparison() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     for _ in 0..5 {
@@ -71,7 +71,7 @@ async fn nodes_with_equal_ledgers_continue_after_a_comparison() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_whose_ledger_differs_stops_reports_the_first_index_and_rejoins_empty() {
     let mut cluster = Cluster::started_with(3, Disk::Sled, only_on_request).await;
     rows(&cluster, 20).await;
@@ -101,7 +101,7 @@ async fn a_node_whose_ledger_differs_stops_reports_the_first_index_and_rejoins_e
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_whose_ledger_differs_from_the_majority_stops_alone() {
     let mut cluster = Cluster::started_with(3, Disk::Sled, only_on_request).await;
     let at = rows(&cluster, 20).await;
@@ -121,7 +121,7 @@ async fn a_leader_whose_ledger_differs_from_the_majority_stops_alone() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_digest_of_one_node_makes_no_other_give_up_its_data() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     let at = rows(&cluster, 5).await;
@@ -158,7 +158,7 @@ async fn diverged_node_alone(tune: fn(&mut Options)) -> (Cluster, [usize; 3], Lo
     (cluster, [wrong, lagging, current], at)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_disputed_ledger_is_not_sent_and_the_third_node_decides() {
     let (mut cluster, [wrong, lagging, current], at) = diverged_node_alone(short_logs).await;
     cluster.start(lagging).await;
@@ -188,7 +188,7 @@ async fn a_disputed_ledger_is_not_sent_and_the_third_node_decides() {
 }
 
 /// A leader of an older release compares nothing before it sends a snapshot.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_refuses_a_snapshot_that_contradicts_its_ledger() {
     let (mut cluster, [_, lagging, _], _) = diverged_node_alone(|options| {
         short_logs(options);
@@ -209,7 +209,7 @@ async fn a_node_refuses_a_snapshot_that_contradicts_its_ledger() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_keeps_the_ledger_that_a_confirmed_snapshot_contradicts_in_quarantine() {
     let mut cluster = Cluster::started_with(3, Disk::Sled, |options| {
         short_logs(options);
@@ -240,7 +240,7 @@ async fn a_node_keeps_the_ledger_that_a_confirmed_snapshot_contradicts_in_quaran
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_operator_decides_a_mismatch_by_removing_one_node() {
     let mut cluster = Cluster::started(2, Disk::Sled).await;
     let at = rows(&cluster, 5).await;

@@ -47,7 +47,7 @@ async fn oldest(cluster: &Cluster) -> Option<Position> {
     firsts[0]
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_membership_change_writes_the_same_row_on_all_nodes() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     cluster.rows(1).await;
@@ -70,7 +70,7 @@ async fn a_membership_change_writes_the_same_row_on_all_nodes() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_outage_is_recorded_after_all_nodes_were_down_but_not_after_a_transfer() {
     let mut cluster = Cluster::started(3, Disk::Sled).await;
     cluster.rows(3).await;
@@ -95,7 +95,7 @@ async fn an_outage_is_recorded_after_all_nodes_were_down_but_not_after_a_transfe
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn rows_deleted_by_retention_stay_deleted_on_every_node() {
     let mut cluster = Cluster::started_with(3, Disk::Sled, short_logs_and_segments).await;
     cluster.rows(120).await;

@@ -17,7 +17,7 @@ async fn purged_beyond(cluster: &Cluster, index: LogIndex) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn no_cluster_is_created_until_all_peers_respond() {
     let mut cluster = Cluster::new(3, Disk::Memory).await;
     let mut starts = Vec::new();
@@ -41,7 +41,7 @@ async fn no_cluster_is_created_until_all_peers_respond() {
 }
 
 /// Otherwise a node with an empty disk would get the response that there is no cluster, and become a founder.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restarted_node_knows_its_cluster_when_it_begins_to_answer_peers() {
     let mut cluster = Cluster::started(1, Disk::Memory).await;
     cluster.leader().await;
@@ -69,7 +69,7 @@ async fn a_peer_must_know_the_cluster_secret_the_cluster_name_and_the_node_id() 
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_wiped_node_rejoins_with_a_new_id_and_replaces_its_old_one() {
     let mut cluster = Cluster::started(3, Disk::Sled).await;
     let before = cluster.rows(10).await;
@@ -102,7 +102,7 @@ async fn a_wiped_node_rejoins_with_a_new_id_and_replaces_its_old_one() {
 }
 
 /// The snapshot is sent in pieces, and the slow node catches up to the same log index.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_was_down_for_long_receives_a_snapshot_with_its_ledger() {
     let mut cluster = Cluster::started_with(3, Disk::Sled, short_logs_and_segments).await;
     cluster.rows(20).await;
@@ -133,7 +133,7 @@ async fn a_node_that_was_down_for_long_receives_a_snapshot_with_its_ledger() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_wiped_node_receives_a_snapshot_if_the_log_was_purged() {
     let mut cluster = Cluster::started_with(3, Disk::Memory, short_logs_and_segments).await;
     purged_beyond(&cluster, LogIndex(10)).await;
@@ -149,7 +149,7 @@ async fn a_wiped_node_receives_a_snapshot_if_the_log_was_purged() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_damaged_directory_is_moved_aside_and_the_node_joins_again() {
     let mut cluster = Cluster::started(3, Disk::Sled).await;
     cluster.rows(10).await;
@@ -168,7 +168,7 @@ async fn a_damaged_directory_is_moved_aside_and_the_node_joins_again() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_single_node_does_not_start_if_its_log_is_missing() {
     let mut cluster = Cluster::started(1, Disk::Sled).await;
     cluster.rows(5).await;
@@ -179,7 +179,7 @@ async fn a_single_node_does_not_start_if_its_log_is_missing() {
     assert!(cluster.data(0).join("identity").exists());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_directory_of_another_cluster_and_a_peer_list_without_this_node_are_rejected() {
     let mut cluster = Cluster::started(1, Disk::Memory).await;
     cluster.stop(0).await;
@@ -191,7 +191,7 @@ async fn a_directory_of_another_cluster_and_a_peer_list_without_this_node_are_re
     assert!(matches!(refused, Err(StartError::Configuration(_))), "{refused:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_removal_is_rejected_by_followers_and_for_unknown_nodes() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     cluster.rows(3).await;
@@ -204,7 +204,7 @@ async fn a_removal_is_rejected_by_followers_and_for_unknown_nodes() {
 }
 
 /// An interrupted membership change must not keep the cluster from electing a leader.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_removal_completes_even_if_its_caller_disconnects() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     cluster.rows(3).await;
@@ -218,7 +218,7 @@ async fn a_removal_completes_even_if_its_caller_disconnects() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_removal_that_leaves_no_majority_is_rejected() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     cluster.rows(3).await;

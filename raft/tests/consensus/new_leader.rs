@@ -2,21 +2,19 @@
 
 use std::sync::{Arc, Mutex};
 
-use campanile_raft::ClusterSecret;
-use campanile_raft::transport::handshake::Credentials;
 use campanile_raft::transport::network::{
     Body, Network, Request, RequestFailed, Response, full_body, read_body,
 };
-use campanile_raft::transport::pool::HttpPool;
 use campanile_raft::transport::{Purpose, message, path};
 use futures_util::future::{BoxFuture, join_all};
 
+use crate::cluster::paused_time::MemoryNetwork;
 use crate::cluster::{Cluster, Disk, tick};
 
 /// For each append that a node has sent: its term, and the index of its first entry.
 static APPENDS: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
 
-struct RecordingNetwork(Arc<HttpPool>);
+struct RecordingNetwork;
 
 impl Network for RecordingNetwork {
     fn send(
@@ -25,7 +23,7 @@ impl Network for RecordingNetwork {
         purpose: Purpose,
         request: Request<Body>,
     ) -> BoxFuture<'static, Result<Response<Body>, RequestFailed>> {
-        let (pool, address) = (Arc::clone(&self.0), address.to_owned());
+        let address = address.to_owned();
         Box::pin(async move {
             let (head, body) = request.into_parts();
             let body = read_body(body).await.unwrap();
@@ -35,16 +33,15 @@ impl Network for RecordingNetwork {
                     append.entries.first().map(|entry| (append.vote.leader_id.term, entry.log_id.index));
                 APPENDS.lock().unwrap().extend(first);
             }
-            pool.send(&address, purpose, Request::from_parts(head, full_body(body))).await
+            MemoryNetwork.send(&address, purpose, Request::from_parts(head, full_body(body))).await
         })
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_new_leader_does_not_search_for_the_end_of_the_log_of_a_voter() {
     let mut cluster = Cluster::started_with(3, Disk::Memory, |options| {
-        let credentials = Credentials::new("test", Some(&ClusterSecret::new("not told")));
-        options.network = Some(Arc::new(RecordingNetwork(Arc::new(HttpPool::new(credentials)))));
+        options.network = Some(Arc::new(RecordingNetwork));
     })
     .await;
     while cluster.nodes[&0].applied().0 < 500 {

@@ -76,7 +76,7 @@ async fn cluster_without_founders() -> Cluster {
     cluster
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_joins_through_the_member_that_contacts_its_address() {
     let mut cluster = cluster_without_founders().await;
     let start = begin_founder(&mut cluster, 0).await;
@@ -87,7 +87,7 @@ async fn a_node_joins_through_the_member_that_contacts_its_address() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn founders_that_start_together_join_the_running_cluster() {
     let mut cluster = cluster_without_founders().await;
     start_founders(&mut cluster).await;
@@ -96,7 +96,7 @@ async fn founders_that_start_together_join_the_running_cluster() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn founders_do_not_create_a_second_cluster_while_the_first_has_no_leader() {
     let mut cluster = cluster_without_founders().await;
     cluster.stop(4).await;
@@ -118,7 +118,7 @@ async fn founders_do_not_create_a_second_cluster_while_the_first_has_no_leader()
     cluster.stop_all().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_has_joined_reports_its_cluster_before_it_has_a_log() {
     let mut cluster = Cluster::new(2, Disk::Memory).await;
     std::fs::create_dir(cluster.data(0)).unwrap();
@@ -129,7 +129,7 @@ async fn a_node_that_has_joined_reports_its_cluster_before_it_has_a_log() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_first_founder_stops_if_it_finds_a_cluster_that_it_does_not_belong_to() {
     let mut cluster = Cluster::new(2, Disk::Memory).await;
     cluster.tune = |options| options.peers = vec![options.peer_address.clone()];

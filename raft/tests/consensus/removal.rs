@@ -31,7 +31,7 @@ async fn stops_for_good(cluster: &mut Cluster, node: usize) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_removed_follower_stops_and_rejoins_with_an_empty_disk() {
     let mut cluster = Cluster::new(3, Disk::Memory).await;
     // The removed node may need eight leases to notice. It is the second node, because the first one leads.
@@ -55,7 +55,7 @@ async fn a_removed_follower_stops_and_rejoins_with_an_empty_disk() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_is_removed_while_it_is_down_stops_when_it_is_started() {
     // Short logs, so that a node that was down cannot learn of its removal from the log alone.
     let mut cluster = Cluster::started_with(3, Disk::Memory, short_logs).await;
@@ -76,7 +76,7 @@ async fn a_node_that_is_removed_while_it_is_down_stops_when_it_is_started() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_removes_itself_stops_and_another_node_leads() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     cluster.ticks(3).await;
@@ -102,7 +102,7 @@ async fn send_join(cluster: &Cluster, node: u64, known: KnownMember) -> JoinResp
     message::decode(&response.unwrap()).unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn only_a_later_committed_membership_of_the_same_cluster_removes_a_node() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     cluster.ticks(3).await;

@@ -11,7 +11,7 @@ use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 use campanile_raft::{Consensus, ForwardError, MembershipError, ProposeError};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn three_nodes_bootstrap_a_cluster_and_elect_a_leader() {
     let mut cluster = Cluster::new(3, Disk::Sled).await;
     cluster.bootstrap(|_, _| ()).await;
@@ -26,7 +26,7 @@ async fn three_nodes_bootstrap_a_cluster_and_elect_a_leader() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_single_node_elects_itself_also_after_a_restart() {
     let mut cluster = Cluster::started(1, Disk::Sled).await;
     let ticked = cluster.ticks(5).await;
@@ -38,7 +38,7 @@ async fn a_single_node_elects_itself_also_after_a_restart() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn timestamps_never_decrease_even_if_the_clock_goes_back() {
     let mut cluster = Cluster::started(1, Disk::Memory).await;
     let (_, proposer) = cluster.leader().await;
@@ -57,7 +57,7 @@ async fn timestamps_never_decrease_even_if_the_clock_goes_back() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_tick_has_room_when_other_commands_have_none() {
     let mut cluster = Cluster::started_with(1, Disk::Memory, |options| options.in_flight = 8).await;
     let (_, proposer) = cluster.leader().await;
@@ -68,7 +68,7 @@ async fn a_tick_has_room_when_other_commands_have_none() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_number_of_commands_in_flight_is_limited() {
     let mut cluster = Cluster::started_with(1, Disk::Memory, |options| options.in_flight = 8).await;
     let (_, proposer) = cluster.leader().await;
@@ -90,7 +90,7 @@ async fn the_number_of_commands_in_flight_is_limited() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_command_that_is_too_large_is_refused_before_it_is_appended() {
     let mut cluster = Cluster::started(1, Disk::Memory).await;
     let (_, proposer) = cluster.leader().await;
@@ -108,7 +108,7 @@ async fn a_command_that_is_too_large_is_refused_before_it_is_appended() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_follower_reads_everything_that_was_committed_before_the_request() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     for _ in 0..20 {
@@ -122,7 +122,7 @@ async fn a_follower_reads_everything_that_was_committed_before_the_request() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_request_is_forwarded_to_the_leader() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     let (leader, _) = cluster.leader().await;
@@ -143,7 +143,7 @@ async fn a_request_is_forwarded_to_the_leader() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn another_node_leads_with_a_later_epoch_after_the_leader_stops() {
     let mut cluster = Cluster::started(3, Disk::Sled).await;
     let ticked = cluster.ticks(10).await;
@@ -160,7 +160,7 @@ async fn another_node_leads_with_a_later_epoch_after_the_leader_stops() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn proposals_of_the_old_leader_are_rejected_after_a_transfer() {
     // A transfer ends the lease, so only the election timeout keeps the third node from competing with the successor.
     let mut cluster =
@@ -180,7 +180,7 @@ async fn proposals_of_the_old_leader_are_rejected_after_a_transfer() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_impossible_transfer_is_rejected_and_the_leader_continues() {
     for size in [1, 3] {
         let mut cluster = Cluster::started(size, Disk::Memory).await;
@@ -199,7 +199,7 @@ async fn an_impossible_transfer_is_rejected_and_the_leader_continues() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leadership_is_not_transferred_to_a_node_that_does_not_respond() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     let (leader, _) = cluster.leader_in_contact().await;
@@ -217,7 +217,7 @@ async fn leadership_is_not_transferred_to_a_node_that_does_not_respond() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn another_node_leads_if_the_successor_stops_during_a_transfer() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     cluster.ticks(3).await;
@@ -230,7 +230,7 @@ async fn another_node_leads_if_the_successor_stops_during_a_transfer() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn without_a_quorum_nothing_is_committed_and_nothing_is_read() {
     let mut cluster = Cluster::started_with(3, Disk::Memory, short_lease).await;
     cluster.ticks(3).await;
@@ -253,7 +253,7 @@ async fn without_a_quorum_nothing_is_committed_and_nothing_is_read() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_cluster_loses_nothing_if_all_nodes_restart() {
     let mut cluster = Cluster::started(3, Disk::Sled).await;
     let ticked = cluster.ticks(50).await;

@@ -12,7 +12,7 @@ fn change_log(cluster: &Cluster, node: usize, change: impl FnOnce(&mut SledLog))
     log.sync().unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn two_nodes_whose_commit_position_is_ahead_of_their_log_start_and_catch_up() {
     let mut cluster = Cluster::started(3, Disk::Sled).await;
     let stored = cluster.rows(5).await;
@@ -32,7 +32,7 @@ async fn two_nodes_whose_commit_position_is_ahead_of_their_log_start_and_catch_u
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn entries_of_a_later_term_that_a_snapshot_has_replaced_are_purged() {
     let mut cluster = Cluster::started(1, Disk::Sled).await;
     let replaced = cluster.rows(1).await.0;
@@ -50,7 +50,7 @@ async fn entries_of_a_later_term_that_a_snapshot_has_replaced_are_purged() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_idle_node_stores_that_its_last_entry_is_committed() {
     let mut cluster = Cluster::started(3, Disk::Memory).await;
     let last = cluster.rows(1).await;

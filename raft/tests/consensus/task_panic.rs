@@ -26,7 +26,7 @@ async fn started(size: usize) -> (Cluster, Vec<Arc<AtomicBool>>) {
     (cluster, broken)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_whose_consensus_panics_stops_as_a_follower_as_a_leader_and_alone() {
     for (size, offset) in [(3, 1), (3, 0), (1, 0)] {
         let (mut cluster, broken) = started(size).await;

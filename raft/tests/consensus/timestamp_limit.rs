@@ -31,7 +31,7 @@ fn tune(options: &mut Options) {
     options.tzdb_version = Some(format!("tz of {}", options.api_address));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_whose_clock_is_ahead_commits_with_the_time_of_the_other_nodes() {
     let mut cluster = Cluster::started_with(3, Disk::Memory, tune).await;
     let ahead = 2;
@@ -69,7 +69,7 @@ async fn a_leader_whose_clock_is_ahead_commits_with_the_time_of_the_other_nodes(
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn nodes_exchange_their_tzdb_versions_and_clocks() {
     let mut cluster = Cluster::started_with(3, Disk::Memory, tune).await;
     for (node, consensus) in &cluster.nodes {

@@ -46,7 +46,7 @@ async fn node_with_a_bug() -> Cluster {
     cluster
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_that_cannot_be_loaded_replaces_nothing() {
     let mut cluster = node_with_a_bug().await;
     let before = snapshots(&cluster).indexes().unwrap();
@@ -70,7 +70,7 @@ async fn a_snapshot_that_cannot_be_loaded_replaces_nothing() {
     assert_eq!(cluster.nodes[&0].unsound_snapshot(), None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_with_a_right_checksum_is_not_a_damaged_disk() {
     let mut cluster = Cluster::started(3, Disk::Sled).await;
     for name in ["job-1", "job-2"] {
