@@ -128,7 +128,7 @@ async fn a_rejected_retry_is_final_only_if_its_key_cannot_be_evicted() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_write_that_is_lost_repeatedly_returns_unknown_outcome() {
     let api = Api::with_short_timeouts();
     api.log.faults.inject(Fault::ProposalLost, 10_000);
@@ -137,7 +137,7 @@ async fn a_write_that_is_lost_repeatedly_returns_unknown_outcome() {
     assert!(response.body["detail"].as_str().unwrap().contains("Idempotency-Key"), "{}", response.text);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_write_returns_unknown_outcome_if_the_node_is_busy_on_retry() {
     let api = Api::with_short_timeouts();
     api.log.faults.inject(Fault::Busy, 1);
@@ -147,7 +147,7 @@ async fn a_lost_write_returns_unknown_outcome_if_the_node_is_busy_on_retry() {
     assert_eq!(api.put("/v1/schedules/a/b", &minutely()).await.problem(), (504, "unknown_outcome"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_a_majority_the_missing_nodes_are_named() {
     let leader = Api::with_short_timeouts();
     let follower = Api::follower_of(&leader);
@@ -206,7 +206,7 @@ async fn a_new_leader_does_not_wait_for_the_unresponsive_previous_leader() {
     assert_eq!(response.status, 201, "{}", response.text);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leader_without_a_majority_rejects_writes_before_the_commit() {
     let api = Api::with_short_timeouts();
     api.node.disconnect();
@@ -216,7 +216,7 @@ async fn a_leader_without_a_majority_rejects_writes_before_the_commit() {
     assert_eq!(api.log.committed(), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_forwarded_write_returns_unknown_outcome_if_the_leader_never_responds() {
     let follower = Api::follower_of(&Api::with_short_timeouts());
     follower.silence_leader();

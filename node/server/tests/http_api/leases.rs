@@ -325,7 +325,7 @@ async fn an_outcome_whose_reply_was_lost_settles_the_firing_once() {
     assert_eq!(api.firing_of(&held).await["attempts"].as_array().unwrap().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_disconnected_or_stopping_node_returns_503_to_workers() {
     let leader = with_schedule(Api::with_short_timeouts()).await;
     let follower = Api::follower_of(&leader);
@@ -345,7 +345,7 @@ async fn a_disconnected_or_stopping_node_returns_503_to_workers() {
     assert_eq!(send(&leader, &held, "settle", json!({"outcome": "succeeded"})).await.status, 200);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lease_request_returns_unknown_outcome_if_the_leader_never_responds() {
     let leader = with_schedule(Api::with_short_timeouts()).await;
     let follower = Api::follower_of(&leader);
@@ -486,7 +486,7 @@ async fn format_version_4_accepts_no_result_after_the_lease() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_watch_ends_when_the_firing_is_cancelled() {
     let api = cluster().await;
     api.next_minute();

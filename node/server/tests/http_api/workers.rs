@@ -85,7 +85,7 @@ fn update_with_labels(api: &Api, labels: WorkerLabels, added: &[&str], removed: 
     assert_eq!(reply, Some(Reply::Changed(true)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_trigger_waits_for_the_first_list_of_workers() {
     let api = Api::leader();
     put(&api, &json!({"deliver": "every_worker"})).await;
