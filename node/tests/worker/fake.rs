@@ -33,6 +33,7 @@ pub(crate) struct State {
     pub(crate) polls: Vec<Value>,
     /// Their idempotency keys.
     pub(crate) poll_keys: Vec<String>,
+    pub(crate) answered_polls: usize,
     /// The method, the path with the query, and the `User-Agent` of all requests.
     pub(crate) requests: Vec<(String, String, String)>,
     /// The highest number of leases that were held at the same time.
@@ -163,6 +164,7 @@ impl Queue {
             let more = self.0.more.notified();
             let given = self.change(|state| state.give(name, body));
             if !given.is_empty() || tokio::time::timeout_at(until, more).await.is_err() {
+                self.change(|state| state.answered_polls += 1);
                 return (200, Value::Array(given));
             }
         }

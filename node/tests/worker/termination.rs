@@ -170,12 +170,8 @@ fn an_idle_worker_ends_at_once() {
     let node = Node::start(&queue);
     let process = Process::shell(&[&node], &[], "true");
     queue.wait("a request", |state| state.polls.first().map(drop));
-    let stopped_at = Instant::now();
     let ended = process.stopped();
     assert_eq!(ended.code, Some(0), "{}", ended.err);
-    assert!(
-        stopped_at.elapsed() < Duration::from_secs(15),
-        "the worker waited for the end of its request: {:?}",
-        stopped_at.elapsed()
-    );
+    let answered = queue.wait("the state", |state| Some(state.answered_polls));
+    assert_eq!(answered, 0, "the worker waited for the end of its request");
 }
