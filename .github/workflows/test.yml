@@ -51,9 +51,4 @@ jobs:
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - uses: actions/setup-node@v4
         with: {node-version: 20}
-      - uses: actions/cache@v4
-        with:
-          path: target/tools
-          key: tools-macos-${{ hashFiles('.ci/setup') }}
-      # With CI=true, each tool that only Linux has would be an error.
-      - run: CI=false make test
+      - run: make test

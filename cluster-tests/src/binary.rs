@@ -53,7 +53,7 @@ pub fn command(binary: &Path, arguments: impl IntoIterator<Item = impl AsRef<OsS
 
 /// Returns the path of the binary: the one in the folder of this test, or the one that `CAMPANILE_BINARY` names.
 ///
-/// `cargo test --workspace` has already built it. A run of only this package has not, so a missing or old binary is
+/// `make test-all` has already built it. A run of only this package has not, so a missing or old binary is
 /// built here. An up-to-date one is not built again: a build of one package can choose other features and recompile
 /// much of the tree. Panics if the build fails.
 pub fn path() -> &'static Path {
@@ -63,17 +63,18 @@ pub fn path() -> &'static Path {
             return chosen.into();
         }
         let profile = profile_folder();
-        let release: &[&str] = if profile.ends_with("release") { &["--release"] } else { &[] };
+        let name =
+            profile.file_name().and_then(OsStr::to_str).filter(|name| *name != "debug").unwrap_or("dev");
         let target = profile.parent().expect("the target folder is the parent");
         let binary = profile.join("campanile");
         if is_stale(&binary) {
-            build(target, release);
+            build(target, name);
         }
         binary
     })
 }
 
-/// Returns `target/debug` or `target/release`, where this test was built.
+/// Returns the folder in which this test was built, such as `target/debug`.
 fn profile_folder() -> PathBuf {
     let test = std::env::current_exe().expect("the path of the test is known");
     // Tests are in `deps/`, other binaries directly in the folder.
@@ -88,10 +89,10 @@ fn is_stale(binary: &Path) -> bool {
     built < newest_source()
 }
 
-fn build(target: &Path, arguments: &[&str]) {
+fn build(target: &Path, profile: &str) {
     let mut build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     build.args(["build", "--locked", "-p", "campanile", "--bin", "campanile", "--target-dir"]);
-    build.arg(target).args(arguments);
+    build.arg(target).args(["--profile", profile]);
     let output = run_to_end(build);
     assert_eq!(output.code, Some(0), "the build failed: {output}");
 }

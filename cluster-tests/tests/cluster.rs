@@ -1,6 +1,4 @@
-//! Tests with clusters of real processes. They mostly wait, so `make test` runs several at a time.
-//!
-//! The feature `long` adds tests that build the product again, with a known bug (`make test-all`).
+//! Tests with clusters of real processes. They mostly wait, so `make test-all` runs several at a time.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 

@@ -1,7 +1,7 @@
 //! Measures the cost of a lease and of a send while 100,000 firings wait. The test prints the figures and asserts, with
 //! a wide margin, only that the cost does not grow with the backlog.
 //!
-//! `cargo test -p campanile-core --test core_tests queue_speed:: -- --nocapture` prints them.
+//! `cargo test --test core_tests queue_speed:: -- --include-ignored --nocapture` prints them.
 
 #![allow(clippy::print_stdout, reason = "the test prints its figures")]
 
@@ -151,6 +151,7 @@ fn check_cost(label: &str, (first, last): (f64, f64)) {
 }
 
 #[test]
+#[ignore = "measures speed"]
 fn a_lease_costs_the_same_however_long_its_queue_is() {
     let target = |priority| Target::Queue(Arc::new(QueueTarget::new("q", priority)));
     let plain = (0..SCHEDULES).map(|_| (target(0), None));
@@ -162,6 +163,7 @@ fn a_lease_costs_the_same_however_long_its_queue_is() {
 }
 
 #[test]
+#[ignore = "measures speed"]
 fn a_send_costs_the_same_to_one_host_and_to_ten_thousand() {
     let target = |host: usize| Target::Webhook(Box::new(Webhook::new(&format!("http://host-{host}/hook"))));
     let one = (0..SCHEDULES).map(|_| (target(0), None));

@@ -5,7 +5,7 @@ mod edit;
 mod import;
 mod import_machine;
 mod process;
-mod real_node;
+pub(crate) mod real_node;
 mod secrets;
 mod short_output;
 mod teams;

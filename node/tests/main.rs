@@ -1,15 +1,15 @@
-//! The integration tests of this crate. They are one binary, because each binary links the whole crate again.
+//! The quick tests of the `campanile` program. They are one binary, because each binary links all crates again.
 
 #![allow(clippy::unwrap_used)]
 
 mod cli;
 mod cli_with_api;
+mod failover;
 mod reference;
-mod serve;
-mod worker;
 
 // Shared by the suites.
 mod family;
+#[allow(dead_code, reason = "processes.rs uses other parts")]
 mod serve_support;
 
 // Helpers of the two crates that the binary joins. These suites use only a part of each.

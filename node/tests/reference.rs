@@ -1,5 +1,5 @@
 //! Most pages in `docs/reference/` are generated from the code. These tests fail when a committed page is not current, and so
-//! when a field, a flag or a variable is on no page. `DOCS_UPDATE=1 cargo test -p campanile --test node_tests reference::`
+//! when a field, a flag or a variable is on no page. `DOCS_UPDATE=1 cargo test --test node_tests reference::`
 //! writes them again.
 
 mod command_line;
@@ -30,7 +30,7 @@ fn check_file(name: &str, content: &str) {
     }
     assert!(
         std::fs::read_to_string(&path).unwrap_or_default() == content,
-        "docs/reference/{name} is not current; run DOCS_UPDATE=1 cargo test -p campanile --test node_tests reference::"
+        "docs/reference/{name} is not current; run DOCS_UPDATE=1 cargo test --test node_tests reference::"
     );
 }
 

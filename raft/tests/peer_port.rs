@@ -77,6 +77,7 @@ async fn flood(address: String, opened: Arc<AtomicUsize>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn silent_connections_do_not_prevent_an_election() {
     // This process has both ends of all connections.
     let limit = getrlimit(Resource::Nofile);
@@ -103,6 +104,7 @@ async fn silent_connections_do_not_prevent_an_election() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn recorded_traffic_contains_no_secret_and_cannot_be_replayed() {
     let (mut cluster, proxy) = behind_proxy(Duration::ZERO).await;
     let known = hello(&dialer("test", "not told"), &proxy.address, ANY_NODE).await.unwrap();
@@ -128,6 +130,7 @@ async fn recorded_traffic_contains_no_secret_and_cannot_be_replayed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn a_connection_is_kept_if_its_first_request_is_dropped_during_the_handshake() {
     let (mut cluster, proxy) = behind_proxy(Duration::from_millis(100)).await;
     let dialer = dialer("test", "not told");
@@ -143,6 +146,7 @@ async fn a_connection_is_kept_if_its_first_request_is_dropped_during_the_handsha
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn a_request_on_a_cut_link_fails_before_its_timeout() {
     let (mut cluster, proxy) = behind_proxy(Duration::ZERO).await;
     let (dialer, target) =
@@ -157,6 +161,7 @@ async fn a_request_on_a_cut_link_fails_before_its_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn a_node_accepts_its_configured_address_and_its_address_in_the_membership() {
     let mut cluster = Cluster::started(1, Disk::Memory).await;
     cluster.leader().await;

@@ -48,6 +48,7 @@ fn status(name: &str) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "measures its own process"]
 fn a_snapshot_needs_less_than_a_quarter_of_the_memory_of_the_state() {
     let empty = status("VmRSS:").unwrap();
     let machine = machine();

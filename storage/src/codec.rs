@@ -448,6 +448,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_value_above_the_size_limit_is_not_encoded() {
         let failed = encode(Kind::Wire, 1, &vec![0_u8; BODY_LIMIT]);
         assert_eq!(failed, Err(CodecError::TooLarge { kind: Kind::Wire, bytes: BODY_LIMIT + 8 }));

@@ -1,4 +1,4 @@
-//! Measures the ledger: `ROWS=3000000 cargo test --release -p campanile-storage --test storage_tests ledger_figures:: -- --nocapture`.
+//! Measures the ledger: `ROWS=3000000 cargo test --release -p campanile-storage --test storage_tests ledger_figures:: -- --include-ignored --nocapture`.
 //!
 //! Without `ROWS`, does a small run, which checks that the measurement works.
 #![allow(clippy::print_stderr)]
@@ -52,6 +52,7 @@ fn rate(what: &str, count: u64, since: Instant) {
 }
 
 #[test]
+#[ignore = "measures speed"]
 fn appending_reading_and_indexing_are_measured() {
     let rows = std::env::var("ROWS").ok().and_then(|rows| rows.parse().ok()).unwrap_or(20_000);
     let dir = tempfile::tempdir().unwrap();

@@ -1,6 +1,6 @@
 //! Tests the log under kills and power cuts, with real processes and real file systems.
 //!
-//! `cargo test` runs a few. `KILLS=200 CUTS=30 cargo test -p campanile-storage --test storage_tests log_faults:: -- --nocapture` runs
+//! `make test-all` runs a few. `KILLS=200 CUTS=30 cargo test --test storage_tests log_faults:: -- --include-ignored --nocapture` runs
 //! the full sweep (`make crash-tests`). `SEED=n` repeats the random choices, but the timing of a real machine differs.
 //! One test removes the `fdatasync` and asserts that the same power cuts then lose data.
 
@@ -37,6 +37,7 @@ fn the_process_that_is_killed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_killed_log_always_reopens_with_everything_acknowledged() {
     let (kills, seed) = (setting("KILLS").unwrap_or(20), seed());
     let dir = tempfile::tempdir().unwrap();
@@ -103,18 +104,21 @@ impl Kills {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_power_cut_loses_nothing_acknowledged() {
     let Some(lost) = power_cuts(Sync::Full, setting("CUTS").unwrap_or(4), 0) else { return };
     assert!(lost.is_empty(), "{}", lost.join("\n"));
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_power_cut_test_detects_a_missing_fdatasync() {
     let Some(lost) = power_cuts(Sync::Skipped, setting("CUTS").unwrap_or(2), 12) else { return };
     assert!(!lost.is_empty(), "no loss was detected, although the log did not sync");
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_full_disk_stops_the_log_and_loses_nothing_acknowledged() {
     let _one = RIG.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(why) = rig::missing() {

@@ -96,7 +96,7 @@ fn each_violation_of_the_file_rules_is_found() {
     let path_of_a_machine = format!("data_dir = \"/{}/campanile\"\n", "root");
     let injected = [
         ("core/src/a.rs", "pub struct A;\n"),
-        ("core/src/a.rs", "//! A.\n#[test]\n#[ignore = \"slow\"]\nfn f() {}\n"),
+        ("core/src/a.rs", "//! A.\n#[test]\n#[ignore]\nfn f() {}\n"),
         ("core/src/a.rs", "//! A.\n// FIXME later\n"),
         ("core/src/a.rs", "//! A.\nmod utils;\n"),
         ("core/src/helpers.rs", "//! A.\n"),

@@ -5,8 +5,9 @@ use crate::tree::{File, Tree};
 
 /// Module names that say nothing about their content.
 const DRAWERS: [&str; 7] = ["util", "utils", "common", "helper", "helpers", "misc", "stuff"];
-/// The tokens of a disabled test. Clippy finds `todo!`, `unimplemented!` and `dbg!`.
-const IGNORE: [&str; 3] = ["#", "[", "ignore"];
+/// The tokens of an `ignore` without a reason. `make test-all` runs every ignored test.
+/// Clippy finds `todo!`, `unimplemented!` and `dbg!`.
+const IGNORE: [&str; 4] = ["#", "[", "ignore", "]"];
 /// Comments that mark unfinished work.
 const NOTES: [&str; 3] = ["TODO", "FIXME", "XXX"];
 /// Top-level directories of a development machine. With slashes around them they are a path.
@@ -21,7 +22,7 @@ pub(crate) fn headers(tree: &Tree) -> Vec<String> {
         .collect()
 }
 
-/// Returns disabled tests, and comments that mark unfinished work.
+/// Returns tests that are ignored without a reason, and comments that mark unfinished work.
 pub(crate) fn unfinished(tree: &Tree) -> Vec<String> {
     let words = [NOTES.as_slice(), &["ignore"]].concat();
     tree.rust.iter().filter(|file| file.contains_any(&words)).flat_map(unfinished_in).collect()

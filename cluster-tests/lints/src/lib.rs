@@ -1,5 +1,5 @@
 //! Checks the source tree: dependencies between crates, where third-party crates may be used, module cycles, file
-//! headers and links. `make test` runs it.
+//! headers and links. `make check` runs it.
 //!
 //! The checks read `Cargo.toml` and `.rs` files as text, so the code need not compile, only close its brackets. Each check
 //! is tested on a small tree with one violation. Style is checked by rustfmt and clippy.

@@ -1,4 +1,4 @@
-//! A few seeds of the simulation for `make test`, and more for `make test-long`. See `docs/development/simulation.md`.
+//! Some seeds of the simulation, for `make test-all`. See `docs/development/simulation.md`.
 
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
 
@@ -10,10 +10,10 @@ use campanile_testkit::seed::env_number;
 
 /// Number of seeds that run twice to compare their traces. `make determinism` runs ten.
 const SAME_SEEDS: u64 = 2;
-/// The seeds that every run of `make test` and of `make test-long` checks.
+/// The seeds that every run checks.
 const SHORT: Range<u64> = 11..13;
 const LONG: Range<u64> = 13..21;
-/// Number of additional seeds that change with every run of `make test-long`. `make test-all` runs more.
+/// Number of additional seeds that change with every run. `FRESH_SEEDS` overrides it.
 const FRESH: u64 = 10;
 /// Duration of these runs in virtual minutes.
 const MINUTES: u64 = 3;

@@ -1,7 +1,7 @@
 //! Compares queues with a plain list under random operations: order, limits, keys and rates. Each lease has one holder
 //! at a time, and fencing tokens only grow.
 //!
-//! `CASES=500 cargo test -p campanile-core --test core_tests machine::queues` runs more cases, `SEED=n` repeats a run. Each failure prints
+//! `CASES=500 cargo test --test core_tests machine::queues` runs more cases, `SEED=n` repeats a run. Each failure prints
 //! its seed.
 
 #![allow(unreachable_pub)]

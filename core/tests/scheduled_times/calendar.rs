@@ -204,6 +204,8 @@ fn calendars() -> impl Strategy<Value = (Calendar, &'static str, i64)> {
 
 // PROPTEST_CASES=20000 runs more cases.
 proptest! {
+    #![proptest_config(crate::seed::property(256))]
+
     #[test]
     fn ranges_hold_exactly_the_covered_seconds((calendar, zone, noon) in calendars(), step in 1..59_i64) {
         prop_assert_eq!(calendar.check(), Ok(()));

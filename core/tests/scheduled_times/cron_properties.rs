@@ -42,7 +42,7 @@ fn window() -> impl Strategy<Value = (&'static str, i64, i64)> {
 /// Prints a failing seed and keeps it beside this file.
 fn config() -> ProptestConfig {
     let beside = FileFailurePersistence::WithSource("regressions");
-    ProptestConfig { failure_persistence: Some(Box::new(beside)), ..ProptestConfig::default() }
+    ProptestConfig { failure_persistence: Some(Box::new(beside)), ..crate::seed::property(256) }
 }
 
 proptest! {

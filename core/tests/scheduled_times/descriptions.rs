@@ -88,6 +88,7 @@ fn exclusion(dice: &mut Dice) -> Exclusion {
 type Lists = (Vec<Spec>, Vec<Exclusion>);
 
 #[test]
+#[ignore = "slow"]
 fn two_lists_with_the_same_text_have_the_same_next_thousand_instants() {
     let seed = std::env::var("SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
     println!("seed {seed}");

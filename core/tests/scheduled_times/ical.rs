@@ -247,6 +247,7 @@ fn a_damaged_text_is_refused_as_a_whole() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn endless_rules_and_very_large_calendars_are_limited() {
     let endless = event("DTSTART;VALUE=DATE:19700101\nRRULE:FREQ=DAILY");
     let (calendar, warnings) = parsed(&endless);

@@ -125,6 +125,8 @@ fn forwards(rule: &Rule, until: i64) -> Vec<i64> {
 
 // PROPTEST_CASES=20000 runs more cases.
 proptest! {
+    #![proptest_config(crate::seed::property(256))]
+
     #[test]
     fn a_rule_has_the_same_times_as_the_reference(plain in plain(), zone in select(ZONES)) {
         let text = plain.text();

@@ -104,7 +104,7 @@ fn walk(series: &Occurrences, after: Timestamp, until: Timestamp) -> Vec<Timesta
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
+    #![proptest_config(crate::seed::property(40))]
 
     #[test]
     fn count_equals_the_number_of_times_found_by_next(

@@ -24,6 +24,7 @@ fn each(times: u32, mut run: impl FnMut()) -> Duration {
 }
 
 #[test]
+#[ignore = "measures speed"]
 fn a_year_of_every_second_is_counted_in_milliseconds() {
     for (text, zone) in [("* * * * * *", "Europe/Berlin"), ("0-59 0-59 0-23 * * *", "Africa/Casablanca")] {
         let cron = Cron::parse(&CronSpec::new(text, zone)).expect("parses");
@@ -36,6 +37,7 @@ fn a_year_of_every_second_is_counted_in_milliseconds() {
 }
 
 #[test]
+#[ignore = "measures speed"]
 fn the_next_instant_is_found_in_microseconds() {
     for text in ["*/5 * * * *", "30 2 * * *", "* * * * * *", "0 9 15W * *", "0 0 29 2 *"] {
         let cron = Cron::parse(&CronSpec::new(text, "Europe/Berlin")).expect("parses");
@@ -47,6 +49,7 @@ fn the_next_instant_is_found_in_microseconds() {
 }
 
 #[test]
+#[ignore = "measures speed"]
 fn the_rarest_texts_are_searched_in_milliseconds() {
     for text in ["0 0 29 2 +6#5", "0 0 29 2 +1L", "30 2 29 2,3 +0", "0 0 29W 2 +5#4", "59 59 23 29W 2 +MONL"]
     {
@@ -72,6 +75,7 @@ fn the_rarest_texts_are_searched_in_milliseconds() {
 }
 
 #[test]
+#[ignore = "measures speed"]
 fn specs_that_never_fire_are_rejected_in_milliseconds() {
     for text in [
         "0 0 30 2 *",
@@ -98,6 +102,7 @@ fn specs_that_never_fire_are_rejected_in_milliseconds() {
 }
 
 #[test]
+#[ignore = "measures speed"]
 fn a_text_is_parsed_in_microseconds() {
     let read = each(1_000, || {
         black_box(Cron::parse(&CronSpec::new("30 2 * * 1-5", "Europe/Berlin")).expect("parses"));
@@ -111,6 +116,7 @@ fn a_text_is_parsed_in_microseconds() {
 }
 
 #[test]
+#[ignore = "measures speed"]
 fn descriptions_that_depend_on_time_changes_take_milliseconds() {
     for (text, zone) in [
         ("30 2 * * *", "Europe/Berlin"),

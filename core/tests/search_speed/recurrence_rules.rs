@@ -33,6 +33,7 @@ fn took(run: impl FnOnce()) -> Duration {
 
 /// The first query about a distant year computes it; the second uses the cached result.
 #[test]
+#[ignore = "measures speed"]
 fn queries_do_not_search_from_the_start_of_the_rule() {
     let far = parse_timestamp("9990-01-01T00:00:00Z").expect("a timestamp");
     for text in [
@@ -71,6 +72,7 @@ fn queries_do_not_search_from_the_start_of_the_rule() {
 }
 
 #[test]
+#[ignore = "measures speed"]
 fn a_rule_that_never_matches_is_rejected_within_a_second() {
     for text in [
         "FREQ=DAILY;BYMONTHDAY=31;BYMONTH=4,2;INTERVAL=1",
@@ -87,6 +89,7 @@ fn a_rule_that_never_matches_is_rejected_within_a_second() {
 
 /// Sixteen rules with 288 times a day each, and a calendar that leaves one second of each day free, for years.
 #[test]
+#[ignore = "measures speed"]
 fn a_search_through_years_of_exclusions_is_short() {
     let now = parse_timestamp("2026-12-01T12:00:00Z").expect("a timestamp");
     let day = |days: i64| Timestamp::from_millis(now.as_millis() + days * 86_400_000);

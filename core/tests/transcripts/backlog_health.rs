@@ -29,6 +29,7 @@ fn assert_waiting_is_reported(older: &str, then: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backlog_in_a_paused_queue_does_not_hide_a_firing_that_waits_in_another() {
     assert_waiting_is_reported("trigger job", "pause-queue q\nput job queue=other overlap=allow");
 }

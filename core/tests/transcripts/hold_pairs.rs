@@ -151,6 +151,7 @@ fn fate((more, begin, end): Hold, (name, definition, before, at_its_time): Work)
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_pair_of_a_hold_and_a_kind_of_work_has_its_fate() {
     let holds = Kind::ALL.iter().map(|kind| (format!("{kind:?}"), hold(*kind)));
     let line = |name: &str, cells: [&str; 9]| {

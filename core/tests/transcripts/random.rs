@@ -16,12 +16,13 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::Mutex;
 use std::thread;
 
+use crate::seed::scaled;
 use crate::transcripts::transcript::Runner;
 use crate::transcripts::transcript::audit::{Case, all_cases};
 use crate::world::Dice;
 use generate::Generator;
 
-/// The number of sequences without `SEQUENCES`. They reach every case.
+/// The number of sequences of `make test-all`. They reach every case.
 const SEQUENCES: u64 = 1_000;
 /// The lines of one sequence.
 const LINES: usize = 300;
@@ -53,7 +54,7 @@ struct Found {
 fn random_sequences_of_all_operations_keep_every_rule() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let first = number("SEED").unwrap_or(1);
-    let count = number("SEQUENCES").unwrap_or(if number("SEED").is_some() { 1 } else { SEQUENCES });
+    let count = number("SEQUENCES").unwrap_or(if number("SEED").is_some() { 1 } else { scaled(SEQUENCES) });
     println!("SEED={first} SEQUENCES={count}");
     let Found { cases, failures } = search(first, count, || ());
     let scripts: String = failures.values().map(Failure::to_string).collect();

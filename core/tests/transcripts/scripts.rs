@@ -1,6 +1,6 @@
 //! Plays every transcript in `testscripts/`: commands to the machine, and the expected output.
 //!
-//! A block is a few commands, `---`, and their output. `UPDATE=1 cargo test -p campanile-core --test core_tests transcripts::`
+//! A block is a few commands, `---`, and their output. `UPDATE=1 cargo test --test core_tests transcripts::`
 //! rewrites the outputs; read the diff before you commit it. After every command, the test checks the invariants of the
 //! machine and compares it with one restored from its snapshot.
 

@@ -1,7 +1,7 @@
 //! Measures the cost of verifying a firing. The test prints the figure and asserts only that it does not grow with the
 //! length of the ledger.
 //!
-//! `FIRINGS=10000000 cargo test -p campanile-core --release --test core_tests verify::speed -- --nocapture` measures a long ledger.
+//! `FIRINGS=10000000 cargo test -p campanile-core --release --test core_tests verify::speed -- --include-ignored --nocapture` measures a long ledger.
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
 use campanile_core::definition::ScheduleName;
@@ -82,6 +82,7 @@ fn verify_millis(seconds: u64) -> u128 {
 }
 
 #[test]
+#[ignore = "measures speed"]
 fn a_firing_costs_as_much_in_a_long_ledger_as_in_a_short_one() {
     let firings = std::env::var("FIRINGS").ok().map_or(60_000, |text| text.parse::<u64>().unwrap());
     let seconds = firings / SCHEDULES as u64;

@@ -128,6 +128,7 @@ fn a_request_to_a_hanging_node_times_out_and_a_write_may_have_been_made() {
 }
 
 #[test]
+#[ignore = "real clock"]
 fn a_terminal_shows_what_a_slow_read_can_wait_for() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());

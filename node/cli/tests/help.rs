@@ -23,6 +23,7 @@ fn with_flag<'a>(words: &'a [String], flag: &'a str) -> Vec<&'a str> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_help_fits_80_columns_and_loses_no_word() {
     let words_of =
         |text: &str| text.split_whitespace().filter(|word| *word != "\\").collect::<Vec<_>>().join(" ");

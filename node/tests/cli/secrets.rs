@@ -74,6 +74,7 @@ fn run_with(node: &RealNode, name: &str, value: &str, mut command: Value) -> (St
 }
 
 #[test]
+#[ignore = "needs ssh-keygen"]
 fn an_ssh_key_arrives_as_it_was_made_and_is_not_in_the_log() {
     let node = RealNode::start();
     let file = node.folder.path().join("id");
@@ -196,6 +197,7 @@ fn texts(value: &Value) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn generated_secrets_are_not_readable_in_logs_messages_or_the_ledger() {
     let (node, passwords) = (RealNode::start(), passwords(5));
     let all: Vec<String> = passwords.iter().flat_map(|password| forms(password)).collect();

@@ -201,6 +201,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn an_interrupted_restore_starts_again_and_keeps_the_old_data() {
     let (file, index) = backup_of_one().await;
     let mut cluster = Cluster::started(1, Disk::Sled).await;

@@ -105,6 +105,7 @@ impl Setup {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn a_wiped_node_joins_after_one_transfer_that_outlasts_three_snapshots() {
     let mut setup = Setup::new(|_| ()).await;
     setup.stop_follower().await;
@@ -141,6 +142,7 @@ async fn a_wiped_node_joins_after_one_transfer_that_outlasts_three_snapshots() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn a_node_with_nine_tenths_of_the_ledger_receives_less_than_a_fifth() {
     let in_one_segment = |options: &mut Options| {
         short_logs(options);
@@ -163,6 +165,7 @@ async fn a_node_with_nine_tenths_of_the_ledger_receives_less_than_a_fifth() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn a_transfer_resumes_after_the_follower_restarts() {
     let mut setup = Setup::new(short_logs).await;
     setup.stop_follower().await;
@@ -188,6 +191,7 @@ async fn a_transfer_resumes_after_the_follower_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn the_log_is_held_only_up_to_its_limit() {
     let mut setup = Setup::new(|options| {
         short_logs(options);
@@ -208,6 +212,7 @@ async fn the_log_is_held_only_up_to_its_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn entries_that_take_longer_than_a_timeout_reach_a_follower_over_a_slow_link() {
     // The timeout of an append grows with the lease.
     let mut setup = Setup::new(short_lease).await;
@@ -219,6 +224,7 @@ async fn entries_that_take_longer_than_a_timeout_reach_a_follower_over_a_slow_li
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn rows_are_left_out_only_if_the_receiver_has_the_same_history() {
     let mut setup = Setup::new(|_| ()).await;
     setup.write_rows(10 * ROW).await;
@@ -264,6 +270,7 @@ impl Network for OlderPeers {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn all_rows_are_sent_if_the_follower_does_not_know_offers() {
     let mut setup = Setup::new(|options| {
         short_logs(options);
@@ -280,6 +287,7 @@ async fn all_rows_are_sent_if_the_follower_does_not_know_offers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
     let mut setup = Setup::new(short_logs).await;
     setup.stop_follower().await;

@@ -53,6 +53,7 @@ async fn wait_until_erased(cluster: &Cluster, text: &str, from: &[usize]) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_removed_secret_is_erased_from_every_disk() {
     let tune = |options: &mut campanile_raft::Options| options.erase_every = Duration::from_millis(300);
     let mut cluster = Cluster::started_with(3, Disk::Sled, tune).await;

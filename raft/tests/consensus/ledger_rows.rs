@@ -96,6 +96,7 @@ async fn an_outage_is_recorded_after_all_nodes_were_down_but_not_after_a_transfe
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn rows_deleted_by_retention_stay_deleted_on_every_node() {
     let mut cluster = Cluster::started_with(3, Disk::Sled, short_logs_and_segments).await;
     cluster.rows(120).await;

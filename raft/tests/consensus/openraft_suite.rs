@@ -103,11 +103,13 @@ fn options(dir: &Path) -> Options {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn the_stores_on_sled_are_what_openraft_expects() {
     Box::pin(Suite::test_all(Builder { log: || None })).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn the_stores_in_memory_are_what_openraft_expects() {
     let log = || -> Option<LogOpener> {
         let disk = MemoryDisk::default();

@@ -59,6 +59,7 @@ async fn exchange(from: Option<PeerTls>, to: Option<PeerTls>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn nodes_need_a_certificate_of_the_same_ca_for_their_own_host_in_both_directions() {
     let dir = tempfile::tempdir().unwrap();
     let [ours, foreign] = ["ours", "foreign"].map(Authority::new);
@@ -89,6 +90,7 @@ async fn nodes_need_a_certificate_of_the_same_ca_for_their_own_host_in_both_dire
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn a_cluster_with_tls_refuses_clients_without_a_certificate_and_requests_in_the_name_of_other_nodes() {
     let authority = Authority::new("ca");
     let mut cluster = Cluster::with_tls(&authority).await;
@@ -139,6 +141,7 @@ async fn a_cluster_with_tls_refuses_clients_without_a_certificate_and_requests_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn certificates_are_replaced_by_those_of_a_new_ca_while_the_cluster_works() {
     let [old, new] = ["old", "new"].map(Authority::new);
     let mut cluster = Cluster::with_tls(&old).await;
@@ -165,6 +168,7 @@ async fn certificates_are_replaced_by_those_of_a_new_ca_while_the_cluster_works(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn nodes_change_to_tls_one_after_the_other_while_the_others_commit() {
     let mut cluster = Cluster::with_tls(&Authority::new("ca")).await;
     let certificates = std::mem::take(&mut cluster.tls);
@@ -237,12 +241,14 @@ async fn payloads_in_traffic(uses_tls: bool) -> [bool; 3] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn the_traffic_contains_no_payload_with_tls() {
     assert_eq!(payloads_in_traffic(false).await, [true; 3], "the proxies record everything");
     assert_eq!(payloads_in_traffic(true).await, [false; 3]);
 }
 
 #[test]
+#[ignore = "real clock"]
 fn certificate_files_that_cannot_work_are_refused_with_the_reason() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("ca"));
     let (cert, key) = authority.issue(&["node-1"], 2100);
@@ -269,6 +275,7 @@ fn certificate_files_that_cannot_work_are_refused_with_the_reason() {
 }
 
 #[test]
+#[ignore = "real clock"]
 fn a_new_certificate_is_used_only_when_its_key_has_followed() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("ca"));
     let files = authority.write(dir.path(), "node-1", &[&authority]);

@@ -70,6 +70,7 @@ async fn end(mut cluster: Cluster, gates: &Gates) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn a_leader_whose_disk_hangs_steps_down_and_then_stops() {
     let seconds = |seconds| Some(Duration::from_secs(seconds));
     let limits = WatchdogLimits { disk_step_down: seconds(1), disk_stop: seconds(6), ..NEVER };
@@ -102,6 +103,7 @@ async fn a_leader_whose_disk_hangs_steps_down_and_then_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real clock"]
 async fn a_leader_stops_if_no_quorum_acknowledges_it() {
     let limits = WatchdogLimits { quorum_leases: Some(3), ..NEVER };
     let (cluster, gates) = started(limits, short_lease).await;

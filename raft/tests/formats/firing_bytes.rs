@@ -1,4 +1,4 @@
-//! Measures the ledger size of a firing: `cargo test -p campanile-raft --test raft_tests formats::firing_bytes -- --nocapture`.
+//! Measures the ledger size of a firing: `cargo test --test raft_tests formats::firing_bytes -- --nocapture`.
 #![allow(clippy::print_stderr)]
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};

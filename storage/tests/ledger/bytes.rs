@@ -33,6 +33,7 @@ fn errors(scanned: &[ScannedRow]) -> Vec<(Position, RecordError)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_flipped_byte_of_a_segment_is_found_at_or_before_it() {
     let dir = tempfile::tempdir().unwrap();
     let (file, _) = one_segment(dir.path());

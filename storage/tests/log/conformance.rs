@@ -273,6 +273,7 @@ proptest! {
 
     /// Purging and truncation can cut a batch, which sled stores as one value.
     #[test]
+    #[ignore = "slow"]
     fn both_stores_contain_the_same_after_any_calls(calls in vec(any_call(), 1..25), start in 0..200_u64) {
         let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryDisk::default());
         let path = dir.path().join("log");

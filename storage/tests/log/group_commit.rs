@@ -210,6 +210,7 @@ fn a_callback_can_drop_the_last_log_handle() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_crash_leaves_a_prefix_with_everything_acknowledged() {
     for seed in 0..30 {
         let disk = MemoryDisk::default();

@@ -18,6 +18,7 @@ fn rows(index: u64) -> Vec<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_full_disk_rejects_rows_and_appends_continue_when_there_is_space() {
     let _one = RIG.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(why) = rig::missing() {

@@ -212,6 +212,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn thousands_of_yaml_documents_and_items_are_read() {
         let merged =
             format!("- &a {{name: a, labels: {{x: y}}}}\n{}", "- {<<: *a, name: b}\n".repeat(19_999));
@@ -225,6 +226,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_limit_of_yaml_is_named_in_words() {
         let level = |n| format!("a{n}: &a{n} [{}]\n", vec![format!("*a{}", n - 1); 9].join(", "));
         let aliases = format!("a0: &a0 [x]\n{}", (1..10).map(level).collect::<String>());

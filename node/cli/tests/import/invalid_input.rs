@@ -13,6 +13,7 @@ fn assert_rejected(format: &str, text: &str, word: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invalid_yaml_or_json_is_one_error() {
     let deep = |open: &str, close: &str| format!("{}{}", open.repeat(200_000), close.repeat(200_000));
     let bomb = (1..12).fold("a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned(), |text, n| {

@@ -160,6 +160,7 @@ fn move_by(rows: &mut [Row], span: Span) -> (usize, Timestamp) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_injected_violation_is_found_in_a_large_ledger() {
     for (what, plant) in FAULTS {
         let mut rows = SampleLedger::get().rows.clone();

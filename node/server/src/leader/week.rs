@@ -61,6 +61,7 @@ const MACHINES: [(&str, &str); 5] =
 type Inbox = Arc<Mutex<Vec<(Timestamp, NotifyMessage)>>>;
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn an_ordinary_week_alerts_each_incident_at_once_and_little_else() {
     let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap());
     eprintln!("SEED={seed}");

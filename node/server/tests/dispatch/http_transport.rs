@@ -79,6 +79,7 @@ async fn https_trusts_the_ca_file_and_no_other_ca() {
 }
 
 #[tokio::test]
+#[ignore = "real clock"]
 async fn a_stalled_tls_handshake_counts_as_not_sent() {
     // The system accepts the connection, and no program reads from it.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -102,6 +103,7 @@ async fn the_password_of_a_url_is_sent_as_a_header_and_its_fragment_is_not_sent(
 }
 
 #[tokio::test]
+#[ignore = "real clock"]
 async fn the_timeout_includes_the_body() {
     let (port, _) = receiver("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\ndone", |socket| socket);
     let sent = send(&format!("http://127.0.0.1:{port}/"), None, Duration::from_secs(5)).await;

@@ -101,6 +101,7 @@ async fn a_slow_schedule_does_not_block_another_one_on_the_same_host() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_backlog_of_ten_thousand_firings_for_one_host_does_not_delay_another() {
     let cluster = TestCluster::with_limits(DispatchLimits { in_flight: 64, per_host: 4 });
     let (full, other) = (Receiver::held(ok).await, Receiver::start(ok).await);

@@ -65,6 +65,7 @@ async fn random_change(api: &Api, random: &mut Random) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_response_as_of_an_entry_equals_the_response_at_that_time() {
     for seed in 1..=6 {
         println!("SEED={seed}");

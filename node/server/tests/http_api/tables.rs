@@ -63,6 +63,7 @@ async fn send(client: &reqwest::Client, request: reqwest::RequestBuilder) -> (u1
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_public_api_returns_every_scheduled_time_of_the_tables() {
     let (_api, address) = serve().await;
     let client = client();

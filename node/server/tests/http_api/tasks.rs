@@ -219,6 +219,7 @@ async fn a_schedule_of_a_customer_cannot_replace_a_task() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_worker_with_2000_tasks_gets_only_their_firings_and_the_limit_is_marked_as_lasting() {
     let api = Api::with_options(|options| options.write_timeout = std::time::Duration::from_secs(120));
     let names: Vec<String> = (0..2_001).map(|number| format!("send_the_reminder_number_{number}")).collect();

@@ -88,6 +88,7 @@ fn without_wording(reply: Reply) -> Reply {
 }
 
 #[test]
+#[ignore = "slow"]
 fn logs_of_each_released_version_replay_to_the_same_hashes() {
     for release in RELEASED {
         let text = data_text(release, "hashes.txt");
@@ -111,6 +112,7 @@ fn logs_of_each_released_version_replay_to_the_same_hashes() {
 
 /// Snapshots are not compared, because a restart can split the pages of timers differently.
 #[test]
+#[ignore = "slow"]
 fn a_restart_from_a_snapshot_that_the_release_could_not_load_changes_no_decision() {
     let release = FormatVersion(5);
     let mut logs = logs(release);
@@ -124,6 +126,7 @@ fn a_restart_from_a_snapshot_that_the_release_could_not_load_changes_no_decision
 
 /// Nodes compare this hash, although they have restarted at different times and can run different releases.
 #[test]
+#[ignore = "slow"]
 fn the_hash_of_a_state_depends_only_on_its_log() {
     let sums = RELEASED.map(|release| {
         let mut sum = 0_u32;
@@ -151,6 +154,7 @@ fn the_hash_of_a_state_depends_only_on_its_log() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_logs_have_every_command_event_and_reply_of_their_version() {
     for release in RELEASED {
         let (mut commands, mut events, mut replies) = (HashSet::new(), HashSet::new(), HashSet::new());

@@ -108,6 +108,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn exclusions_cover_the_matching_local_times(text in texts(), (zone, first) in near_a_change(), length in 1_u32..20_000, from in 0.0..1.0, millis in 0_i64..1000) {
         let (Some(cron), Some(scheduled_times)) = (cron(&text, zone, USUAL), as_times(&text, zone)) else { return Ok(()) };
         let mut covered = SecondSet::new(first, length);
@@ -195,6 +196,7 @@ fn instants_outside_the_calendar_are_not_covered() {
 
 /// The limits are wide, for a slow machine. `--nocapture` prints the measured times.
 #[test]
+#[ignore = "measures speed"]
 #[allow(clippy::print_stderr)]
 fn a_year_of_blocks_is_filled_within_200_milliseconds() {
     let start = second_of("2026-01-01T00:00:00Z");

@@ -146,6 +146,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn invalid_or_too_large_yaml_is_one_error() {
         let bomb = (1..12).fold("a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned(), |text, n| {
             let before = format!("*a{}", n - 1);

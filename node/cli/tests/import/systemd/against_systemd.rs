@@ -33,6 +33,7 @@ const COMPARED: &str = "Condition|Assert|Type:|User:|Group:|WorkingDirectory:|UM
     TimeoutStartSec:|-> Exec|Command Line:";
 
 #[test]
+#[ignore = "needs systemd"]
 fn generated_units_have_the_commands_users_variables_and_times_of_systemd() {
     if Command::new("systemd-analyze").arg("--version").output().is_err() {
         assert!(std::env::var_os("CI").is_none(), "systemd-analyze is missing");
