@@ -33,6 +33,9 @@ MUTANTS ?= all
 # Cargo.lock is part of the tree: no target except `fix` may change it.
 CARGO := cargo
 TIMES := target/times.txt
+# `make test-all` and CI need the optimized build anyway, and use it for everything, which saves a second build.
+export TEST_PROFILE ?= dev
+BUILD := --locked --profile $(TEST_PROFILE)
 BUILT := $(abspath $(or $(CARGO_TARGET_DIR),target))
 PROGRAM := "$(BUILT)/debug/campanile"
 
@@ -47,7 +50,6 @@ demo: program
 	@$(PROGRAM) demo
 
 # `--examples` gives the dependencies the features that they have in the tests, so `make test` builds none of them again.
-# It also builds the driver of the Rust SDK for the conformance suite.
 program: demo-setup ui
 	@echo "Building Campanile (some minutes the first time) ..."
 	@$(CARGO) build --locked --bin campanile --examples
@@ -72,10 +74,10 @@ $(UI): $(shell find node/ui -maxdepth 1 -type f; find node/ui/src -type f ! -nam
 check: tools
 	$(call timed,format,$(CARGO) fmt --all --check)
 	$(call timed,scripts and dashboard,.ci/lint)
-	$(call timed,source tree,$(CARGO) test -p campanile-lints --lib --locked --quiet)
-	$(call timed,lints,$(CARGO) clippy --workspace --all-targets --locked -- -D warnings; \
-		$(CARGO) clippy --workspace --test process_tests --locked -- -D warnings)
-	$(call timed,docs,RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked --quiet)
+	$(call timed,source tree,$(CARGO) test -p campanile-lints --lib $(BUILD) --quiet)
+	$(call timed,lints,$(CARGO) clippy --workspace --all-targets $(BUILD) -- -D warnings; \
+		$(CARGO) clippy --workspace --test process_tests $(BUILD) -- -D warnings)
+	$(call timed,docs,RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps $(BUILD) --quiet)
 	$(call timed,licences and bans,if $(CARGO) deny --version >/dev/null 2>&1; \
 		then $(CARGO) deny --locked check bans licenses sources; \
 		else echo "cargo-deny is not installed: licences and bans are NOT checked; run: .ci/setup cargo-deny"; \
@@ -97,37 +99,38 @@ test: demo-setup ui
 	@$(if $(WITH),$(MAKE) $(WITH) WITH=)
 
 test-all:
-	@FULL_SUITE=1 $(MAKE) test WITH=
+	@FULL_SUITE=1 $(MAKE) test TEST_PROFILE=optimized WITH=
 	@$(MAKE) test-rest
 
-# What `test` leaves out. First two lanes compile and compute. Then the steps with real clocks have the machine to
+# What `test` leaves out. First two lanes compute. Then the steps with real clocks have the machine to
 # themselves. WITH=check adds the linters.
-test-rest: test-setup program
-ifdef T
+test-rest: test-setup optimized
+	@$(CARGO) test --locked --profile optimized $(SUITES) --no-run
+ifneq ($(T),)
 	@.ci/steps "test-computing test-long test-slow test-real-clock test-waiting"
 else
-	@SHORT=1 .ci/steps "test-computing test-long" "test-slow test-docs test-publishing $(WITH)" \
-		--then "test-real-clock test-waiting test-dashboard sdks adapters test-portable"
+	@SHORT=1 .ci/steps "test-long" "test-computing test-slow test-docs test-publishing $(WITH)" \
+		--then "test-real-clock test-waiting" --then test-dashboard adapters --then "sdks test-portable"
 endif
 
-# .config/nextest.toml divides the tests of these two builds among the steps.
-NEXTEST   := $(CARGO) nextest run --locked $(if $(T),--no-tests pass $(T))
-IGNORED   := $(NEXTEST) --tests --run-ignored only
-SUITES    := $(addprefix -p ,campanile campanile-core campanile-sim campanile-cluster-tests campanile-testkit) --lib \
-	$(addprefix --test ,core_tests simulation process_tests cluster_tests)
-OPTIMIZED := LONG=1 $(NEXTEST) --cargo-profile optimized $(SUITES) --run-ignored all
+# .config/nextest.toml divides the tests among the steps.
+NEXTEST := $(CARGO) nextest run --locked --cargo-profile optimized $(if $(T),--no-tests pass $(T))
+IGNORED := $(NEXTEST) --tests --run-ignored only
+SUITES  := --workspace --exclude campanile-lints --lib --test '*'
+ALL     := LONG=1 $(NEXTEST) $(SUITES) --run-ignored all
 
+# The example is the driver of the Rust SDK for the conformance suite.
 optimized: demo-setup ui
-	@$(CARGO) build --locked --profile optimized $(SUITES) --bin campanile
+	@$(CARGO) build --locked --profile optimized --workspace --bin campanile --example driver
 
 test-computing: test-setup ui
-	$(call timed,optimized build and tests that compute,$(OPTIMIZED) --profile computing)
+	$(call timed,tests that compute,$(ALL) --profile computing)
 
 test-long: test-setup ui
-	$(call timed,long tests,$(OPTIMIZED) --profile long)
+	$(call timed,long tests,$(ALL) --profile long)
 
 test-waiting: test-setup ui
-	$(call timed,real processes,$(OPTIMIZED) --profile waiting)
+	$(call timed,real processes,$(ALL) --profile waiting)
 
 test-slow: test-setup ui
 	$(call timed,slow tests,$(IGNORED) --profile slow)
@@ -135,12 +138,12 @@ test-slow: test-setup ui
 test-real-clock: test-setup ui
 	$(call timed,tests with real clocks,$(IGNORED) --profile real-clock)
 
-# It replaces target/debug/campanile, so it cannot run beside other tests.
+# It replaces target/optimized/campanile, so it cannot run beside other tests.
 test-portable: test-setup ui
 	$(call timed,portable worker,$(NEXTEST) --test process_tests --features campanile/portable --profile portable)
 
 test-docs:
-	$(call timed,examples in comments,$(CARGO) test --doc --locked --quiet)
+	$(call timed,examples in comments,$(CARGO) test --doc --locked --profile optimized --quiet)
 
 test-dashboard sdks adapters screenshots: export CAMPANILE_BINARY ?= $(BUILT)/optimized/campanile
 
@@ -150,7 +153,8 @@ test-dashboard: test-setup optimized
 		else echo "npm or Chromium is not installed: the dashboard is NOT tested"; [ "$${CI:-}" != true ]; fi)
 
 # With CI=true, a missing language is an error.
-sdks: program optimized
+sdks: export CAMPANILE_RUST_DRIVER ?= $(BUILT)/optimized/examples/driver
+sdks: optimized
 	$(call timed,SDKs,deploy/sdk/check.sh)
 
 adapters: optimized
@@ -244,16 +248,16 @@ fuzz-api: program
 	@cluster-tests/fuzz-api.sh $(PROGRAM)
 
 crash-tests:
-	KILLS=$(KILLS) CUTS=$(CUTS) $(CARGO) test --locked --profile optimized -p campanile-storage --test storage_tests log_faults:: -- --include-ignored --nocapture
-	KILLS=$(KILLS) $(CARGO) test --locked --profile optimized $(SUITES) -- cluster::at_most_once cluster::kills --nocapture
+	KILLS=$(KILLS) CUTS=$(CUTS) $(CARGO) test --locked --profile optimized --test storage_tests log_faults:: -- --include-ignored --nocapture
+	KILLS=$(KILLS) $(CARGO) test --locked --profile optimized --workspace --test cluster_tests -- cluster::at_most_once cluster::kills --nocapture
 
 # SCENARIOS="delay stop" runs those whose names begin so. The scenarios with wrong disks need no namespaces, and are also
 # part of `make test-all`.
 network-faults: ui
 	@.ci/setup cc ip
-	@$(CARGO) build --locked --profile optimized $(SUITES) --bin campanile --example network-faults
+	@$(CARGO) build --locked --profile optimized --workspace --bin campanile --example network-faults
 	CAMPANILE_BINARY=$(abspath $(or $(BINARY),target/optimized/campanile)) target/optimized/examples/network-faults $(SCENARIOS)
-	$(if $(SCENARIOS),,$(CARGO) test --locked --quiet --profile optimized $(SUITES) cluster::wrong_disks)
+	$(if $(SCENARIOS),,$(CARGO) test --locked --quiet --profile optimized --workspace --test cluster_tests cluster::wrong_disks)
 
 # Known vulnerabilities. Not part of `check`, because it downloads the advisory database.
 audit:

@@ -1,4 +1,5 @@
-//! Measures the ledger: `ROWS=3000000 cargo test --release -p campanile-storage --test storage_tests ledger_figures:: -- --include-ignored --nocapture`.
+//! Measures the ledger:
+//! `ROWS=3000000 cargo test --release -p campanile-storage --test storage_tests ledger_figures:: -- --include-ignored --nocapture`.
 //!
 //! Without `ROWS`, does a small run, which checks that the measurement works.
 #![allow(clippy::print_stderr)]

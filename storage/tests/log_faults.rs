@@ -1,7 +1,7 @@
 //! Tests the log under kills and power cuts, with real processes and real file systems.
 //!
-//! `make test-all` runs a few. `KILLS=200 CUTS=30 cargo test --test storage_tests log_faults:: -- --include-ignored --nocapture` runs
-//! the full sweep (`make crash-tests`). `SEED=n` repeats the random choices, but the timing of a real machine differs.
+//! `make test-all` runs a few. `make crash-tests` runs the full sweep, whose size `KILLS` and `CUTS` set.
+//! `SEED=n` repeats the random choices, but the timing of a real machine differs.
 //! One test removes the `fdatasync` and asserts that the same power cuts then lose data.
 
 mod child;

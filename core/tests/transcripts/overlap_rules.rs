@@ -1,8 +1,8 @@
 //! Overlap rules under random edits, removals, triggers, cancellations and lost workers. No firing waits without a
 //! reason, and no two firings run together against the rules. Once the load stops, every firing runs.
 //!
-//! `SEEDS=5000 cargo test --test core_tests transcripts::overlap_rules` runs more seeds, `SEED=n` runs one. Each failure prints its
-//! seed.
+//! `SEEDS=5000 cargo test --test core_tests transcripts::overlap_rules` runs more seeds, `SEED=n` runs one.
+//! Each failure prints its seed.
 
 #![allow(clippy::print_stdout)]
 

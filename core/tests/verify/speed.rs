@@ -1,7 +1,8 @@
 //! Measures the cost of verifying a firing. The test prints the figure and asserts only that it does not grow with the
 //! length of the ledger.
 //!
-//! `FIRINGS=10000000 cargo test -p campanile-core --release --test core_tests verify::speed -- --include-ignored --nocapture` measures a long ledger.
+//! `FIRINGS=10000000 cargo test -p campanile-core --release --test core_tests verify::speed -- --include-ignored --nocapture`
+//! measures a long ledger.
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
 use campanile_core::definition::ScheduleName;
