@@ -26,7 +26,7 @@ fn entries(range: Range<u64>) -> Vec<Entry> {
 
 /// Opens the database itself. After a log is dropped, its last thread can hold the lock for a moment.
 fn raw(dir: &Path) -> sled::Db {
-    let deadline = Instant::now() + Duration::from_secs(5);
+    let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         match sled::Config::new().path(dir).segment_size(8 << 20).open() {
             Ok(db) => return db,

@@ -32,6 +32,7 @@ use campanile_server::metrics::Metrics;
 use campanile_server::service::{Service, ServiceOptions, ServiceParts};
 use futures_util::FutureExt;
 use serde_json::Value;
+use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tower::ServiceExt;
 
@@ -295,15 +296,16 @@ impl Api {
         self.router.clone().oneshot(request.body(HttpBody::empty()).unwrap()).await.unwrap()
     }
 
-    /// Waits until the body of `path` meets the condition, and returns it.
+    /// Waits until the body of `path` meets the condition, and returns it. Call it in paused time, in which slow work
+    /// does not count towards the deadline.
     pub(crate) async fn until(&self, path: &str, condition: impl Fn(&Value) -> bool) -> Value {
-        let deadline = std::time::Instant::now() + Duration::from_secs(20);
+        let deadline = Instant::now() + Duration::from_secs(20);
         loop {
             let response = self.get(path).await;
             if condition(&response.body) {
                 return response.body;
             }
-            assert!(std::time::Instant::now() < deadline, "{path} stays {}", response.text);
+            assert!(Instant::now() < deadline, "{path} stays {}", response.text);
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

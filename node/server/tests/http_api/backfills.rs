@@ -42,7 +42,7 @@ async fn a_dry_run_counts_what_would_fire_and_creates_nothing() {
     assert_eq!(api.get("/v1/backfills").await.body["items"], json!([]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_backfill_runs_missed_times_and_reports_its_progress() {
     let api = an_hour_missed().await;
     let _leader = api.lead_backfills();
@@ -96,7 +96,7 @@ async fn a_backfill_runs_missed_times_and_reports_its_progress() {
     assert_eq!((backfilled["backfill"].as_str().unwrap(), &backfilled["run"]), (&*id, &json!(0)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_skipped_time_and_its_backfill_run_are_listed_separately() {
     let api = an_hour_missed().await;
     let _leader = api.lead_backfills();
@@ -119,7 +119,7 @@ async fn a_skipped_time_and_its_backfill_run_are_listed_separately() {
     assert_eq!(api.get(&format!("/v1/firings/{}", fired["id"].as_str().unwrap())).await.body, fired);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_backfill_with_refire_runs_every_time_again() {
     let api = an_hour_missed().await;
     let _leader = api.lead_backfills();
@@ -133,7 +133,7 @@ async fn a_backfill_with_refire_runs_every_time_again() {
     assert_eq!(runs, [&json!(1), &json!(0)], "the time that had already run has a second run");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_backfill_with_a_pace_spaces_its_firings_by_log_time() {
     let api = an_hour_missed().await;
     let _leader = api.lead_backfills();
@@ -162,7 +162,7 @@ async fn a_backfill_with_a_pace_spaces_its_firings_by_log_time() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cancelled_backfill_fires_nothing_more_and_stays_cancelled() {
     let api = an_hour_missed().await;
     let _leader = api.lead_backfills();
@@ -210,7 +210,7 @@ async fn backfills_are_listed_by_schedule_and_state_in_pages() {
     assert!(api.get(&format!("/v1/backfills?page_token={next}")).await.body["next_page_token"].is_null());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn backfills_beyond_the_concurrency_limit_all_complete() {
     const SCHEDULES: usize = 40;
     let api = Api::leader();

@@ -405,7 +405,7 @@ async fn a_time_skipped_by_a_pause_or_a_watermark_names_the_user() {
     explain(&api, "a/b", &minute(9), "skipped", &ahead).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_skipped_time_that_a_backfill_ran_later_reports_both() {
     let api = with(json!({})).await;
     api.advance(Span::from_secs(3600));

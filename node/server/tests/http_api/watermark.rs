@@ -8,7 +8,7 @@ use crate::fake_api::Api;
 
 const MARK: &str = "/v1/schedules/a/b/watermark";
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn moving_the_watermark_back_runs_past_times_again_with_a_backfill() {
     let api = Api::with_firings(3).await;
     let _leader = api.lead_backfills();
