@@ -110,7 +110,7 @@ ifneq ($(T),)
 	@.ci/steps "test-computing test-long test-slow test-real-clock test-waiting"
 else
 	@SHORT=1 .ci/steps "test-long" "test-computing test-slow test-docs test-publishing $(WITH)" \
-		--then "test-real-clock test-waiting" --then test-dashboard adapters --then "sdks test-portable"
+		--then "test-real-clock test-waiting test-dashboard sdks adapters test-portable"
 endif
 
 # .config/nextest.toml divides the tests among the steps.
