@@ -28,11 +28,14 @@ fn compare_output(name: &str, ran: &CommandOutput) {
         std::fs::write(&path, &actual).unwrap();
     }
     let committed = std::fs::read_to_string(&path).unwrap_or_default();
+    let same = committed.lines().zip(actual.lines()).take_while(|(one, other)| one == other).count();
+    let [expected, found] = [&committed, &actual].map(|text| text.lines().nth(same).unwrap_or("(the end)"));
     assert!(
         committed == actual,
-        "{} does not match the output of the import; if the change is intended, run\n\
-         IMPORT_UPDATE=1 cargo test --test cli_tests import::golden\n{actual}",
-        path.display()
+        "{}:{} does not match the output of the import:\n- {expected}\n+ {found}\nif the change is intended, run\n\
+         IMPORT_UPDATE=1 cargo test --test cli_tests import::golden",
+        path.display(),
+        same + 1
     );
 }
 
