@@ -1,4 +1,4 @@
-//! Measures the processor time of this thread. Unlike the wall clock, it stands still while other processes run.
+//! Measures the CPU time of this thread. Unlike the wall clock, it stands still while other processes run.
 
 use std::time::Duration;
 
@@ -17,5 +17,5 @@ impl Stopwatch {
 }
 
 fn used() -> Duration {
-    clock_gettime(ClockId::ThreadCPUTime).try_into().expect("processor time is not negative")
+    clock_gettime(ClockId::ThreadCPUTime).try_into().expect("CPU time is not negative")
 }

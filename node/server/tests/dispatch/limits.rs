@@ -123,7 +123,7 @@ async fn a_backlog_of_ten_thousand_firings_for_one_host_does_not_delay_another()
         other.wait_for(n).await;
         slowest = slowest.max(start.elapsed() + work.elapsed());
     }
-    // Waiting and processor time together are some milliseconds. Scanning the whole backlog would take longer.
+    // Waiting and CPU time add up to a few milliseconds. Scanning the whole backlog would take longer.
     assert!(slowest < Duration::from_secs(1), "{slowest:?}");
     assert_eq!((full.requests().len(), cluster.log.view().live_count() >= 10_000), (4, true));
     cluster.close().await;
