@@ -100,6 +100,7 @@ async fn an_idle_leader_advances_the_log_time_once_an_hour() {
     // The leader also raises the format version.
     tokio::time::sleep(Duration::from_secs(10)).await;
     let moved = cluster.log.view().applied();
+    tokio::time::sleep(Duration::from_secs(60)).await;
     cluster.put("a/b", &on_demand("http://127.0.0.1:1/")).await;
     assert_eq!(cluster.log.view().applied().0, moved.0 + 1, "the leader advances the time only once");
     cluster.close().await;
