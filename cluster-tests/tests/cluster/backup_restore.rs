@@ -251,12 +251,13 @@ fn assert_catch_up_policies(rows: &[Row], kept: usize, killed_at: Timestamp) {
     };
 
     assert_eq!((none.caught_up.len(), reasons(&none)), (0, vec!["too_late".to_owned()]), "{none:?}");
-    assert_eq!((latest.caught_up.len(), reasons(&latest)), (1, vec!["coalesced".to_owned()]), "{latest:?}");
+    assert_eq!((latest.caught_up.len(), reasons(&latest)), (0, vec!["coalesced".to_owned()]), "{latest:?}");
     assert_eq!(reasons(&all), Vec::<String>::new(), "{all:?}");
     let missed = none.skipped[0].1;
     // The number of missed times depends on how fast the cluster was restored.
     assert!(missed > 0, "the gap is longer than the grace: {none:?}");
-    assert_eq!(latest.skipped[0].1 + 1, missed);
+    // Of the three or four times within the grace, only the newest runs.
+    assert!((missed + 2..=missed + 3).contains(&latest.skipped[0].1), "{latest:?}");
     assert_eq!(all.caught_up.len() as u64, missed);
     // Times that the old cluster decided after the backup fire again, because the backup does not contain them.
     assert!(all.caught_up[0] < killed_at, "{all:?}");

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::dropped::Canceller;
 use super::phase::{self, Wait};
 use super::{ApplyContext, finish, missed_work};
-use crate::model::definition::CatchUpMode;
+use crate::model::definition::CatchUp;
 use crate::model::firing::{Firing, Phase};
 use crate::primitives::format::Since;
 use crate::primitives::id::ScheduleUid;
@@ -58,15 +58,21 @@ pub(super) fn resume(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     }
 }
 
-/// Cancels the firings that no worker has taken, if only the latest one is to run. Call it before a new one is created.
+/// Cancels the firings that no worker has taken, if only the latest one is to run and the schedule has waited for longer
+/// than a failover takes. Call it before a new one is created.
 pub(super) fn keep_only_latest(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
-    let catch_up = cx.state.schedule(uid).map(|schedule| schedule.definition.policy.catch_up);
-    if catch_up.is_some_and(|rule| rule.in_queue.0 && rule.mode == CatchUpMode::Latest) {
-        let now = cx.commit.at;
-        // A firing of this log entry has not waited yet.
-        let is_missed =
-            |firing: &Firing| firing.can_be_missed() && firing.ready_at().is_some_and(|at| at < now);
-        idle(cx, uid, is_missed).iter().for_each(|firing| cancel_missed(cx, firing));
+    if !cx.state.schedule(uid).is_some_and(|schedule| schedule.definition.policy.catch_up.replaces_waiting())
+    {
+        return;
+    }
+    let now = cx.commit.at;
+    // A firing of this log entry has not waited yet.
+    let waiting =
+        idle(cx, uid, |firing| firing.can_be_missed() && firing.ready_at().is_some_and(|at| at < now));
+    let since =
+        waiting.iter().filter_map(|firing| firing.ready_at()).chain(cx.state.roster.missed_since(uid)).min();
+    if !cx.since(8) || since.is_some_and(|since| now.since(since) > CatchUp::REPLACE_AFTER) {
+        waiting.iter().for_each(|firing| cancel_missed(cx, firing));
     }
 }
 

@@ -3,8 +3,10 @@
 //!
 //! ```text
 //!   watermark         now - window            now - grace            now
-//!    |--- too_late --------|------ by the mode -----|---- always fire ---|
+//!    |--- too_late --------|------ by the mode -----|------- fire -------|
 //! ```
+//! With `latest`, a time that is older than the grace shows an outage, after which only the newest of all times fires.
+//!
 //! Skipped times are counted by arithmetic. Only times that fire are visited one by one, and their number is
 //! bounded.
 //!
@@ -108,10 +110,19 @@ fn apply_rule(
     match rule.mode {
         CatchUpMode::None => skip.all(SkipReason::TooLate, from, missed),
         CatchUpMode::Latest => {
-            skip.all(too_old, from, lost);
-            if let Some(newest) = last_of(series, lost, missed) {
-                skip.all(SkipReason::Coalesced, lost, newest - Span::from_millis(1));
-                outcome.late.push(newest);
+            let outage = if rule.replaces_waiting() {
+                missed.max(before(now, CatchUp::REPLACE_AFTER))
+            } else {
+                missed
+            };
+            if last_of(series, from, outage).is_some() {
+                skip.all(too_old, from, lost);
+                if let Some(newest) = last_of(series, lost, now) {
+                    skip.all(SkipReason::Coalesced, lost, before(newest, Span::ZERO));
+                    let fired = if newest <= missed { &mut outcome.late } else { &mut outcome.fresh };
+                    fired.push(newest);
+                }
+                return outcome;
             }
         }
         CatchUpMode::All => {

@@ -1,6 +1,6 @@
-//! Missed times follow the catch-up policy of their schedule: times within the failover grace period always fire, and
-//! times before the catch-up window never do, unless a freeze has `run_once`. `latest` fires one time, `none` fires
-//! none, and `all` fires at most `max_catch_up` in one decision.
+//! Missed times follow the catch-up policy of their schedule: times within the failover grace period fire, and times
+//! before the catch-up window never do, unless a freeze has `run_once`. After an outage, `latest` fires one time in all,
+//! `none` fires no missed time, and `all` fires at most `max_catch_up` of them in one decision.
 //!
 //! A plan may be older than its log entry, but never newer. Minimum ages are therefore exact, and maximum ages have a
 //! tolerance for a stopped process.
@@ -44,9 +44,15 @@ impl Invariant for CatchUpPolicy {
                 *fired.entry(firing.uid).or_default() += 1;
                 self.check_age(step, firing.uid, firing.scheduled_at, row.at, found);
             }
-            // Missed times are older than the grace, whatever the policy.
-            if let Event::Skipped { uid, reason: SkipReason::TooLate | SkipReason::Coalesced, to, .. } =
-                row.event
+            if let Event::Skipped { uid, reason: SkipReason::Coalesced, .. } = row.event
+                && self.ends_outage_of_latest(step, uid)
+            {
+                let own =
+                    step.rows.iter().filter_map(scheduled_firing).filter(|(firing, ..)| firing.uid == uid);
+                self.check_count(step, uid, own.count(), found);
+            } else if let Event::Skipped {
+                uid, reason: SkipReason::TooLate | SkipReason::Coalesced, to, ..
+            } = row.event
                 && row.at.since(to) < self.bounds.failover_grace
             {
                 found.add(self.name(), || {
@@ -64,6 +70,18 @@ impl Invariant for CatchUpPolicy {
 }
 
 impl CatchUpPolicy {
+    /// Returns true if a schedule with `latest` was further behind than a failover explains.
+    fn ends_outage_of_latest(&self, step: &CommittedEntry<'_>, schedule: ScheduleUid) -> bool {
+        let Some(rule) = step.before.schedule(schedule).map(|it| it.definition.policy.catch_up) else {
+            return false;
+        };
+        let failover = if rule.in_queue.0 { Span::from_secs(8) } else { self.bounds.failover_grace };
+        rule.mode == CatchUpMode::Latest
+            && step.rows.iter().any(|row| {
+                matches!(row.event, Event::Skipped { uid, from, .. } if uid == schedule && row.at.since(from) > failover)
+            })
+    }
+
     fn check_age(
         &self,
         step: &CommittedEntry<'_>,

@@ -175,9 +175,19 @@ impl CatchUp {
     /// also calls it `automatic_backfill`.
     pub const UNLIMITED: Self = Self::new(CatchUpMode::All, None);
 
+    /// How late a run may be before `latest` with `in_queue` replaces it. Workers need up to 3 s to leave a silent
+    /// node, and distant nodes as long to elect a leader. It is no usual interval, because the outcome would then
+    /// depend on milliseconds.
+    pub(crate) const REPLACE_AFTER: Span = Span::from_secs(8);
+
     /// Returns a rule that applies only to the decision.
     pub const fn new(mode: CatchUpMode, window: Option<Span>) -> Self {
         Self { mode, window, in_queue: Since(false) }
+    }
+
+    /// Returns true if a newer run can replace one that waits for a worker.
+    pub(crate) fn replaces_waiting(self) -> bool {
+        self.in_queue.0 && self.mode == CatchUpMode::Latest
     }
 }
 

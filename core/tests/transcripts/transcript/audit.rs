@@ -21,6 +21,7 @@ use strum::VariantNames;
 
 use super::alerts::Alerts;
 use super::attempt_input::AttemptInput;
+use super::latest::Latest;
 use super::recovery::Recovery;
 use super::rules::Rules;
 use super::shares;
@@ -46,6 +47,7 @@ pub struct Audit {
     pub recovery: Recovery,
     follow_up_targets: FollowUpTargets,
     attempt_input: AttemptInput,
+    latest: Latest,
     pub cases: BTreeSet<Case>,
     /// The ids of the sets that were staged.
     pub staged: Vec<LogIndex>,
@@ -129,6 +131,7 @@ impl Audit {
         self.recovery.check(entry);
         self.follow_up_targets.check(entry);
         self.attempt_input.check(entry);
+        self.latest.check(entry);
         shares::check(entry);
         self.note_cases(entry);
     }

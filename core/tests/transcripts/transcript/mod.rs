@@ -5,6 +5,7 @@ mod attempt_input;
 pub mod audit;
 mod drain;
 pub mod health;
+mod latest;
 mod notices;
 mod orders;
 mod past_times;

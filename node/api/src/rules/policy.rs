@@ -30,7 +30,7 @@ pub struct CatchUpFields {
     )]
     pub window: String,
     /// Applies the rule also to firings that wait for a worker. They are cancelled when they are older than the window,
-    /// or than a minute with `none`. With `latest`, a newer firing cancels them too.
+    /// or than a minute with `none`. With `latest`, a newer firing replaces them after 8 seconds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(default = false)]
     pub in_queue: bool,

@@ -327,7 +327,7 @@ async fn the_catch_up_modes_are_named() {
     let api = with(json!({"catch_up": {"mode": "latest", "window": "1h"}})).await;
     api.advance(Span::from_secs(195));
     let latest = [
-        "late, and with catch_up mode latest only the newest missed time runs: 2026-12-01T00:02:00Z did, as frg_",
+        "late, and with catch_up mode latest only the newest missed time runs: 2026-12-01T00:03:00Z did, as frg_",
     ];
     explain(&api, "a/b", &minute(1), "skipped", &latest).await;
 

@@ -146,6 +146,17 @@ fn more_firings_than_the_catch_up_policy_allows_are_found() {
 }
 
 #[test]
+fn a_run_that_latest_replaces_after_a_mere_failover_is_found() {
+    let mut builder = catching_up(CatchUpMode::Latest);
+    builder.tick_at(120_000);
+    let (entry, position) =
+        builder.find(|event| matches!(event, Event::Skipped { reason: SkipReason::Coalesced, .. }));
+    let Event::Skipped { from, .. } = &mut entry.rows[position].event else { unreachable!() };
+    *from = instant(100_000);
+    builder.assert_found("catch-up rule", "no older than the grace");
+}
+
+#[test]
 fn skips_within_the_grace_and_catch_ups_outside_the_window_are_found() {
     let mut builder = catching_up(CatchUpMode::None);
     builder.tick_at(120_000);

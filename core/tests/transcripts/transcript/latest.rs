@@ -1,0 +1,68 @@
+//! The promise of `latest` with `in_queue`: runs are replaced if and only if the schedule is more than 8 seconds behind.
+
+use std::collections::BTreeSet;
+
+use campanile_core::definition::CatchUpMode;
+use campanile_core::event::{BY_CATCH_UP, Event};
+use campanile_core::firing::{Firing, FiringId, FiringKind, Phase};
+use campanile_core::time::Span;
+
+use super::audit::Entry;
+
+const FAILOVER: Span = Span::from_secs(8);
+
+#[derive(Default, Clone)]
+pub struct Latest {
+    /// The firings that wait for their first attempt, or have ended without one since their schedule last started any.
+    unserved: BTreeSet<FiringId>,
+}
+
+impl Latest {
+    pub fn check(&mut self, entry: &Entry<'_>) {
+        for row in entry.rows {
+            match &row.event {
+                Event::Fired { firing, kind, .. } => {
+                    self.unserved.insert(*firing);
+                    if *kind == FiringKind::Scheduled {
+                        leaves_no_backlog(entry, *firing);
+                    }
+                }
+                Event::AttemptStarted { firing, .. } => self.unserved.retain(|id| {
+                    id != firing && (id.uid != firing.uid || entry.before.firing(*id).is_some())
+                }),
+                Event::Cancelled { firing, by }
+                    if &**by == BY_CATCH_UP && entry.before.format_level().0 >= 8 =>
+                {
+                    let window =
+                        entry.before.firing(*firing).and_then(|it| it.definition.policy.catch_up.window);
+                    let limit = window.unwrap_or(FAILOVER).min(FAILOVER);
+                    let mut own = self.unserved.iter().filter(|id| id.uid == firing.uid).chain([firing]);
+                    let is_behind = own.any(|id| row.at.since(id.scheduled_at) >= limit);
+                    assert!(is_behind, "a failover could have replaced {firing:?}");
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+fn leaves_no_backlog(entry: &Entry<'_>, new: FiringId) {
+    let keeps_latest = |firing: &Firing| {
+        let rule = firing.definition.policy.catch_up;
+        rule.mode == CatchUpMode::Latest && rule.in_queue.0 && firing.definition.target.queue().is_some()
+    };
+    if !entry.after.firing(new).is_some_and(|firing| keeps_latest(firing)) {
+        return;
+    }
+    for old in entry.before.live_firings().filter(|it| it.id.uid == new.uid && keeps_latest(it)) {
+        let has_waited = old.kind == FiringKind::Scheduled
+            && old.phase == Phase::Ready
+            && !old.is_on_hold.0
+            && entry.after.clock().since(old.decided.at) > FAILOVER;
+        assert!(
+            !has_waited || entry.after.firing(old.id).is_none(),
+            "{:?} still waits beside {new:?}",
+            old.id
+        );
+    }
+}
