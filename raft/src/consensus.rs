@@ -24,6 +24,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::consistency::{ConsistencyChecker, ConsistencyReport};
 use crate::fatal::Fatal;
+use crate::leader_contact::LeaderContact;
 use crate::peer_service::{self, ForwardHandler, PeerService};
 use crate::proposer::{Proposer, ProposerContext};
 use crate::runtime::{self, CurrentNode, Pace, watch};
@@ -113,6 +114,7 @@ pub(crate) struct Inner {
     pub(crate) peer_service: Arc<PeerService>,
     pub(crate) context: Arc<ProposerContext>,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) leader_contact: Arc<LeaderContact>,
     pub(crate) consistency: Arc<ConsistencyChecker>,
     pub(crate) is_removed: AtomicBool,
     pub(crate) stop: CancellationToken,

@@ -35,11 +35,15 @@ impl LeaderContact {
         *last_contact = (*last_contact).max(Some(at));
     }
 
+    /// Returns the time since the last contact. `None` if there was none since this node started.
+    pub fn elapsed(&self) -> Option<Duration> {
+        self.last_contact.lock().unwrap_or_else(PoisonError::into_inner).map(|at| at.elapsed())
+    }
+
     /// Returns when the cluster lost its last leader, for an entry with the timestamp `at`. `None` before the first
     /// leader. The result is never earlier than the log's last entry, which is all that a restarted node knows.
     pub fn leaderless_since(&self, at: Timestamp, machine: &Machine) -> Option<Timestamp> {
-        let last_contact = *self.last_contact.lock().unwrap_or_else(PoisonError::into_inner);
-        since(at, last_contact.map(|last_contact| last_contact.elapsed()), machine)
+        since(at, self.elapsed(), machine)
     }
 }
 

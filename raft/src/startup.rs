@@ -377,6 +377,7 @@ async fn run(
         context,
         peers,
         consistency: Arc::clone(&consistency),
+        leader_contact: Arc::clone(&leader_contact),
         is_removed: AtomicBool::new(false),
         stop: stop.clone(),
         tasks: tasks.clone(),

@@ -226,9 +226,12 @@ impl Batch {
         self.commands.iter().map(|command| command.deadline).max()
     }
 
-    /// Removes commands whose deadline has passed, and sends them `error`. Returns `false` if none is left.
+    /// Removes commands whose deadline has passed, and sends them `error`. Also removes those whose leases nobody would
+    /// receive. Returns `false` if none is left.
     fn expire(&mut self, now: Instant, error: &NotCommitted) -> bool {
-        self.fail(error, |command| command.deadline <= now)
+        self.fail(error, |command| {
+            command.deadline <= now || (!command.work.takes.is_empty() && command.reply.is_closed())
+        })
     }
 
     /// Removes the commands that only this node may propose. `error` is that of the earlier tries. Returns `false` if

@@ -170,7 +170,13 @@ impl Service {
         let history = history.with_clock(clock.clone());
         let (short_reads, writes) = (BlockingQueue::new(MAX_SHORT_READS), BlockingQueue::new(MAX_WRITES));
         let (workers, stopping) = (Arc::<WorkerRegistry>::default(), CancellationToken::new());
-        let replica = Arc::new(Replica { cluster: cluster.clone(), clock: clock.clone(), options, stopping });
+        let replica = Arc::new(Replica {
+            cluster: cluster.clone(),
+            clock: clock.clone(),
+            options,
+            stopping,
+            quorum_watch: Default::default(),
+        });
         let outputs = Outputs::new(
             replica.clone(),
             history.clone(),

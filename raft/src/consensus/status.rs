@@ -149,6 +149,12 @@ impl Consensus {
     pub fn leader_with_quorum(&self) -> Option<NodeId> {
         Leadership::from_metrics(&self.0, &self.0.raft.metrics().borrow_watched()).leader_with_quorum
     }
+
+    /// Returns true if this node had a leader with a quorum, and has been without one for longer than an election takes.
+    pub fn has_lost_quorum(&self) -> bool {
+        let limit = NO_QUORUM.max(self.0.quorum_timeout());
+        self.0.leader_contact.elapsed().is_some_and(|age| age >= limit) && self.leader_with_quorum().is_none()
+    }
 }
 
 /// The leader, and when its leadership was last confirmed.

@@ -45,6 +45,9 @@ pub trait ClusterHandle: Send + Sync + 'static {
         self.status().leader.is_some()
     }
 
+    /// Returns true if this node has been without such a leader for longer than an election takes.
+    fn has_lost_quorum(&self) -> bool;
+
     /// Returns true if a leader raises the format version by itself.
     fn raises_format(&self) -> bool {
         false

@@ -1,6 +1,7 @@
 //! Lease requests of workers. Any node accepts them and submits them to the log. They are not forwarded as HTTP
 //! requests.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -19,14 +20,16 @@ use campanile_api::problem::{Code, Problem};
 use campanile_api::queue::check_queue_name;
 use campanile_core::definition::ScheduleName;
 use campanile_core::state;
+use serde::Serialize;
 
 use super::App;
 use super::body::{parse_short_or_blocking, read_json};
 use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, ok};
 use crate::auth::Principal;
+use crate::service::replica::QuorumLost;
 use crate::service::workers::WorkerOptions;
-use crate::service::write::Caller;
+use crate::service::write::{Caller, WriteError};
 
 /// The maximum body size of a worker request in bytes.
 const MAX_WORKER_BODY: usize = 256 * 1024;
@@ -106,7 +109,7 @@ pub(crate) async fn settle_batch(
         request.worker = app.service.identify_worker(&queue, name, &options.namespaces, &principal.access);
         app.service.record_worker(&queue, request, &options, user_agent(&headers));
     }
-    ok(&app.service.leases.settle_batch(&caller, &queue, batch, options).await?)
+    commit(&app, pin!(app.service.leases.settle_batch(&caller, &queue, batch, options))).await
 }
 
 fn worker_options(
@@ -169,7 +172,8 @@ pub(crate) async fn watch(
     let (lease, wait) = (parse_lease_id(&lease)?, params.span("wait", MAX_WAIT)?);
     params.reject_unknown()?;
     principal.check_lease(&app, lease).await?;
-    ok(&app.service.leases.watch_lease(lease, wait.unwrap_or_default()).await?)
+    let watch = pin!(app.service.leases.watch_lease(lease, wait.unwrap_or_default()));
+    ok(&app.service.replica.unless_quorum_lost(watch).await.map_err(QuorumLost::no_quorum)??)
 }
 
 /// Extend a lease.
@@ -197,7 +201,7 @@ pub(crate) async fn heartbeat(
     let HeartbeatWithCheckpoint { heartbeat, checkpoint, .. } =
         parse_short_or_blocking(&app, check_body_size(body)?, HeartbeatWithCheckpoint::read).await?;
     let checkpoint = Some(checkpoint.0).filter(|text| !text.is_empty());
-    ok(&app.service.leases.heartbeat(lease, heartbeat.ttl.map(|ttl| ttl.0), checkpoint).await?)
+    commit(&app, pin!(app.service.leases.heartbeat(lease, heartbeat.ttl.map(|ttl| ttl.0), checkpoint))).await
 }
 
 /// Report the result of an attempt.
@@ -223,7 +227,12 @@ pub(crate) async fn settle(
     let lease = parse_lease_id(&lease)?;
     principal.check_lease(&app, lease).await?;
     let request = read_json(&app, check_body_size(body)?, read).await?;
-    ok(&app.service.leases.settle(lease, request).await?)
+    commit(&app, pin!(app.service.leases.settle(lease, request))).await
+}
+
+/// Responds with the result of a write, or sends the worker to another node as soon as this one loses its quorum.
+async fn commit(app: &App, write: impl Future<Output = Result<impl Serialize, WriteError>>) -> ApiResult {
+    ok(&app.service.replica.unless_quorum_lost(write).await.map_err(QuorumLost::unknown_outcome)??)
 }
 
 pub(super) fn parse_lease_id(text: &str) -> Result<LeaseId, Problem> {

@@ -118,6 +118,10 @@ impl ClusterHandle for RaftCluster {
         self.consensus.leader_with_quorum().is_some()
     }
 
+    fn has_lost_quorum(&self) -> bool {
+        self.consensus.has_lost_quorum()
+    }
+
     fn is_removed(&self) -> bool {
         self.consensus.is_removed()
     }

@@ -13,6 +13,7 @@ mod settle;
 mod waiters;
 
 use std::borrow::Cow;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,7 +41,7 @@ use super::output::Outputs;
 use super::replica::Replica;
 use super::schedules::unexpected;
 use super::workers::{WorkerOptions, worker_labels};
-use super::write::{Caller, WriteError, recorded_reply, rejection_error};
+use super::write::{Caller, WriteError, rejection_error};
 use crate::auth::secret_cipher::SecretCipher;
 use crate::cluster::handle::NotCommitted;
 use crate::cluster::worker_registry::WorkerRegistry;
@@ -113,17 +114,15 @@ impl Leases {
         let until = Instant::now() + Duration::from_millis(request.wait.0.as_millis());
         let take = self.lease_command(caller, queue, request, options);
         let waiter = self.waiters.enter(&self.waiter_group(&take)).ok_or_else(too_many_waiters)?;
-        let mut leased = match recorded_reply(&self.replica.cluster.state(), caller)? {
-            Some(Reply::Leased(leased)) => leased,
-            Some(other) => return Err(unexpected(&other)),
-            None => self.take_now(&waiter, &take).await?,
-        };
-        if leased.is_empty() && Instant::now() < until {
-            leased = self.wait_and_take(&waiter, &take, until).await?;
+        let leasing = pin!(async {
+            let leased = self.take_until(&waiter, &take, until).await?;
+            Ok(self.lease_views(&leased, &take).await?)
+        });
+        match self.replica.unless_quorum_lost(leasing).await {
+            Ok(result) => result,
+            Err(lost) if waiter.has_requested() => Err(lost.unknown_outcome().into()),
+            Err(lost) => Err(lost.no_quorum().into()),
         }
-        // Release the permit for the next waiting request before the response is written.
-        drop(waiter);
-        Ok(self.lease_views(&leased, &take).await?)
     }
 
     /// Returns the key of the group in which a request waits. Requests share a group if they can lease the same
@@ -141,15 +140,32 @@ impl Leases {
         format!("{queue} {worker} {labels:?} {:?} {handlers:?}", namespaces.0).into()
     }
 
-    /// Requests leases once. The read barrier ensures that an empty result is true, and fails if this node is cut off
-    /// from the cluster. Without it, an empty result would need a log entry.
-    async fn take_now(
+    /// Returns the first leases that a request gets until `until`, on this node or on another one.
+    async fn take_until(
         &self,
         waiter: &Waiter<'_>,
         take: &LeaseFromQueue,
+        until: Instant,
     ) -> Result<Vec<LeasedFiring>, WriteError> {
+        // The read barrier ensures that an empty result is true, and fails if this node is cut off from the cluster.
+        // Without it, an empty result would need a log entry.
         self.replica.read(Consistency::Linearizable).await?;
-        self.take(waiter, take).await
+        let mut leased = self.take(waiter, take).await?;
+        if leased.is_empty() && Instant::now() < until {
+            leased = self.wait_and_take(waiter, take, until).await?;
+        }
+        // After an empty response, the worker never asks with this key again.
+        Ok(if leased.is_empty() { self.granted(take)?.unwrap_or_default() } else { leased })
+    }
+
+    /// Returns the leases that an earlier try of this request got. That can happen at any time, because the node of
+    /// that try may not know that its connection is dead.
+    fn granted(&self, take: &LeaseFromQueue) -> Result<Option<Vec<LeasedFiring>>, WriteError> {
+        match self.replica.cluster.state().requests().lookup(&take.request).map_err(rejection_error)? {
+            Some(Reply::Leased(leased)) => Ok(Some(leased)),
+            Some(other) => Err(unexpected(&other)),
+            None => Ok(None),
+        }
     }
 
     async fn wait_and_take(
@@ -165,6 +181,9 @@ impl Leases {
         while Instant::now() < until {
             // Read first, so that an entry which is applied during the check ends the wait.
             let applied = self.replica.cluster.state().applied();
+            if let Some(leased) = self.granted(take)? {
+                return Ok(leased);
+            }
             match self.available_in(take) {
                 Some(Duration::ZERO) => {
                     let leased = self.take(waiter, take).await?;
@@ -215,11 +234,15 @@ impl Leases {
         let Ok(Some(_permit)) = permit else {
             return Err(self.replica.submit_error(NotCommitted::Busy).await.into());
         };
+        if let Some(leased) = self.granted(take)? {
+            return Ok(leased);
+        }
         // Requests that were ahead in the queue may have got the last run.
         if self.available_in(take) != Some(Duration::ZERO) {
             return Ok(Vec::new());
         }
         self.replica.refuse_without_key()?;
+        waiter.set_requested();
         match self
             .commands
             .take(command_for_log(&self.replica.cluster.state(), take, self.replica.now()), deadline)

@@ -127,7 +127,7 @@ impl LedgerStreams {
 }
 
 impl LedgerStream {
-    /// Waits for the next event. Returns `None` at the end: this node stops, or its ledger cannot be read.
+    /// Waits for the next event. Returns `None` if this node stops, loses its quorum or cannot read its ledger.
     ///
     /// Not cancel safe: rows that were read are lost. Drop the stream after a cancelled call.
     pub async fn next(&mut self) -> Option<StreamEvent> {
@@ -137,11 +137,11 @@ impl LedgerStream {
         if self.ended {
             return None;
         }
-        let stopping = self.replica.stopping.clone();
+        let replica = Arc::clone(&self.replica);
         let event = tokio::select! {
             biased;
-            () = stopping.cancelled() => None,
-            event = self.wait_for_more() => event,
+            () = replica.stopping.cancelled() => None,
+            event = replica.unless_quorum_lost(self.wait_for_more()) => event.ok().flatten(),
         };
         self.ended = matches!(event, None | Some(StreamEvent::Expired));
         event

@@ -8,6 +8,7 @@
 
 mod copies;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ use super::Consistency;
 use super::blocking_queue::BlockingQueue;
 use super::firing_commands::no_such_firing;
 use super::lease_lookup::leased;
-use super::replica::{Replica, stopping};
+use super::replica::{QuorumLost, Replica, stopping};
 use super::team::RequestSlots;
 use crate::auth::secret_cipher::SecretCipher;
 use crate::disk::output_store::OutputStore;
@@ -161,6 +162,13 @@ impl Outputs {
                 Problem::new(Code::RateLimited, detail)
             })?),
         };
+        self.replica
+            .unless_quorum_lost(pin!(self.wait_for_output(query)))
+            .await
+            .map_err(QuorumLost::no_quorum)?
+    }
+
+    async fn wait_for_output(&self, query: OutputQuery) -> Result<AttemptOutput, Problem> {
         let deadline = Instant::now() + query.wait;
         loop {
             // Read the state of the attempt first. If it has ended, its whole output is already stored.

@@ -1,17 +1,23 @@
 //! This node's copy of the state, as requests read it and wait for it. All parts of the service share it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use campanile_api::cluster::Node;
 use campanile_api::problem::{Code, Problem};
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
-use tokio::time::{Instant, timeout_at};
+use campanile_raft::runtime::poll_interval;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::{Consistency, RETRY_PAUSE, ServiceOptions};
 use crate::clock::Now;
 use crate::cluster::handle::{ClusterHandle, NotCommitted};
+
+/// How often the quorum is checked while requests wait.
+const QUORUM_POLL: Duration = Duration::from_millis(100);
 
 /// The cluster as this node sees it, with the clock and the timeouts of requests.
 pub struct Replica {
@@ -19,6 +25,8 @@ pub struct Replica {
     pub(super) clock: Now,
     pub(super) options: ServiceOptions,
     pub(super) stopping: CancellationToken,
+    /// Held by the one waiting request that polls the quorum for all of them.
+    pub(super) quorum_watch: Mutex<()>,
 }
 
 impl Replica {
@@ -69,6 +77,32 @@ impl Replica {
             biased;
             () = self.stopping.cancelled() => Err(stopping()),
             result = timeout_at(until, wait) => Ok(result.ok()),
+        }
+    }
+
+    /// Runs a request, and drops it if this node loses its quorum meanwhile, because the other nodes may still have one.
+    ///
+    /// A request that arrives after the loss is not dropped. Its client has probably tried the others, and is served
+    /// soonest by waiting here.
+    pub(crate) async fn unless_quorum_lost<T>(
+        &self,
+        request: impl Future<Output = T>,
+    ) -> Result<T, QuorumLost> {
+        let lost = async {
+            while self.cluster.has_lost_quorum() {
+                sleep(poll_interval(QUORUM_POLL)).await;
+            }
+            // Most requests end before this.
+            sleep(QUORUM_POLL).await;
+            let _watching = self.quorum_watch.lock().await;
+            while !self.cluster.has_lost_quorum() {
+                sleep(poll_interval(QUORUM_POLL)).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            result = request => Ok(result),
+            () = lost => Err(QuorumLost),
         }
     }
 
@@ -138,6 +172,24 @@ impl Replica {
             }
             self.cluster.wait_leader_change(left.min(RETRY_PAUSE)).await;
         }
+    }
+}
+
+/// This node has lost its quorum during a request.
+pub(crate) struct QuorumLost;
+
+impl QuorumLost {
+    /// Returns the problem for a request that has changed nothing.
+    pub(crate) fn no_quorum(self) -> Problem {
+        Problem::new(Code::NoQuorum, "this node has lost its quorum; use another node")
+    }
+
+    /// Returns the problem for a request that may have been committed.
+    pub(crate) fn unknown_outcome(self) -> Problem {
+        Problem::new(
+            Code::UnknownOutcome,
+            "this node has lost its quorum; repeat the request on another node with the same Idempotency-Key",
+        )
     }
 }
 

@@ -152,6 +152,10 @@ impl ClusterHandle for Node {
         self.log.leader().is_some_and(|leader| leader.node() == self.id)
     }
 
+    fn has_lost_quorum(&self) -> bool {
+        !self.reaches(self.id)
+    }
+
     fn is_removed(&self) -> bool {
         self.removed.load(Ordering::SeqCst)
     }

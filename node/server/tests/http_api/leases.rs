@@ -305,7 +305,79 @@ async fn a_repeated_lease_request_with_the_same_key_returns_the_same_leases() {
     assert_eq!(follower.send("POST", path, &key, &body).await.body, json!([]));
 }
 
+async fn lease_with_key(api: &Api, wait: &str) -> Response {
+    let body = json!({"worker": "w-1", "wait": wait}).to_string();
+    api.send("POST", "/v1/queues/batch/lease", &[("idempotency-key", "take-1")], &body).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_behind_returns_the_leases_of_an_earlier_try() {
+    let leader = cluster().await;
+    let follower = Api::follower_of(&leader);
+    leader.next_minute();
+    follower.node.fall_behind();
+    let lost = single(&lease_with_key(&leader, "0s").await);
+    assert_eq!(single(&lease_with_key(&follower, "0s").await), lost);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_request_gets_the_leases_that_another_node_grants_into_its_dead_connection() {
+    let leader = cluster().await;
+    let (follower, began) = (Api::follower_of(&leader), tokio::time::Instant::now());
+    let (retried, lost) = tokio::join!(lease_with_key(&follower, "60s"), async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        follower.node.fall_behind();
+        leader.next_minute();
+        let lost = lease_with_key(&leader, "60s").await;
+        follower.node.apply_all();
+        lost
+    });
+    assert_eq!(single(&retried), single(&lost));
+    assert!(began.elapsed() < Duration::from_secs(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_whose_worker_has_left_takes_no_lease_later() {
+    let leader = cluster().await;
+    let follower = Api::follower_of(&leader);
+    leader.next_minute();
+    follower.node.faults.inject(Fault::NotSent, usize::MAX);
+    assert!(tokio::time::timeout(Duration::from_secs(1), lease(&follower, json!({}))).await.is_err());
+    follower.node.faults.clear();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(single(&lease(&leader, json!({})).await)["attempt"], 1);
+}
+
 // Invalid requests, and problems of the cluster.
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_loses_its_quorum_sends_all_waiting_clients_away() {
+    let leader = cluster().await;
+    let follower = Api::follower_of(&leader);
+    leader.next_minute();
+    let held = single(&lease(&leader, json!({})).await);
+    let watch = format!("/v1/leases/{}?wait=60s", held["lease"].as_str().unwrap());
+    let output = format!("/v1/firings/{}/output?from=0&wait=60s", held["firing"].as_str().unwrap());
+    follower.node.faults.inject(Fault::ProposalLost, usize::MAX);
+    let began = tokio::time::Instant::now();
+    let (poll, watch, output, heartbeat, stream, ()) = tokio::join!(
+        lease(&follower, json!({"wait": "60s"})),
+        follower.get(&watch),
+        follower.get(&output),
+        send(&follower, &held, "heartbeat", json!({"ttl": "1m"})),
+        async {
+            axum::body::to_bytes(follower.open("/v1/ledger/stream?after=now", &[]).await.into_body(), 1_000)
+                .await
+        },
+        async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            follower.node.disconnect();
+        }
+    );
+    assert_eq!([poll.problem(), watch.problem(), output.problem()], [(503, "no_quorum"); 3]);
+    assert_eq!(heartbeat.problem(), (504, "unknown_outcome"));
+    assert!(stream.is_ok() && began.elapsed() < Duration::from_millis(1_300));
+}
 
 #[tokio::test]
 async fn an_outcome_whose_reply_was_lost_settles_the_firing_once() {

@@ -5,6 +5,7 @@
 //! than 32.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -42,6 +43,7 @@ pub(super) struct Waiter<'a> {
     waiters: &'a LeaseWaiters,
     group: Arc<str>,
     permits: WaiterPermits,
+    has_requested: AtomicBool,
     _slot: Slot,
 }
 
@@ -60,7 +62,13 @@ impl LeaseWaiters {
             .entry(name.clone())
             .or_insert_with(|| WaiterGroup { len: 0, permits: WaiterPermits::new() });
         group.len += 1;
-        Some(Waiter { waiters: self, group: name.clone(), permits: group.permits.clone(), _slot: slot })
+        Some(Waiter {
+            waiters: self,
+            group: name.clone(),
+            permits: group.permits.clone(),
+            has_requested: false.into(),
+            _slot: slot,
+        })
     }
 
     /// Returns the number of waiting requests.
@@ -90,6 +98,15 @@ impl Waiter<'_> {
     /// Waits for a permit to ask the leader.
     pub(super) async fn acquire_request(&self) -> Option<OwnedSemaphorePermit> {
         self.permits.asking.clone().acquire_owned().await.ok()
+    }
+
+    pub(super) fn set_requested(&self) {
+        self.has_requested.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns true if it has asked the leader, which may have granted leases.
+    pub(super) fn has_requested(&self) -> bool {
+        self.has_requested.load(Ordering::Relaxed)
     }
 }
 
