@@ -10,8 +10,8 @@
 //! has ended for the others.
 //!
 //! Every voter that is [fit](crate::fitness) sends webhooks, not only the leader. Leases name their holder, and
-//! [`crate::lease_commands`] forwards commands to the leader. If a node dies, its leases expire, and any node can make
-//! the next attempt.
+//! [`crate::lease_commands`] forwards commands to the leader. If a node dies, `orphans` ends its attempts or their
+//! leases expire, and any node can make the next attempt.
 //!
 //! `cancellation` aborts the requests of runs that were cancelled or have ended. For a backup target, `backup` writes a
 //! backup instead of sending a request.
@@ -25,6 +25,7 @@ pub mod firing_request;
 pub mod hosts;
 mod lease_recovery;
 mod limiter;
+mod orphans;
 pub mod response_verdict;
 pub mod transport;
 pub mod webhook;
@@ -102,13 +103,14 @@ pub async fn run(context: DispatchContext, drain: CancellationToken, stop: Cance
     let watcher = CancellationWatcher::new(Arc::clone(&context.cluster), Arc::clone(&context.limiter));
     let affinity = ScheduleAffinity::new(&*context.cluster);
     let dispatcher = Dispatcher {
-        context,
+        context: context.clone(),
         affinity,
         refreshed_at: Instant::now(),
         clock_ahead_by: Span::ZERO,
         failing: false,
     };
-    tokio::join!(dispatcher.run(drain, stop.clone()), watcher.run(stop));
+    let orphans = stop.run_until_cancelled(orphans::watch_nodes(&context));
+    tokio::join!(dispatcher.run(drain, stop.clone()), watcher.run(stop.clone()), orphans);
 }
 
 /// Acquires leases and starts attempts.
@@ -155,6 +157,7 @@ impl Dispatcher {
             tracing::debug!(%why, "waiting for this node to catch up before it sends webhooks");
             self.context.cluster.wait_leader_change(PAUSE).await;
         }
+        orphans::end_own(&self.context).await;
     }
 
     /// Waits for runs that can start. Cancel safe.

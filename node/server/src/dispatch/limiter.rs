@@ -162,13 +162,17 @@ impl DispatchLimiter {
             let waits = query::next_work(machine).is_some_and(|at| at <= now);
             return if waits { Selection::Saturated } else { Selection::Idle };
         }
-        // Take this node's own schedules first. If every node helped the others while all are behind, they would all
-        // request leases for the same oldest runs.
-        let mut found = self.collect(&state, machine, now, |uid, _| is_preferred(uid, Span::ZERO));
-        if found.candidates.is_empty() {
-            let own_is_saturated = found.is_saturated;
-            found = self.collect(&state, machine, now, is_preferred);
-            found.is_saturated |= own_is_saturated;
+        let mut found = Candidates::default();
+        for (namespace, hosts) in machine.due().sends().namespaces() {
+            let routes: Vec<_> = hosts.map(|(host, waiting)| (Route { namespace, host }, waiting)).collect();
+            // Take this node's own schedules first. If every node helped the others while all are behind, they would
+            // all request leases for the same oldest runs. This is decided for each namespace, so that the backlog of
+            // one team does not keep this node from taking over the runs of another.
+            let before = found.candidates.len();
+            self.collect(&state, machine, &routes, now, &|uid, _| is_preferred(uid, Span::ZERO), &mut found);
+            if found.candidates.len() == before {
+                self.collect(&state, machine, &routes, now, &is_preferred, &mut found);
+            }
         }
         found.candidates.sort_unstable_by_key(|found| (found.at, found.id));
         let wanted = found.candidates.len();
@@ -185,32 +189,26 @@ impl DispatchLimiter {
         }
     }
 
-    /// Collects the runs that can be sent now, namespace by namespace and host by host.
+    /// Collects the runs of one namespace that can be sent now, host by host.
     fn collect<'a>(
         &self,
         state: &LimiterState,
-        machine: &'a Machine,
+        machine: &Machine,
+        routes: &[(Route<'a>, &HostIndex)],
         now: Timestamp,
-        sends: impl Fn(ScheduleUid, Span) -> bool,
-    ) -> Candidates<'a> {
-        let mut found = Candidates::default();
-        for (namespace, hosts) in machine.due().sends().namespaces() {
-            found.scan_budget = if state.permits.available(namespace) > 0 { MAX_SCANNED } else { 0 };
-            for (host, waiting) in hosts {
-                self.collect_for_host(
-                    state,
-                    machine,
-                    (Route { namespace, host }, waiting),
-                    now,
-                    &sends,
-                    &mut found,
-                );
-                if found.scan_budget == 0 && found.is_saturated {
-                    break;
-                }
+        sends: &impl Fn(ScheduleUid, Span) -> bool,
+        found: &mut Candidates<'a>,
+    ) {
+        found.scan_budget = MAX_SCANNED;
+        for &(route, waiting) in routes {
+            if state.permits.available(route.namespace) == 0 {
+                found.scan_budget = 0;
+            }
+            self.collect_for_host(state, machine, (route, waiting), now, sends, found);
+            if found.scan_budget == 0 && found.is_saturated {
+                break;
             }
         }
-        found
     }
 
     /// Returns how many more requests a namespace can have to a host, apart from its breaker.

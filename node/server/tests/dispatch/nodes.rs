@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use campanile_core::definition::Delivery;
+use campanile_core::definition::{Delivery, Overlap, Policy};
 use campanile_core::event::Event;
 use campanile_server::lease_commands;
+use tokio::time::sleep;
 
 use super::receiver::{ReceivedRequest, Receiver, ok};
 use super::test_cluster::{HIGH_LIMITS, TestCluster, in_time, on_demand, with_policy};
@@ -60,6 +62,71 @@ async fn firings_of_a_disconnected_node_are_sent_by_others() {
     assert_eq!(times(&requests).into_values().collect::<Vec<_>>(), [1; 30]);
     assert!(!senders(&requests).contains("3"));
     third.kill().await;
+    cluster.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_backlog_of_one_team_does_not_delay_the_takeover_of_the_runs_of_another() {
+    let (mut cluster, receiver) = (TestCluster::with_nodes(2, HIGH_LIMITS), Receiver::start(ok).await);
+    // The first node responds, but sends nothing, like one that lags behind.
+    cluster.members.iter().for_each(|member| member.stop.drain.cancel());
+    let mut quiet = BTreeSet::new();
+    for n in 0..70 {
+        let name = if n < 60 { format!("busy/s{n}") } else { format!("quiet{n}/s") };
+        cluster.put(&name, &on_demand(&receiver.url)).await;
+        quiet.extend(Some(cluster.trigger(&name).await).filter(|_| n >= 60));
+    }
+    sleep(Duration::from_secs(1)).await;
+    let sender = cluster.members.pop().unwrap().restart().await;
+    let started = cluster.settled(70).await.into_iter().filter_map(|event| match event {
+        Event::AttemptStarted { firing, .. } => Some(firing),
+        _ => None,
+    });
+    assert!(quiet.is_subset(&started.take(11).collect()), "each namespace gets a turn in the first round");
+    sender.kill().await;
+    cluster.close().await;
+}
+
+type Change = fn(&mut Policy);
+
+/// Returns two nodes, of which the second has a request in flight, and only it sends.
+async fn with_request_in_flight(change: Change) -> (TestCluster, Receiver) {
+    let (cluster, receiver) = (TestCluster::with_nodes(2, HIGH_LIMITS), Receiver::held(ok).await);
+    cluster.members[0].stop.drain.cancel();
+    cluster.put("a/b", &with_policy(on_demand(&receiver.url), change)).await;
+    cluster.trigger("a/b").await;
+    receiver.wait_for(1).await;
+    (cluster, receiver)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_attempt_of_a_lost_node_ends_early_only_if_a_retry_may_run_beside_it() {
+    let cases: [(Change, bool); 4] = [
+        (|_| {}, true),
+        (|policy| policy.overlap = Overlap::Skip, false),
+        (|policy| policy.delivery = Delivery::AtMostOnce, false),
+        (|policy| policy.retry.max_attempts = 1, false),
+    ];
+    for (index, (change, ends_early)) in cases.into_iter().enumerate() {
+        let (mut cluster, _receiver) = with_request_in_flight(change).await;
+        let lost = cluster.members.pop().unwrap();
+        lost.node.disconnect();
+        // The lease lasts 30 s.
+        sleep(Duration::from_secs(if ends_early { 1 } else { 29 })).await;
+        let has_ended = cluster.log.events().iter().any(|event| matches!(event, Event::AttemptEnded { .. }));
+        assert_eq!(has_ended, ends_early, "case {index}");
+        lost.kill().await;
+        cluster.close().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_restarts_unnoticed_retries_its_own_requests() {
+    let (mut cluster, receiver) = with_request_in_flight(|_| {}).await;
+    let restarted = cluster.members.pop().unwrap().restart().await;
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(receiver.requests().iter().map(ReceivedRequest::attempt).collect::<Vec<_>>(), [1, 2]);
+    restarted.kill().await;
     cluster.close().await;
 }
 
