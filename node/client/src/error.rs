@@ -7,6 +7,9 @@ use serde_json::Value;
 /// construct a [`Problem`].
 const LASTING: &str = "a limit is reached";
 
+const SIZE_LIMIT: &str =
+    ": the request exceeds a size limit of a proxy; raise that limit, such as client_max_body_size in nginx";
+
 /// Reasons why a request has no result.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -28,7 +31,7 @@ pub enum Error {
         tried: Vec<TryOutcome>,
     },
     /// The server at this endpoint does not respond like a Campanile node.
-    #[error("unexpected response from {endpoint} (HTTP {status})")]
+    #[error("unexpected response from {endpoint} (HTTP {status}){}", if is_size_limit(*status) { SIZE_LIMIT } else { "" })]
     UnexpectedResponse {
         /// Address of the server.
         endpoint: String,
@@ -58,7 +61,7 @@ impl Error {
                 problem.is_retryable() || (problem.status >= 500 && !problem.is_lasting())
             }
             Self::Unreachable { .. } | Self::TimedOut { .. } | Self::Interrupted { .. } => true,
-            Self::UnexpectedResponse { status, .. } => *status >= 500 || *status == 429,
+            Self::UnexpectedResponse { status, .. } => !is_size_limit(*status),
             Self::InvalidConfig(_) => false,
         }
     }
@@ -82,6 +85,11 @@ impl Error {
     pub fn has_code(&self, code: &str) -> bool {
         matches!(self, Self::Problem(problem) if problem.code == code)
     }
+}
+
+/// Returns true for the statuses with which a proxy refuses a body, a URL or headers that are too long.
+pub(super) const fn is_size_limit(status: u16) -> bool {
+    matches!(status, 413 | 414 | 431)
 }
 
 /// Formats an error with the failure of each endpoint.
@@ -141,7 +149,9 @@ impl Problem {
         if body["lasting"] == true {
             problem.title = LASTING.into();
         }
-        (!problem.code.is_empty()).then_some(problem)
+        // API gateways have codes too, such as `NotFound` or `404`.
+        let is_own = problem.code.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
+        (is_own && !problem.code.is_empty()).then_some(problem)
     }
 
     /// Returns true for a limit that waiting does not lift, such as that of a namespace. `detail` names it.
@@ -178,12 +188,16 @@ mod tests {
             Error::Problem(Box::new(Problem { status, code: code.into(), ..Problem::default() }))
         };
         let foreign = |status| Error::UnexpectedResponse { endpoint: String::new(), status };
-        for error in
-            [problem(503, "no_quorum"), problem(429, "rate_limited"), problem(500, "internal"), foreign(502)]
-        {
+        for error in [
+            problem(503, "no_quorum"),
+            problem(429, "rate_limited"),
+            problem(500, "internal"),
+            foreign(502),
+            foreign(404),
+        ] {
             assert!(error.is_retryable() && !error.is_lease_lost(), "{error:?}");
         }
-        for error in [problem(401, "unauthenticated"), problem(409, "lease_lost"), foreign(200)] {
+        for error in [problem(401, "unauthenticated"), problem(409, "lease_lost"), foreign(413)] {
             assert!(!error.is_retryable(), "{error:?}");
         }
         assert!(problem(409, "lease_lost").is_lease_lost() && !problem(409, "conflict").is_lease_lost());
@@ -194,7 +208,13 @@ mod tests {
         let body = json!({"type": "about:blank", "code": "not_found", "detail": "no schedule a/b", "new": 1});
         let problem = Problem::read(404, &body).expect("a problem");
         assert_eq!((problem.status, problem.to_string()), (404, "no schedule a/b".to_owned()));
-        for body in [json!(null), json!("gateway"), json!({"error": "x"}), json!({"code": 5})] {
+        for body in [
+            json!(null),
+            json!("gateway"),
+            json!({"error": "x"}),
+            json!({"code": 5}),
+            json!({"code": "NotFound"}),
+        ] {
             assert_eq!(Problem::read(502, &body), None, "{body}");
         }
     }

@@ -65,6 +65,7 @@ pub struct LedgerStream<'a> {
 
 #[derive(Debug)]
 struct OpenStream {
+    endpoint: usize,
     response: Response,
     parser: Parser,
     messages: VecDeque<Message>,
@@ -119,12 +120,15 @@ impl LedgerStream<'_> {
                 }
                 continue;
             }
-            let received = open.receive(&mut self.backoff).await;
-            if !matches!(received, Ok(true)) {
-                self.open = None;
-                // A node ends its streams when it stops, so continue with another one.
-                self.client.prefer_another();
-                received?;
+            match self.client.while_healthy(open.endpoint, open.receive(&mut self.backoff)).await {
+                Ok(Ok(true)) => {}
+                Ok(ended) => {
+                    // A node ends its streams when it stops or loses its quorum, so continue with another one.
+                    self.client.set_preferred(open.endpoint + 1);
+                    self.open = None;
+                    ended?;
+                }
+                Err(_) => self.open = None,
             }
         }
     }
@@ -145,8 +149,13 @@ impl LedgerStream<'_> {
             let mut failed = FailureLog::default();
             let until = deadline.max(Instant::now() + LAST_TRY);
             let error = match self.client.open_each(&call, until, &mut failed).await {
-                Ok(Some(response)) => {
-                    return Ok(OpenStream { response, parser: Parser::default(), messages: VecDeque::new() });
+                Ok(Some((endpoint, response))) => {
+                    return Ok(OpenStream {
+                        endpoint,
+                        response,
+                        parser: Parser::default(),
+                        messages: VecDeque::new(),
+                    });
                 }
                 Ok(None) => failed.into_error(),
                 Err(error) => error,

@@ -16,6 +16,7 @@ pub mod draft;
 mod endpoint;
 mod environment;
 mod error;
+mod health_check;
 mod json;
 mod lease;
 mod ledger_stream;
@@ -30,8 +31,9 @@ mod tls;
 mod transport;
 pub mod worker;
 
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 pub use endpoint::{Endpoint, NewToken, Token, TokenSource};
@@ -46,6 +48,7 @@ pub use tls::ClientTls;
 pub use transport::ApiResponse;
 
 use campanile_api::ledger::hex;
+use health_check::HealthCheck;
 use tls::Pems;
 use transport::TryError;
 
@@ -76,7 +79,18 @@ pub struct Client {
     options: Options,
     pems: Arc<Pems>,
     /// The endpoint that responded last. It is tried first, so that a dead endpoint does not delay every request.
-    preferred: AtomicUsize,
+    preferred: Arc<AtomicUsize>,
+    states: Arc<[EndpointState]>,
+    /// True if the requests are meant for one particular node, whatever its health.
+    is_pinned: bool,
+}
+
+/// What a client has learned about an endpoint.
+#[derive(Debug, Default)]
+struct EndpointState {
+    last_check: tokio::sync::Mutex<Option<HealthCheck>>,
+    /// True after a response with the header that all responses of a node have.
+    has_identified: AtomicBool,
 }
 
 impl Client {
@@ -98,7 +112,8 @@ impl Client {
         // With HTTP/2, all requests to a node would wait for one connection, also after the node has lost its power.
         let builder = http_client(is_encrypted).no_proxy().http1_only();
         let http = options.tls.add_to(&pems, builder)?.build().map_err(client_error)?;
-        Ok(Self { http, options, pems: Arc::new(pems), preferred: AtomicUsize::new(0) })
+        let states = options.endpoints.iter().map(|_| EndpointState::default()).collect();
+        Ok(Self { http, options, pems: Arc::new(pems), preferred: Arc::default(), states, is_pinned: false })
     }
 
     /// Returns a client that uses only the endpoint at `index`.
@@ -114,21 +129,38 @@ impl Client {
     #[must_use]
     pub fn at(&self, endpoint: Endpoint) -> Self {
         let options = Options { endpoints: vec![endpoint], ..self.options.clone() };
-        Self { http: self.http.clone(), options, pems: self.pems.clone(), preferred: AtomicUsize::new(0) }
+        let (http, pems, states) =
+            (self.http.clone(), self.pems.clone(), Arc::new([EndpointState::default()]));
+        Self { http, options, pems, preferred: Arc::default(), states, is_pinned: true }
     }
 
     /// Returns a client for the same endpoints with another time limit.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
-        let mut client = self.with_own_preference();
-        client.options.timeout = timeout;
-        client
+        Self {
+            http: self.http.clone(),
+            options: Options { timeout, ..self.options.clone() },
+            pems: self.pems.clone(),
+            preferred: self.preferred.clone(),
+            states: self.states.clone(),
+            is_pinned: self.is_pinned,
+        }
     }
 
     /// Returns a client for the same endpoints that keeps its own record of the endpoint that responded last.
     fn with_own_preference(&self) -> Self {
-        let preferred = AtomicUsize::new(self.preferred.load(Ordering::Relaxed));
-        Self { http: self.http.clone(), options: self.options.clone(), pems: self.pems.clone(), preferred }
+        Self { preferred: Arc::new(self.preferred().into()), ..self.with_timeout(self.timeout()) }
+    }
+
+    /// Returns the index of the endpoint that the next request tries first.
+    #[must_use]
+    pub fn preferred(&self) -> usize {
+        self.preferred.load(Ordering::Relaxed)
+    }
+
+    /// Makes the next request start with the endpoint at `index`. An index past the last one wraps around.
+    pub fn set_preferred(&self, index: usize) {
+        self.preferred.store(index % self.options.endpoints.len(), Ordering::Relaxed);
     }
 
     /// Returns the time limit of a request, including its retries.
@@ -163,7 +195,11 @@ impl Client {
                 break;
             }
         }
-        Err(failed.into_error())
+        // A redirect can pass while a worker runs. For a single request, it means that the address is wrong.
+        match (failed.redirect.take(), failed.into_error()) {
+            (Some(advice), Error::Unreachable { .. }) => Err(Error::InvalidConfig(advice)),
+            (_, error) => Err(error),
+        }
     }
 
     /// Sends a request to each endpoint at most once, without waiting for a better state. Used to check nodes.
@@ -185,37 +221,49 @@ impl Client {
         deadline: Instant,
         failed: &mut FailureLog,
     ) -> Result<Option<ApiResponse>, Error> {
-        let mut rotation = self.rotation(deadline);
-        while let Some(next) = rotation.next(call, failed) {
-            match transport::send_once(
-                &self.http,
-                next.endpoint,
-                self.options.token.as_ref(),
-                call,
-                next.timeout,
-            )
-            .await
-            {
-                Ok(response) => {
-                    self.preferred.store(next.index, Ordering::Relaxed);
-                    return Ok(Some(response));
-                }
-                Err(outcome) => failed.record(next.endpoint, call, outcome)?,
+        let response =
+            self.rotate(call, deadline, failed, |index, limit| self.send_once(index, call, limit)).await?;
+        Ok(response.map(|(_, response)| response))
+    }
+
+    /// Calls `send` with the index and the time limit of each endpoint, starting with the one that responded last.
+    /// Returns the first response with its index.
+    async fn rotate<T, F: Future<Output = Result<T, TryError>>>(
+        &self,
+        call: &ApiRequest,
+        deadline: Instant,
+        failed: &mut FailureLog,
+        send: impl Fn(usize, Duration) -> F,
+    ) -> Result<Option<(usize, T)>, Error> {
+        let (count, mut index) = (self.options.endpoints.len(), self.preferred());
+        for tried in 0..count {
+            let left = deadline.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                failed.out_of_time = true;
+                break;
             }
+            // Divide the remaining time, so that a node that hangs leaves time for the others.
+            let fair = (left / (count - tried) as u32).max(Duration::from_secs(1));
+            let response = pin!(send(index, call.attempt_timeout.unwrap_or(fair).min(left)));
+            let (error, next) = match self.while_healthy(index, response).await {
+                Ok(Ok(response)) => {
+                    self.set_preferred(index);
+                    return Ok(Some((index, response)));
+                }
+                Ok(Err(error)) => (error, (index + 1) % count),
+                Err(ready) => (TryError::NoResponse("it failed a health check".into()), ready),
+            };
+            failed.record(&self.options.endpoints[index], call, error)?;
+            // The retry can be a long poll, so other requests must not wait for its success to leave this endpoint.
+            let _ = self.preferred.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
+            index = next;
         }
         Ok(None)
     }
 
-    /// Returns an iterator over the endpoints that starts with the one that responded last.
-    fn rotation(&self, deadline: Instant) -> EndpointRotation<'_> {
-        let first = self.preferred.load(Ordering::Relaxed);
-        EndpointRotation { endpoints: &self.options.endpoints, first, tried: 0, deadline }
-    }
-
     /// Makes the next request start with another endpoint.
     fn prefer_another(&self) {
-        let next = (self.preferred.load(Ordering::Relaxed) + 1) % self.options.endpoints.len();
-        self.preferred.store(next, Ordering::Relaxed);
+        self.set_preferred(self.preferred() + 1);
     }
 
     fn with_key(&self, call: &ApiRequest) -> Result<ApiRequest, Error> {
@@ -254,48 +302,15 @@ fn client_error(error: reqwest::Error) -> Error {
     Error::InvalidConfig(format!("cannot create the HTTP client: {}", transport::error_chain(error)))
 }
 
-/// Endpoints that are still to be tried for one request.
-struct EndpointRotation<'a> {
-    endpoints: &'a [Endpoint],
-    first: usize,
-    tried: usize,
-    deadline: Instant,
-}
-
-/// One try of a request.
-struct EndpointTry<'a> {
-    endpoint: &'a Endpoint,
-    index: usize,
-    /// Time limit of this try.
-    timeout: Duration,
-}
-
-impl<'a> EndpointRotation<'a> {
-    /// Returns the next try, or `None` if all endpoints were tried or the time is up.
-    fn next(&mut self, call: &ApiRequest, failed: &mut FailureLog) -> Option<EndpointTry<'a>> {
-        let count = self.endpoints.len();
-        if self.tried == count {
-            return None;
-        }
-        let left = self.deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            failed.out_of_time = true;
-            return None;
-        }
-        // Divide the remaining time, so that a node that hangs leaves time for the others.
-        let fair = (left / (count - self.tried) as u32).max(Duration::from_secs(1));
-        let timeout = call.attempt_timeout.unwrap_or(fair).min(left);
-        let index = (self.first + self.tried) % count;
-        self.tried += 1;
-        Some(EndpointTry { endpoint: &self.endpoints[index], index, timeout })
-    }
-}
-
 /// Failures of one request so far.
 #[derive(Debug, Default)]
 struct FailureLog {
     /// A node responded that the cluster is unavailable.
     problem: Option<Box<Problem>>,
+    /// A server that is no node responded.
+    foreign: Option<Error>,
+    /// Says where such a server redirects to.
+    redirect: Option<String>,
     /// At least one request was sent and got no response.
     lost: bool,
     may_have_acted: bool,
@@ -318,6 +333,14 @@ impl FailureLog {
                 self.record_endpoint(endpoint, problem.to_string());
                 self.problem = Some(problem);
             }
+            TryError::Foreign(status) => {
+                self.record_endpoint(endpoint, format!("HTTP {status}, which is not from a Campanile node"));
+                self.foreign = Some(Error::UnexpectedResponse { endpoint: endpoint.to_string(), status });
+            }
+            TryError::Redirected(why) => {
+                self.redirect = Some(format!("{endpoint} {why}"));
+                self.record_endpoint(endpoint, why);
+            }
             TryError::NotSent(why) => self.record_endpoint(endpoint, why),
             TryError::NoResponse(why) => {
                 self.lost = true;
@@ -336,12 +359,12 @@ impl FailureLog {
     }
 
     fn into_error(self) -> Error {
-        let Self { problem, lost, may_have_acted, out_of_time, tried } = self;
+        let Self { problem, foreign, lost, may_have_acted, out_of_time, tried, .. } = self;
         match problem {
             // A node without a quorum does not prove that the write failed: another node may have accepted it.
             Some(problem) if !may_have_acted => Error::Problem(problem),
             _ if lost || out_of_time => Error::TimedOut { may_have_acted, tried },
-            _ => Error::Unreachable { tried },
+            _ => foreign.unwrap_or(Error::Unreachable { tried }),
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -31,7 +30,7 @@ impl Client {
         let mut failed = FailureLog::default();
         let deadline = Instant::now() + self.options.timeout;
         match self.open_each(call, deadline, &mut failed).await? {
-            Some(response) => Ok(Download(response)),
+            Some((_, response)) => Ok(Download(response)),
             None => Err(failed.into_error()),
         }
     }
@@ -62,9 +61,8 @@ impl Client {
     ) -> Result<T, Error> {
         let endpoint = &self.options.endpoints[0];
         let call = call.clone().accept("text/event-stream");
-        let (token, within) =
-            (self.options.token.as_ref(), call.attempt_timeout.unwrap_or(self.options.timeout));
-        let mut response = match transport::open_stream(&self.http, endpoint, token, &call, within).await {
+        let within = call.attempt_timeout.unwrap_or(self.options.timeout);
+        let mut response = match self.open_stream(0, &call, within).await {
             Ok(response) => response,
             Err(outcome) => {
                 let mut failed = FailureLog::default();
@@ -92,33 +90,15 @@ impl Client {
         }
     }
 
-    /// Tries each endpoint once, starting with the one that responded last. Returns `None` if no response
-    /// has started.
+    /// Tries each endpoint once, starting with the one that responded last. Returns the first response that
+    /// starts, with the index of its endpoint.
     pub(super) async fn open_each(
         &self,
         call: &ApiRequest,
         deadline: Instant,
         failed: &mut FailureLog,
-    ) -> Result<Option<Response>, Error> {
-        let mut rotation = self.rotation(deadline);
-        while let Some(next) = rotation.next(call, failed) {
-            match transport::open_stream(
-                &self.http,
-                next.endpoint,
-                self.options.token.as_ref(),
-                call,
-                next.timeout,
-            )
-            .await
-            {
-                Ok(response) => {
-                    self.preferred.store(next.index, Ordering::Relaxed);
-                    return Ok(Some(response));
-                }
-                Err(outcome) => failed.record(next.endpoint, call, outcome)?,
-            }
-        }
-        Ok(None)
+    ) -> Result<Option<(usize, Response)>, Error> {
+        self.rotate(call, deadline, failed, |index, limit| self.open_stream(index, call, limit)).await
     }
 }
 

@@ -1,5 +1,6 @@
 //! Sends a request to one endpoint once, and classifies failures by whether a retry can help.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use reqwest::header::{
@@ -8,12 +9,15 @@ use reqwest::header::{
 use reqwest::{RequestBuilder, Response, StatusCode};
 use serde_json::Value;
 
+use super::error::is_size_limit;
 use super::json::parse;
 use super::request::RequestBody;
-use super::{ApiRequest, Endpoint, Error, Precondition, Problem, Token, tls};
+use super::{ApiRequest, Client, Endpoint, Error, Precondition, Problem, Token, tls};
 
 /// Maximum size of a response: 128 MiB, enough for a page of 1,000 definitions of 90 KiB.
 const MAX_RESPONSE: usize = 128 * 1024 * 1024;
+/// The header that every response of a running node has.
+const APPLIED_INDEX: &str = "campanile-applied-index";
 
 /// A successful response.
 #[derive(Debug, Clone, PartialEq)]
@@ -34,43 +38,67 @@ pub(super) enum TryError {
     Final(Error),
     /// The node rejected the request, but can accept it later, or another node can.
     Retryable(Box<Problem>),
+    /// A server that is no node, such as a proxy, responded with this status.
+    Foreign(u16),
+    /// Such a server responded with a redirect, which the text describes.
+    Redirected(String),
     /// Nothing was sent.
     NotSent(String),
     /// The request was sent or may have been sent, but there is no response.
     NoResponse(String),
 }
 
-pub(super) async fn send_once(
-    http: &reqwest::Client,
-    endpoint: &Endpoint,
-    token: Option<&Token>,
-    call: &ApiRequest,
-    limit: Duration,
-) -> Result<ApiResponse, TryError> {
-    let response =
-        send(token, (endpoint, call), limit, || build_request(http, endpoint, call).timeout(limit)).await?;
-    read(endpoint, response, call.is_raw).await
-}
-
-/// Sends a request whose response is read as a stream. The response must start within `limit`, but can take
-/// any time to end.
-pub(super) async fn open_stream(
-    http: &reqwest::Client,
-    endpoint: &Endpoint,
-    token: Option<&Token>,
-    call: &ApiRequest,
-    limit: Duration,
-) -> Result<Response, TryError> {
-    let response = send(token, (endpoint, call), limit, || build_request(http, endpoint, call));
-    match tokio::time::timeout(limit, response).await {
-        Err(_) => Err(TryError::NoResponse(format!("no response within {:.1}s", limit.as_secs_f32()))),
-        Ok(Err(error)) => Err(error),
-        Ok(Ok(response)) if response.status().is_success() => Ok(response),
-        Ok(Ok(response)) => {
-            let (status, headers) = (response.status(), response.headers().clone());
-            let bytes = whole_body(endpoint, response).await?;
-            Err(refused(endpoint, status, &headers, &json(&bytes)))
+impl Client {
+    pub(super) async fn send_once(
+        &self,
+        index: usize,
+        call: &ApiRequest,
+        limit: Duration,
+    ) -> Result<ApiResponse, TryError> {
+        let (endpoint, token) = (&self.options.endpoints[index], self.options.token.as_ref());
+        let request = || build_request(&self.http, endpoint, call).timeout(limit);
+        let response = self.successful(index, send(token, (endpoint, call), limit, request).await?).await?;
+        let (status, headers) = (response.status(), response.headers().clone());
+        let bytes = whole_body(endpoint, response).await?;
+        let is_text = call.is_raw && !bytes.is_empty();
+        if is_text && !headers.contains_key(APPLIED_INDEX) && json(&bytes).is_string() {
+            return Err(TryError::Foreign(status.as_u16()));
         }
+        Ok(api_response(status, &headers, if is_text { text(&bytes) } else { json(&bytes) }))
+    }
+
+    /// Sends a request whose response is read as a stream. The response must start within `limit`, but can take
+    /// any time to end.
+    pub(super) async fn open_stream(
+        &self,
+        index: usize,
+        call: &ApiRequest,
+        limit: Duration,
+    ) -> Result<Response, TryError> {
+        let (endpoint, token) = (&self.options.endpoints[index], self.options.token.as_ref());
+        let response = send(token, (endpoint, call), limit, || build_request(&self.http, endpoint, call));
+        match tokio::time::timeout(limit, response).await {
+            Err(_) => Err(TryError::NoResponse(format!("no response within {:.1}s", limit.as_secs_f32()))),
+            Ok(response) => self.successful(index, response?).await,
+        }
+    }
+
+    /// Returns a response if it is the success of a node.
+    async fn successful(&self, index: usize, response: Response) -> Result<Response, TryError> {
+        let (endpoint, status, headers) =
+            (&self.options.endpoints[index], response.status(), response.headers());
+        if !status.is_success() {
+            let headers = headers.clone();
+            return Err(refused(endpoint, status, &headers, &json(&whole_body(endpoint, response).await?)));
+        }
+        // A proxy can remove the header, so its absence counts only where it has been seen.
+        let is_identified = headers.contains_key(APPLIED_INDEX);
+        let has_identified = self.states[index].has_identified.fetch_or(is_identified, Ordering::Relaxed);
+        let is_page = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
+        if !is_identified && (has_identified || is_page) {
+            return Err(TryError::Foreign(status.as_u16()));
+        }
+        Ok(response)
     }
 }
 
@@ -153,29 +181,18 @@ fn build_request(http: &reqwest::Client, endpoint: &Endpoint, call: &ApiRequest)
     }
 }
 
-async fn read(endpoint: &Endpoint, response: Response, is_raw: bool) -> Result<ApiResponse, TryError> {
-    let (status, headers) = (response.status(), response.headers().clone());
-    let bytes = whole_body(endpoint, response).await?;
-    if !status.is_success() {
-        return Err(refused(endpoint, status, &headers, &json(&bytes)));
-    }
-    let is_text = is_raw && !bytes.is_empty();
-    Ok(api_response(status, &headers, if is_text { text(&bytes) } else { json(&bytes) }))
-}
-
 /// Classifies a response with an error status.
 fn refused(endpoint: &Endpoint, status: StatusCode, headers: &HeaderMap, body: &Value) -> TryError {
     match Problem::read(status.as_u16(), body) {
         Some(problem) if problem.is_retryable() => TryError::Retryable(Box::new(problem)),
         Some(problem) => TryError::Final(Error::Problem(Box::new(problem))),
-        None if status.is_redirection() => {
-            TryError::Final(Error::InvalidConfig(redirected(endpoint, headers)))
-        }
+        None if status.is_redirection() => TryError::Redirected(redirected(headers)),
         // A proxy responds with these when the node behind it is down.
         None if matches!(status.as_u16(), 502..=504) => {
             TryError::NoResponse(format!("a proxy responded {status}"))
         }
-        None => unexpected_response(endpoint, status),
+        None if is_size_limit(status.as_u16()) => unexpected_response(endpoint, status),
+        None => TryError::Foreign(status.as_u16()),
     }
 }
 
@@ -197,7 +214,7 @@ fn api_response(status: StatusCode, headers: &HeaderMap, body: Value) -> ApiResp
         status: status.as_u16(),
         body,
         etag: text(ETAG.as_str()),
-        applied_index: text("campanile-applied-index").and_then(|index| index.parse().ok()),
+        applied_index: text(APPLIED_INDEX).and_then(|index| index.parse().ok()),
     }
 }
 
@@ -219,9 +236,9 @@ fn unexpected_response(endpoint: &Endpoint, status: StatusCode) -> TryError {
     TryError::Final(Error::UnexpectedResponse { endpoint: endpoint.to_string(), status: status.as_u16() })
 }
 
-fn redirected(endpoint: &Endpoint, headers: &HeaderMap) -> String {
+fn redirected(headers: &HeaderMap) -> String {
     let to = headers.get(LOCATION).and_then(|value| value.to_str().ok()).unwrap_or("elsewhere");
-    format!("{endpoint} redirects to {to}; redirects are not followed, use that address if it is correct")
+    format!("redirects to {to}; redirects are not followed, use that address if it is correct")
 }
 
 /// Returns the reason, such as "connection refused".

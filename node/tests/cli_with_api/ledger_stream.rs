@@ -25,7 +25,7 @@ fn client(urls: &[String]) -> Client {
 fn events(text: &str) -> ScriptedResponse {
     ScriptedResponse {
         status: 200,
-        headers: vec![("content-type", "text/event-stream".into())],
+        headers: vec![("content-type", "text/event-stream".into()), ("campanile-applied-index", "90".into())],
         body: text.into(),
     }
 }

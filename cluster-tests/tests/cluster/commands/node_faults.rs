@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use campanile_cluster_tests::process::Process;
 use campanile_cluster_tests::wait::wait_for;
 
 use super::site::{Rule, Site, WITHIN, outlast_lease};
@@ -30,6 +31,26 @@ async fn a_command_survives_the_leader_and_its_output_survives_the_node_that_sto
     site.cluster.spawn(storing);
     site.cluster.wait_ready().await;
     wait_for("the whole output", WITHIN, async || (site.logs(&job) == whole).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_its_supervisors_and_a_followed_ledger_leave_a_suspended_node() {
+    let mut site = Site::start(3).await;
+    site.cluster.make_leader(3).await;
+    let endpoints = [3, 2, 1].map(|node| site.cluster.url(node)).join(",");
+    let _worker = site.worker_at(&endpoints, "a", &["--ttl", "10m"]);
+    let tail = site.cluster.command(&["ledger", "tail", "--follow", "--endpoint", &endpoints]);
+    let tail = Process::start(tail, &site.folder.path().join("tail.log")).unwrap();
+    let before = site.run("before", Rule::Exclusive).await;
+
+    site.cluster.pause(3);
+    let during = site.run("during", Rule::AtMostOnce).await;
+    for job in [&before, &during] {
+        job.release();
+        assert_eq!(site.attempts(job, "succeeded").await, ["a succeeded"]);
+        assert_eq!(job.journal(), ["start 1", "end 1"]);
+    }
+    wait_for("the new rows", WITHIN, async || tail.output().contains("t/during").then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -169,8 +169,12 @@ fn print_api_error(io: &mut Io<'_>, error: &Error, endpoint_hint: &str) {
             let hint = if *may_have_acted { HINT_UNKNOWN } else { HINT_SLOW };
             print_error(io, &error.to_string(), tried_lines(tried).chain(hint_line(hint)));
         }
-        Error::UnexpectedResponse { .. } => print_error(io, &error.to_string(), hint_line(endpoint_hint)),
-        Error::InvalidConfig(_) | Error::Interrupted { .. } => print_error(io, &error.to_string(), []),
+        Error::UnexpectedResponse { .. } if error.is_retryable() => {
+            print_error(io, &error.to_string(), hint_line(endpoint_hint))
+        }
+        Error::UnexpectedResponse { .. } | Error::InvalidConfig(_) | Error::Interrupted { .. } => {
+            print_error(io, &error.to_string(), [])
+        }
     }
 }
 

@@ -66,6 +66,9 @@ pub(super) struct Assignment {
     /// The times of the request and the response, by the monotonic clock of the machine.
     sent: Duration,
     received: Duration,
+    /// The index of the endpoint that the worker uses. The first one may be dead.
+    #[serde(default)]
+    pub(super) endpoint: usize,
 }
 
 /// The further messages to a supervisor.
@@ -108,8 +111,8 @@ impl From<Outcome> for Ending {
     }
 }
 
-impl From<&Grant> for Assignment {
-    fn from(grant: &Grant) -> Self {
+impl Assignment {
+    pub(super) fn new(grant: &Grant, endpoint: usize) -> Self {
         // Read this clock first, so that a delay between the readings makes the lease look older, never younger.
         let now = monotonic();
         let reading = |at: Instant| now.saturating_sub(at.elapsed());
@@ -118,12 +121,13 @@ impl From<&Grant> for Assignment {
             ttl: grant.ttl,
             sent: reading(grant.sent),
             received: reading(grant.received),
+            endpoint,
         }
     }
 }
 
 impl From<Assignment> for Grant {
-    fn from(Assignment { leased, ttl, sent, received }: Assignment) -> Self {
+    fn from(Assignment { leased, ttl, sent, received, .. }: Assignment) -> Self {
         let now = Instant::now();
         let instant = |at: Duration| now.checked_sub(monotonic().saturating_sub(at)).unwrap_or(now);
         Self { leased, ttl, sent: instant(sent), received: instant(received) }

@@ -111,7 +111,7 @@ impl Pool {
 
     /// Passes a lease to an idle supervisor, or to a new one.
     pub(super) async fn assign(&self, grant: &Grant) -> io::Result<Supervisor> {
-        let assignment = Assignment::from(grant);
+        let assignment = Assignment::new(grant, self.client.preferred());
         loop {
             let Some(mut idle) = self.idle().pop() else { break };
             // This fails if somebody has ended it.

@@ -88,6 +88,7 @@ async fn serve(socket: UnixStream) -> io::Result<()> {
         _ = signals.received() => None,
     };
     if let Some(assignment) = assignment {
+        supervisor.client.set_preferred(assignment.endpoint);
         let holder =
             Holder::new(supervisor.client.clone(), &assignment.into(), supervisor.runner.settings.grace);
         tokio::select! {

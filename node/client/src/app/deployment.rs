@@ -109,7 +109,7 @@ impl Deployment {
         self.had_other_deployment = !is_alone;
         match (self.state, state) {
             // A node that is too old for deployments must not override what a newer node has responded.
-            (Some(_), ClaimState::Unsupported) => return Ok(()),
+            (known, ClaimState::Unsupported) if known.is_some() || claimed_before.is_some() => return Ok(()),
             (Some(ClaimState::Current), ClaimState::Current) if !self.is_outdated => {}
             (_, ClaimState::Superseded) => {}
             _ => match self.conclude(client.try_once(&self.apply_call(state)).await) {

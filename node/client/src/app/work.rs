@@ -104,7 +104,7 @@ fn workers(app: &App) -> Result<Vec<Worker>, Error> {
     let client = app.link.client()?;
     let worker = |(queue, handlers): (&str, Vec<&str>)| {
         let options = Options { queue: queue.to_owned(), ..app.worker.clone() };
-        let worker = Worker::new(client.with_own_preference(), options)?.with_handlers(handlers);
+        let worker = Worker::new(client.with_timeout(client.timeout()), options)?.with_handlers(handlers);
         let worker = match &app.served_namespaces {
             Some(listed) => worker.with_namespaces(listed),
             None => worker.with_own_namespaces(app.own_namespaces()),

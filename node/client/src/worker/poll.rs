@@ -77,8 +77,8 @@ impl NewFeature {
     }
 }
 
-/// A lease request that can be repeated. It keeps its key, so that a node whose response was lost returns
-/// the same leases.
+/// A lease request that is repeated until a node responds. It keeps its key, because only that recovers leases whose
+/// response was lost. If they are old by then, a heartbeat confirms them before their jobs start.
 struct Request {
     call: ApiRequest,
     /// Time of the first try, and start of the lease timers.
@@ -130,9 +130,7 @@ impl Poller {
             if until_stopped(stop, self.wait_for_overdue()).await.is_none() {
                 return Ok(None);
             }
-            // Repeat the last request only while it is recent: its leases are as old as the request.
-            let recent = unanswered.take().filter(|request| request.sent.elapsed() < self.options.ttl / 3);
-            let request = recent.map_or_else(|| self.request(free, self.wait()), Ok)?;
+            let request = unanswered.take().map_or_else(|| self.request(free, self.wait()), Ok)?;
             let response = tokio::select! {
                 biased;
                 response = self.send_request(&request, stop) => response,
