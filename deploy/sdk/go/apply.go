@@ -119,7 +119,7 @@ type deployment struct {
 	waitsForOthers bool
 	// comparedAt is when the superseded deployment last called restoreStopped.
 	comparedAt time.Time
-	// isClaimed is false if the cluster does not support deployments.
+	// isClaimed is true after a node has accepted any claim. Old nodes do not support deployments.
 	isClaimed bool
 	// isApplied and isSuperseded describe the time since the deployment last became current or superseded.
 	isApplied, isSuperseded bool
@@ -175,6 +175,10 @@ func (d *deployment) update(ctx context.Context) error {
 	log := d.app.client().logger()
 	for try := 0; ; try++ {
 		standing, err := d.claim(ctx, false)
+		if d.isClaimed && isUnsupported(err) {
+			// An apply without the claim could delete the schedules of a newer deployment.
+			return nil
+		}
 		isCurrent := standing.Current
 		if isCurrent && (!d.isApplied || d.waitsForOthers && standing.Alone) {
 			_, err = d.apply(ctx)
@@ -231,7 +235,7 @@ func (d *deployment) claim(ctx context.Context, force bool) (answer standing, er
 		delete(body, "process")
 		err = d.app.client().send(ctx, r.repeatable(), &answer)
 	}
-	if d.isClaimed = err == nil; isUnsupported(err) {
+	if d.isClaimed = d.isClaimed || err == nil; !d.isClaimed && isUnsupported(err) {
 		return standing{Current: true}, nil
 	}
 	return answer, err

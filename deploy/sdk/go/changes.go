@@ -283,7 +283,7 @@ func (t *Task) postChanges(ctx context.Context, changes []*change, onFailure fun
 func isInvalid(err error) bool {
 	var rejected *Error
 	statuses := []int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}
-	return errors.As(err, &rejected) && slices.Contains(statuses, rejected.Status)
+	return errors.As(err, &rejected) && slices.Contains(statuses, rejected.Status) && !isTemporary(err)
 }
 
 // encodeChanges returns the body of a request.

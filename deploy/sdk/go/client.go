@@ -64,6 +64,7 @@ type Client struct {
 	// The fields below are the configuration after setup.
 	err       error
 	endpoints []string
+	states    []*endpointState
 	tokenFile string
 	http      *http.Client
 	// token is a string.
@@ -141,7 +142,7 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 		}
 	}
 	var failure error
-	first, wait := int(c.preferred.Load()), firstWait
+	index, wait := int(c.preferred.Load()), firstWait
 	for try := 0; ctx.Err() == nil; try++ {
 		if try > 0 && try%len(c.endpoints) == 0 {
 			if r.onFailure != nil {
@@ -159,8 +160,7 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 			sleep(ctx, pause)
 			wait = min(2*wait, longestWait)
 		}
-		index := (first + try) % len(c.endpoints)
-		err := c.try(ctx, c.endpoints[index], r, body, result)
+		err := c.try(ctx, index, r, body, result)
 		if err == nil {
 			c.preferred.Store(int64(index))
 			return nil
@@ -168,6 +168,16 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 		if !isTemporary(err) {
 			return err
 		}
+		next := (index + 1) % len(c.endpoints)
+		var unhealthy *unhealthyError
+		if errors.As(err, &unhealthy) {
+			next = unhealthy.replacement
+		}
+		// The retry can be a long poll, so other requests must not wait for its success to leave this endpoint.
+		if ctx.Err() == nil {
+			c.preferred.CompareAndSwap(int64(index), int64(next))
+		}
+		index = next
 		// The error of a try that ctx has ended does not describe the cluster.
 		if failure == nil || ctx.Err() == nil {
 			failure = err
@@ -180,7 +190,8 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 }
 
 // try sends a request to one endpoint.
-func (c *Client) try(ctx context.Context, endpoint string, r request, body []byte, result any) error {
+func (c *Client) try(ctx context.Context, index int, r request, body []byte, result any) error {
+	endpoint, state := c.endpoints[index], c.states[index]
 	if r.grace > 0 && ctx.Err() == nil {
 		var cancel context.CancelFunc
 		ctx, cancel = withGrace(ctx, r.grace)
@@ -188,6 +199,8 @@ func (c *Client) try(ctx context.Context, endpoint string, r request, body []byt
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.tryTimeout)
 	defer cancel()
+	ctx, stop := c.whileHealthy(ctx, index)
+	defer stop()
 	httpRequest, err := http.NewRequestWithContext(ctx, r.method, endpoint+r.path, bytes.NewReader(body))
 	if err != nil {
 		return fmt.Errorf("campanile: %w", err)
@@ -212,18 +225,25 @@ func (c *Client) try(ctx context.Context, endpoint string, r request, body []byt
 	}
 	response, err := c.http.Do(httpRequest)
 	if err != nil {
-		return &transportError{err}
+		return noResponse(ctx, err)
 	}
 	defer response.Body.Close()
 	answer, err := io.ReadAll(io.LimitReader(response.Body, maxResponse))
 	if err != nil {
-		return &transportError{fmt.Errorf("the response of %s is incomplete: %w", endpoint, err)}
+		return noResponse(ctx, fmt.Errorf("the response of %s is incomplete: %w", endpoint, err))
 	}
 	if response.StatusCode == http.StatusUnauthorized && c.readToken() == nil && c.token.Load() != token {
-		return c.try(ctx, endpoint, r, body, result)
+		return c.try(ctx, index, r, body, result)
 	}
 	if response.StatusCode < 200 || response.StatusCode > 299 {
 		return readError(endpoint, response.StatusCode, answer)
+	}
+	// A proxy can remove the header, so its absence counts only where it has been seen. A custom HTTP client can
+	// replace any response.
+	if response.Header.Get("Campanile-Applied-Index") != "" {
+		state.hasIdentified.Store(c.HTTPClient == nil)
+	} else if state.hasIdentified.Load() || len(answer) > 0 && string(answer) != readyText && !json.Valid(answer) {
+		return foreignResponse(endpoint, response.StatusCode)
 	}
 	if result == nil || len(answer) == 0 {
 		return nil
@@ -244,7 +264,9 @@ func (c *Client) configure() {
 		if !strings.Contains(endpoint, "://") {
 			endpoint = "http://" + endpoint
 		}
-		c.endpoints = append(c.endpoints, endpoint)
+		state := &endpointState{lastCheck: make(chan healthCheck, 1)}
+		state.lastCheck <- healthCheck{}
+		c.endpoints, c.states = append(c.endpoints, endpoint), append(c.states, state)
 	}
 	c.token.Store(c.Token)
 	if c.Token == "" {

@@ -74,6 +74,7 @@ func TestTokenFileIsReadAgainAfterA401(t *testing.T) {
 		tokens = append(tokens, r.Header.Get("Authorization"))
 		write("new\n")
 		w.WriteHeader(401)
+		w.Write([]byte(`{"code": "unauthenticated"}`))
 	})}}
 	err := client.Do(context.Background(), http.MethodGet, "/v1/x", nil, nil)
 	if err == nil || strings.Join(tokens, ", ") != "Bearer old, Bearer new" {

@@ -1,10 +1,12 @@
 package campanile
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -50,30 +52,51 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("campanile: %s: %s", e.Code, strings.Join(fields, "; "))
 }
 
-// A transportError is a request without a complete response. The node may have executed it.
+// A transportError is a request without a complete response of a node. The node may have executed it.
 type transportError struct{ error }
 
 func (e *transportError) Unwrap() error { return e.error }
 
+// noResponse returns the error of a try that has no complete response.
+func noResponse(ctx context.Context, err error) error {
+	if unhealthy, ok := context.Cause(ctx).(*unhealthyError); ok {
+		err = unhealthy
+	}
+	return &transportError{err}
+}
+
+// ownCode matches the error codes of a node. API gateways have codes too, such as "NotFound".
+var ownCode = regexp.MustCompile(`^[a-z_]+$`)
+
 // readError decodes a response with an error status.
 func readError(endpoint string, status int, body []byte) error {
 	answer := &Error{}
-	if json.Unmarshal(body, answer) != nil || answer.Code == "" {
-		detail := fmt.Sprintf("%s does not answer like a Campanile node: HTTP %d", endpoint, status)
-		answer = &Error{Code: "unexpected_response", Detail: detail}
+	if json.Unmarshal(body, answer) != nil || !ownCode.MatchString(answer.Code) {
+		return foreignResponse(endpoint, status)
 	}
 	answer.Status = status
 	return answer
 }
 
+// foreignResponse returns the error for a response that is not from a node. Only a size limit ends the retries.
+func foreignResponse(endpoint string, status int) error {
+	answer := &Error{Status: status, Code: "unexpected_response"}
+	switch status {
+	case http.StatusRequestEntityTooLarge, http.StatusRequestURITooLong, http.StatusRequestHeaderFieldsTooLarge:
+		answer.Detail = fmt.Sprintf("the request exceeds a size limit of a proxy at %s (HTTP %d); "+
+			"raise that limit, such as client_max_body_size in nginx", endpoint, status)
+		return answer
+	}
+	answer.Detail = fmt.Sprintf("%s does not answer like a Campanile node: HTTP %d", endpoint, status)
+	return &transportError{answer}
+}
+
 // isTemporary reports whether the same request can succeed later or on another node, for example after an election.
 func isTemporary(err error) bool {
-	var rejected *Error
-	if errors.As(err, &rejected) {
-		return !rejected.Lasting && (rejected.Status >= 500 || rejected.Status == http.StatusTooManyRequests)
-	}
 	var lost *transportError
-	return errors.As(err, &lost)
+	var rejected *Error
+	return errors.As(err, &lost) || errors.As(err, &rejected) && !rejected.Lasting &&
+		(rejected.Status >= 500 || rejected.Status == http.StatusTooManyRequests)
 }
 
 // isLeaseLost reports whether the cluster rejected a request because the lease has ended.

@@ -256,15 +256,13 @@ func (w *worker) poll(ctx context.Context, count int, wait time.Duration) ([]*le
 	for {
 		sent, namespaces := time.Now(), w.namespaces.names()
 		inPath, inBody := w.names()
-		// A node whose response was lost returns the same leases for the same key. After a third of the ttl they would
-		// be too old, so the next request has another key.
+		// Only the same key recovers leases whose response was lost, so the request is repeated until a node responds.
 		r := request{
 			method:     http.MethodPost,
 			path:       w.path("lease", namespaces, inPath),
 			body:       leaseRequest{Worker: w.name, Max: count, TTL: durationText(w.ttl), Wait: durationText(wait), Handlers: inBody},
 			key:        newKey(),
 			tryTimeout: wait + tryTimeout,
-			until:      sent.Add(w.ttl / 3),
 			onFailure:  w.onFailure,
 		}
 		var leases []*lease
@@ -277,7 +275,7 @@ func (w *worker) poll(ctx context.Context, count int, wait time.Duration) ([]*le
 			return nil, sent, nil
 		case len(inPath)+len(inBody) > 0 && isUnsupported(err), len(inBody) > 0 && isInvalid(err):
 			w.withoutNames.start()
-		case !w.namespaces.fallBack(namespaces, err) && !isTemporary(err):
+		case !w.namespaces.fallBack(namespaces, err):
 			return nil, sent, err
 		}
 	}

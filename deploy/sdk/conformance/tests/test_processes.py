@@ -32,8 +32,7 @@ def use_dead_node(case, *, accepts):
 def test_no_request_or_timer_fails_while_the_leader_is_killed(case):
     cluster = case.shared.cluster("failover", 3)
     case.use(cluster)
-    # A lease can be lost with the answer of the leader.
-    app = case.start(ttl=2 * SHORT_TTL)
+    app = case.start(ttl=10 * LIMIT * SECOND)
     with case.shared.exclusive[cluster]:
         traffic = Traffic(case, (app, "remind"))
         traffic.proceed()

@@ -16,6 +16,7 @@ import pytest
 
 from campanile import ApiError, Campanile, Client, UnavailableError
 from campanile.client import Call, FieldError
+from campanile.deadline import Deadline
 from campanile.pool import Pool
 from fake_node import FakeNode
 from lab import BINARY, Node
@@ -137,9 +138,9 @@ def test_a_call_that_is_aborted_while_it_connects_is_not_sent(
 ) -> None:
     node, call, connect = fake_node(), Call("POST", "/v1/queues/app/lease", {}), Pool.connect
 
-    def abort_and_connect(pool: Pool, until: float) -> object:
+    def abort_and_connect(pool: Pool, deadline: Deadline) -> object:
         call.abort()
-        return connect(pool, until)
+        return connect(pool, deadline)
 
     monkeypatch.setattr(Pool, "connect", abort_and_connect)
     with pytest.raises(UnavailableError):

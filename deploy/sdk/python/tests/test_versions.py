@@ -120,7 +120,11 @@ def test_an_old_node_gets_no_handlers_in_the_body(fake_node: StartNode) -> None:
 
 @pytest.mark.parametrize(
     ("answer", "tries", "text"),
-    [(BAD_REQUEST, 1, "timers$"), (APPLIED, 2, "timers$"), ((403, {"detail": "no scope"}), 1, r"\(no scope\)$")],
+    [
+        (BAD_REQUEST, 1, "timers$"),
+        (APPLIED, 2, "timers$"),
+        ((403, {"code": "forbidden", "detail": "no scope"}), 1, r"\(no scope\)$"),
+    ],
 )
 def test_a_task_that_stays_missing_is_an_error_with_its_remedy(
     fake_node: StartNode, answer: Answer, tries: int, text: str

@@ -9,6 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { createSecureContext, rootCertificates } from "node:tls";
 
 import { ApiError, type FieldError, UnavailableError } from "./errors.js";
+import { HealthCheck, type Probe } from "./health-check.js";
 
 /** Milliseconds in which a node answers a command, including the way to the leader. */
 export const COMMAND_TIMEOUT = 10_000;
@@ -21,6 +22,8 @@ export const MAX_DELAY = 2_000;
 const USER_AGENT = "campanile-typescript/0.2.0";
 /** Codes of errors that pass, for example during an election. */
 const TEMPORARY = ["no_quorum", "not_ready", "unknown_outcome", "rate_limited"];
+/** The statuses with which a proxy refuses a body, a URL or headers that are too long. */
+const SIZE_LIMITS = [413, 414, 431];
 /** The key of a method that is not for applications. */
 export const CREDENTIALS = Symbol("credentials");
 
@@ -74,6 +77,7 @@ export class Client {
   #token: string;
   readonly #tls: https.AgentOptions;
   readonly #agents: Agents;
+  readonly #states: readonly EndpointState[];
   /** Index of the endpoint that responded last. Requests start with it. */
   #preferred = 0;
   #outage: Outage | undefined;
@@ -89,6 +93,12 @@ export class Client {
       http: new http.Agent({ keepAlive: true }),
       https: new https.Agent({ keepAlive: true, ...(usesTls && withSecureContext(this.#tls)) }),
     };
+    this.#states = this.#endpoints.map((url, index, all) => {
+      const others = new Map(all.map((other, index) => [index, probe(other, this.#agents)]));
+      // A single endpoint can be a load balancer, so it is its own alternative.
+      if (all.length > 1) others.delete(index);
+      return { url, health: new HealthCheck(probe(url, this.#agents), others), hasIdentified: false };
+    });
     this.#tokenFile = options.token == null ? process.env.CAMPANILE_TOKEN_FILE : undefined;
     this.#token = this.#tokenFile ? tokenOf(readFileSync(this.#tokenFile, "utf8")) : (options.token ?? "").trim();
   }
@@ -120,10 +130,8 @@ export class Client {
     const until = performance.now() + timeout;
     const failures = new Map<string, string>();
     const details = () => Array.from(failures, ([endpoint, message]) => `${endpoint}: ${message}`).join("; ");
-    const first = this.#preferred;
-    for (let count = 0, delay = FIRST_DELAY; ; count += 1) {
-      const index = (first + count) % this.#endpoints.length;
-      const endpoint = this.#endpoints[index] ?? "";
+    for (let count = 0, index = this.#preferred, delay = FIRST_DELAY; ; count += 1) {
+      const endpoint = this.#states[index] as EndpointState;
       const remaining = until - performance.now();
       if (remaining <= 0) break;
       try {
@@ -135,9 +143,11 @@ export class Client {
         if (error instanceof ApiError) this.#outage = undefined;
         if (!(error instanceof TemporaryError)) throw error;
         // The failure of a try that the time limit cut short says less than the one before.
-        if (remaining >= nodeTimeout || !failures.has(endpoint)) failures.set(endpoint, error.message);
+        if (remaining >= nodeTimeout || !failures.has(endpoint.url)) failures.set(endpoint.url, error.message);
+        const next = error.replacement ?? (index + 1) % this.#endpoints.length;
         // Later requests start with another node, unless one has already succeeded.
-        if (this.#preferred === index) this.#preferred = (index + 1) % this.#endpoints.length;
+        if (this.#preferred === index) this.#preferred = next;
+        index = next;
       }
       if ((count + 1) % this.#endpoints.length === 0) {
         this.#outage = { since: this.#outage?.since ?? performance.now(), detail: details() };
@@ -153,17 +163,15 @@ export class Client {
   }
 
   /** Sends a request to one node. Repeats it if the node rejects the token, and the file has another one. */
-  async #sendWithToken(endpoint: string, call: Call, timeout: number, signal?: AbortSignal): Promise<unknown> {
+  async #sendWithToken(endpoint: EndpointState, call: Call, timeout: number, signal?: AbortSignal): Promise<unknown> {
     const token = this.#token;
     const headers = { ...call.headers, ...(token && { authorization: `Bearer ${token}` }) };
-    try {
-      return await send(endpoint, { ...call, headers }, timeout, signal);
-    } catch (error) {
-      if (!(error instanceof ApiError && error.status === 401 && this.#tokenFile)) throw error;
+    const response = await send(endpoint, { ...call, headers }, timeout, signal);
+    if (response.status === 401 && this.#tokenFile) {
       this.#token = tokenOf(await readFile(this.#tokenFile, "utf8").catch(() => "")) || this.#token;
-      if (this.#token === token) throw error;
-      return this.#sendWithToken(endpoint, call, timeout, signal);
+      if (this.#token !== token) return this.#sendWithToken(endpoint, call, timeout, signal);
     }
+    return read(endpoint, response);
   }
 }
 
@@ -181,7 +189,30 @@ export function query(parameters: Readonly<Record<string, string | readonly stri
 }
 
 /** A retry can succeed. */
-class TemporaryError extends Error {}
+class TemporaryError extends Error {
+  /** `replacement` is the index of an endpoint that is known to be ready. */
+  constructor(
+    message: string,
+    readonly replacement?: number,
+  ) {
+    super(message);
+  }
+}
+
+/** What a client has learned about an endpoint. */
+interface EndpointState {
+  readonly url: string;
+  readonly health: HealthCheck;
+  /** True after an identified response. A proxy can remove the header, so its absence counts only then. */
+  hasIdentified: boolean;
+}
+
+interface Response {
+  readonly status: number;
+  readonly text: string;
+  /** True if it has the header that every response of a running node has. */
+  readonly isIdentified: boolean;
+}
 
 interface Problem {
   readonly code?: string;
@@ -205,33 +236,42 @@ interface Call {
   readonly agents: Agents;
 }
 
-/** Sends a request to one node. Throws `TemporaryError` if a retry can help. */
-async function send(endpoint: string, call: Call, timeout: number, signal?: AbortSignal): Promise<unknown> {
+/** Sends a request to one node. Throws `TemporaryError` if there is no response. */
+async function send(endpoint: EndpointState, call: Call, timeout: number, signal?: AbortSignal): Promise<Response> {
   signal?.throwIfAborted();
   const limit = new AbortController();
   const abort = () => limit.abort(signal?.reason);
   signal?.addEventListener("abort", abort, { once: true });
   const timer = setTimeout(() => limit.abort(new Error(`no response within ${seconds(timeout)}`)), timeout);
+  const unwatch = endpoint.health.watch((ready) => limit.abort(new TemporaryError("it failed a health check", ready)));
   try {
-    const { status, text } = await exchange(endpoint, call, limit.signal);
-    return read(endpoint, status, text);
+    return await exchange(endpoint.url, call, limit.signal);
   } catch (error) {
     signal?.throwIfAborted();
-    if (error instanceof ApiError) throw error;
+    if (error instanceof TemporaryError) throw error;
     // The connection was refused, reset or timed out.
     const { message, code } = error as NodeJS.ErrnoException;
     throw new TemporaryError(message || code || String(error));
   } finally {
     clearTimeout(timer);
+    unwatch();
     signal?.removeEventListener("abort", abort);
   }
+}
+
+function probe(endpoint: string, agents: Agents): Probe {
+  const call = { method: "GET", path: "/readyz?for=clients", headers: { "user-agent": USER_AGENT }, agents };
+  return async (signal) => {
+    const { text } = await exchange(endpoint, { ...call, content: undefined }, signal);
+    if (text !== "ok\n") throw new Error(`${endpoint} is not ready`);
+  };
 }
 
 /**
  * Sends a request and reads the whole response. `fetch` cannot do this: it has no options for certificates. Redirects
  * are not followed, so that the token is sent only to the endpoints.
  */
-function exchange(endpoint: string, call: Call, signal: AbortSignal): Promise<{ status: number; text: string }> {
+function exchange(endpoint: string, call: Call, signal: AbortSignal): Promise<Response> {
   const { method, path, headers, content, agents } = call;
   return new Promise((resolve, reject) => {
     const isEncrypted = endpoint.startsWith("https:");
@@ -241,7 +281,8 @@ function exchange(endpoint: string, call: Call, signal: AbortSignal): Promise<{ 
       response.on("data", (chunk: Buffer) => chunks.push(chunk));
       response.on("error", reject);
       response.on("end", () => {
-        resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString("utf8") });
+        const isIdentified = "campanile-applied-index" in response.headers;
+        resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString("utf8"), isIdentified });
       });
     });
     request.on("error", reject);
@@ -271,17 +312,28 @@ function withSecureContext(options: https.AgentOptions): https.AgentOptions {
   return { ...rest, secureContext: options.secureContext ?? createSecureContext(options) };
 }
 
-function read(endpoint: string, status: number, text: string): unknown {
+/** Returns the body of a success. Throws `ApiError` for a rejection, and `TemporaryError` if a retry can help. */
+function read(endpoint: EndpointState, { status, text, isIdentified }: Response): unknown {
+  endpoint.hasIdentified ||= isIdentified;
   let body: unknown;
   try {
     body = text === "" ? null : JSON.parse(text);
   } catch {
     body = undefined;
   }
-  if (status >= 200 && status < 300 && body !== undefined) return body;
-  const problem = (body ?? {}) as Problem;
-  const detail =
-    problem.detail || problem.title || `${endpoint} does not respond like a Campanile node (HTTP ${status})`;
+  if (status >= 200 && status < 300 && body !== undefined && (isIdentified || !endpoint.hasIdentified)) return body;
+  const problem = ((status >= 400 && body) || {}) as Problem;
+  // API gateways have codes too, such as `NotFound` or 404.
+  if (!isIdentified && !/^[a-z_]+$/.test(problem.code ?? "")) {
+    if (!SIZE_LIMITS.includes(status)) throw new TemporaryError(`HTTP ${status}, which is not from a Campanile node`);
+    const cause = `the request exceeds a size limit of a proxy at ${endpoint.url} (HTTP ${status})`;
+    throw new ApiError(
+      status,
+      "unexpected_response",
+      `${cause}; raise that limit, such as client_max_body_size in nginx`,
+    );
+  }
+  const detail = problem.detail || problem.title || `unexpected response from ${endpoint.url} (HTTP ${status})`;
   const isTemporary = status >= 500 || status === 429 || TEMPORARY.includes(problem.code ?? "");
   if (isTemporary && !problem.lasting) throw new TemporaryError(detail);
   throw new ApiError(status, problem.code ?? "unexpected_response", detail, problem.errors);

@@ -54,6 +54,8 @@ export class Deployment {
   readonly #process = randomUUID();
   /** True after a node has accepted a claim of this process. */
   #hasOwnClaim = false;
+  /** Also true if that node was too old to know processes. */
+  #hasHeldClaim = false;
   /** What the last claim on which this process has acted says about other deployments. */
   #wasAlone: boolean | undefined;
   /** True if the last apply has kept schedules, possibly only because another deployment ran. */
@@ -148,6 +150,9 @@ export class Deployment {
 
   async #reconcile(signal: AbortSignal): Promise<void> {
     let { standing, isAlone } = await this.#claimAsProcess(signal);
+    // An apply without the claim could delete the schedules of a newer deployment.
+    if (standing === "unsupported" && this.#hasHeldClaim) return;
+    this.#hasHeldClaim = standing !== "unsupported";
     const isDue =
       standing === "current"
         ? this.#standing !== "current" || (this.#wasAlone === false && isAlone)

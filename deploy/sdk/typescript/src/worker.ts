@@ -1,5 +1,6 @@
 /** Takes runs from a queue and executes them until it is stopped. */
 
+import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -218,10 +219,7 @@ export class Worker {
         this.#unnamedUntil = performance.now() + RECHECK;
         return;
       }
-      if (this.options.namespaces.replace(room.namespaces, error)) return;
-      if (!(error instanceof UnavailableError)) throw error;
-      this.options.logger.warn(`queue ${this.options.queue}: ${error.message}`);
-      await idle();
+      if (!this.options.namespaces.replace(room.namespaces, error)) throw error;
     } finally {
       room.fill(leases);
     }
@@ -241,14 +239,21 @@ export class Worker {
     this.#wake();
   }
 
-  #lease(room: Room, wait: number): Promise<LeasedFiring[]> {
+  /** Only the same key recovers leases whose response was lost, so the request is repeated until a node responds. */
+  async #lease(room: Room, wait: number): Promise<LeasedFiring[]> {
     const body = { ...room.request, wait: `${wait}ms`, handlers: room.handlers };
-    // After one ttl, the leases in a response would have ended.
-    const limits = { timeout: this.options.ttl, nodeTimeout: wait + COMMAND_TIMEOUT };
-    return withGrace(
-      this.stop.signal,
-      () => Math.min(SHUTDOWN_GRACE, shutdownTimeout(this.client)),
-      (signal) => this.client.request("POST", room.path("lease"), body, { ...limits, signal }),
-    );
+    const options = { timeout: this.options.ttl, nodeTimeout: wait + COMMAND_TIMEOUT, idempotencyKey: randomUUID() };
+    for (;;) {
+      try {
+        return await withGrace(
+          this.stop.signal,
+          () => Math.min(SHUTDOWN_GRACE, shutdownTimeout(this.client)),
+          (signal) => this.client.request("POST", room.path("lease"), body, { ...options, signal }),
+        );
+      } catch (error) {
+        if (!(error instanceof UnavailableError) || this.stop.signal.aborted) throw error;
+        this.options.logger.warn(`queue ${this.options.queue}: ${error.message}`);
+      }
+    }
   }
 }

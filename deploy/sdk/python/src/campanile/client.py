@@ -6,6 +6,7 @@ import http.client
 import json
 import os
 import random
+import re
 import socket
 import ssl
 import threading
@@ -14,11 +15,14 @@ import uuid
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
-from .pool import Pool, exchange
+from .deadline import Deadline
+from .health_check import PROBE_TIMEOUT, HealthCheck, UnhealthyError
+from .pool import Pool, Response, exchange
 
 VERSION = "0.2.0"
 RESPONSE_TIMEOUT = 10.0
@@ -28,6 +32,9 @@ FIRST_WAIT, LONGEST_WAIT = 0.1, 2.0
 worker only 10 seconds to renew its leases."""
 SUPPORT_RECHECK = 60.0
 """Seconds after which a request that the nodes did not support is tried again."""
+SIZE_LIMITS = (413, 414, 431)
+"""The statuses with which a proxy refuses a body, a URL or headers that are too long."""
+USER_AGENT = f"campanile-python/{VERSION}"
 
 
 class CampanileError(Exception):
@@ -142,15 +149,14 @@ class Call:
                 with suppress(OSError):
                     socket.socket.shutdown(opened, socket.SHUT_RDWR)
 
-    def send(self, pool: Pool, headers: dict[str, str], timeout: float) -> tuple[int, bytes]:
-        """Sends the request to one node, and returns the status and the body of the response."""
-        until = time.monotonic() + timeout
+    def send(self, pool: Pool, headers: dict[str, str], deadline: Deadline) -> Response:
+        """Sends the request to one node."""
         headers = {**headers, **self.headers, "content-type": self.content_type}
         if self.method != "GET":
             headers["idempotency-key"] = self.key
         if kept := pool.take():
             try:
-                return self._send_on(kept, pool, headers, until)
+                return self._send_on(kept, pool, headers, deadline)
             except (OSError, http.client.HTTPException) as error:
                 if self.aborted.is_set():
                     raise
@@ -158,18 +164,18 @@ class Call:
                 if isinstance(error, TimeoutError):
                     raise
                 # The node may only have closed the idle connection, so it gets a second try on a new one.
-        return self._send_on(pool.connect(until), pool, headers, until)
+        return self._send_on(pool.connect(deadline), pool, headers, deadline)
 
     def _send_on(
-        self, connection: http.client.HTTPConnection, pool: Pool, headers: dict[str, str], until: float
-    ) -> tuple[int, bytes]:
+        self, connection: http.client.HTTPConnection, pool: Pool, headers: dict[str, str], deadline: Deadline
+    ) -> Response:
         self._connection = connection
         path = pool.node.path.rstrip("/") + self.path
         try:
             # An abort before this point has found no connection to close.
             if self.aborted.is_set():
                 raise ConnectionAbortedError("the request was aborted")
-            return exchange(connection, (self.method, path, self.body, headers), until)
+            return exchange(connection, (self.method, path, self.body, headers), deadline)
         except BaseException:
             connection.close()
             raise
@@ -209,7 +215,9 @@ class Client:
             raise ValueError("the list of endpoints is empty")
         if ssl_context is None and any(node.scheme == "https" for node in self._nodes):
             ssl_context = _context_of_environment()
-        self._pools = {node: Pool(node, ssl_context) for node in self._nodes}
+        self._pools = [Pool(node, ssl_context) for node in self._nodes]
+        probes = [partial(_is_ready, pool) for pool in self._pools]
+        self._health = [HealthCheck(index, probes) for index in range(len(probes))]
         self._current = 0
         """The node that answered last. It is tried first."""
         self.outage: Outage | None = None
@@ -237,16 +245,18 @@ class Client:
                     self._note_outage(call, failures)
                     raise _unavailable(failures)
                 index = self._current
-                node = self._nodes[index]
+                node, following = self._nodes[index], (index + 1) % len(self._nodes)
                 try:
-                    return self._try(call, node, min(call.timeout, left))
+                    return self._try(call, index, min(call.timeout, left))
+                except UnhealthyError as error:
+                    following, failures[node.geturl()] = error.replacement, str(error)
                 except _RetryableError as error:
                     # The failure of a try that `until` cut short says less than the one before.
                     if left >= call.timeout or node.geturl() not in failures:
                         failures[node.geturl()] = str(error)
                 # Another thread may have switched to the next node already.
                 if self._current == index and not call.aborted.is_set():
-                    self._current = (index + 1) % len(self._nodes)
+                    self._current = following
             self._note_outage(call, failures)
             # A random wait, so that workers do not all retry at the same time.
             pause = wait * random.uniform(0.5, 1.0)
@@ -259,43 +269,69 @@ class Client:
             outage = self.outage
             self.outage = Outage(outage.since if outage else time.monotonic(), str(_unavailable(failures)))
 
-    def _try(self, call: Call, node: SplitResult, timeout: float) -> Any:
-        headers = {"user-agent": f"campanile-python/{VERSION}"}
+    def _try(self, call: Call, index: int, timeout: float) -> Any:
+        pool, headers = self._pools[index], {"user-agent": USER_AGENT}
         if token := self._token:
             headers["authorization"] = f"Bearer {token}"
         try:
-            status, body = call.send(self._pools[node], headers, timeout)
+            response = call.send(pool, headers, Deadline(timeout, self._health[index]))
+        except UnhealthyError:
+            raise
         except ssl.SSLCertVerificationError as error:
             hint = "set CAMPANILE_CA_FILE to the CA certificate of the cluster"
             raise _RetryableError(f"{error.verify_message}; {hint}") from None
         except (OSError, http.client.HTTPException) as error:
             raise _RetryableError(str(error) or type(error).__name__) from None
-        if status == 401 and self._token_file:
+        if response.status == 401 and self._token_file:
             with suppress(OSError, ValueError):
                 self._token = _read_token(self._token_file).strip() or token
             if self._token != token:
-                return self._try(call, node, timeout)
-        try:
-            answer, is_json = json.loads(body or b"null"), True
-        except ValueError:
-            answer, is_json = None, False
-        if 200 <= status < 300 and is_json:
-            self.outage = None
-            return answer
-        problem = answer if isinstance(answer, dict) else {}
-        code = str(problem.get("code", "unexpected_response"))
-        # 503: there is no leader. 504: the request may have taken effect. 429: too many requests, or a limit. The node
-        # sets `lasting` if waiting does not help, as with a quota that is used up.
-        if (status >= 500 or status == 429) and not problem.get("lasting"):
-            limit = f": {problem['detail']}" if status == 429 and "detail" in problem else ""
-            raise _RetryableError(f"HTTP {status} {code}{limit}")
+                return self._try(call, index, timeout)
+        answer = _read(response, pool)
         self.outage = None
-        detail = str(problem.get("detail", f"{node.geturl()} answered with HTTP {status}, and is no node"))
-        errors = [
-            FieldError(error["pointer"], error["detail"], error.get("hint") or "")
-            for error in problem.get("errors") or []
-        ]
-        raise ApiError(status, code, detail, errors)
+        if isinstance(answer, ApiError):
+            raise answer
+        return answer
+
+
+def _read(response: Response, pool: Pool) -> Any:
+    """Returns the JSON of a success, or the `ApiError` of a rejection. Raises `_RetryableError` for all else."""
+    status, url = response.status, pool.node.geturl()
+    pool.has_identified |= response.is_identified
+    try:
+        answer, is_json = json.loads(response.body or b"null"), True
+    except ValueError:
+        answer, is_json = None, False
+    if 200 <= status < 300 and is_json and (response.is_identified or not pool.has_identified):
+        return answer
+    problem = answer if isinstance(answer, dict) and status >= 400 else {}
+    # API gateways have codes too, such as `NotFound` or 404.
+    if not re.fullmatch("[a-z_]+", code := str(problem.get("code"))):
+        if status in SIZE_LIMITS:
+            remedy = "raise that limit, such as client_max_body_size in nginx"
+            detail = f"the request exceeds a size limit of a proxy at {url} (HTTP {status}); {remedy}"
+            return ApiError(status, "unexpected_response", detail)
+        # `/readyz` responds with plain text.
+        if not response.is_identified and response.body != b"ok\n":
+            raise _RetryableError(f"HTTP {status}, which is not from a Campanile node")
+        code = "unexpected_response"
+    # 503: there is no leader. 504: the request may have taken effect. 429: too many requests, or a limit. The node
+    # sets `lasting` if waiting does not help, as with a quota that is used up.
+    if (status >= 500 or status == 429) and not problem.get("lasting"):
+        limit = f": {problem['detail']}" if status == 429 and "detail" in problem else ""
+        raise _RetryableError(f"HTTP {status} {code}{limit}")
+    errors = [
+        FieldError(error["pointer"], error["detail"], error.get("hint") or "") for error in problem.get("errors") or []
+    ]
+    return ApiError(status, code, str(problem.get("detail", f"unexpected response from {url} (HTTP {status})")), errors)
+
+
+def _is_ready(pool: Pool) -> bool:
+    try:
+        response = Call("GET", "/readyz?for=clients").send(pool, {"user-agent": USER_AGENT}, Deadline(PROBE_TIMEOUT))
+    except (OSError, ValueError, http.client.HTTPException):
+        return False
+    return response.body == b"ok\n"
 
 
 class _RetryableError(Exception):

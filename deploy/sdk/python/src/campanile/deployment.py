@@ -66,6 +66,7 @@ class Deployment:
         self._parameter = f"deployment={self._namespace}/{quote(application, safe='')}/{self._id}"
         self._process = uuid.uuid4().hex
         self._has_own_claim = False
+        self._has_held_claim = False
         self._has_started = False
         self._has_applied = False
         self._is_superseded = False
@@ -89,6 +90,10 @@ class Deployment:
     def renew(self) -> None:
         """Claims that this process runs the deployment. Stores its schedules each time it becomes current or alone."""
         claim = self._claim_as_process(time.monotonic() + CLAIM_TIMEOUT)
+        if self._has_held_claim and not claim:
+            # An apply without the claim could delete the schedules of a newer deployment.
+            return
+        self._has_held_claim = bool(claim)
         is_current, is_alone = claim.get("current", True), claim.get("alone", False)
         if (claim and time.monotonic() - self._claimed_at > MAX_SILENCE) or (is_alone and self.has_rivals):
             self._has_applied = False

@@ -5,16 +5,21 @@ from __future__ import annotations
 import codecs
 import http.client
 import io
+import os
+import selectors
 import socket
 import ssl
 import time
 import weakref
 from collections import deque
-from contextlib import suppress
-from typing import Any
+from contextlib import ExitStack, suppress
+from functools import partial
+from typing import Any, NamedTuple
 from urllib.parse import SplitResult
 
+from .deadline import Deadline
 from .fork import reset_after_fork
+from .health_check import UnhealthyError
 
 # The first connection would import this codec. A fork during that import leaves the child without it.
 codecs.lookup("idna")
@@ -31,11 +36,22 @@ SMALL_BODY = 64 * 1024
 Idle = deque[tuple[http.client.HTTPConnection, float]]
 
 
+class Response(NamedTuple):
+    """A response of a node or a proxy."""
+
+    status: int
+    body: bytes
+    is_identified: bool
+    """True if it has the header that every response of a running node has."""
+
+
 class Pool:
     """The unused connections to one node. Threads can share it: each operation of a `deque` is atomic."""
 
     def __init__(self, node: SplitResult, tls: ssl.SSLContext | None) -> None:
         self.node = node
+        self.has_identified = False
+        """True after an identified response. A proxy can remove the header, so its absence counts only then."""
         self._tls = tls
         self._idle: Idle = deque()
         weakref.finalize(self, _close_all, self._idle)
@@ -53,16 +69,19 @@ class Pool:
         self.clear()
         return None
 
-    def connect(self, until: float) -> http.client.HTTPConnection:
-        """Opens a new connection."""
-        host, timeout = self.node.hostname or "", min(CONNECT_TIMEOUT, _left(until))
+    def connect(self, deadline: Deadline) -> http.client.HTTPConnection:
+        """Opens a new connection. `http.client` could do that, but nothing could interrupt it."""
+        host, tls = self.node.hostname or "", self._tls if self.node.scheme == "https" else None
         connection = (
-            http.client.HTTPSConnection(host, self.node.port, timeout=timeout, context=self._tls)
-            if self.node.scheme == "https"
-            else http.client.HTTPConnection(host, self.node.port, timeout=timeout)
+            http.client.HTTPSConnection(host, self.node.port, context=tls)
+            if tls
+            else http.client.HTTPConnection(host, self.node.port)
         )
+        connection.sock = _open_socket(host, connection.port, deadline)
         try:
-            connection.connect()
+            if tls:
+                connection.sock = tls.wrap_socket(connection.sock, server_hostname=host, do_handshake_on_connect=False)
+                deadline.run(connection.sock, connection.sock.do_handshake, CONNECT_TIMEOUT)
         except BaseException:
             connection.close()
             raise
@@ -84,34 +103,70 @@ class Pool:
         self.clear()
 
 
+def _open_socket(host: str, port: int, deadline: Deadline) -> socket.socket:
+    """Connects to the first address of a host that accepts."""
+    failure = OSError(f"{host} has no address")
+    for family, kind, protocol, _, address in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM):
+        try:
+            with ExitStack() as on_failure:
+                opened = on_failure.enter_context(socket.socket(family, kind, protocol))
+                opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                opened.setblocking(False)
+                with suppress(BlockingIOError):
+                    opened.connect(address)
+                deadline.run(opened, partial(_wait_until_connected, opened), CONNECT_TIMEOUT)
+                on_failure.pop_all()
+                return opened
+        except UnhealthyError:
+            raise
+        except OSError as error:
+            failure = error
+    raise failure
+
+
+def _wait_until_connected(opened: socket.socket) -> None:
+    with selectors.DefaultSelector() as selector:
+        selector.register(opened, selectors.EVENT_WRITE)
+        if not selector.select(opened.gettimeout()):
+            raise TimeoutError
+    if number := opened.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+        raise OSError(number, os.strerror(number))
+
+
 def exchange(
-    connection: http.client.HTTPConnection, request: tuple[str, str, bytes | None, dict[str, str]], until: float
-) -> tuple[int, bytes]:
-    """Sends a method, path, body and headers. Returns the status and the body, or raises `TimeoutError` at `until`."""
+    connection: http.client.HTTPConnection, request: tuple[str, str, bytes | None, dict[str, str]], deadline: Deadline
+) -> Response:
+    """Sends a method, path, body and headers, and reads the whole response."""
     opened = connection.sock
-    opened.settimeout(_left(until))
     if option := getattr(socket, "TCP_USER_TIMEOUT", None):
         # Notices a machine that is gone as early as a new connection would.
         is_small = len(request[2] or b"") <= SMALL_BODY
         with suppress(OSError):
             opened.setsockopt(socket.IPPROTO_TCP, option, int(CONNECT_TIMEOUT * 1000) if is_small else 0)
 
-    def respond(_: socket.socket, *args: Any, **kwargs: Any) -> http.client.HTTPResponse:
-        return http.client.HTTPResponse(_Reader(opened, until), *args, **kwargs)  # type: ignore[arg-type]
+    def send(data: bytes) -> None:
+        rest = memoryview(data)
+        while rest:
+            rest = rest[deadline.run(opened, partial(opened.send, rest)) :]
 
+    def respond(_: socket.socket, *args: Any, **kwargs: Any) -> http.client.HTTPResponse:
+        return http.client.HTTPResponse(_Reader(opened, deadline), *args, **kwargs)  # type: ignore[arg-type]
+
+    connection.send = send  # type: ignore[method-assign, assignment]
     connection.response_class = respond  # type: ignore[assignment]
     connection.request(*request)
     with connection.getresponse() as response:
-        return response.status, response.read()
+        return Response(response.status, response.read(), "campanile-applied-index" in response.headers)
 
 
 class _Reader(io.RawIOBase):
-    """Reads a response until a deadline. The timeout of a socket would start again with each byte."""
+    """Reads a response until a deadline."""
 
-    def __init__(self, opened: socket.socket, until: float) -> None:
+    def __init__(self, opened: socket.socket, deadline: Deadline) -> None:
         self._socket = opened
+        # This keeps the socket open if the connection is closed before the body is read.
         self._file = opened.makefile("rb", buffering=0)
-        self._until = until
+        self._deadline = deadline
 
     def makefile(self, _: str) -> io.BufferedReader:
         return io.BufferedReader(self)
@@ -120,18 +175,11 @@ class _Reader(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int | None:
-        self._socket.settimeout(_left(self._until))
-        return self._file.readinto(buffer)
+        return self._deadline.run(self._socket, partial(self._socket.recv_into, buffer))
 
     def close(self) -> None:
         self._file.close()
         super().close()
-
-
-def _left(until: float) -> float:
-    if (left := until - time.monotonic()) <= 0:
-        raise TimeoutError("timed out")
-    return left
 
 
 def _close_all(idle: Idle) -> None:

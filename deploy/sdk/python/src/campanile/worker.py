@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import os
 import socket
 import threading
@@ -152,10 +153,10 @@ class QueueWorker:
         namespaces = self.namespaces.names()
         path, handlers = self._route("lease")
         body = {**self._order(free), "wait": duration_text(timedelta(seconds=wait)), **handlers}
-        timeout = wait + RESPONSE_TIMEOUT
-        self._request = Call("POST", path, body, timeout)
+        self._request = Call("POST", path, body, wait + RESPONSE_TIMEOUT)
         try:
-            leases: list[dict[str, Any]] = self.client.send(self._request, sent + timeout)
+            # Only the same key recovers leases whose response was lost, so the call is repeated until a node responds.
+            leases: list[dict[str, Any]] = self.client.send(self._request, math.inf)
         except UnavailableError:
             return []
         except ApiError as error:

@@ -1,0 +1,91 @@
+"""Notices a node that has gone silent, while requests wait for it.
+
+A timeout cannot tell a dead node from a long poll or a slow cluster. So a client that waits checks the readiness of its
+node every second, and leaves it only if another node passes the same check sooner. All SDKs follow this rule.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future, as_completed, wait
+from contextlib import suppress
+
+from .fork import reset_after_fork
+
+INTERVAL = 1.0
+"""Seconds between two checks, and before the first one."""
+HEAD_START = 0.5
+"""Seconds that the node can take before the others are asked."""
+MARGIN = 0.25
+"""Seconds that it can take after another has responded. Nodes that have stalled together resume in any order."""
+PROBE_TIMEOUT = 3.0
+"""Seconds for one probe."""
+POLL = 0.1
+"""Seconds between two looks of a waiting request at a check that is in progress."""
+
+
+class UnhealthyError(TimeoutError):
+    """The node has failed a check, and the node with the index `replacement` is ready."""
+
+    def __init__(self, replacement: int) -> None:
+        super().__init__("it failed a health check")
+        self.replacement = replacement
+
+
+class HealthCheck:
+    """Checks one node for all requests that wait for it. It has no thread until one has waited for a second."""
+
+    def __init__(self, index: int, probes: Sequence[Callable[[], bool]]) -> None:
+        self._index = index
+        self._probes = probes
+        self._last: tuple[float, int | None] = (-math.inf, None)
+        """The end of the last check, and the node that it has found as a replacement."""
+        self._after_fork()
+        reset_after_fork(self)
+
+    def _after_fork(self) -> None:
+        self._running = threading.Lock()
+
+    def poll(self, sent: float) -> float:
+        """Returns when to call this again for a request that waits since `sent`. Raises `UnhealthyError`."""
+        (ended, replacement), now = self._last, time.monotonic()
+        if ended > sent and replacement is not None:
+            raise UnhealthyError(replacement)
+        if (due := max(ended, sent) + INTERVAL) > now:
+            return due
+        if self._running.acquire(blocking=False):
+            try:
+                threading.Thread(target=self._run, daemon=True).start()
+            except RuntimeError:
+                # No thread can start while the interpreter exits.
+                self._running.release()
+        return now + POLL
+
+    def _run(self) -> None:
+        replacement = None
+        with suppress(RuntimeError):
+            replacement = self._find_replacement()
+        self._last = (time.monotonic(), replacement)
+        self._running.release()
+
+    def _find_replacement(self) -> int | None:
+        own = self._probe(self._index)
+        if _passes(own, HEAD_START):
+            return None
+        # A single endpoint can be a load balancer, so it is its own alternative.
+        indexes = [index for index in range(len(self._probes)) if index != self._index] or [self._index]
+        others = {self._probe(index): index for index in indexes}
+        first = next((probe for probe in as_completed([own, *others]) if probe.result()), None)
+        return None if first is None or _passes(own, MARGIN) else others[first]
+
+    def _probe(self, index: int) -> Future[bool]:
+        result: Future[bool] = Future()
+        threading.Thread(target=lambda: result.set_result(self._probes[index]()), daemon=True).start()
+        return result
+
+
+def _passes(probe: Future[bool], within: float) -> bool:
+    return bool(wait([probe], within).done) and probe.result()
