@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -138,9 +139,19 @@ func million(c *cluster, report report) {
 	report("one million: all nodes killed, until the first write, s", c.startAll())
 }
 
-// failover kills the leader three times while 100 schedules fire each second, and counts the firings of 30 s after each kill.
-func failover(c *cluster, report report) {
-	const schedules, kills, window = 100, 3, 30
+func failover(c *cluster, report report) { loseLeader(c, report, "kills", c.kill, c.start) }
+
+// suspend leaves the connections of the leader open, as a machine does that loses power.
+func suspend(c *cluster, report report) {
+	send := func(signal syscall.Signal) func(int) {
+		return func(node int) { must(c.nodes[node].Process.Signal(signal)) }
+	}
+	loseLeader(c, report, "suspensions", send(syscall.SIGSTOP), send(syscall.SIGCONT))
+}
+
+// loseLeader fails the leader three times while 100 schedules fire each second, and counts the firings of 30 s after each.
+func loseLeader(c *cluster, report report, faults string, fail, repair func(node int)) {
+	const schedules, rounds, window = 100, 3, 30
 	must(inParallel(8, 1, schedules, c.everySecond))
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -160,15 +171,15 @@ func failover(c *cluster, report report) {
 	before := len(seen)
 	longest = 0
 	lock.Unlock()
-	for kill := range kills {
+	for round := range rounds {
 		leader := c.waitForLeader()
-		c.kill(leader)
+		fail(leader)
 		time.Sleep(20 * time.Second)
-		c.start(leader)
-		time.Sleep(time.Until(start.Add(time.Duration(kill+1) * window * time.Second)))
+		repair(leader)
+		time.Sleep(time.Until(start.Add(time.Duration(round+1) * window * time.Second)))
 	}
 	lock.Lock()
 	defer lock.Unlock()
-	report("firings lost in three kills of the leader, of 9,000", float64(schedules*kills*window-(len(seen)-before)))
-	report("longest pause between firings of every second, s", longest.Seconds())
+	report("firings lost in three "+faults+" of the leader, of 9,000", float64(schedules*rounds*window-(len(seen)-before)))
+	report(faults+": longest pause between firings of every second, s", longest.Seconds())
 }

@@ -21,6 +21,8 @@ type load struct {
 	alone bool
 	// alsoSDK is true for a load whose figures depend on the client.
 	alsoSDK bool
+	// isSilent is true for a load in which clients must notice a silent node. Plain requests cannot.
+	isSilent bool
 }
 
 // A report records one figure.
@@ -32,6 +34,8 @@ var loads = []load{
 	{name: "noisy", run: noisy, alsoSDK: true},
 	{name: "million", run: million},
 	{name: "failover", run: failover},
+	{name: "suspend", run: suspend, alsoSDK: true, isSilent: true},
+	{name: "idle-workers", run: idleWorkers, alone: true},
 	{name: "ten-million", run: tenMillion, alone: true},
 	{name: "teams", run: teams, alone: true},
 	{name: "schedules", run: millionSchedules, alone: true},
@@ -59,11 +63,13 @@ func main() {
 			continue
 		}
 		for range *rounds {
-			all.measure(load, newCampanile(*campanilePath))
+			if !load.isSilent {
+				all.measure(load, newCampanile(*campanilePath))
+			}
 			if load.alsoSDK {
 				all.measure(load, &throughSDK{campanile: newCampanile(*campanilePath)})
 			}
-			all.measure(load, &jetStream{binary: *natsPath})
+			all.measure(load, &jetStream{binary: *natsPath, pings: load.isSilent})
 		}
 	}
 	all.print()
@@ -92,14 +98,18 @@ func (r *results) measure(load load, system system) {
 	nodes := newCluster(system)
 	defer nodes.close()
 	nodes.startAll()
-	load.run(nodes, func(figure string, value float64) {
+	record := func(figure string, value float64) {
 		fmt.Fprintf(os.Stderr, "%-10s %s: %s\n", system.name(), figure, number(value))
 		if !slices.Contains(r.figures, figure) {
 			r.figures = append(r.figures, figure)
 		}
 		key := [2]string{figure, system.name()}
 		r.values[key] = append(r.values[key], value)
-	})
+	}
+	load.run(nodes, record)
+	if client, ok := system.(*throughSDK); ok && !load.isSilent {
+		record(load.name+": requests that left a healthy node", float64(client.strayed.Load()))
+	}
 }
 
 func (r *results) print() {

@@ -25,6 +25,8 @@ type jetStream struct {
 	client     jetstream.JetStream
 	// isPrepared is true once the stream and its consumer exist.
 	isPrepared bool
+	// pings makes the client notice a silent server in about two seconds. By default, it takes minutes.
+	pings bool
 }
 
 func (s *jetStream) name() string { return "NATS" }
@@ -42,7 +44,11 @@ cluster { name: peers, listen: %s, routes: ["nats://%s", "nats://%s", "nats://%s
 
 func (s *jetStream) write(c *cluster) (err error) {
 	if s.connection == nil {
-		s.connection, err = nats.Connect(strings.Join(c.api[:], ","), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond))
+		options := []nats.Option{nats.MaxReconnects(-1), nats.ReconnectWait(20 * time.Millisecond)}
+		if s.pings {
+			options = append(options, nats.PingInterval(time.Second), nats.MaxPingsOutstanding(1))
+		}
+		s.connection, err = nats.Connect(strings.Join(c.api[:], ","), options...)
 		if err != nil {
 			return err
 		}

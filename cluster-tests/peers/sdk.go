@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"log/slog"
+	"net/http"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -18,7 +19,14 @@ type throughSDK struct {
 	app      *sdk.App
 	task     *sdk.Task
 	received func(id int, firing string)
+	// strayed counts the requests of the API that went to another node than the first.
+	strayed atomic.Int64
 }
+
+// A transport intercepts the requests of a client.
+type transport func(*http.Request) (*http.Response, error)
+
+func (t transport) RoundTrip(request *http.Request) (*http.Response, error) { return t(request) }
 
 func (s *throughSDK) name() string { return "Go SDK" }
 
@@ -31,6 +39,12 @@ func (s *throughSDK) write(c *cluster) error {
 	for next := range s.api {
 		client.Endpoints = append(client.Endpoints, "http://"+s.api[(int(s.leads.Load())+next)%len(s.api)])
 	}
+	client.HTTPClient = &http.Client{Transport: transport(func(request *http.Request) (*http.Response, error) {
+		if "http://"+request.URL.Host != client.Endpoints[0] && request.URL.Path != "/readyz" {
+			s.strayed.Add(1)
+		}
+		return s.http.Transport.RoundTrip(request)
+	})}
 	s.app = &sdk.App{Name: "q", Client: client, Concurrency: workers * fetched, TTL: 5 * time.Second}
 	s.task = s.app.Task("remind", sdk.TaskOptions{}, sdk.WithPayload(
 		func(_ context.Context, job *sdk.Job, payload struct{ ID int }) error {

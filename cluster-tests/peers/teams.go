@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -48,7 +49,23 @@ func teams(c *cluster, report report) {
 				return !arrivals[second].IsZero()
 			})
 		}
+		if worst > 2 {
+			printWarnings(c)
+		}
 		report("worst delay of A while B "+thing.name+", ms", worst*1000)
+	}
+}
+
+// printWarnings shows what the nodes have complained about, because their logs are deleted with the cluster.
+func printWarnings(c *cluster) {
+	for node := range c.nodes {
+		log, err := os.ReadFile(c.path(node, ".log"))
+		must(err)
+		for line := range strings.Lines(string(log)) {
+			if strings.Contains(line, "WARN") {
+				fmt.Fprint(os.Stderr, "node ", node, ": ", line)
+			}
+		}
 	}
 }
 
