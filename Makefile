@@ -13,7 +13,7 @@
 SHELL       := bash -euo pipefail
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui check fix test test-all sdks adapters compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults audit tools demo-setup test-setup
+.PHONY: help demo ui check fix test test-all sdks adapters compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
 .PHONY: check-macos test-portable test-waiting test-computing test-long test-docs test-dashboard test-rest test-slow test-real-clock program optimized
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
@@ -255,9 +255,20 @@ crash-tests:
 # part of `make test-all`.
 network-faults: ui
 	@.ci/setup cc ip
-	@$(CARGO) build --locked --profile optimized --workspace --bin campanile --example network-faults
+	@$(CARGO) build --locked --profile optimized --workspace --bin campanile --example driver --example network-faults
 	CAMPANILE_BINARY=$(abspath $(or $(BINARY),target/optimized/campanile)) target/optimized/examples/network-faults $(SCENARIOS)
 	$(if $(SCENARIOS),,$(CARGO) test --locked --quiet --profile optimized --workspace --test cluster_tests cluster::wrong_disks)
+
+# The failover matrix of docs/operations/failover.md. SCENARIOS=jobs-suspend runs one row.
+failover: export CAMPANILE_RUST_DRIVER ?= $(BUILT)/optimized/examples/driver
+failover:
+	@.ci/setup python3 venv node npm go redis-server haproxy nginx
+	@python3 -m venv target/sdk-python-adapters
+	@cd deploy/sdk/python; ../../../target/sdk-python-adapters/bin/pip install --quiet --disable-pip-version-check \
+		--editable '.[celery]' --requirement tests/adapters/requirements.txt
+	@cd deploy/sdk/typescript; [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci; npm run --silent build
+	@go -C deploy/sdk/go build -o "$(CURDIR)/target/go-driver" ./internal/driver
+	@JOBS=1 $(MAKE) network-faults SCENARIOS="$(or $(SCENARIOS),jobs-)"
 
 # Known vulnerabilities. Not part of `check`, because it downloads the advisory database.
 audit:

@@ -1,7 +1,8 @@
 //! `make network-faults`: breaks the network between real nodes, and checks their history.
 //!
 //! Each scenario is a process in a network namespace of its own, which has no link to the machine. The arguments select
-//! scenarios by the start of their names. `JOBS` run at once, 3 by default.
+//! scenarios by the start of their names. `JOBS` run at once, 3 by default. Those that begin with `jobs-`
+//! need the SDKs, so only `make failover` runs them.
 
 #![allow(
     clippy::print_stdout,
@@ -11,9 +12,12 @@
 )]
 
 mod distance;
+mod failover;
+mod jobs;
 mod lab;
 mod network;
 mod partitions;
+mod proxy;
 mod receivers;
 mod two_clusters;
 
@@ -21,6 +25,9 @@ use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use campanile_testkit::seed::{Seed, env_number};
+
+use crate::failover::{Fault, Victim};
+use crate::proxy::Route;
 
 /// Names the scenario that a child process runs.
 const INSIDE: &str = "NETWORK_FAULTS_SCENARIO";
@@ -61,6 +68,27 @@ scenarios! {
     "no-receiver-rare-jobs" => receivers::rare_jobs(),
     "second-moved-wipe" => two_clusters::moved_and_wiped(),
     "second-grown" => two_clusters::grown(),
+    "jobs-kill-leader" => failover::measure(Fault::Kill, Victim::Leader, Route::Direct),
+    "jobs-kill-own" => failover::measure(Fault::Kill, Victim::Own, Route::Direct),
+    "jobs-kill-both" => failover::measure(Fault::Kill, Victim::Both, Route::Direct),
+    "jobs-kill-haproxy" => failover::measure(Fault::Kill, Victim::Both, Route::HaProxy),
+    "jobs-kill-nginx" => failover::measure(Fault::Kill, Victim::Both, Route::Nginx),
+    "jobs-suspend-leader" => failover::measure(Fault::Suspend, Victim::Leader, Route::Direct),
+    "jobs-suspend-own" => failover::measure(Fault::Suspend, Victim::Own, Route::Direct),
+    "jobs-suspend-both" => failover::measure(Fault::Suspend, Victim::Both, Route::Direct),
+    "jobs-suspend-haproxy" => failover::measure(Fault::Suspend, Victim::Both, Route::HaProxy),
+    "jobs-suspend-nginx" => failover::measure(Fault::Suspend, Victim::Both, Route::Nginx),
+    "jobs-drop-leader" => failover::measure(Fault::BlackHole, Victim::Leader, Route::Direct),
+    "jobs-drop-own" => failover::measure(Fault::BlackHole, Victim::Own, Route::Direct),
+    "jobs-drop-both" => failover::measure(Fault::BlackHole, Victim::Both, Route::Direct),
+    "jobs-drop-haproxy" => failover::measure(Fault::BlackHole, Victim::Both, Route::HaProxy),
+    "jobs-drop-nginx" => failover::measure(Fault::BlackHole, Victim::Both, Route::Nginx),
+    "jobs-partition-leader" => failover::measure(Fault::Partition, Victim::Leader, Route::Direct),
+    "jobs-partition-own" => failover::measure(Fault::Partition, Victim::Own, Route::Direct),
+    "jobs-partition-both" => failover::measure(Fault::Partition, Victim::Both, Route::Direct),
+    "jobs-partition-haproxy" => failover::measure(Fault::Partition, Victim::Both, Route::HaProxy),
+    "jobs-partition-nginx" => failover::measure(Fault::Partition, Victim::Both, Route::Nginx),
+    "jobs-distant" => failover::distant_clients(),
 }
 
 fn main() -> ExitCode {
@@ -73,7 +101,10 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     }
     let wanted: Vec<String> = std::env::args().skip(1).collect();
-    let is_wanted = |name: &&str| wanted.is_empty() || wanted.iter().any(|start| name.starts_with(start));
+    let is_wanted = |name: &&str| {
+        (wanted.is_empty() && !name.starts_with("jobs-"))
+            || wanted.iter().any(|start| name.starts_with(start))
+    };
     let names: Vec<&str> = SCENARIOS.iter().copied().filter(is_wanted).collect();
     if names.is_empty() {
         eprintln!("No scenario begins with that. There are: {}", SCENARIOS.join(", "));

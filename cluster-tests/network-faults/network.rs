@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use tun_tap::{Iface, Mode};
 
 /// The number of this process in the network. Hosts have the numbers of their nodes.
-const OWN: usize = 254;
+pub(crate) const OWN: usize = 254;
 /// The address of the clients and the receiver.
 pub(crate) const OWN_IP: Ipv4Addr = ip(OWN);
 
@@ -49,7 +49,7 @@ pub(crate) fn check_machine() -> Result<(), &'static str> {
     }
 }
 
-/// What happens to the packets between two nodes. Those of this process are never touched.
+/// What happens to the packets between two nodes. Only `cut` and `client_delay` affect those of this process.
 #[derive(Default)]
 pub(crate) struct Rules {
     /// The pairs of sender and receiver whose packets are dropped.
@@ -58,6 +58,8 @@ pub(crate) struct Rules {
     pub(crate) loss: u64,
     /// What each host adds to a round trip. The round trip between two hosts is the sum of their values.
     pub(crate) delays: BTreeMap<usize, Duration>,
+    /// The delay of each packet to and from this process.
+    pub(crate) client_delay: Duration,
     /// The TCP connections that were seen, each direction by its hosts and ports.
     pub(crate) connections: BTreeSet<(usize, usize, [u8; 4])>,
     /// Those whose packets are dropped.
@@ -68,7 +70,7 @@ impl Rules {
     /// Returns the delay of a packet, or `None` to drop it.
     fn delay(&mut self, from: usize, to: usize, ports: [u8; 4], rng: &mut Rng) -> Option<Duration> {
         if from == OWN || to == OWN {
-            return Some(Duration::ZERO);
+            return (!self.cut.contains(&(from, to))).then_some(self.client_delay);
         }
         self.connections.insert((from, to, ports));
         let is_dropped = self.cut.contains(&(from, to)) || self.forgotten.contains(&(from, to, ports));

@@ -45,7 +45,11 @@ spec:
           # grace period to delete its Job and print the last logs.
           args: [--queue, kubernetes, --concurrency, "20", --ephemeral, --grace, 45s]
           env:
-            - {name: CAMPANILE_ENDPOINT, value: "https://campanile.campanile.svc:7700"}
+            # With the name of each node, the worker can leave one whose machine has died.
+            - name: CAMPANILE_ENDPOINT
+              value: "https://campanile-0.campanile-nodes.campanile.svc:7700,\
+                https://campanile-1.campanile-nodes.campanile.svc:7700,\
+                https://campanile-2.campanile-nodes.campanile.svc:7700"
             - {name: CAMPANILE_TOKEN_FILE, value: /etc/campanile/worker.token}
             - {name: CAMPANILE_CA_FILE, value: /etc/campanile/ca.pem}
             # kubectl keeps a cache there, and the worker its spool.

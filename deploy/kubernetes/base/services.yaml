@@ -1,4 +1,4 @@
-# For users and workers: https://campanile.NAMESPACE.svc:7700
+# For users: https://campanile.NAMESPACE.svc:7700
 apiVersion: v1
 kind: Service
 metadata:

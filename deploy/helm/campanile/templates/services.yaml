@@ -1,4 +1,4 @@
-# For users and workers: https://{{ .Release.Name }}.{{ .Release.Namespace }}.svc:7700
+# For users: https://{{ .Release.Name }}.{{ .Release.Namespace }}.svc:7700
 apiVersion: v1
 kind: Service
 metadata:

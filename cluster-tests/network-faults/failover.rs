@@ -1,0 +1,115 @@
+//! The failover matrix: one node fails while all kinds of jobs run, and the jobs report when they start.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use campanile_cluster_tests::receiver::now;
+use campanile_testkit::seed::Seed;
+use reqwest::Method;
+
+use crate::jobs::{Jobs, KINDS};
+use crate::lab::Lab;
+use crate::network::OWN;
+use crate::proxy::Route;
+
+/// Seconds for which the fault lasts, and for which the jobs are measured after it.
+const DOWN: i64 = 8;
+const AFTER: i64 = 4;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Fault {
+    Kill,
+    Suspend,
+    /// All packets of the node are dropped.
+    BlackHole,
+    /// Only those to and from its peers are dropped.
+    Partition,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Victim {
+    /// The leader, while the clients use a follower.
+    Leader,
+    /// The follower that the clients use.
+    Own,
+    /// The leader, which the clients use.
+    Both,
+}
+
+pub(crate) async fn measure(fault: Fault, victim: Victim, route: Route) -> String {
+    let (mut lab, folder) = (Lab::idle().await, tempfile::tempdir().unwrap());
+    let (node, leader) = match victim {
+        Victim::Leader => (2, 2),
+        Victim::Own => (1, 2),
+        Victim::Both => (1, 1),
+    };
+    let (_proxy, endpoints) = route.open(&lab.cluster, folder.path());
+    let mut jobs = Jobs::start(&lab, &endpoints, folder.path()).await;
+    lab.cluster.make_leader(leader).await;
+    // The fault comes just before the runs of a second are due, or while they are being leased.
+    let first = now().as_millis() / 1_000 + 3;
+    let offset =
+        Seed::from_environment().rng(&format!("{} {node} {leader}", fault as u8)).below(30) as i64 - 10;
+    jobs.observe_until(&lab, first * 1_000 + offset).await;
+    match fault {
+        Fault::Kill => lab.cluster.kill(node),
+        Fault::Suspend => lab.cluster.pause(node),
+        Fault::BlackHole => lab.network.cut(&[node], &[1, 2, 3, OWN]),
+        Fault::Partition => lab.network.cut(&[node], &[1, 2, 3]),
+    }
+    // It ends at such a moment too, when abandoned requests of the node could take a lease.
+    jobs.observe_until(&lab, (first + DOWN) * 1_000 + offset).await;
+    for kind in KINDS {
+        assert!(!jobs.delays(kind, first + 1).is_empty(), "{kind} has not resumed\n{}", jobs.logs());
+    }
+    match fault {
+        Fault::Kill => lab.cluster.spawn(node),
+        Fault::Suspend => lab.cluster.resume(node),
+        Fault::BlackHole | Fault::Partition => lab.network.heal(),
+    }
+    latest_starts(&lab, &mut jobs, first - 1..first + DOWN + AFTER).await
+}
+
+/// The clients are 200 ms from every node, and so are the nodes from each other. None may leave the first node.
+pub(crate) async fn distant_clients() -> String {
+    let (lab, folder) = (Lab::idle().await, tempfile::tempdir().unwrap());
+    let (_, endpoints) = Route::Direct.open(&lab.cluster, folder.path());
+    let mut jobs = Jobs::start(&lab, &endpoints, folder.path()).await;
+    lab.network.delay([100; 3]);
+    lab.network.rules().client_delay = Duration::from_millis(100);
+    let first = now().as_millis() / 1_000;
+    let latest = latest_starts(&lab, &mut jobs, first..first + 40).await;
+    for node in 1..=3 {
+        let metrics = lab
+            .cluster
+            .api(node)
+            .request(Method::GET, "/metrics")
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap();
+        let has_served = ["/v1/queues/", "/v1/leases/"].iter().any(|route| metrics.contains(route));
+        assert_eq!(has_served, node == 1, "requests of workers on node {node}");
+    }
+    latest
+}
+
+/// Asserts that each run of these seconds starts once, and returns the longest delay of each kind.
+async fn latest_starts(lab: &Lab, jobs: &mut Jobs, seconds: Range<i64>) -> String {
+    jobs.observe_until(lab, (seconds.end + 3) * 1_000).await;
+    assert!(jobs.are_running(), "a program has ended\n{}", jobs.logs());
+    let latest = KINDS.map(|kind| {
+        let runs: Vec<Vec<f64>> = seconds.clone().map(|second| jobs.delays(kind, second)).collect();
+        // A webhook that was in flight is retried.
+        let max = if kind == "webhook" { 2 } else { 1 };
+        assert!(
+            runs.iter().all(|starts| (1..=max).contains(&starts.len())),
+            "{kind}: {runs:?}\n{}",
+            jobs.logs()
+        );
+        format!("{kind}={:.1}", runs.iter().map(|starts| starts[0]).fold(0.0, f64::max))
+    });
+    latest.join(" ")
+}
