@@ -50,6 +50,8 @@ impl Holder {
         }
         let LeasedFiring { firing, attempt, .. } = self.job.leased();
         tracing::info!(firing, attempt, "waiting for the end of an earlier attempt");
+        // The request can be older than the lease. If this fails, the job is cancelled below.
+        let _ = self.confirm().await;
         let outcome = tokio::select! {
             biased;
             success = self.hold(entry.earlier_success()) => success?,
@@ -112,6 +114,11 @@ impl Holder {
         let (mut timer, mut stop) = (self.renewer.timer.subscribe(), self.renewer.stop.subscribe());
         loop {
             self.lease_end().await;
+            // Work that has not started still waits for the heartbeat that confirms its lease.
+            if self.upload.get().is_none() {
+                let _ = timer.changed().await;
+                continue;
+            }
             // Work that was stopped, or that no attempt can follow, has nothing to lose.
             if stop.borrow().is_some() || !self.renewer.timer().ends_before_deadline() {
                 return std::future::pending().await;
