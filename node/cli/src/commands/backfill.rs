@@ -161,9 +161,7 @@ pub(super) async fn create(
     let mut backfill = client.send(&request).await?.body;
     let id = shown(&read_as::<Backfill>(&backfill)?.id);
     if args.wait {
-        let started = Instant::now();
         backfill = wait_for_end(client, &id, client.timeout(), io).await?;
-        io.now = io.now + span(started.elapsed());
     }
     print_typed(io, format, &backfill, &id, |io, backfill| {
         if args.wait { Ok(pairs(io, overview(&backfill))?) } else { Ok(writeln!(io.out, "{id}")?) }

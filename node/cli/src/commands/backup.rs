@@ -59,7 +59,7 @@ pub(super) async fn run(args: BackupArgs, io: &mut Io<'_>) -> Result<(), CliErro
             Ok(())
         }
         Some(file) => {
-            let (unfinished, started) = (PartialFile::create(file)?, Instant::now());
+            let unfinished = PartialFile::create(file)?;
             let (download, warning) = open(&client, args.require_current, io.now).await?;
             let bytes = fetch(download, &unfinished, io).await?;
             let mut progress = Progress::default();
@@ -69,7 +69,6 @@ pub(super) async fn run(args: BackupArgs, io: &mut Io<'_>) -> Result<(), CliErro
                 CliError::failed(format!("the download is not a complete backup: {error}"), "try again")
             })?;
             unfinished.finish(file)?;
-            io.now = io.now + span(started.elapsed());
             print(io, args.output.format, &contents, FILE, file)?;
             warning.iter().for_each(|warning| io.warn(warning));
             Ok(())

@@ -5,6 +5,8 @@ use campanile_api::webhook_host::{WebhookHost, WebhookHostList};
 use campanile_client::{ApiRequest, Client};
 use campanile_core::time::Timestamp;
 use clap::Subcommand;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use serde_json::{Value, json};
 
 use super::release;
@@ -165,8 +167,11 @@ fn not_committing(Cluster { leader, summary, nodes, .. }: &Cluster) -> CliError 
 /// the endpoints that the user gave: the leader's advertised address may not be reachable from here.
 async fn from_leader(client: &Client, cluster: &Cluster) -> Option<Value> {
     let leader = cluster.leader.filter(|leader| *leader != cluster.node)?;
-    for index in 0..client.endpoints().len() {
-        if let Ok(response) = client.with_endpoint(index).try_once(&stale_status()).await
+    // All at the same time, so that a silent node causes no delay.
+    let ask = async |index| client.with_endpoint(index).try_once(&stale_status()).await;
+    let mut responses: FuturesUnordered<_> = (0..client.endpoints().len()).map(ask).collect();
+    while let Some(response) = responses.next().await {
+        if let Ok(response) = response
             && read_as(&response.body).is_ok_and(|view: Cluster| view.node == leader)
         {
             return Some(response.body);

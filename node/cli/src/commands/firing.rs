@@ -2,7 +2,7 @@
 //! a firing and to describe it.
 
 use std::cmp::Reverse;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use campanile_api::firing::{Attempt, DecisionInfo, Firing, LeaseHolder, RerunPlan};
 use campanile_api::output::is_cut;
@@ -299,7 +299,7 @@ pub(super) async fn fire(
         });
     }
     io.message(&format!("{done}, waiting for {}", escape_control(&id)));
-    let (limit, started) = (client.timeout(), Instant::now());
+    let limit = client.timeout();
     match timeout(limit, poll_until(client, &id, &mut body, has_ended)).await {
         Ok(ended) => ended?,
         Err(_) => {
@@ -318,7 +318,6 @@ pub(super) async fn fire(
     let output = poll_until(client, &id, &mut body, |firing| !awaits_output(firing));
     // Missing output does not change the result, so a timeout is ignored here.
     let _ = timeout(LATE_OUTPUT, output).await;
-    io.now = io.now + span(started.elapsed());
     let firing: Firing = read_as(&body)?;
     print_one(io, format, &body, &id, |io, _| print_firing(io, &firing))?;
     match firing.state.as_str() {

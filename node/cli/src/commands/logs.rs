@@ -119,16 +119,18 @@ impl LogPrinter<'_> {
         let mut last: Option<RunStart> = None;
         loop {
             let mut runs = retry_until_response(io, async || self.started_runs(name, false).await).await?;
-            let next = match &last {
-                None => runs.pop(),
-                Some(last) => runs.into_iter().find(|run| run > last),
+            let printed = match &last {
+                None => runs.len().saturating_sub(1),
+                Some(last) => runs.partition_point(|run| run <= last),
             };
-            match next {
-                Some(run) => {
-                    self.follow(&run.1, attempt.take(), io).await?;
-                    last = Some(run);
-                }
-                None => sleep(POLL_INTERVAL).await,
+            if printed == runs.len() {
+                sleep(POLL_INTERVAL).await;
+            } else if printed == 0 && last.is_some() {
+                io.message("some runs may be left out here; `campanile firing ls` lists all");
+            }
+            for run in runs.drain(printed..) {
+                self.follow(&run.1, attempt.take(), io).await?;
+                last = Some(run);
             }
         }
     }

@@ -24,8 +24,10 @@ pub struct Io<'a> {
     pub wide: bool,
     /// True if `err` supports colours and `NO_COLOR` is not set.
     pub color: bool,
-    /// The wall clock at the start of the command, or after its last wait.
+    /// The wall clock at the start of the command.
     pub now: Timestamp,
+    /// Reads the wall clock for relative times in the output, because a response can take seconds.
+    pub clock: fn() -> Timestamp,
     /// The time zone in which times are read and printed, such as `Europe/Berlin`.
     pub zone: String,
 }
@@ -47,6 +49,7 @@ impl Io<'_> {
             wide: false,
             color,
             now: wall_clock(),
+            clock: wall_clock,
             zone: terminal_zone(),
         });
         // The command has already flushed and reported errors. Dropping the writer would flush again after

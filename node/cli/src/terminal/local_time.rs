@@ -120,7 +120,7 @@ impl Io<'_> {
 
     /// Describes how far away a time is. Returns `None` beyond a day.
     fn distance(&self, at: Timestamp) -> Option<String> {
-        let (now, at) = (self.now.as_millis(), at.as_millis());
+        let (now, at) = ((self.clock)().as_millis(), at.as_millis());
         let count = (now.abs_diff(at) + 500) / 1_000;
         if count > DAY.unsigned_abs() / 1_000 {
             return None;
@@ -150,6 +150,7 @@ mod tests {
             wide: false,
             color: false,
             now: parse_timestamp("2026-12-01T08:00:00Z").expect("a time"),
+            clock: || parse_timestamp("2026-12-01T08:00:00Z").expect("a time"),
             zone: "Europe/Berlin".into(),
         })
     }

@@ -263,6 +263,7 @@ fn plain_io<'a>(out: &'a mut dyn Write, err: &'a mut dyn Write, input: &'a mut d
         wide: false,
         color: false,
         now: parse_timestamp("2026-12-01T08:00:00Z").unwrap(),
+        clock: || parse_timestamp("2026-12-01T08:00:00Z").unwrap(),
         zone: "UTC".into(),
     }
 }

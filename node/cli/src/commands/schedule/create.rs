@@ -144,6 +144,7 @@ mod tests {
             wide: false,
             color: false,
             now: Timestamp::EPOCH,
+            clock: || Timestamp::EPOCH,
             zone: "UTC".into(),
         };
         commands::run(start.iter().chain(flags).map(OsString::from), &mut io);

@@ -218,6 +218,7 @@ impl Edit<'_> {
                 wide: io.wide,
                 color: io.color,
                 now: io.now,
+                clock: io.clock,
                 zone: io.zone.clone(),
             },
             self.name.as_str(),
@@ -293,6 +294,7 @@ fn message_of(failure: &CliError, io: &Io<'_>) -> String {
         wide: false,
         color: false,
         now: io.now,
+        clock: io.clock,
         zone: io.zone.clone(),
     });
     String::from_utf8_lossy(&message).into_owned()
