@@ -157,6 +157,7 @@ func (w *worker) sendReports(working context.Context, batch []*queuedReport) {
 		body:       body,
 		key:        newKey(),
 		tryTimeout: shareOf(until.Sub(sent)),
+		grace:      signOffTime,
 		onFailure:  w.onFailure,
 	}, &answer)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,7 +24,7 @@ const (
 	// stopGrace is how long a pending request can bring leases after the worker was stopped. Leases that the cluster
 	// grants at this moment would otherwise block their firings until they expire.
 	stopGrace = 500 * time.Millisecond
-	// signOffTime limits the request that removes a worker from the list of the cluster.
+	// signOffTime limits each of the last requests of a worker that stops.
 	signOffTime = 2 * time.Second
 	// lastReportTime is how long a worker waits for the jobs that it has cancelled at the end of the drain.
 	lastReportTime = 2 * time.Second
@@ -272,13 +273,25 @@ func (w *worker) poll(ctx context.Context, count int, wait time.Duration) ([]*le
 			w.health.answered()
 			return leases, sent, nil
 		case ctx.Err() != nil:
-			return nil, sent, nil
+			return w.recoverLeases(r), sent, nil
 		case len(inPath)+len(inBody) > 0 && isUnsupported(err), len(inBody) > 0 && isInvalid(err):
 			w.withoutNames.start()
 		case !w.namespaces.fallBack(namespaces, err):
 			return nil, sent, err
 		}
 	}
+}
+
+// recoverLeases returns the leases that were on their way when the stop closed the connection of a request.
+func (w *worker) recoverLeases(r request) (leases []*lease) {
+	ctx, cancel := context.WithTimeout(context.Background(), signOffTime)
+	defer cancel()
+	path, query, _ := strings.Cut(r.path, "?")
+	r.path, r.until, r.onFailure = strings.TrimSuffix(path+"?immediate=true&"+query, "&"), time.Now(), nil
+	if w.client.send(ctx, r, &leases) != nil {
+		return nil
+	}
+	return leases
 }
 
 // withGrace returns a context that ends this long after its parent.

@@ -164,7 +164,7 @@ impl Queue {
             let more = self.0.more.notified();
             let given = self.change(|state| state.give(name, body));
             if !given.is_empty() || tokio::time::timeout_at(until, more).await.is_err() {
-                self.change(|state| state.answered_polls += 1);
+                self.change(|state| state.answered_polls += usize::from(body["wait"] != "0s"));
                 return (200, Value::Array(given));
             }
         }

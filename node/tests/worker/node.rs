@@ -106,7 +106,10 @@ async fn handle(
     let (parts, body) = request.into_parts();
     let bytes = to_bytes(body, usize::MAX).await.unwrap();
     // Only an uploaded output is not JSON.
-    let body: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+    let mut body: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+    if parts.uri.query().is_some_and(|query| query.ends_with("immediate=true")) {
+        body["wait"] = json!("0s");
+    }
     let key =
         parts.headers.get("idempotency-key").map(|key| key.to_str().unwrap().to_owned()).unwrap_or_default();
     let user_agent = parts.headers["user-agent"].to_str().unwrap().to_owned();

@@ -14,7 +14,9 @@ const LEASE: &str = "/v1/queues/batch/lease";
 /// Returns the method and the address of the requests that concern the queue, without repetitions.
 fn requests(queue: &Queue) -> Vec<String> {
     let all = queue.change(|state| state.requests.clone());
-    let of_queue = all.iter().filter(|(_, path, _)| path.starts_with("/v1/queues/"));
+    let of_queue = all
+        .iter()
+        .filter(|(_, path, _)| path.starts_with("/v1/queues/") && !path.ends_with("immediate=true"));
     let mut requests: Vec<String> = of_queue.map(|(method, path, _)| format!("{method} {path}")).collect();
     requests.dedup();
     requests

@@ -48,6 +48,24 @@ def test_a_lease_that_was_granted_into_a_dead_connection_runs_as_the_first_attem
     assert_left_after_a_check(second)
 
 
+def test_a_lease_that_is_on_its_way_when_the_process_stops_still_runs(case):
+    proxy, is_granted = Proxy(case), threading.Event()
+    case.variables["CAMPANILE_ENDPOINT"] = proxy.url
+
+    def lose_leases(path, forward):
+        if b"lse_" not in (response := forward())[2] or "immediate" in path:
+            return response
+        is_granted.set()
+        return SILENCE
+
+    proxy.respond = lose_leases
+    app = case.start()
+    app.later(task="remind", delay=0)
+    assert is_granted.wait(LIMIT)
+    app.stop()
+    assert [firing["state"] for firing in case.firings()] == ["succeeded"]
+
+
 @pytest.mark.parametrize("readiness", [SILENCE, (503, JSON, b'{"code": "not_ready"}')], ids=["silent", "cut-off"])
 def test_a_write_leaves_a_node_that_fails_its_check_and_later_ones_do_not_return(case, readiness):
     case.stored()

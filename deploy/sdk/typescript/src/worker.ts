@@ -241,6 +241,7 @@ export class Worker {
 
   /** Only the same key recovers leases whose response was lost, so the request is repeated until a node responds. */
   async #lease(room: Room, wait: number): Promise<LeasedFiring[]> {
+    const path = room.path("lease");
     const body = { ...room.request, wait: `${wait}ms`, handlers: room.handlers };
     const options = { timeout: this.options.ttl, nodeTimeout: wait + COMMAND_TIMEOUT, idempotencyKey: randomUUID() };
     for (;;) {
@@ -248,9 +249,14 @@ export class Worker {
         return await withGrace(
           this.stop.signal,
           () => Math.min(SHUTDOWN_GRACE, shutdownTimeout(this.client)),
-          (signal) => this.client.request("POST", room.path("lease"), body, { ...options, signal }),
+          (signal) => this.client.request("POST", path, body, { ...options, signal }),
         );
       } catch (error) {
+        if (this.stop.signal.aborted && !this.client.outage) {
+          // Leases can be on their way into the connection that was just closed.
+          const last = `${path}${path.includes("?") ? "&" : "?"}immediate=true`;
+          return this.client.request("POST", last, body, { ...options, timeout: shutdownTimeout(this.client) });
+        }
         if (!(error instanceof UnavailableError) || this.stop.signal.aborted) throw error;
         this.options.logger.warn(`queue ${this.options.queue}: ${error.message}`);
       }

@@ -63,7 +63,10 @@ test("a rejected request is not repeated", async (t) => {
 });
 
 test("retries end at the time limit, with the failure of each node", async (t) => {
-  const [first, second] = [await serve(t, [503, { code: "no_quorum", detail: "no leader" }]), await serve(t, "no response")];
+  const [first, second] = [
+    await serve(t, [503, { code: "no_quorum", detail: "no leader" }]),
+    await serve(t, "no response"),
+  ];
   const client = new Client({ endpoints: [first.url, second.url] });
   await assert.rejects(client.request("GET", "/x", undefined, { timeout: 5_000, nodeTimeout: 2_500 }), (error) => {
     assert(error instanceof UnavailableError);

@@ -36,7 +36,7 @@ const OVERDUE_REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 const NEW_TOKEN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a worker leaves out a part of the API after a node of an older release has rejected it.
 const FEATURE_RETRY_DELAY: Duration = Duration::from_secs(60);
-/// Maximum time for signing off.
+/// Maximum time for each of the last requests: the repeat of an abandoned lease request, and the sign-off.
 const SIGN_OFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends the requests of a worker that concern its queue.
@@ -233,11 +233,18 @@ impl Poller {
         let nodes = u32::try_from(self.client.endpoints().len()).unwrap_or(u32::MAX);
         let until =
             Instant::now() + (self.wait() + self.client.rpc_timeout()).saturating_mul(nodes).min(MAX_ROUND);
-        let round = self.client.send_to_each(&request.call, until.into_std());
-        tokio::pin!(round);
+        let mut round = Box::pin(self.client.send_to_each(&request.call, until.into_std()));
         let response = match until_stopped(stop, &mut round).await {
             Some(response) => response,
-            None => timeout(SHUTDOWN_GRACE, &mut round).await.ok()?,
+            None => match timeout(SHUTDOWN_GRACE, round).await {
+                Ok(response) => response,
+                Err(_) => {
+                    // Leases can be on their way into the connection that was just closed.
+                    let (call, until) =
+                        (request.call.clone().query("immediate", &true), Instant::now() + SIGN_OFF_TIMEOUT);
+                    Ok(self.client.send_to_each(&call, until.into_std()).await.ok()?)
+                }
+            },
         };
         Some(response.and_then(|response| read(&response)))
     }

@@ -20,6 +20,7 @@ use campanile_api::problem::{Code, Problem};
 use campanile_api::queue::check_queue_name;
 use campanile_core::definition::ScheduleName;
 use campanile_core::state;
+use campanile_core::time::Span;
 use serde::Serialize;
 
 use super::App;
@@ -47,6 +48,8 @@ const MAX_WORKER_BODY: usize = 256 * 1024;
             (`namespace/name`) if it has none; repeat it for up to 100. The default is all firings."),
         ("permanent" = Option<bool>, Query, description = "The worker is a machine that is expected to stay. It is \
             reported as away after 60 seconds without this request, so it must also ask while it is full, with `max` 0."),
+        ("immediate" = Option<bool>, Query, description = "Ignores `wait`. A worker that abandons a request repeats it \
+            with this parameter and the same key, to get any leases that were being granted at that moment."),
         ("Idempotency-Key" = Option<String>, Header, description = "Repeat a request with the same key if its \
             response was lost. You get the same leases."),
     ),
@@ -58,14 +61,18 @@ pub(crate) async fn lease(
     Extension(principal): Extension<Principal>,
     Extension(caller): Extension<Caller>,
     Path(queue): Path<String>,
-    params: QueryParams,
+    mut params: QueryParams,
     headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult {
+    let is_immediate = params.flag("immediate")?;
     let options = worker_options(&principal, &queue, params)?;
     let body = parse_short_or_blocking(&app, check_body_size(body)?, WithHandlers::read).await?;
     let (queue, options) = (Arc::from(queue), with_handlers(options, body.handlers)?);
     let mut request: LeaseRequest = body.request;
+    if is_immediate {
+        request.wait.0 = Span::ZERO;
+    }
     request.worker =
         app.service.identify_worker(&queue, request.worker, &options.namespaces, &principal.access);
     app.service.record_worker(&queue, &request, &options, user_agent(&headers));

@@ -17,7 +17,17 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from .alarms import Alarms
-from .client import RESPONSE_TIMEOUT, ApiError, Call, CampanileError, Client, Support, UnavailableError, is_unsupported
+from .client import (
+    RESPONSE_TIMEOUT,
+    ApiError,
+    Call,
+    CampanileError,
+    Client,
+    Json,
+    Support,
+    UnavailableError,
+    is_unsupported,
+)
 from .job import Detached, Failed, Job, Retry, read_job
 from .lease import WATCH_DELAY, Lease, duration_text
 from .namespaces import ServedNamespaces
@@ -41,7 +51,7 @@ SHUTDOWN_GRACE = 0.5
 INTERRUPT_GRACE = 2.0
 """Seconds after `drain_within` in which interrupted jobs can end and be reported."""
 SIGN_OFF_TIMEOUT = 2.0
-"""Seconds for the request that removes a worker from the list of the cluster."""
+"""Seconds for each of the last requests: the repeat of an aborted request for work, and the sign-off."""
 UNKNOWN_DELAY = timedelta(seconds=30)
 """The wait before the next attempt of a job that this process does not know."""
 
@@ -158,7 +168,7 @@ class QueueWorker:
             # Only the same key recovers leases whose response was lost, so the call is repeated until a node responds.
             leases: list[dict[str, Any]] = self.client.send(self._request, math.inf)
         except UnavailableError:
-            return []
+            leases = self._recover(self._request)
         except ApiError as error:
             is_refused = is_unsupported(error) or error.code == "unknown_field" or error.status == 413
             if is_refused and (handlers or "handler=" in path):
@@ -170,6 +180,16 @@ class QueueWorker:
             self.stop.wait(sent + IDLE - time.monotonic())
         # A lease above the requested number would have no slot. It ends by itself.
         return leases[:free]
+
+    def _recover(self, aborted: Call) -> list[dict[str, Any]]:
+        """Returns the leases that were on their way when the stop closed the connection of a request."""
+        separator = "&" if "?" in aborted.path else "?"
+        call = Call("POST", f"{aborted.path}{separator}immediate=true", Json(aborted.body or b""))
+        call.key = aborted.key
+        try:
+            return [] if self.client.outage else list(self.client.send(call, time.monotonic() + SIGN_OFF_TIMEOUT))
+        except CampanileError:
+            return []
 
     def _use_slot(self, leased: Mapping[str, Any], sent: float) -> None:
         """Runs a job, and each lease that comes with the answer to a report. Then frees the slot."""
