@@ -52,7 +52,12 @@ END
   go build -buildvcs=false -trimpath=false -o program
   ;;
 typescript)
-  (cd "$sdk" && { test node_modules/.package-lock.json -nt package-lock.json || npm ci; } && npm run --silent build)
+  # The programs of all releases share one build of the SDK.
+  stamp=$sdk/node_modules/.built
+  if [[ ! -d $sdk/dist || ! -f $stamp || -n $(find "$sdk/src" "$sdk"/*.json -newer "$stamp") ]]; then
+    (cd "$sdk" && { test node_modules/.package-lock.json -nt package-lock.json || npm ci; } && npm run --silent build)
+    touch "$stamp"
+  fi
   # A program belongs to the nearest package above it, and finds that one by its name before it looks in node_modules.
   # The package at the top of the repository has the name of the SDK.
   echo '{ "name": "program", "private": true }' >package.json
