@@ -91,18 +91,18 @@ func (c *Client) check(index int) *unhealthyError {
 	if passes(checkHeadStart) {
 		return nil
 	}
-	if other, found := c.firstReadyBesides(ctx, index); found && !passes(checkMargin) {
+	if other, found := c.firstReadyBesides(ctx, index, own); found && !passes(checkMargin) {
 		return &unhealthyError{c.endpoints[index], other}
 	}
 	return nil
 }
 
-func (c *Client) firstReadyBesides(ctx context.Context, index int) (other int, found bool) {
+func (c *Client) firstReadyBesides(ctx context.Context, index int, own <-chan struct{}) (other int, found bool) {
 	results := make(chan int, len(c.endpoints))
 	for other := range c.endpoints {
 		go func() {
 			// A single endpoint can be a load balancer, so it is its own alternative.
-			if (other != index || len(c.endpoints) == 1) && c.isReady(ctx, other) {
+			if (other != index || len(c.endpoints) == 1) && c.becomesReady(ctx, other, own) {
 				results <- other
 			} else {
 				results <- -1
@@ -115,6 +115,18 @@ func (c *Client) firstReadyBesides(ctx context.Context, index int) (other int, f
 		}
 	}
 	return 0, false
+}
+
+// becomesReady asks another node again until the probe of the own one ends, because it may be electing the successor.
+func (c *Client) becomesReady(ctx context.Context, index int, own <-chan struct{}) bool {
+	for !c.isReady(ctx, index) {
+		select {
+		case <-own:
+			return false
+		case <-time.After(checkMargin):
+		}
+	}
+	return true
 }
 
 func (c *Client) isReady(ctx context.Context, index int) bool {

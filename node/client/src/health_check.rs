@@ -5,12 +5,11 @@
 //! see `docs/operations/failover.md`.
 
 use std::future::pending;
-use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep_until, timeout};
+use futures_util::{FutureExt, StreamExt};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Client;
 
@@ -71,24 +70,33 @@ impl Client {
 
     /// Returns another endpoint if that is ready and this one is not.
     async fn check(&self, index: usize) -> Option<usize> {
-        let mut own = pin!(self.is_ready(index));
-        if let Ok(is_ready) = timeout(HEAD_START, &mut own).await {
-            return if is_ready { None } else { self.first_ready_besides(index).await };
+        let own = self.is_ready(index).shared();
+        if timeout(HEAD_START, own.clone()).await == Ok(true) {
+            return None;
         }
-        let mut others = pin!(self.first_ready_besides(index));
-        tokio::select! {
+        let other = tokio::select! {
             biased;
-            is_ready = &mut own => if is_ready { None } else { others.await },
-            other = &mut others => if timeout(MARGIN, own).await == Ok(true) { None } else { other },
-        }
+            true = own.clone() => None,
+            other = self.first_ready_besides(index, || own.peek().is_none()) => other,
+        }?;
+        (timeout(MARGIN, own).await != Ok(true)).then_some(other)
     }
 
-    /// A single endpoint can be a load balancer, so it is its own alternative.
-    async fn first_ready_besides(&self, index: usize) -> Option<usize> {
-        let count = self.options.endpoints.len();
-        let others = (0..count).filter(|other| *other != index || count == 1);
+    /// Asks the other endpoints again while this one `is_silent`, because they may be electing its successor.
+    async fn first_ready_besides(&self, index: usize, is_silent: impl Fn() -> bool) -> Option<usize> {
+        let (count, is_silent) = (self.options.endpoints.len(), &is_silent);
+        let ask = |other| async move {
+            while !self.is_ready(other).await {
+                if !is_silent() {
+                    return (other, false);
+                }
+                sleep(MARGIN).await;
+            }
+            (other, true)
+        };
+        // A single endpoint can be a load balancer, so it is its own alternative.
         let mut probes: FuturesUnordered<_> =
-            others.map(|other| async move { (other, self.is_ready(other).await) }).collect();
+            (0..count).filter(|other| *other != index || count == 1).map(ask).collect();
         loop {
             if let (other, true) = probes.next().await? {
                 return Some(other);

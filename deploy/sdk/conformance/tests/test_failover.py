@@ -11,6 +11,7 @@ from lab import wait_for
 from proxy import SILENCE, Proxy
 
 HTML, JSON = {"content-type": "text/html"}, {"content-type": "application/json"}
+NOT_READY = (503, JSON, b'{"code": "not_ready"}')
 FOREIGN = [
     *((status, HTML, b"<p>no route</p>") for status in (200, 400, 401, 403, 404, 405)),
     (302, {"location": "/login"}, b""),
@@ -66,7 +67,7 @@ def test_a_lease_that_is_on_its_way_when_the_process_stops_still_runs(case):
     assert [firing["state"] for firing in case.firings()] == ["succeeded"]
 
 
-@pytest.mark.parametrize("readiness", [SILENCE, (503, JSON, b'{"code": "not_ready"}')], ids=["silent", "cut-off"])
+@pytest.mark.parametrize("readiness", [SILENCE, NOT_READY], ids=["silent", "cut-off"])
 def test_a_write_leaves_a_node_that_fails_its_check_and_later_ones_do_not_return(case, readiness):
     case.stored()
     first, second = two_endpoints(case)
@@ -76,6 +77,15 @@ def test_a_write_leaves_a_node_that_fails_its_check_and_later_ones_do_not_return
         app.later(task="remind", key=key, delay=HOUR)
     assert (app.timers(task="remind", prefix=""), first.count("/v1/")) == (["ada", "bob"], 1)
     assert_left_after_a_check(second)
+
+
+def test_a_check_waits_for_the_election_that_replaces_a_silent_leader(case):
+    case.stored()
+    first, second = two_endpoints(case)
+    first.respond = lambda _path, _forward: SILENCE
+    second.respond = lambda _path, forward: forward() if len(second.paths) > 1 else NOT_READY
+    case.open().later(task="remind", delay=HOUR)
+    assert (first.count("readyz"), second.paths[1]) == (1, "/readyz?for=clients")
 
 
 def test_a_client_stays_with_a_slow_node_if_the_others_are_no_faster(case):

@@ -68,7 +68,13 @@ export class HealthCheck {
     const passes = (within: number) => Promise.race([own.catch(() => false), sleep(within, false, { ref: false })]);
     if (await passes(HEAD_START)) return undefined;
     signal.throwIfAborted();
-    const others = Array.from(this.others, ([index, probe]) => probe(signal).then(() => index));
+    // The others are asked again while this node is silent, because they may be electing its successor.
+    const ask = (probe: Probe): Promise<void> =>
+      probe(signal).catch(async (error: unknown) => {
+        if (await Promise.race([own, sleep(MARGIN, false, { signal })])) throw error;
+        return ask(probe);
+      });
+    const others = Array.from(this.others, ([index, probe]) => ask(probe).then(() => index));
     const first = await Promise.any([own.then(() => undefined), ...others]);
     return (await passes(MARGIN)) ? undefined : first;
   }

@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, as_completed, wait
 from contextlib import suppress
+from functools import partial
 
 from .fork import reset_after_fork
 
@@ -72,19 +73,27 @@ class HealthCheck:
         self._running.release()
 
     def _find_replacement(self) -> int | None:
-        own = self._probe(self._index)
+        own = _start(self._probes[self._index])
         if _passes(own, HEAD_START):
             return None
         # A single endpoint can be a load balancer, so it is its own alternative.
         indexes = [index for index in range(len(self._probes)) if index != self._index] or [self._index]
-        others = {self._probe(index): index for index in indexes}
+        others = {_start(partial(self._becomes_ready, index, own)): index for index in indexes}
         first = next((probe for probe in as_completed([own, *others]) if probe.result()), None)
         return None if first is None or _passes(own, MARGIN) else others[first]
 
-    def _probe(self, index: int) -> Future[bool]:
-        result: Future[bool] = Future()
-        threading.Thread(target=lambda: result.set_result(self._probes[index]()), daemon=True).start()
-        return result
+    def _becomes_ready(self, index: int, own: Future[bool]) -> bool:
+        """Asks another node again while this one is silent, because it may be electing the successor."""
+        while not self._probes[index]():
+            if wait([own], MARGIN).done:
+                return False
+        return True
+
+
+def _start(probe: Callable[[], bool]) -> Future[bool]:
+    result: Future[bool] = Future()
+    threading.Thread(target=lambda: result.set_result(probe()), daemon=True).start()
+    return result
 
 
 def _passes(probe: Future[bool], within: float) -> bool:
