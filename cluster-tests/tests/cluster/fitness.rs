@@ -131,7 +131,7 @@ async fn a_wiped_node_is_not_ready_until_it_has_the_data() {
     let extra = "raft.snapshot_entries = 1000".parse().unwrap();
     let mut cluster = Cluster::start(Options { extra, ..Options::new(Seed::from_environment()) }).await;
     let leader = cluster.leader().await;
-    let (api, wiped) = (cluster.api(leader), leader % 3 + 1);
+    let api = cluster.api(leader);
     // The log keeps 5,000 entries before a snapshot. After these writes the wiped node needs a snapshot, but does not
     // lag by enough entries to be unfit for that reason alone.
     let write = |api: Api| async move {
@@ -142,6 +142,9 @@ async fn a_wiped_node_is_not_ready_until_it_has_the_data() {
     (0..64).map(|_| write(api.clone())).collect::<JoinSet<_>>().join_all().await;
     put(&api, "/v1/schedules/a/last", &json!({"specs": [], "target": {"queue": {"name": "q"}}})).await;
 
+    // On a busy machine, the writes can have caused an election.
+    let leader = cluster.leader().await;
+    let wiped = leader % 3 + 1;
     cluster.wipe(wiped);
     // A file blocks the path of the directory in which the node stores the ledger of a snapshot.
     let obstacle = cluster.data(wiped).join("ledger.ready");
