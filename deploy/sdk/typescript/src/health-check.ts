@@ -31,7 +31,7 @@ export class HealthCheck {
     private readonly others: ReadonlyMap<number, Probe>,
   ) {}
 
-  /** Calls `leave` with the index of a ready endpoint if this one fails a check, until the result is called. */
+  /** Calls `leave` with the index of a ready endpoint if this one fails a check. Returns an unsubscribe function. */
   watch(leave: (replacement: number) => void): () => void {
     this.#waiting.add(leave);
     this.#schedule();
