@@ -6,6 +6,7 @@ import hashlib
 import json
 import logging
 import math
+import re
 import threading
 import time
 import uuid
@@ -179,12 +180,20 @@ class Deployment:
             raise ApiError(error.status, error.code, error.detail, errors) from None
         for warning in answer["warnings"]:
             # An application that starts stores its schedules before it asks for work.
-            if not (self._stop and warning.get("code") == "no_worker"):
+            if not (self._stop and warning.get("code") == "no_worker") and not _has_dst_rule(warning, schedules):
                 subject = _with_name(warning["pointer"], names) or f"application {self._application}"
                 logger.warning("%s: %s", subject, warning["message"].removeprefix(f"{subject} "))
         changes = Changes(*(answer.get(kind, []) for kind in ("created", "changed", "unchanged", "pruned", "retired")))
         logger.info("application %s: %s", self._application, changes)
         return changes
+
+
+def _has_dst_rule(warning: Mapping[str, str], schedules: Mapping[str, Any]) -> bool:
+    """Returns true if a warning is about a clock change for which its spec has a rule, as those of the adapters do."""
+    code, indexes = warning.get("code"), re.match(r"/schedules/(\d+)/specs/(\d+)", warning["pointer"])
+    if code not in ("dst_gap", "dst_overlap") or not indexes:
+        return False
+    return code in list(schedules.values())[int(indexes[1])]["specs"][int(indexes[2])]
 
 
 def _with_name(pointer: str, names: list[str]) -> str:
