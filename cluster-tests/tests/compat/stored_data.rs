@@ -100,13 +100,13 @@ fn is_later_lease_end(difference: &str) -> bool {
     times.is_some_and(|(before, now)| time(before).is_some() && time(before) < time(now))
 }
 
-/// Returns true if the only difference is the `sampled` flag of a generated trace context, which the release set by
+/// Returns true if the only difference is the `sampled` flag of a generated trace context, which 0.1.0 cleared by
 /// mistake.
-fn is_unforced_sampling(difference: &str) -> bool {
+fn is_restored_sampling(difference: &str) -> bool {
     let contexts =
         difference.split_once("/traceparent was ").and_then(|(_, both)| both.split_once(", and now is "));
     contexts.is_some_and(|(before, now)| {
-        before.strip_suffix("-01\"").is_some_and(|ids| now == format!("{ids}-00\""))
+        before.strip_suffix("-00\"").is_some_and(|ids| now == format!("{ids}-01\""))
     })
 }
 
@@ -194,8 +194,8 @@ impl Node {
         });
         // A restored node has the newest format, in which its time without a leader extends the leases of workers.
         breaks.retain(|text| !(self.is_restored && is_later_lease_end(text)));
+        breaks.retain(|text| !(self.release.version == 7 && is_restored_sampling(text)));
         if self.release.version <= 6 {
-            breaks.retain(|text| !is_unforced_sampling(text));
             breaks.retain(|text| !is_shorter_description(text));
             allow_stops_after_failures(&mut breaks);
         }

@@ -39,7 +39,7 @@ fn notice(firing: &Firing, cause: &UpstreamResult) -> String {
 ///
 /// Otherwise it is made up for correlating logs: each firing is one trace and each attempt is one span. The ids are
 /// hashes, so every node and every retry uses the same trace. The last bit is always set, because an id of all zeros is
-/// invalid. The trace is not sampled, because the node records no span.
+/// invalid. The trace is marked as sampled, because the flags `00` would tell the receiver not to record its own spans.
 pub(crate) fn traceparent(firing: &Firing, attempt: AttemptNumber) -> String {
     if let Some(inherited) = &firing.trace.0 {
         return inherited.to_string();
@@ -49,5 +49,5 @@ pub(crate) fn traceparent(firing: &Firing, attempt: AttemptNumber) -> String {
     let (mut trace, mut span) = (trace.finalize(), span.finalize());
     trace[15] |= 1;
     span[7] |= 1;
-    ["00", &hex(&trace[..16]), &hex(&span[..8]), "00"].join("-")
+    ["00", &hex(&trace[..16]), &hex(&span[..8]), "01"].join("-")
 }

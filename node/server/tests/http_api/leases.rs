@@ -657,7 +657,10 @@ fn requests() -> [(&'static str, &'static str, Value); 4] {
 
 fn assert_generated(leased: &Value) {
     let traceparent = leased["traceparent"].as_str().unwrap();
-    assert!(traceparent.len() == 55 && traceparent.ends_with("-00"), "sampling is forced: {traceparent}");
+    assert!(
+        traceparent.len() == 55 && traceparent.ends_with("-01"),
+        "tracing is switched off: {traceparent}"
+    );
     assert_eq!(leased.get("inherits_trace"), None);
 }
 
