@@ -14,10 +14,11 @@ use std::path::Path;
 use campanile_api::ledger::hex;
 use campanile_api::restore::RestoreGap;
 use campanile_api::time::Rfc3339;
-use campanile_core::machine::Machine;
 use campanile_core::plan::{Planner, PlannerOptions};
 use campanile_core::time::Timestamp;
 use campanile_raft::restore::{BackupReader, StagedBackup, check_not_future};
+use campanile_raft::snapshot::SnapshotError;
+use campanile_storage::archive::ArchiveReader;
 use campanile_storage::ledger::{Head, Position};
 use serde::{Deserialize, Serialize};
 
@@ -62,11 +63,9 @@ pub struct BackupSummary {
     pub note: Option<BackupHeader>,
     /// The last log entry in it.
     pub index: u64,
-    /// The log's time there.
-    pub clock: Rfc3339,
-    pub schedules: usize,
-    /// Firings that had not ended.
-    pub live_firings: usize,
+    /// `None` if a newer release has written the state.
+    #[serde(flatten)]
+    pub state: Option<StateSummary>,
     pub rows: u64,
     /// The position of the last row.
     pub last_row: Option<String>,
@@ -76,6 +75,40 @@ pub struct BackupSummary {
     /// The work in the recovery window, which a restore repeats although the lost cluster may have done it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gap: Option<RestoreGap>,
+}
+
+impl BackupSummary {
+    /// Fails with [`RestoreError::Future`] if the log's time in the backup is ahead of `now`.
+    pub fn check_not_future(&self, now: Timestamp) -> Result<(), RestoreError> {
+        self.state.map_or(Ok(()), |state| check_not_future(state.clock.0, now))
+    }
+}
+
+/// The state in a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct StateSummary {
+    /// The log's time at the last entry.
+    pub clock: Rfc3339,
+    pub schedules: usize,
+    /// Firings that had not ended.
+    pub live_firings: usize,
+}
+
+/// Like [`inspect`], but also accepts the backup of a newer release, whose checksums and hash chain it can still verify.
+pub fn verify_download(
+    file: &Path,
+    mut report_progress: impl FnMut(u64),
+) -> Result<BackupSummary, RestoreError> {
+    match inspect(file, &mut report_progress) {
+        Err(RestoreError::BackupSnapshot(SnapshotError::TooNew(_))) => {}
+        result => return result,
+    }
+    let (mut archive, _) =
+        ArchiveReader::open_with(BufReader::with_capacity(BUFFER_SIZE, open(file)?), |_, _| ())?;
+    while archive.next_row()?.is_some() {
+        report_progress(archive.offset());
+    }
+    Ok(without_state(archive.note(), [archive.base(), archive.head()], archive.offset()))
 }
 
 /// Reads a whole backup and returns its content. Calls `report_progress` with the number of bytes that were read.
@@ -120,7 +153,7 @@ pub fn put(
     report_progress: impl FnMut(u64),
 ) -> Result<BackupSummary, RestoreError> {
     let (staging, contents) = copy(file, data, Some(now), report_progress)?;
-    check_not_future(contents.clock.0, now)?;
+    contents.check_not_future(now)?;
     if hold { staging.finish_held() } else { staging.finish() }?;
     Ok(contents)
 }
@@ -164,18 +197,64 @@ fn open(file: &Path) -> Result<File, RestoreError> {
 }
 
 fn contents<R: Read>(reader: &BackupReader<R>, bytes: u64) -> BackupSummary {
-    let (machine, [base, head]): (&Machine, [Head; 2]) = (reader.machine(), reader.ledger());
-    let note = serde_json::from_slice(reader.note()).ok().filter(|note: &BackupHeader| note.kind == KIND);
-    BackupSummary {
-        note,
-        index: reader.index().0,
+    let machine = reader.machine();
+    let state = StateSummary {
         clock: Rfc3339(machine.clock()),
         schedules: machine.schedule_count(),
         live_firings: machine.live_count(),
+    };
+    BackupSummary {
+        index: reader.index().0,
+        state: Some(state),
+        ..without_state(reader.note(), reader.ledger(), bytes)
+    }
+}
+
+fn without_state(note: &[u8], [base, head]: [Head; 2], bytes: u64) -> BackupSummary {
+    let note = serde_json::from_slice(note).ok().filter(|note: &BackupHeader| note.kind == KIND);
+    BackupSummary {
+        index: note.as_ref().map_or(0, |note| note.index),
+        note,
+        state: None,
         rows: head.rows - base.rows,
         last_row: head.position.as_ref().map(Position::to_string),
         hash: hex(&head.hash),
         bytes,
         gap: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use campanile_core::format::FormatVersion;
+    use campanile_core::machine::Machine;
+    use campanile_raft::snapshot::{SnapshotHeader, encode_machine};
+    use campanile_storage::archive::ArchiveWriter;
+
+    use super::*;
+
+    #[test]
+    fn the_backup_of_a_newer_release_is_saved_only_if_it_is_intact() {
+        let mut state = encode_machine(&Machine::at_version(FormatVersion::NEWEST)).unwrap().to_vec();
+        state[1..3].copy_from_slice(&(FormatVersion::NEWEST.0 + 1).to_le_bytes());
+        let header = SnapshotHeader { last: None, membership: Default::default(), ledger: Head::default() };
+        let mut archive = ArchiveWriter::begin(Vec::new(), b"{}").unwrap();
+        archive.snapshot(&header.to_bytes(), &state[..]).unwrap();
+        let bytes = archive.end().unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let verify = |bytes: &[u8]| {
+            std::fs::write(&file, bytes).unwrap();
+            verify_download(file.path(), drop)
+        };
+        let summary = verify(&bytes).unwrap();
+        assert_eq!((summary.state, summary.bytes), (None, bytes.len() as u64));
+        assert!(inspect(file.path(), drop).is_err(), "it cannot be restored");
+        for at in 0..bytes.len() {
+            let mut damaged = bytes.clone();
+            damaged[at] ^= 1;
+            assert!(verify(&damaged).is_err() && verify(&bytes[..at]).is_err(), "byte {at}");
+        }
     }
 }

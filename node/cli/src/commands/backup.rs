@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use campanile_api::problem::Code;
 use campanile_api::time;
-use campanile_archive::backup::{STALE_SINCE, inspect};
+use campanile_archive::backup::{STALE_SINCE, verify_download};
 use campanile_client::{ApiRequest, Client, Download, Error};
 use campanile_core::time::{Span, Timestamp};
 use campanile_storage::files;
@@ -42,6 +42,7 @@ pub(super) struct BackupArgs {
 
 const PATH: &str = "/v1/backup";
 const OLD_NODE: &str = "the node runs an older release, which cannot confirm that its data is current";
+const NEWER_NODE: &str = "the cluster runs a newer release: the checksums of the backup are correct, but only that release can restore it";
 const MIB: f64 = 1_048_576.0;
 
 pub(super) async fn run(args: BackupArgs, io: &mut Io<'_>) -> Result<(), CliError> {
@@ -63,13 +64,16 @@ pub(super) async fn run(args: BackupArgs, io: &mut Io<'_>) -> Result<(), CliErro
             let (download, warning) = open(&client, args.require_current, io.now).await?;
             let bytes = fetch(download, &unfinished, io).await?;
             let mut progress = Progress::default();
-            let contents = inspect(&unfinished.path, |read| reading(&mut progress, io, read, bytes));
+            let contents = verify_download(&unfinished.path, |read| reading(&mut progress, io, read, bytes));
             progress.clear(io);
             let contents = contents.map_err(|error| {
                 CliError::failed(format!("the download is not a complete backup: {error}"), "try again")
             })?;
             unfinished.finish(file)?;
             print(io, args.output.format, &contents, FILE, file)?;
+            if contents.state.is_none() {
+                io.warn(NEWER_NODE);
+            }
             warning.iter().for_each(|warning| io.warn(warning));
             Ok(())
         }

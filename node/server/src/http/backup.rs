@@ -158,8 +158,12 @@ pub(crate) async fn restore(
     // The backup replaces the audit log of this node.
     tracing::warn!(user = principal.name, index = contents.index, "a backup was staged for the next start");
     let next = "restart this node to load the backup; it rejects writes until then";
-    let staged =
-        StagedRestore { index: contents.index, schedules: contents.schedules, rows: contents.rows, next };
+    let staged = StagedRestore {
+        index: contents.index,
+        schedules: contents.state.map_or(0, |state| state.schedules),
+        rows: contents.rows,
+        next,
+    };
     Ok(json(StatusCode::ACCEPTED, &staged))
 }
 

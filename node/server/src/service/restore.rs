@@ -13,7 +13,7 @@ use campanile_api::problem::{Code, Problem};
 use campanile_archive::backup::{BackupSummary, inspect};
 use campanile_core::machine::Machine;
 use campanile_core::time::Timestamp;
-use campanile_raft::restore::{RestoreError, StagedBackup, check_not_future};
+use campanile_raft::restore::{RestoreError, StagedBackup};
 use campanile_raft::runtime;
 use futures_util::{Stream, StreamExt};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, Semaphore, mpsc};
@@ -111,7 +111,7 @@ impl RestoreService {
                 io::Write::write_all(&mut staging, &chunk).map_err(RestoreError::writing)?;
             }
             let contents = inspect(&staging.path(), |_| ())?;
-            check_not_future(contents.clock.0, now)?;
+            contents.check_not_future(now)?;
             Ok((staging, contents))
         });
         let feeding = async move {
