@@ -1,11 +1,12 @@
 //! Read-only questions about the replicated state.
 //!
 //! This file finds the work that is due, and lists schedules and backfills. The submodules answer the larger questions:
-//! why work waits ([`hold`]), whether it gets done ([`health`]), what to run again after a failure ([`repair`]), and
-//! when a dependent schedule can start ([`start_estimate`]).
+//! why work waits ([`hold`]), whether it gets done ([`health`]), what to run again after a failure ([`repair`]),
+//! when a dependent schedule can start ([`start_estimate`]), and which application runs a schedule ([`owner`]).
 
 pub mod health;
 pub mod hold;
+pub mod owner;
 pub mod repair;
 pub mod start_estimate;
 
@@ -129,7 +130,7 @@ fn function_of(state: &MachineState, id: FiringId) -> Option<&str> {
 }
 
 /// Returns the fields of a [`Served`]: both a queue and a worker must serve the namespace of a firing, and the worker
-/// must have its function.
+/// must have its function and accept its owner.
 fn served<'a>(
     state: &'a MachineState,
     queue: &str,
@@ -141,6 +142,7 @@ fn served<'a>(
         let mut limits = of_queue.into_iter().chain(of_worker).filter(|served| !served.is_all());
         let selective = worker.filter(|worker| !worker.handlers.is_empty());
         selective.is_none_or(|worker| function_of(state, id).is_some_and(|name| worker.has_handler(name)))
+            && worker.is_none_or(|worker| owner::accepts(state, worker.owners, id))
             && limits.all(|served| {
                 state.schedule(id.uid).is_some_and(|schedule| served.includes(schedule.name.namespace()))
             })

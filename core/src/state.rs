@@ -48,7 +48,7 @@ use crate::model::queue::Queue;
 use crate::model::reply::{Rejection, Reply};
 use crate::model::schedule::Schedule;
 use crate::model::secret::Secret;
-use crate::model::task::{Callers, FormerNames};
+use crate::model::task::{Callers, FormerNames, TaskIndex};
 use crate::model::timer::TimerSet;
 use crate::model::token::Token;
 use crate::primitives::format::FormatVersion;
@@ -167,6 +167,7 @@ pub struct MachineState {
     pub(crate) by_queue: OrdMap<Arc<str>, OrdSet<ScheduleUid>>,
     /// Derived: the schedules that call a task.
     pub(crate) callers: Callers,
+    pub(crate) tasks: TaskIndex,
     /// Derived: the schedules that write backups.
     pub(crate) backups: OrdSet<ScheduleUid>,
     /// Derived: shared copies of equal policies and user names.
@@ -199,6 +200,7 @@ impl Default for MachineState {
             deployments: Deployments::default(),
             former_names: FormerNames::default(),
             callers: Callers::default(),
+            tasks: TaskIndex::default(),
             requests: IdempotencyCache::default(),
             backfills: OrdMap::new(),
             calendars: Named::default(),
@@ -258,6 +260,16 @@ impl MachineState {
         now: Timestamp,
     ) -> impl Iterator<Item = &str> {
         self.deployments.running(application, self.current_leader.since, now)
+    }
+
+    /// Returns true if a deployment of the application has ever made a claim, as far as the cluster remembers.
+    pub fn knows_application(&self, application: &ScheduleName) -> bool {
+        self.deployments.applications.contains_key(application)
+    }
+
+    /// Returns a number that changes whenever a deployment of the application ends or becomes the newest one.
+    pub fn deployment_generation(&self, application: &ScheduleName) -> Option<LogIndex> {
+        self.deployments.generations.get(application).copied()
     }
 
     /// Returns true if another deployment runs, and this one will apply its schedules again when that one has stopped.
@@ -466,6 +478,7 @@ impl MachineState {
     ) {
         old.into_iter().for_each(|old| self.callers.remove(uid, name, old));
         new.into_iter().for_each(|new| self.callers.insert(uid, name, new));
+        self.tasks.update(uid, name, old, new);
         // In this order, so that names in both definitions stay in use.
         new.into_iter().for_each(|new| self.count_names(new, 1));
         old.into_iter().for_each(|old| self.count_names(old, -1));

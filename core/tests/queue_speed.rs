@@ -79,6 +79,7 @@ impl Backlog {
                 request,
                 handlers: Since::default(),
                 namespaces: Since::default(),
+                owners: Since::default(),
             };
             let Reply::LeaseOpsResult(worked) =
                 self.commit(Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() }))

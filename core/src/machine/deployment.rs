@@ -12,6 +12,7 @@ use crate::model::idempotency::RequestMeta;
 use crate::model::reply::{Rejection, Reply};
 use crate::model::task::with_handler;
 use crate::primitives::format::{Needs, Since};
+use crate::primitives::time::Span;
 use crate::query;
 use crate::state::deployment::DeploymentId;
 use crate::state::staged_sets::StagedSchedule;
@@ -26,6 +27,8 @@ pub struct ClaimDeployment {
     pub process: Since<6, Option<u64>>,
     /// Whether the process gives up its claim.
     pub has_stopped: Since<6, bool>,
+    /// How long the claim of the process lasts, instead of [`CLAIM_LASTS`](crate::state::deployment::CLAIM_LASTS).
+    pub ttl: Since<8, Option<Span>>,
     pub request: RequestMeta,
     pub needs: Needs<5>,
 }
@@ -43,6 +46,8 @@ pub struct RenameTask {
 
 pub(super) fn claim(cx: &mut ApplyContext<'_>, command: &ClaimDeployment) -> Reply {
     let (deployment, runs, now) = (&command.deployment, !command.has_stopped.0, cx.commit.at);
+    let before = cx.state.deployments.clone();
+    cx.state.deployments.excuse_outage(deployment, command.process.0, now);
     let is_current = runs && (command.force || !cx.state.is_superseded(deployment, now));
     if is_current {
         let (quota, kept) = (cx.quota(|sizes| sizes.applications), cx.capacities().deployments);
@@ -53,7 +58,16 @@ pub(super) fn claim(cx: &mut ApplyContext<'_>, command: &ClaimDeployment) -> Rep
     }
     if cx.since(6) {
         let led_since = cx.state.current_leader.since;
-        cx.state.deployments.set_process(deployment, (command.process.0, runs), led_since, now);
+        cx.state.deployments.set_process(
+            deployment,
+            (command.process.0, runs),
+            command.ttl.0,
+            led_since,
+            now,
+        );
+    }
+    if cx.since(8) {
+        cx.state.deployments.update_generation(&deployment.application, &before, cx.commit.index);
     }
     Reply::Changed(is_current)
 }

@@ -61,6 +61,8 @@ pub struct LeaseFromQueue {
     pub namespaces: Since<5, Namespaces>,
     /// The functions of the worker, see [`WorkerRef::handlers`].
     pub handlers: Since<5, Vec<Box<str>>>,
+    /// The namespaces of the worker's application. It gets only firings that [belong](query::owner) to them.
+    pub owners: Since<8, Namespaces>,
     /// How many firings to lease, at most [`crate::model::queue::MAX_LEASES`].
     pub most: u32,
     /// The duration of each lease.
@@ -73,7 +75,12 @@ impl LeaseFromQueue {
     /// Returns what decides which firings the worker can lease.
     pub fn taker(&self) -> Taker<'_> {
         (
-            WorkerRef { name: &self.worker, labels: &self.labels, handlers: &self.handlers.0 },
+            WorkerRef {
+                name: &self.worker,
+                labels: &self.labels,
+                handlers: &self.handlers.0,
+                owners: &self.owners.0.0,
+            },
             &self.namespaces.0,
         )
     }

@@ -36,7 +36,7 @@ use crate::primitives::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleU
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
 use crate::state::dead_letter::DeadLetterRecord;
-use crate::state::deployment::{Applications, Deployments, Processes};
+use crate::state::deployment::{Applications, Deployments, Generations, Processes};
 use crate::state::join::Join;
 use crate::state::late_reports::{AttemptKey, LostFiring};
 use crate::state::notice::{Notice, Notices};
@@ -102,6 +102,7 @@ pub struct MachineSnapshot<const KEEPS: bool = true> {
     processes: Since<6, Processes>,
     former_names: Since<6, NamesOfTasks>,
     removed_freezes: Since<7, Vec<Arc<Maintenance>>>,
+    generations: Since<8, Generations>,
 }
 
 /// How many entries each table of history has dropped.
@@ -202,6 +203,7 @@ impl MachineSnapshot {
             gap: Since(state.gap.clone()),
             live_namespaces: Since(state.live_namespaces.clone()),
             processes: Since(state.deployments.processes.clone()),
+            generations: Since(state.deployments.generations.clone()),
             former_names: Since(state.former_names.of_tasks.clone()),
             dropped: Since(Dropped {
                 letters: state.dead_letters.dropped,
@@ -294,6 +296,7 @@ impl MachineSnapshot {
             deployments: Deployments::restore(
                 self.deployments.0,
                 self.processes.0,
+                self.generations.0,
                 self.dropped.0.applications,
             ),
             windows: self.windows.0,

@@ -14,6 +14,9 @@ use crate::primitives::id::ScheduleUid;
 
 /// The label with the name of the application that declares a schedule.
 pub const APPLICATION: &str = "application";
+/// The label with the namespace of the application that has created a schedule in another namespace. A schedule that
+/// several environments declare has all their namespaces, separated by commas.
+pub const OWNER: &str = "campanile.owner";
 /// The label of a schedule that follows the settings of the task that it calls.
 pub const FOLLOWS: (&str, &str) = ("campanile.settings", "task");
 /// The maximum number of former names of one task. A further rename forgets the oldest.
@@ -112,6 +115,33 @@ impl Callers {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Call, &OrdSet<ScheduleUid>)> {
         self.0.iter().map(|(call, uids)| (&**call, uids))
+    }
+}
+
+/// The tasks by their handler.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct TaskIndex(OrdSet<(SmolStr, ScheduleUid)>);
+
+impl TaskIndex {
+    pub(crate) fn update(
+        &mut self,
+        uid: ScheduleUid,
+        name: &ScheduleName,
+        old: Option<&Definition>,
+        new: Option<&Definition>,
+    ) {
+        // During a rename, the old definition no longer matches the name.
+        if let Some(handler) = old.and_then(Definition::handler) {
+            self.0.remove(&(handler.into(), uid));
+        }
+        if new.is_some_and(|new| is_task(name, new)) {
+            self.0.insert((name.name().into(), uid));
+        }
+    }
+
+    pub(crate) fn with_handler(&self, handler: &str) -> impl Iterator<Item = ScheduleUid> {
+        let key = |uid| (SmolStr::from(handler), ScheduleUid(uid));
+        self.0.range(key(0)..=key(u64::MAX)).map(|(_, uid)| *uid)
     }
 }
 

@@ -11,9 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::collections::fair_share::{Room, Shares};
 use crate::model::definition::ScheduleName;
+use crate::primitives::format::Since;
+use crate::primitives::id::LogIndex;
 use crate::primitives::time::{Span, Timestamp};
 
-/// A deployment runs for this long after its last claim, or after the last change of leaders.
+/// By default, a deployment runs for this long after its last claim, or after the last change of leaders.
 pub const CLAIM_LASTS: Span = Span::from_secs(120);
 /// The maximum number of deployments that are known of one application. A forgotten one counts as new.
 pub(crate) const KEPT_DEPLOYMENTS: usize = 20;
@@ -45,22 +47,43 @@ pub(crate) struct ProcessClaim {
     /// `None` stands for all processes of the deployment that cannot give up their claim.
     process: Option<u64>,
     at: Timestamp,
+    ttl: Since<8, Option<Span>>,
 }
 
-impl From<(&str, Option<u64>, Timestamp)> for ProcessClaim {
-    fn from((deployment, process, at): (&str, Option<u64>, Timestamp)) -> Self {
-        Self { deployment: deployment.into(), process, at }
+/// The deployment, the process and the last renewal of a claim.
+type ClaimRef<'a> = (&'a str, Option<u64>, Renewal);
+
+#[derive(Clone, Copy)]
+struct Renewal {
+    at: Timestamp,
+    ttl: Option<Span>,
+}
+
+impl Renewal {
+    fn lasts(self, led_since: Timestamp, now: Timestamp) -> bool {
+        self.at.max(led_since) + self.ttl.unwrap_or(CLAIM_LASTS) > now
+    }
+}
+
+impl From<ClaimRef<'_>> for ProcessClaim {
+    fn from((deployment, process, Renewal { at, ttl }): ClaimRef<'_>) -> Self {
+        Self { deployment: deployment.into(), process, at, ttl: Since(ttl) }
     }
 }
 
 /// The processes of each application that has made a claim since format version 6.
 pub(crate) type Processes = OrdMap<ScheduleName, Arc<[ProcessClaim]>>;
 
+/// The last log entry in which a deployment of each application ended or became the newest one. Each of these events can
+/// leave schedules that differ from those of the newest deployment, so its processes apply again.
+pub(crate) type Generations = OrdMap<ScheduleName, LogIndex>;
+
 /// The known deployments of each application.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Deployments {
     pub(crate) applications: Applications,
     pub(crate) processes: Processes,
+    pub(crate) generations: Generations,
     /// Derived: the applications of each namespace, by their last claim.
     pub(crate) shares: Shares<(Option<Timestamp>, ScheduleName)>,
     /// How many applications were forgotten, from format version 6 on.
@@ -68,8 +91,13 @@ pub struct Deployments {
 }
 
 impl Deployments {
-    pub(crate) fn restore(applications: Applications, processes: Processes, dropped: u64) -> Self {
-        let mut all = Self { processes, dropped, ..Self::default() };
+    pub(crate) fn restore(
+        applications: Applications,
+        processes: Processes,
+        generations: Generations,
+        dropped: u64,
+    ) -> Self {
+        let mut all = Self { processes, generations, dropped, ..Self::default() };
         applications.into_iter().for_each(|(name, claims)| all.set(&name, Some(claims)));
         all
     }
@@ -91,6 +119,7 @@ impl Deployments {
             if let Some((_, name)) = oldest.cloned() {
                 self.set(&name, None);
                 self.processes.remove(&name);
+                self.generations.remove(&name);
             }
             self.dropped += u64::from(quota.has_shares);
         }
@@ -108,22 +137,48 @@ impl Deployments {
         &mut self,
         DeploymentId { application, id }: &DeploymentId,
         (process, runs): (Option<u64>, bool),
+        ttl: Option<Span>,
         led_since: Timestamp,
         now: Timestamp,
     ) {
         let Some(known) = self.applications.get(application) else { return };
-        let is_kept = |(other, other_process, at): &(&str, Option<u64>, Timestamp)| {
+        let is_kept = |(other, other_process, renewal): &ClaimRef<'_>| {
             let is_own = *other == &**id && *other_process == process && (runs || process.is_some());
-            !is_own && lasts(*at, led_since, now) && known.iter().any(|(known, _)| **known == **other)
+            !is_own && renewal.lasts(led_since, now) && known.iter().any(|(known, _)| **known == **other)
         };
         let mut all: Vec<_> = self.all_claims(application).filter(is_kept).collect();
         if runs {
             let process = process.filter(|_| all.len() < KEPT_PROCESSES);
             all.retain(|(other, other_process, _)| (*other, *other_process) != (&**id, process));
-            all.push((id, process, now));
+            // A shared claim also stands for processes that renew it less often.
+            all.push((id, process, Renewal { at: now, ttl: process.and(ttl) }));
         }
         let all = all.into_iter().map(ProcessClaim::from).collect();
         self.processes.insert(application.clone(), all);
+    }
+
+    /// Renews the short claims of an application if a process is late with its own. The others probably could not reach
+    /// the cluster either, and an old replica must not roll back just because it is the first to return.
+    pub(crate) fn excuse_outage(&mut self, deployment: &DeploymentId, process: Option<u64>, now: Timestamp) {
+        let Some(claims) = self.processes.get_mut(&deployment.application) else { return };
+        let is_late = |claim: &ProcessClaim| {
+            claim.ttl.0.is_some_and(|ttl| now.since(claim.at).as_millis() >= ttl.as_millis() / 4 * 3)
+        };
+        if claims.iter().any(|it| it.deployment == deployment.id && it.process == process && is_late(it)) {
+            for claim in Arc::make_mut(claims).iter_mut().filter(|claim| claim.ttl.0.is_some()) {
+                claim.at = now;
+            }
+        }
+    }
+
+    /// Starts a new [generation](Generations) if a deployment has ended or become the newest one since `before`.
+    pub(crate) fn update_generation(&mut self, application: &ScheduleName, before: &Self, index: LogIndex) {
+        let Some((newest, _)) = self.claims_of(application).last() else { return };
+        let was_newest = before.claims_of(application).last().is_some_and(|(id, _)| id == newest);
+        let still_runs = |id: &str| self.all_claims(application).any(|(other, ..)| other == id);
+        if !was_newest || !before.all_claims(application).all(|(id, ..)| still_runs(id)) {
+            self.generations.insert(application.clone(), index);
+        }
     }
 
     fn set(&mut self, name: &ScheduleName, claims: Option<Claims>) {
@@ -157,7 +212,7 @@ impl Deployments {
         led_since: Timestamp,
         now: Timestamp,
     ) -> impl Iterator<Item = &str> {
-        self.all_claims(application).filter(move |(_, _, at)| lasts(*at, led_since, now)).map(|(id, ..)| id)
+        self.all_claims(application).filter(move |(.., it)| it.lasts(led_since, now)).map(|(id, ..)| id)
     }
 
     /// Returns true if another deployment runs, and all replicas of this one claim as processes. Such replicas apply
@@ -168,18 +223,19 @@ impl Deployments {
         led_since: Timestamp,
         now: Timestamp,
     ) -> bool {
-        let claims = self.all_claims(application).filter(|(_, _, at)| lasts(*at, led_since, now));
+        let claims = self.all_claims(application).filter(|(.., it)| it.lasts(led_since, now));
         let (own, others): (Vec<_>, Vec<_>) = claims.partition(|(deployment, ..)| *deployment == &**id);
         !others.is_empty() && !own.is_empty() && own.iter().all(|(_, process, _)| process.is_some())
     }
 
-    /// Returns deployment, process and time of each claim. Before format version 6, a deployment has one.
-    fn all_claims(&self, application: &ScheduleName) -> impl Iterator<Item = (&str, Option<u64>, Timestamp)> {
+    /// Returns the claims, including those that have expired. Before format version 6, a deployment has one.
+    fn all_claims(&self, application: &ScheduleName) -> impl Iterator<Item = ClaimRef<'_>> {
         let processes = self.processes.get(application);
         let of_deployments = self.claims_of(application).iter().filter(move |_| processes.is_none());
         let of_processes = processes.into_iter().flat_map(|all| all.iter());
-        let of_processes = of_processes.map(|claim| (&*claim.deployment, claim.process, claim.at));
-        of_deployments.map(|(id, at)| (&**id, None, *at)).chain(of_processes)
+        let of_processes = of_processes
+            .map(|claim| (&*claim.deployment, claim.process, Renewal { at: claim.at, ttl: claim.ttl.0 }));
+        of_deployments.map(|(id, at)| (&**id, None, Renewal { at: *at, ttl: None })).chain(of_processes)
     }
 
     /// Returns the number of known deployments of each application.
@@ -190,8 +246,4 @@ impl Deployments {
     fn claims_of(&self, application: &ScheduleName) -> &[(Box<str>, Timestamp)] {
         self.applications.get(application).map_or(&[], |claims| claims)
     }
-}
-
-fn lasts(claimed_at: Timestamp, led_since: Timestamp, now: Timestamp) -> bool {
-    claimed_at.max(led_since) + CLAIM_LASTS > now
 }

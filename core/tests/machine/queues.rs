@@ -162,6 +162,7 @@ impl Simulation {
             request: RequestMeta { origin: None, by: "w".into(), key: Some(key) },
             handlers: Since::default(),
             namespaces: Since::default(),
+            owners: Since::default(),
         };
         let opens = query::queue_opens_at(&self.machine, &queue.into(), None, self.now);
         let expected = self.naive.take(queue, take.most, self.now);

@@ -121,6 +121,7 @@ impl World {
             request: RequestMeta { origin: None, by: "worker".into(), key: Some(key) },
             handlers: Since::default(),
             namespaces: Since::default(),
+            owners: Since::default(),
         }
     }
 

@@ -188,8 +188,8 @@ impl App {
         self
     }
 
-    /// Runs only firings of these namespaces. An empty list means all. The default is those of the application: the one of
-    /// [`App::with_namespace`], and those of its jobs and tasks.
+    /// Runs only firings of these namespaces. An empty list means all. By default, it runs those of its own namespaces,
+    /// and of the schedules that it has created elsewhere.
     #[must_use]
     pub fn with_served_namespaces(mut self, namespaces: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.served_namespaces = Some(namespaces.into_iter().map(Into::into).collect());
@@ -327,7 +327,7 @@ impl App {
 
     /// Stores the jobs and tasks, all or none, even if a newer deployment runs.
     ///
-    /// Deletes the schedules in its namespaces that have its label, and that it no longer declares. A task that is in use
+    /// Deletes the schedules that it has declared before, and no longer declares. A task that is in use
     /// stays, and is listed as `retired`.
     ///
     /// # Errors

@@ -19,6 +19,8 @@ pub struct ApiRequest {
     pub(super) is_raw: bool,
     pub(super) accept: Option<&'static str>,
     pub(super) last_event: Option<String>,
+    /// The header `Prefer`, for options that older nodes must ignore.
+    pub(super) prefer: Option<&'static str>,
     /// Replaces the `User-Agent` of the client.
     pub(super) user_agent: Option<&'static str>,
 }
@@ -103,6 +105,7 @@ impl ApiRequest {
             is_raw: false,
             accept: None,
             last_event: None,
+            prefer: None,
             user_agent: None,
         }
     }

@@ -372,6 +372,7 @@ mod tests {
             most: 4_000,
             ttl: Span::ZERO,
             request,
+            owners: Since::default(),
         };
         let takes = || LeaseOps { takes: vec![take.clone()], ..LeaseOps::default() };
         assert!(batch.add(command(takes(), 9).0).is_ok());

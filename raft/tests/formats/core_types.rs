@@ -10,6 +10,7 @@ mod values;
 mod version_5;
 mod version_6;
 mod version_7;
+mod version_8;
 
 use std::fmt::Write as _;
 
@@ -38,7 +39,7 @@ impl Samples {
             5 => (version_5::commands(), version_5::rows()),
             6 => (version_6::commands(), version_6::rows()),
             7 => (version_7::commands(), Vec::new()),
-            8 => (Vec::new(), Vec::new()),
+            8 => (version_8::commands(), Vec::new()),
             _ => panic!("version {version} has no samples: add a module for them"),
         };
         Self { commands, rows, machine: None }

@@ -322,6 +322,7 @@ impl HistoryBuilder {
             request: request(key),
             handlers: Since::default(),
             namespaces: Since::default(),
+            owners: Since::default(),
         };
         match self.commit(Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() })) {
             Reply::LeaseOpsResult(worked) => worked.taken[0].clone().unwrap(),

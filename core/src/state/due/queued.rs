@@ -121,6 +121,8 @@ pub struct WorkerRef<'a> {
     /// Its functions: handlers, and names of schedules without one. Empty if it takes all firings. More than
     /// [`LOGGED_HANDLERS`] must be sorted.
     pub handlers: &'a [Box<str>],
+    /// The namespaces of its application, if it takes only the schedules that belong to these.
+    pub owners: &'a [Box<str>],
 }
 
 impl WorkerRef<'_> {
@@ -445,6 +447,28 @@ impl QueueIndex {
         sort_keys.into_iter().map(|(_, _, id)| id)
     }
 
+    /// Returns the first accepted firings with a handler in each namespace: those that are ready at `now` in their
+    /// order, and then the others by their time. `is_searched` gets a namespace with any of its firings.
+    pub(crate) fn firsts_of_namespaces(
+        &self,
+        queue: &str,
+        worker: WorkerRef<'_>,
+        now: Timestamp,
+        is_searched: &dyn Fn(&str, FiringId) -> bool,
+        accepts: &dyn Fn(FiringId) -> bool,
+    ) -> impl Iterator<Item = FiringId> + use<> {
+        let mut sort_keys = Vec::new();
+        for (_, orders) in self.groups_for(queue, Some(worker)).filter(|(group, _)| !is_by_name(group)) {
+            for order in [&orders.timers, &orders.others] {
+                for (name, _) in order.names().filter(|(name, (_, _, id))| is_searched(name, *id)) {
+                    sort_keys.extend(order.firsts_of(name.clone(), accepts));
+                }
+            }
+        }
+        sort_keys.sort_unstable_by_key(|sort_key| (sort_key.1.max(now), *sort_key));
+        sort_keys.into_iter().map(|(_, _, id)| id)
+    }
+
     /// Returns the firings of each group of a queue whose requirement the worker meets. Without a worker, returns all.
     fn groups_for<'a>(
         &'a self,
@@ -506,13 +530,22 @@ impl Order {
         if names.is_empty() || self.len() <= names.len() {
             return by_priority(|from| self.all.range(from..).copied().find(is_accepted)).collect();
         }
-        let of_name = |name: SmolStr| {
-            by_priority(move |from| {
-                let own = self.by_name.range((name.clone(), from)..).take_while(|(other, _)| *other == name);
-                own.map(|(_, sort_key)| *sort_key).find(is_accepted)
-            })
-        };
-        names.iter().flat_map(|name| of_name(SmolStr::from(&**name))).collect()
+        names.iter().flat_map(|name| self.firsts_of(SmolStr::from(&**name), accepts)).collect()
+    }
+
+    /// Returns the first accepted firing of each priority that has a name.
+    fn firsts_of(&self, name: SmolStr, accepts: &dyn Fn(FiringId) -> bool) -> impl Iterator<Item = SortKey> {
+        by_priority(move |from| {
+            let own = self.by_name.range((name.clone(), from)..).take_while(|(other, _)| *other == name);
+            own.map(|(_, sort_key)| *sort_key).find(|(_, _, id)| accepts(*id))
+        })
+    }
+
+    /// Returns each name with its first firing.
+    fn names(&self) -> impl Iterator<Item = &(SmolStr, SortKey)> {
+        std::iter::successors(self.by_name.get_min(), |(name, _)| {
+            self.by_name.range((name.clone(), LAST)..).next()
+        })
     }
 }
 
@@ -566,7 +599,7 @@ mod tests {
     fn next(queued: &QueueIndex, name: &str, pairs: &[(&str, &str)], now: i64) -> Option<FiringId> {
         queued.next_ready(
             &"q".into(),
-            WorkerRef { name: &name.into(), labels: &labels(pairs), handlers: &[] },
+            WorkerRef { name: &name.into(), labels: &labels(pairs), handlers: &[], owners: &[] },
             at(now),
             usize::MAX,
             Served::ALL,
@@ -617,7 +650,7 @@ mod tests {
         assert_eq!(next(&queued, "w", &[("gpu", "yes")], 9), Some(id(1)));
         assert_eq!(next(&queued, "w", &[("gpu", "yes"), ("zone", "a")], 9), Some(id(3)));
         let gpu = labels(&[("gpu", "yes")]);
-        let worker = WorkerRef { name: &"w".into(), labels: &gpu, handlers: &[] };
+        let worker = WorkerRef { name: &"w".into(), labels: &gpu, handlers: &[], owners: &[] };
         assert_eq!(queued.next_ready_at(&"q".into(), Some(worker), Served::ALL), Some(at(1)));
         assert_eq!(queued.next_ready_at(&"q".into(), None, Served::ALL), Some(at(0)));
     }
@@ -661,7 +694,7 @@ mod tests {
                 read.set(read.get() + 1);
                 firing == id(1_000)
             };
-            let worker = WorkerRef { name: &name, labels: &labels, handlers: &handlers };
+            let worker = WorkerRef { name: &name, labels: &labels, handlers: &handlers, owners: &[] };
             let served = Served { namespaces: &namespaces, accepts: &accepts };
             assert_eq!(
                 queued.next_ready(&"q".into(), worker, at(2_000), usize::MAX, served),

@@ -105,7 +105,7 @@ const LINES: &[(u64, &str)] = &[
     // Timers and deployments
     (5, "<timer>"),
     (1, "(stage-timers <changes>|timer <known> staged=<staged> cancel=k9<request>)"),
-    (1, "claim <name> (v1|v2|v3)[ force][ process=(1|2)[ stopped]]<request>"),
+    (1, "claim <name> (v1|v2|v3)[ force][ process=(1|2)[ stopped][ ttl=10s]]<request>"),
     (2, "put (a/x queue=<queue> handler=x|a/z queue=<queue> handler=z)<policy><actions>\n<timer>"),
     (2, "rename (a/x|a/z|<known>) (a/x|a/z|<name>)<request>"),
     (
@@ -157,7 +157,7 @@ const PARTS: &[(&str, &str)] = &[
     ("request", "[ key=<key>[ keep=30s][ by=bob]][ origin=host/1]"),
     (
         "take",
-        "take <queue> worker=(w|w|v|u)[ has=gpu][ namespace=a][ handlers=(h|a/x)][ max=(2|9)][ ttl=5s]<request>",
+        "take <queue> worker=(w|w|v|u)[ has=gpu][ namespace=a](||| owner=(a|b))[ handlers=(h|a/x)][ max=(2|9)][ ttl=5s]<request>",
     ),
     ("settle", "settle <attempt> <result>[ output=text]"),
     (
@@ -181,7 +181,7 @@ const PARTS: &[(&str, &str)] = &[
     ("target", "(url=http://(one|two)[ secret=s]|ping=(2s|10s)|[backup]|<in-queue>|<in-queue>)"),
     (
         "in-queue",
-        "queue=<queue>[ priority=1][ needs=gpu][ handler=(h|i|x|z)[ follows]][ every-worker][ command[ secret=t]]",
+        "queue=<queue>[ priority=1][ needs=gpu][ handler=(h|i|x|z)[ follows][ owner=(a|b)]][ every-worker][ command[ secret=t]]",
     ),
     (
         "policy",

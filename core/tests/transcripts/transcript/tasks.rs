@@ -76,6 +76,27 @@ pub fn check(entry: &Entry<'_>) {
     a_rename_keeps_everything(entry);
     an_open_problem_keeps_its_incident(entry);
     no_worker_gets_a_second_suspect(entry);
+    an_application_gets_only_its_own_work(entry);
+}
+
+/// Outside its namespace, an application gets only schedules that name it as their owner, or call a task that it has.
+fn an_application_gets_only_its_own_work(entry: &Entry<'_>) {
+    let Operation::LeaseOps(batch) = &entry.command.body else { return };
+    let ([take], []) = (&batch.takes[..], &batch.begins[..]) else { return };
+    let [home] = &take.owners.0.0[..] else { return };
+    for row in entry.rows {
+        let Event::AttemptStarted { firing, lease, .. } = &row.event else { continue };
+        let Some(schedule) = entry.before.schedule(firing.uid) else { continue };
+        if schedule.name.namespace() == &**home || lease.holder != Holder::Worker(take.worker.clone()) {
+            continue;
+        }
+        let task = schedule.definition.handler().map(|handler| ScheduleName::new(home, handler).unwrap());
+        let is_own = match schedule.definition.about.labels.get("campanile.owner") {
+            Some(owner) => owner == home,
+            None => task.is_some_and(|task| entry.before.named_now_or_before(&task).is_some()),
+        };
+        assert!(is_own && !schedule.is_task(), "an application has got the work of another environment");
+    }
 }
 
 fn a_prune_loses_no_work_of_a_task(entry: &Entry<'_>) {

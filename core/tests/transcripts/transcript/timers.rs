@@ -39,12 +39,13 @@ pub fn plan(words: &Words) -> Option<Operation> {
             let part = StagedPart { rules_at: LogIndex(0), puts: Vec::new(), prunes: Vec::new(), timers };
             Operation::StageSchedules(StageSchedules { set: None, part: Arc::new(part) })
         }
-        // `claim APPLICATION ID [force] [process=N [stopped]]`
+        // `claim APPLICATION ID [force] [process=N [stopped] [ttl=20s]]`
         "claim" => Operation::ClaimDeployment(ClaimDeployment {
             deployment: DeploymentId { application: words.name(1), id: words.word(2).into() },
             force: words.flag("force"),
             process: Since(words.number("process")),
             has_stopped: Since(words.flag("stopped")),
+            ttl: Since(words.value("ttl").map(span)),
             request: request(words),
             needs: Needs,
         }),

@@ -25,7 +25,7 @@ use campanile_core::plan::{PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::query;
 use campanile_core::spec::IfExcluded;
 use campanile_core::spec::{CronSpec, Exclusion, Spec, Window};
-use campanile_core::task::FOLLOWS;
+use campanile_core::task::{FOLLOWS, OWNER};
 use campanile_core::time::{Span, Timestamp};
 
 use super::{
@@ -148,6 +148,7 @@ pub fn definition(words: &Words) -> Definition {
                 .map(label)
                 .into_iter()
                 .chain(words.flag("follows").then(|| (FOLLOWS.0.into(), FOLLOWS.1.into())))
+                .chain(words.value("owner").map(|owner| (OWNER.into(), owner.into())))
                 .collect(),
             ..Metadata::default()
         }),

@@ -32,6 +32,10 @@ pub struct DeploymentStatus {
     /// True if no other deployment of the application runs. An apply then deletes the retired tasks that have no work.
     #[serde(default)]
     pub alone: bool,
+    /// Changes whenever a deployment of the application ends or becomes the newest one. A process applies again if this
+    /// differs from the value before its last apply. Only for a claim with a `process`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generation: Option<u64>,
 }
 
 /// Returns the id of a deployment.

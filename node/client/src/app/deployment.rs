@@ -16,13 +16,15 @@ use campanile_api::apply::ApplyResponse;
 use campanile_api::deployment::DeploymentStatus;
 use campanile_api::ledger::hex;
 
+/// Lets the claim of a process expire 20 seconds after it has died.
+const CLAIM_TTL: &str = "ttl=20";
 /// Time between two claims.
-const CLAIM_INTERVAL: Duration = Duration::from_secs(30);
-/// The same while a newer deployment runs, so that a rollback takes effect soon.
+const CLAIM_INTERVAL: Duration = Duration::from_secs(10);
+/// The same while another deployment runs, so that its end takes effect soon.
 const SUPERSEDED_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between two comparisons of its schedules with those of a newer deployment that keeps running.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(600);
-/// Time without a claim after which an older deployment may have applied. The cluster allows that after 120 s.
+/// Time without a claim after which an older deployment may have applied, on nodes that have no generations.
 const MAX_SILENCE: Duration = Duration::from_secs(100);
 /// How long a stop waits for a claim in flight, and then for the request that gives it up.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,6 +43,8 @@ pub(super) struct Deployment {
     is_outdated: bool,
     /// True if another deployment ran at the last claim. It may have kept schedules from being deleted, or created some.
     had_other_deployment: bool,
+    /// The generation of the application at the last claim.
+    generation: Option<u64>,
     /// When it has last compared its schedules with those of the newer deployment.
     compared_at: Option<Instant>,
     /// The random name of this process in its claims.
@@ -83,6 +87,7 @@ impl Deployment {
             state: None,
             is_outdated: false,
             had_other_deployment: false,
+            generation: None,
             compared_at: None,
             process: random_key()?,
             claimed_at: None,
@@ -103,10 +108,10 @@ impl Deployment {
     /// After its first success, the tasks exist.
     pub(super) async fn renew(&mut self, client: &Arc<Client>) -> Result<(), Error> {
         let claimed_before = self.claimed_at;
-        let (mut state, is_alone) = self.claim(client).await?;
-        let was_silent = claimed_before.is_some_and(|at| at.elapsed() > MAX_SILENCE);
-        self.is_outdated |= was_silent || (is_alone && self.had_other_deployment);
-        self.had_other_deployment = !is_alone;
+        let (mut state, status) = self.claim(client).await?;
+        if let Some(status) = status {
+            self.note_changes(&status, claimed_before);
+        }
         match (self.state, state) {
             // A node that is too old for deployments must not override what a newer node has responded.
             (known, ClaimState::Unsupported) if known.is_some() || claimed_before.is_some() => return Ok(()),
@@ -141,6 +146,23 @@ impl Deployment {
         Ok(())
     }
 
+    /// Marks the stored schedules as outdated if another deployment may have changed or kept some since the last claim.
+    fn note_changes(&mut self, status: &DeploymentStatus, claimed_before: Option<Instant>) {
+        let has_changed = match status.generation {
+            Some(_) => status.generation != self.generation,
+            None => {
+                status.alone && self.had_other_deployment
+                    || claimed_before.is_some_and(|at| at.elapsed() > MAX_SILENCE)
+            }
+        };
+        if has_changed {
+            self.is_outdated = true;
+            self.compared_at = None;
+        }
+        self.generation = status.generation;
+        self.had_other_deployment = !status.alone;
+    }
+
     /// Applies only `part` of the set, which is all that a superseded deployment may store.
     async fn apply_only(&self, part: &str, client: &Client) -> Result<(), Error> {
         let call = self.apply_call(ClaimState::Superseded).query("only", part);
@@ -153,10 +175,14 @@ impl Deployment {
 
     /// Returns the time until the next claim.
     pub(super) fn interval(&self) -> Duration {
-        if self.state == Some(ClaimState::Superseded) { SUPERSEDED_INTERVAL } else { CLAIM_INTERVAL }
+        if self.had_other_deployment || self.state == Some(ClaimState::Superseded) {
+            SUPERSEDED_INTERVAL
+        } else {
+            CLAIM_INTERVAL
+        }
     }
 
-    /// Gives up the claim of this process. If that fails, the claim ends after 2 minutes.
+    /// Gives up the claim of this process. If that fails, the claim expires.
     pub(super) async fn release(mut self, client: &Client) {
         let has_claimed_late = match self.claiming.take() {
             Some(claiming) => matches!(timeout(RELEASE_TIMEOUT, claiming).await, Ok(Ok(Ok(_)))),
@@ -169,7 +195,7 @@ impl Deployment {
     }
 
     /// Claims for this process, or without its name if the node is too old. See [`read_claim`].
-    async fn claim(&mut self, client: &Arc<Client>) -> Result<(ClaimState, bool), Error> {
+    async fn claim(&mut self, client: &Arc<Client>) -> Result<(ClaimState, Option<DeploymentStatus>), Error> {
         let (own, call) =
             (client.clone(), self.claim_call(json!({ "force": false, "process": self.process })));
         let claiming = AbortOnDropHandle::new(tokio::spawn(async move { own.try_once(&call).await }));
@@ -193,7 +219,7 @@ impl Deployment {
     }
 
     fn claim_call(&self, body: Value) -> ApiRequest {
-        ApiRequest::put(self.path(), body).raw()
+        ApiRequest { prefer: Some(CLAIM_TTL), ..ApiRequest::put(self.path(), body).raw() }
     }
 
     fn apply_call(&self, state: ClaimState) -> ApiRequest {
@@ -249,14 +275,14 @@ impl Deployment {
     }
 }
 
-/// Returns the state of the claim, and whether no other deployment of the application runs.
-fn read_claim(response: Result<ApiResponse, Error>) -> Result<(ClaimState, bool), Error> {
+/// Returns the state of the claim, and the response of a node that knows deployments.
+fn read_claim(response: Result<ApiResponse, Error>) -> Result<(ClaimState, Option<DeploymentStatus>), Error> {
     match response.and_then(|response| read::<DeploymentStatus>(&response)) {
         Ok(status) => {
-            Ok((if status.current { ClaimState::Current } else { ClaimState::Superseded }, status.alone))
+            Ok((if status.current { ClaimState::Current } else { ClaimState::Superseded }, Some(status)))
         }
         Err(error) if matches!(error.status(), Some(404 | 405)) || error.has_code("upgrade_required") => {
-            Ok((ClaimState::Unsupported, false))
+            Ok((ClaimState::Unsupported, None))
         }
         Err(error) => Err(error),
     }

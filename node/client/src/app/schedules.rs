@@ -139,7 +139,11 @@ impl Schedules {
             )));
         }
         let is_null = serde_json::to_value(payload).is_ok_and(|payload| payload.is_null());
-        let definition = if is_null { definition } else { definition.with_payload(payload) };
+        let mut definition = if is_null { definition } else { definition.with_payload(payload) };
+        let owner = task.schedule().namespace();
+        if ![owner, &*self.namespace].contains(&name.namespace()) {
+            definition = definition.with_label(campanile_core::task::OWNER, owner);
+        }
         let fields = definition.into_schedule(&name, task.schedule(), task.fields().clone())?;
         Ok((name, fields))
     }

@@ -5,16 +5,18 @@ use axum::Extension;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use campanile_api::apply::{ApplyParams, ApplyRequest, ApplyResponse, PartialApply, read_apply};
 use campanile_api::deployment::{DeploymentClaim, DeploymentStatus, deployment_id};
 use campanile_api::object_reader::read;
 use campanile_api::problem::Problem;
 use campanile_core::deployment::DeploymentId;
+use campanile_core::time::Span;
 
 use super::App;
 use super::body::{SET_LIMIT, read_json};
+use super::extract::preference;
 use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, ok};
 use crate::auth::Principal;
@@ -30,8 +32,8 @@ use crate::service::write::Caller;
     params(
         ("deployment" = Option<String>, Query, description = "`namespace/application/id`, if an application declares the \
             set. It is refused with `version_conflict` while a newer deployment runs, and with `conflict` if a schedule has \
-            another value in the prune label. One-offs in the past are stored as finished. It prunes only in the namespaces \
-            of the set and the application. While another deployment runs, a deployment whose claims all have a `process` \
+            another value in the prune label. One-offs in the past are stored as finished. It prunes only the schedules \
+            that this application has declared, and not those of its other environments. While another deployment runs, a deployment whose claims all have a `process` \
             deletes and pauses nothing."),
         ("only" = Option<String>, Query, description = "`missing_tasks` creates the tasks of the set that do not exist, and \
             changes nothing else. `stopped` creates all missing schedules, replaces those that another definition has paused, \
@@ -60,28 +62,31 @@ pub(crate) async fn apply(
     let user_namespaces = namespaces.clone();
     let set = app.service.run_blocking_for_write(move |service| {
         let mut set = ApplyParams { deployment, only, ..read_apply(&body)? };
-        service.mark_authors(&mut set, &user_namespaces);
-        Ok(set)
+        let warnings = service.prepare_set(&mut set, &user_namespaces);
+        Ok((set, warnings))
     });
-    let set = set.await?;
+    let (set, warnings) = set.await?;
     set.schedules.iter().try_for_each(|(name, _)| principal.check_namespace(name.namespace()))?;
-    let applied = match set.dry_run {
+    let mut applied = match set.dry_run {
         true => app.service.dry_run_apply(set, namespaces).await?,
         false => app.service.apply(&caller, set, namespaces).await?,
     };
+    applied.warnings.extend(warnings);
     ok(&applied)
 }
 
 /// Claim that a deployment of an application runs.
 ///
-/// Each replica does so when it starts, and every 30 seconds. An id that the cluster does not know is the newest. An older one
-/// is not current until the newer ones have given up their claims, or made none for 2 minutes. So a restarted old replica
+/// Each replica does so when it starts, and then regularly. An id that the cluster does not know is the newest. An older one
+/// is not current until the newer ones have given up their claims, or these have expired. So a restarted old replica
 /// changes nothing, and a rollback takes effect.
 #[utoipa::path(
     put, path = "/v1/applications/{namespace}/{name}/deployments/{id}", operation_id = "claim_deployment", tag = "schedules",
     params(
         ("namespace" = String, Path), ("name" = String, Path, description = "The name of the application."),
         ("id" = String, Path, description = "Up to 64 letters and digits, such as a hash of the declared schedules."),
+        ("Prefer" = Option<String>, Header, description = "`ttl=20` lets the claim of a process expire after that many \
+            seconds, from 10 to 120. The default is 120."),
     ),
     request_body(content = DeploymentClaim, description = "All fields are optional."),
     responses((status = 200, description = "Whether the deployment can apply its schedules.", body = DeploymentStatus)),
@@ -91,11 +96,14 @@ pub(crate) async fn claim(
     Extension(caller): Extension<Caller>,
     path: Result<Path<(String, String, String)>, PathRejection>,
     _: NoParams,
+    headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult {
     let deployment = parse_deployment_path(path)?;
     let claim: DeploymentClaim = read_json(&app, body, read).await?;
-    ok(&app.service.claim_deployment(&caller, deployment, &claim).await?)
+    let seconds = preference(&headers, "ttl").and_then(|text| text.parse::<u64>().ok());
+    let ttl = seconds.map(|seconds| Span::from_secs(seconds.clamp(10, 120)));
+    ok(&app.service.claim_deployment(&caller, deployment, &claim, ttl).await?)
 }
 
 /// Give up the claim of a process.

@@ -12,6 +12,7 @@ use campanile_core::trace::TraceContext;
 
 use super::response::ApiError;
 
+const PREFER: HeaderName = HeaderName::from_static("prefer");
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 /// The headers that write handlers can read. Other headers are removed, so that a write works the same on this node and
 /// on the leader.
@@ -61,7 +62,7 @@ pub(crate) fn single_header<'a>(
     }
 }
 
-/// Returns the preconditions of a write, the media type of its body and its trace context.
+/// Returns the preconditions of a write, the media type of its body, its preferences and its trace context.
 ///
 /// Fails with `bad_request` if one of them is repeated or not ASCII.
 pub(crate) fn forwarded_headers(headers: &HeaderMap) -> Result<HeaderMap, Problem> {
@@ -70,12 +71,21 @@ pub(crate) fn forwarded_headers(headers: &HeaderMap) -> Result<HeaderMap, Proble
         single_header(headers, &name)?;
         given.extend(headers.get(&name).map(|value| (name, value.clone())));
     }
+    given.extend(headers.get(PREFER).filter(|it| it.to_str().is_ok()).map(|value| (PREFER, value.clone())));
     // The list of workers shows their clients.
     given.extend(headers.get(header::USER_AGENT).map(|value| (header::USER_AGENT, value.clone())));
     given.extend(
         trace_context(headers).and(headers.get(TRACEPARENT)).map(|value| (TRACEPARENT, value.clone())),
     );
     Ok(given)
+}
+
+/// Returns the value of a preference in the header `Prefer` (RFC 7240), which is empty if it has none. Unlike a
+/// parameter, a preference is ignored by nodes that do not know it.
+pub(crate) fn preference<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    let mut all =
+        headers.get(PREFER)?.to_str().ok()?.split(',').map(|it| it.split_once('=').unwrap_or((it, "")));
+    all.find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
 }
 
 /// Returns the trace context of a request, if it has a valid one.

@@ -25,6 +25,7 @@ use serde::Serialize;
 
 use super::App;
 use super::body::{parse_short_or_blocking, read_json};
+use super::extract::preference;
 use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, ok};
 use crate::auth::Principal;
@@ -50,6 +51,8 @@ const MAX_WORKER_BODY: usize = 256 * 1024;
             reported as away after 60 seconds without this request, so it must also ask while it is full, with `max` 0."),
         ("immediate" = Option<bool>, Query, description = "Ignores `wait`. A worker that abandons a request repeats it \
             with this parameter and the same key, to get any leases that were being granted at that moment."),
+        ("Prefer" = Option<String>, Header, description = "With `include-owned`, `namespace` names those of an application. \
+            The worker then also gets the schedules in other namespaces of the token that call the tasks of these."),
         ("Idempotency-Key" = Option<String>, Header, description = "Repeat a request with the same key if its \
             response was lost. You get the same leases."),
     ),
@@ -66,7 +69,7 @@ pub(crate) async fn lease(
     body: Bytes,
 ) -> ApiResult {
     let is_immediate = params.flag("immediate")?;
-    let options = worker_options(&principal, &queue, params)?;
+    let options = worker_options(&principal, &queue, params, &headers)?;
     let body = parse_short_or_blocking(&app, check_body_size(body)?, WithHandlers::read).await?;
     let (queue, options) = (Arc::from(queue), with_handlers(options, body.handlers)?);
     let mut request: LeaseRequest = body.request;
@@ -89,6 +92,7 @@ pub(crate) async fn lease(
         ("namespace" = Option<Vec<String>>, Query, description = "As for a lease request."),
         ("handler" = Option<Vec<String>>, Query, description = "As for a lease request."),
         ("permanent" = Option<bool>, Query, description = "As for a lease request."),
+        ("Prefer" = Option<String>, Header, description = "As for a lease request."),
         ("Idempotency-Key" = Option<String>, Header, description = "Repeat a request with the same key if its \
             response was lost. You get the same leases, until 30 seconds after their `ttl`."),
     ),
@@ -104,7 +108,7 @@ pub(crate) async fn settle_batch(
     headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult {
-    let options = worker_options(&principal, &queue, params)?;
+    let options = worker_options(&principal, &queue, params, &headers)?;
     let body = parse_short_or_blocking(&app, body, WithHandlers::<SettleBatch>::read).await?;
     let (queue, mut batch, options) =
         (Arc::from(queue), body.request, with_handlers(options, body.handlers)?);
@@ -123,6 +127,7 @@ fn worker_options(
     principal: &Principal,
     queue: &str,
     mut params: QueryParams,
+    headers: &HeaderMap,
 ) -> Result<WorkerOptions, Problem> {
     let (named, handlers, is_permanent) =
         (params.all("namespace"), params.all("handler"), params.flag("permanent")?);
@@ -134,7 +139,9 @@ fn worker_options(
         )));
     }
     let namespaces = principal.served_namespaces(named)?;
-    with_handlers(WorkerOptions { namespaces, is_permanent, handlers: Vec::new() }, handlers)
+    let owned_in =
+        preference(headers, "include-owned").map(|_| principal.served_namespaces(Vec::new())).transpose()?;
+    with_handlers(WorkerOptions { namespaces, owned_in, is_permanent, handlers: Vec::new() }, handlers)
 }
 
 fn with_handlers(mut options: WorkerOptions, names: Vec<String>) -> Result<WorkerOptions, Problem> {

@@ -287,6 +287,7 @@ impl Site {
             most: 100,
             ttl: Span::from_secs(2 * HOUR),
             request: request(),
+            owners: Since::default(),
         };
         let work = LeaseOps { takes: vec![take], ..LeaseOps::default() };
         let Reply::LeaseOpsResult(result) = self.log.commit(self.clock.now(), Operation::LeaseOps(work))

@@ -3,6 +3,7 @@
 
 mod deployment;
 mod dry_run;
+mod ownership;
 mod prune;
 mod rename;
 mod staged;
@@ -81,15 +82,19 @@ impl Service {
         Ok(response.await?)
     }
 
-    /// Marks the definitions of a set that were written by a user who is restricted to some namespaces. Slow.
-    pub(crate) fn mark_authors(&self, params: &mut ApplyParams, namespaces: &NamespaceFilter) {
+    /// Completes the definitions of a set with their owner, the times that must stay, and whether their author is
+    /// restricted to some namespaces. Slow.
+    pub(crate) fn prepare_set(&self, params: &mut ApplyParams, namespaces: &NamespaceFilter) -> Vec<Warning> {
         let machine = self.cluster.state();
+        ownership::record(&machine, params);
+        let warnings = self.keep_next_runs(&machine, params);
         for (name, definition) in &mut params.schedules {
             let mark = has_limited_author(&machine, namespaces, name, definition);
             if mark.0 {
                 Arc::make_mut(definition).has_limited_author = mark;
             }
         }
+        warnings
     }
 
     /// Validates and applies a set that no earlier try of the request has applied.

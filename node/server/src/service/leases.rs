@@ -133,11 +133,17 @@ impl Leases {
         } = take;
         let state = self.replica.cluster.state();
         let has_own_firings = state.every_worker_groups().any(|(name, _)| name == queue);
-        if labels.is_empty() && namespaces.is_all() && handlers.is_empty() && !has_own_firings {
+        let owners = &take.owners.0;
+        if labels.is_empty()
+            && namespaces.is_all()
+            && owners.is_all()
+            && handlers.is_empty()
+            && !has_own_firings
+        {
             return queue.clone();
         }
         let worker = if has_own_firings { &*take.worker } else { "" };
-        format!("{queue} {worker} {labels:?} {:?} {handlers:?}", namespaces.0).into()
+        format!("{queue} {worker} {labels:?} {:?} {:?} {handlers:?}", namespaces.0, owners.0).into()
     }
 
     /// Returns the first leases that a request gets until `until`, on this node or on another one.
@@ -208,7 +214,7 @@ impl Leases {
     fn available_in(&self, take: &LeaseFromQueue) -> Option<Duration> {
         let view = self.replica.cluster.state();
         let now = self.replica.now().max(view.clock());
-        let take = with_handler_aliases(&view, take);
+        let take = resolve(&view, take, now);
         let opens = query::queue_opens_at(&view, &take.queue, Some(take.taker()), now)?;
         Some(Duration::from_millis(opens.since(now).as_millis()))
     }
@@ -261,15 +267,21 @@ impl Leases {
         request: &LeaseRequest,
         options: WorkerOptions,
     ) -> LeaseFromQueue {
+        let version = self.replica.cluster.state().format_level();
+        let (namespaces, owners) = match options.owned_in {
+            Some(allowed) if version.0 >= 8 => (allowed, options.namespaces),
+            _ => (options.namespaces, Default::default()),
+        };
         LeaseFromQueue {
             queue: queue.clone(),
             worker: request.worker.as_str().into(),
             labels: worker_labels(request),
-            namespaces: Since(options.namespaces),
+            namespaces: Since(namespaces),
+            owners: Since(owners),
             handlers: Since(options.handlers),
             most: request.max,
             ttl: request.ttl.0,
-            request: caller.request_for_leases(self.replica.cluster.state().format_level()),
+            request: caller.request_for_leases(version),
         }
     }
 
@@ -391,19 +403,28 @@ fn show(machine: &Machine, leased: &LeasedFiring, take: &LeaseFromQueue) -> Opti
     })
 }
 
-/// Adds the other names of the worker's functions to a request, because a renamed task has firings and workers under
-/// both its old and its new name.
-fn with_handler_aliases<'a>(machine: &Machine, take: &'a LeaseFromQueue) -> Cow<'a, LeaseFromQueue> {
-    match query::with_other_names(machine, &take.queue, take.taker()) {
-        Some(all) => Cow::Owned(LeaseFromQueue { handlers: Since(all), ..take.clone() }),
-        None => Cow::Borrowed(take),
+/// Limits the request of an application to the namespaces in which it has work. Also adds the other names of the worker's
+/// functions, because a renamed task has firings and workers under both its old and its new name.
+fn resolve<'a>(machine: &Machine, take: &'a LeaseFromQueue, now: Timestamp) -> Cow<'a, LeaseFromQueue> {
+    let (worker, namespaces) = take.taker();
+    let is_application = !take.owners.0.is_all();
+    let of_tasks = if is_application { &take.owners.0 } else { namespaces };
+    let mut resolved = Cow::Borrowed(take);
+    if let Some(all) = query::with_other_names(machine, &take.queue, (worker, of_tasks)) {
+        resolved.to_mut().handlers.0 = all;
     }
+    if is_application {
+        let next =
+            query::owner::next_namespaces(machine, &take.queue, resolved.taker(), now, take.most as usize);
+        resolved.to_mut().namespaces.0 = next;
+    }
+    resolved
 }
 
 /// Returns the command for the log. A worker can have more functions than fit into a log entry, in which case the
 /// command names only those whose firings are next.
 fn command_for_log(machine: &Machine, take: &LeaseFromQueue, now: Timestamp) -> LeaseFromQueue {
-    let mut take = with_handler_aliases(machine, take).into_owned();
+    let mut take = resolve(machine, take, now.max(machine.clock())).into_owned();
     if take.handlers.0.len() > LOGGED_HANDLERS {
         match query::next_functions(machine, &take.queue, take.taker(), now.max(machine.clock())) {
             // An empty list would select all firings.

@@ -17,6 +17,7 @@ use campanile_core::machine::Machine;
 use campanile_core::queue::MAX_QUEUES;
 use campanile_core::schedule::Schedule;
 use campanile_core::spec::Exclusion;
+use campanile_core::task::OWNER;
 use campanile_core::time::Timestamp;
 use campanile_core::token::{Scope, Token};
 
@@ -71,6 +72,7 @@ impl<'a> NamespaceCheck<'a> {
         }
         self.check_schedules(old, definition, &mut errors);
         self.check_prefixes(old, definition, &mut errors);
+        errors.extend(self.foreign_application(old, definition));
         let old_key = old.and_then(|old| old.concurrency_key.as_deref());
         let key = definition.concurrency_key.as_deref().filter(|key| Some(*key) != old_key);
         let is_taken = |key| {
@@ -171,6 +173,25 @@ impl<'a> NamespaceCheck<'a> {
                 check(&pointer, "queue", name);
             }
         }
+    }
+
+    /// Returns an error if a definition would newly call the task of an application in another namespace.
+    fn foreign_application(&self, old: Option<&Definition>, definition: &Definition) -> Option<FieldError> {
+        let old = old.filter(|old| old.handler() == definition.handler());
+        let known = old.and_then(|old| old.about.labels.get(OWNER)).map_or("", |owners| owners);
+        let is_allowed = |owner: &&str| {
+            known.split(',').any(|it| it == *owner)
+                || self.namespaces.names().iter().any(|it| **it == **owner)
+        };
+        let owner = definition.about.labels.get(OWNER)?.split(',').find(|owner| !is_allowed(owner))?;
+        let detail = format!(
+            "you cannot give the schedule to the namespace {owner}, because you have no access to it"
+        );
+        Some(error(
+            "/labels",
+            detail,
+            format!("use a token that also has {owner}, or remove the label {OWNER}"),
+        ))
     }
 
     /// Returns an error for each new secret of recipients that the user does not own.

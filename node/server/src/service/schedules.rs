@@ -18,7 +18,7 @@ use campanile_core::machine::Machine;
 use campanile_core::plan::{FiringOverrides, PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::reply::{DecidedFiring, Reply, WriteResult};
 use campanile_core::schedule::Schedule;
-use campanile_core::task::{APPLICATION, is_task};
+use campanile_core::task::{APPLICATION, OWNER, is_task};
 use campanile_core::trace::TraceContext;
 use tokio::time::Instant;
 
@@ -68,6 +68,7 @@ impl Service {
             let validated = match is_replay(machine, &wanted) {
                 true => Ok(()),
                 false => check_undeclared(machine, &wanted.name, &definition)
+                    .and_then(|()| check_owner(current, &wanted, &definition))
                     .and_then(|()| {
                         NamespaceCheck::new(machine, &namespaces).check(&wanted.name, current, &definition)
                     })
@@ -258,6 +259,23 @@ fn check_undeclared(machine: &Machine, name: &ScheduleName, new: &Definition) ->
             format!("the application {owner} declares {name}, so nothing was changed: use another name");
         Err(Problem::new(Code::Conflict, detail))
     })
+}
+
+/// Refuses to replace the schedule of one environment with that of another. An edit of a known version can change the
+/// owner.
+fn check_owner(current: Option<&Schedule>, wanted: &WriteTarget, new: &Definition) -> Result<(), Problem> {
+    let stored = current.and_then(|it| it.definition.about.labels.get(OWNER));
+    match stored.zip(new.about.labels.get(OWNER)) {
+        Some((stored, new)) if stored != new && wanted.condition == Precondition::None => {
+            let detail = format!(
+                "{} belongs to the application in the namespace {stored}, so nothing was changed: use another name, or \
+                 delete it first",
+                wanted.name
+            );
+            Err(Problem::new(Code::Conflict, detail))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns true if the request was already committed. It then gets the recorded reply, and is not validated again.

@@ -24,6 +24,7 @@ use campanile_core::command::{ForgetWorker, Operation};
 use campanile_core::definition::{ScheduleName, WorkerLabels};
 use campanile_core::format::Needs;
 use campanile_core::machine::Machine;
+use campanile_core::query::owner::belongs_to;
 use campanile_core::queue::Namespaces;
 use campanile_core::roster::{PermanentWorker, WorkerKey, WorkerProfile};
 use campanile_core::state::MAX_LIVE_WORKERS;
@@ -51,6 +52,8 @@ const QUEUE_CHECK_TIMEOUT: Duration = Duration::from_millis(250);
 pub struct WorkerOptions {
     /// The namespaces that it serves, and that its token allows.
     pub namespaces: Namespaces,
+    /// For the worker of an application: the namespaces in which it also takes the schedules that belong to its own.
+    pub owned_in: Option<Namespaces>,
     /// Whether its absence is reported.
     pub is_permanent: bool,
     /// Its functions, sorted. Empty if it takes all firings.
@@ -159,11 +162,15 @@ impl Service {
         let is_present = |worker: &SeenWorker| {
             !worker.said.has_left && Duration::from_millis(worker.idle_ms) <= MAX_POLL_INTERVAL
         };
-        !self
-            .find_workers(&query)
-            .await
-            .iter()
-            .any(|worker| is_present(worker) && worker.said.profile().serves(&schedule))
+        let workers = self.find_workers(&query).await;
+        let machine = self.cluster.state();
+        !workers.iter().filter(|worker| is_present(worker)).any(|worker| {
+            let mut profile = worker.said.profile();
+            if belongs_to(&machine, &schedule, &profile.namespaces.0) {
+                profile.namespaces = Namespaces::default();
+            }
+            profile.serves(&schedule)
+        })
     }
 
     /// Warns about queues of which the cluster knows no worker. Most often, the name is wrong.

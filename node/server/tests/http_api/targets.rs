@@ -38,6 +38,7 @@ impl Api {
             request: request(),
             handlers: Since::default(),
             namespaces: Since::default(),
+            owners: Since::default(),
         };
         let takes = vec![take];
         let reply =

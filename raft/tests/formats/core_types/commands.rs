@@ -58,6 +58,7 @@ fn work() -> LeaseOps {
             request: request(),
             handlers: Since::default(),
             namespaces: Since::default(),
+            owners: Since::default(),
         }],
         begins: vec![BeginAttempts {
             holder: Holder::Node(NodeId(2)),

@@ -47,6 +47,7 @@ pub(super) fn commands() -> Vec<Command> {
         most: 1,
         ttl: Span::from_secs(5),
         request: plain(),
+        owners: Since::default(),
     };
     let worker = |name: &str| ("q".into(), name.into());
     let roster = UpdateRoster {
@@ -88,6 +89,7 @@ pub(super) fn commands() -> Vec<Command> {
             has_stopped: Since(false),
             request: plain(),
             needs: Needs,
+            ttl: Since::default(),
         }),
         Operation::PauseSchedule(pause),
         Operation::PutSchedule(PutSchedule { definition: definition(), ..put(None, None) }),

@@ -58,6 +58,7 @@ pub(super) fn commands() -> Vec<Command> {
             has_stopped: Since(true),
             request: plain(),
             needs: Needs,
+            ttl: Since::default(),
         }),
         Operation::RenameTask(RenameTask { from, to, request: plain(), needs: Needs }),
     ];

@@ -72,6 +72,7 @@ pub(super) fn state(first: LogIndex) -> Vec<Operation> {
         most: 2,
         ttl,
         request: plain(),
+        owners: Since::default(),
     };
     let report = AttemptReport { result: AttemptResult::Succeeded, ..report() };
     let extend = ExtendLease { firing: running, attempt, ttl, checkpoint: Since(Some("7".into())) };

@@ -17,7 +17,7 @@ use campanile_core::format::{Needs, Since};
 use campanile_core::machine::Machine;
 use campanile_core::reply::{Change, Reply};
 use campanile_core::task::is_task;
-use campanile_core::time::Timestamp;
+use campanile_core::time::{Span, Timestamp};
 use sha2::{Digest, Sha256};
 
 use crate::service::Service;
@@ -36,9 +36,11 @@ impl Service {
         caller: &Caller,
         deployment: DeploymentId,
         claim: &DeploymentClaim,
+        ttl: Option<Span>,
     ) -> Result<DeploymentStatus, WriteError> {
         let command = ClaimDeployment {
             force: claim.force,
+            ttl: Since(if self.cluster.state().format_level().0 >= 8 { ttl } else { None }),
             ..self.new_claim(caller, &deployment, claim.process.as_deref())
         };
         let current = self.commit_claim(caller, command).await?;
@@ -46,7 +48,32 @@ impl Service {
         let alone = machine
             .running_deployments(&deployment.application, machine.clock())
             .all(|id| *id == *deployment.id);
-        Ok(DeploymentStatus { current, alone })
+        let generation = claim.process.as_ref().and(machine.deployment_generation(&deployment.application));
+        Ok(DeploymentStatus { current, alone, generation: generation.map(|index| index.0) })
+    }
+
+    /// Keeps the stored times of the schedules whose next run the set would postpone after an earlier edit, while another
+    /// deployment runs. Otherwise replicas that each compute their own time could postpone the run forever.
+    pub(super) fn keep_next_runs(&self, machine: &Machine, params: &mut ApplyParams) -> Vec<Warning> {
+        let now = self.now().max(machine.clock());
+        let mut warnings = Vec::new();
+        if params.only.is_some() || !must_wait(machine, params, now) {
+            return warnings;
+        }
+        for (index, (name, definition)) in params.schedules.iter_mut().enumerate() {
+            let Some(stored) = machine.named(name) else { continue };
+            let is_edited_since_last_run = stored.revision.0 > 1 && stored.watermark <= stored.updated_at;
+            if !is_edited_since_last_run || !stored.is_active() || stored.definition.specs == definition.specs
+            {
+                continue;
+            }
+            let next_run = |it: &Definition| Some(self.series(machine, it).ok()?.next(now)?.at);
+            if next_run(&stored.definition).zip(next_run(definition)).is_some_and(|(old, new)| old < new) {
+                Arc::make_mut(definition).specs = stored.definition.specs.clone();
+                warnings.push(postponed(name, &format!("/schedules/{index}"), "moved to a later time"));
+            }
+        }
+        warnings
     }
 
     /// Gives up the claim of a process.
@@ -82,6 +109,7 @@ impl Service {
                     .map(|name| u64::from_be_bytes(*Sha256::digest(name).first_chunk().expect("32 bytes"))),
             ),
             has_stopped: Since(false),
+            ttl: Since(None),
             // A claim can be repeated, so its reply is not kept.
             request: caller.request_without_key(),
             needs: Needs,
@@ -165,7 +193,7 @@ pub(super) fn pause_waits(
         && must_wait(machine, params, machine.clock())
 }
 
-/// Returns the warning that a schedule is not deleted or paused yet.
+/// Returns the warning that a schedule is not deleted, paused or moved yet.
 pub(super) fn postponed(name: &ScheduleName, pointer: &str, action: &str) -> Warning {
     warning(WARNING_CODE, pointer, format!("{name} is not {action} while another deployment runs; {REMEDY}"))
 }

@@ -14,6 +14,7 @@ use campanile_core::task::{APPLICATION, Work};
 use campanile_core::time::Timestamp;
 
 use super::deployment;
+use super::ownership::Environment;
 use crate::history::NamespaceFilter;
 use crate::service::lint::warning;
 
@@ -42,20 +43,14 @@ pub(super) fn plan(
     }
     let wanted: BTreeSet<&ScheduleName> = params.schedules.iter().map(|(name, _)| name).collect();
     let set_namespaces: BTreeSet<&str> = wanted.iter().map(|name| name.namespace()).collect();
-    // Staging has the same label as production, in another namespace.
-    let is_own = |namespace: &str| {
-        params
-            .deployment
-            .as_ref()
-            .is_none_or(|own| set_namespaces.contains(namespace) || own.application.namespace() == namespace)
-    };
+    let environment = Environment::of(params);
     let (absent, staying): (Vec<_>, Vec<_>) = machine
         .by_name(Bound::Unbounded)
         .filter(|schedule| !wanted.contains(&schedule.name))
         .partition(|schedule| {
             params.has_prune_label(&schedule.definition)
                 && namespaces.includes(&schedule.name)
-                && is_own(schedule.name.namespace())
+                && environment.as_ref().is_none_or(|it| it.owns(schedule))
         });
     let declared = || params.schedules.iter().map(|(name, definition)| (name, &**definition));
     let uses = Uses::collect(declared().chain(staying.iter().map(|it| (&it.name, &*it.definition))));
@@ -97,7 +92,9 @@ pub(super) fn plan(
         };
         pruned.warnings.push(warning(code, "/prune_label", message));
     }
-    if params.deployment.is_some() {
+    if let Some(environment) = environment {
+        let visible = staying.iter().copied().filter(|schedule| namespaces.includes(&schedule.name));
+        pruned.warnings.extend(environment.unattributed(machine, params, visible, now));
         pruned.warnings.extend(uses.without_function(machine, params, &set_namespaces));
     }
     pruned
