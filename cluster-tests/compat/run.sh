@@ -28,6 +28,8 @@ for tool in git python3 go node npm; do
 done
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+profile=${TEST_PROFILE:-dev}
+built=${profile/#dev/debug}
 
 # Prints the sections of a manifest that are profiles (1), or the others (0).
 sections() {
@@ -60,24 +62,24 @@ build() {
   # All trees have one build folder, so that they share their compiled dependencies. Cargo would take a crate of one tree
   # for that of another, unless their profiles differ.
   for crate in campanile campanile-{core,storage,raft,api,client,server,cli}; do
-    wanted+=(--config="profile.dev.package.$crate."{"codegen-units=$((20 + version))",opt-level=0,debug=false})
+    wanted+=(--config="profile.$profile.package.$crate."{"codegen-units=$((20 + version))",opt-level=0,debug=false})
   done
   (cd "$cache/source" && CARGO_BUILD_BUILD_DIR=$target CARGO_INCREMENTAL=0 \
-    cargo build --workspace --locked --target-dir "$cache/target" "${wanted[@]}")
+    cargo build --workspace --locked --profile "$profile" --target-dir "$cache/target" "${wanted[@]}")
   for language in python go typescript; do
     cluster-tests/compat/build-program.sh "$version" "$language" "$cache/source" "$cache/$language"
   done
 }
 
 echo "Building this source tree ..."
-cargo build --workspace --locked --bin campanile --example upgrade
+cargo build --workspace --locked --profile "$profile" --bin campanile --example upgrade --example driver
 
 for version in "${versions[@]}"; do
   cache=$target/compat/v$version
   echo "Building release ${commits[version]:0:8} of format version $version (some minutes the first time) ..."
   unpack "${commits[version]}" "$cache"
   build "$version" "$cache"
-  CAMPANILE_BINARY=$target/debug/campanile "$target/debug/examples/upgrade" "$version" \
-    "${binaries[version]:-$cache/target/debug/campanile}" "$cache/source" \
-    "$cache/target/debug/examples/program" "$cache"/{python,go,typescript}/program
+  CAMPANILE_BINARY=$target/$built/campanile "$target/$built/examples/upgrade" "$version" \
+    "${binaries[version]:-$cache/target/$built/campanile}" "$cache/source" \
+    "$cache/target/$built/examples/program" "$cache"/{python,go,typescript}/program
 done
