@@ -159,12 +159,12 @@ export class Campanile {
         this.#connection.holdDuring(started.then(() => stop.signal.throwIfAborted()));
         await started;
       }
-      if (stop.signal.aborted || workers.length === 0) return;
+      if (stop.signal.aborted || (workers.length === 0 && !framework)) return;
       const mayWork = Promise.race([framework?.started, once(stop.signal, "abort")]);
       const parts = workers.map((worker) =>
         mayWork.then(() => worker.run()).finally(() => void signOffs.push(worker.signOff())),
       );
-      parts.push(probe(this.client, stop.signal));
+      if (workers.length > 0) parts.push(probe(this.client, stop.signal));
       if (deployment) parts.push(deployment.keep(stop.signal));
       const results = await Promise.allSettled(parts.map((part) => part.finally(() => stop.abort())));
       for (const result of results) if (result.status === "rejected") throw result.reason;
@@ -179,7 +179,7 @@ export class Campanile {
   }
 
   #deployment(framework?: Framework): Deployment {
-    return new Deployment(this.client, this.#registry, this.#logger, framework?.ignoredWarnings);
+    return new Deployment(this.client, this.#registry, this.#logger, framework);
   }
 
   #handlers(takes: (name: string) => boolean): WorkerOptions["handlers"] {

@@ -26,6 +26,8 @@ const TEMPORARY = ["no_quorum", "not_ready", "unknown_outcome", "rate_limited"];
 const SIZE_LIMITS = [413, 414, 431];
 /** The key of a method that is not for applications. */
 export const CREDENTIALS = Symbol("credentials");
+/** The key of an internal option, with which a client reads its token and certificates only at its first request. */
+export const LAZY = Symbol("lazy");
 
 export interface ClientOptions {
   /**
@@ -74,9 +76,8 @@ export interface Outage {
 export class Client {
   readonly #endpoints: readonly string[];
   readonly #tokenFile: string | undefined;
-  #token: string;
-  readonly #tls: https.AgentOptions;
-  readonly #agents: Agents;
+  readonly #options: ClientOptions;
+  #loaded: Credentials | undefined;
   readonly #states: readonly EndpointState[];
   /** Index of the endpoint that responded last. Requests start with it. */
   #preferred = 0;
@@ -87,20 +88,16 @@ export class Client {
     if (!Array.isArray(endpoints)) throw new TypeError('endpoints must be a list, such as ["http://node1:7700"]');
     if (endpoints.length === 0) throw new TypeError("the list of endpoints is empty");
     this.#endpoints = endpoints.map(parseEndpoint);
-    this.#tls = options.tls ?? tlsOfEnvironment();
-    const usesTls = this.#endpoints.some((endpoint) => endpoint.startsWith("https:"));
-    this.#agents = {
-      http: new http.Agent({ keepAlive: true }),
-      https: new https.Agent({ keepAlive: true, ...(usesTls && withSecureContext(this.#tls)) }),
-    };
+    const agents = () => this.#credentials().agents;
     this.#states = this.#endpoints.map((url, index, all) => {
-      const others = new Map(all.map((other, index) => [index, probe(other, this.#agents)]));
+      const others = new Map(all.map((other, index) => [index, probe(other, agents)]));
       // A single endpoint can be a load balancer, so it is its own alternative.
       if (all.length > 1) others.delete(index);
-      return { url, health: new HealthCheck(probe(url, this.#agents), others), hasIdentified: false };
+      return { url, health: new HealthCheck(probe(url, agents), others), hasIdentified: false };
     });
     this.#tokenFile = options.token == null ? process.env.CAMPANILE_TOKEN_FILE : undefined;
-    this.#token = this.#tokenFile ? tokenOf(readFileSync(this.#tokenFile, "utf8")) : (options.token ?? "").trim();
+    this.#options = options;
+    if (!(LAZY in options)) this.#credentials();
   }
 
   /** Set after a request has failed on all nodes, until a node answers one. */
@@ -110,7 +107,8 @@ export class Client {
 
   /** Returns what another thread needs to send requests. */
   [CREDENTIALS](): { endpoints: readonly string[]; tls: https.AgentOptions; token: string } {
-    return { endpoints: this.#endpoints, tls: this.#tls, token: this.#token };
+    const { tls, token } = this.#credentials();
+    return { endpoints: this.#endpoints, tls, token };
   }
 
   /**
@@ -126,7 +124,8 @@ export class Client {
     if (key) headers["idempotency-key"] = key;
     if (body instanceof Uint8Array) headers["content-type"] = "application/octet-stream";
     const content = body === undefined || body instanceof Uint8Array ? body : JSON.stringify(body);
-    const call = { method, path, headers: { ...headers, ...options.headers }, content, agents: this.#agents };
+    const { agents } = this.#credentials();
+    const call = { method, path, headers: { ...headers, ...options.headers }, content, agents };
     const until = performance.now() + timeout;
     const failures = new Map<string, string>();
     const details = () => Array.from(failures, ([endpoint, message]) => `${endpoint}: ${message}`).join("; ");
@@ -162,14 +161,29 @@ export class Client {
     throw new UnavailableError(`no node processed the request within ${seconds(timeout)} (${details()})`);
   }
 
+  /** Returns the token and the certificates. The first call reads their files, and throws if one is missing. */
+  #credentials(): Credentials {
+    if (this.#loaded) return this.#loaded;
+    const tls = this.#options.tls ?? tlsOfEnvironment();
+    const usesTls = this.#endpoints.some((endpoint) => endpoint.startsWith("https:"));
+    const agents = {
+      http: new http.Agent({ keepAlive: true }),
+      https: new https.Agent({ keepAlive: true, ...(usesTls && withSecureContext(tls)) }),
+    };
+    const token = this.#tokenFile ? tokenOf(readFileSync(this.#tokenFile, "utf8")) : (this.#options.token ?? "").trim();
+    this.#loaded = { tls, agents, token };
+    return this.#loaded;
+  }
+
   /** Sends a request to one node. Repeats it if the node rejects the token, and the file has another one. */
   async #sendWithToken(endpoint: EndpointState, call: Call, timeout: number, signal?: AbortSignal): Promise<unknown> {
-    const token = this.#token;
+    const credentials = this.#credentials();
+    const { token } = credentials;
     const headers = { ...call.headers, ...(token && { authorization: `Bearer ${token}` }) };
     const response = await send(endpoint, { ...call, headers }, timeout, signal);
     if (response.status === 401 && this.#tokenFile) {
-      this.#token = tokenOf(await readFile(this.#tokenFile, "utf8").catch(() => "")) || this.#token;
-      if (this.#token !== token) return this.#sendWithToken(endpoint, call, timeout, signal);
+      credentials.token = tokenOf(await readFile(this.#tokenFile, "utf8").catch(() => "")) || credentials.token;
+      if (credentials.token !== token) return this.#sendWithToken(endpoint, call, timeout, signal);
     }
     return read(endpoint, response);
   }
@@ -228,6 +242,12 @@ interface Agents {
   readonly https: https.Agent;
 }
 
+interface Credentials {
+  readonly tls: https.AgentOptions;
+  readonly agents: Agents;
+  token: string;
+}
+
 interface Call {
   readonly method: string;
   readonly path: string;
@@ -259,10 +279,10 @@ async function send(endpoint: EndpointState, call: Call, timeout: number, signal
   }
 }
 
-function probe(endpoint: string, agents: Agents): Probe {
-  const call = { method: "GET", path: "/readyz?for=clients", headers: { "user-agent": USER_AGENT }, agents };
+function probe(endpoint: string, agents: () => Agents): Probe {
+  const call = { method: "GET", path: "/readyz?for=clients", headers: { "user-agent": USER_AGENT } };
   return async (signal) => {
-    const { text } = await exchange(endpoint, { ...call, content: undefined }, signal);
+    const { text } = await exchange(endpoint, { ...call, content: undefined, agents: agents() }, signal);
     if (text !== "ok\n") throw new Error(`${endpoint} is not ready`);
   };
 }

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, MAX_DELAY, query, type RequestOptions, shutdownTimeout } from "./client.js";
 import { ApiError, hasCode, isUnsupported, messageOf, UnavailableError } from "./errors.js";
 import type { Logger } from "./job.js";
-import type { Registry } from "./registry.js";
+import type { Framework, Registry } from "./registry.js";
 import type { Definition } from "./schedule.js";
 import { withGrace } from "./wait.js";
 
@@ -67,9 +67,12 @@ export class Deployment {
     private readonly client: Client,
     { application, namespace, definitions }: Registry,
     private readonly logger: Logger,
-    private readonly ignoredWarnings: readonly string[] = [],
+    private readonly framework?: Framework,
   ) {
-    if (definitions.size === 0) throw new TypeError("no job is declared; import the modules with the jobs first");
+    // A framework finds its functions itself, so its empty set is not the result of a forgotten import.
+    if (definitions.size === 0 && !framework) {
+      throw new TypeError("no job is declared; import the modules with the jobs first");
+    }
     this.#application = application;
     this.#definitions = [...definitions.values()];
     const namespaces = this.#definitions.map((definition) => definition.namespace).sort();
@@ -126,7 +129,9 @@ export class Deployment {
   async keep(signal: AbortSignal, interval?: number): Promise<void> {
     const isWaiting = () => this.#standing === "superseded" || (this.#hasRetired && this.hasOthers);
     const usual = () => (isWaiting() ? WAITING_INTERVAL : CLAIM_INTERVAL);
-    while (await sleep(interval ?? usual(), true, { signal }).catch(() => false)) await this.reconcile(signal);
+    // A script without jobs must still end by itself.
+    const options = { signal, ref: !this.#isEmpty };
+    while (await sleep(interval ?? usual(), true, options).catch(() => false)) await this.reconcile(signal);
   }
 
   /** Gives up the claim of this process. The caller must wait for `reconcile` and `keep` first. Never rejects. */
@@ -137,6 +142,10 @@ export class Deployment {
     await this.client
       .request("DELETE", path, undefined, { timeout: shutdownTimeout(this.client), idempotencyKey: null })
       .catch(() => {});
+  }
+
+  get #isEmpty(): boolean {
+    return this.#definitions.length === 0;
   }
 
   get #name(): string {
@@ -157,8 +166,10 @@ export class Deployment {
       standing === "current"
         ? this.#standing !== "current" || (this.#wasAlone === false && isAlone)
         : standing === "unsupported" && !this.#standing;
+    // Old nodes would let an empty set delete the jobs of replicas that still run.
+    const mayApply = !this.#isEmpty || isAlone;
     try {
-      if (isDue) {
+      if (isDue && mayApply) {
         const { retired = [] } = await this.#apply({ isClaimed: standing === "current", signal });
         this.#hasRetired = retired.length > 0;
       }
@@ -207,6 +218,7 @@ export class Deployment {
       } catch (error) {
         // An old node does not know processes.
         if (!hasCode(error, "unknown_field")) throw error;
+        if (this.#isEmpty) return { standing: "unsupported", isAlone: undefined };
         return this.#claim({ force: false }, options);
       }
     });
@@ -248,7 +260,7 @@ export class Deployment {
     for (const { code, pointer, message } of warnings) {
       // An application that runs stores its schedules before it asks for work.
       if (code === "no_worker" && this.#hasOwnClaim) continue;
-      if (this.ignoredWarnings.includes(code)) continue;
+      if (this.framework?.ignoredWarnings.includes(code)) continue;
       this.logger.warn(`${this.#withName(pointer) || application}: ${message}`);
     }
     return { created, changed, unchanged, pruned, ...(retired && { retired }) };
