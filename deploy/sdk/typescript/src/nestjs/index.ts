@@ -10,14 +10,15 @@ import { ConfigurableModuleBuilder, Logger as NestLogger } from "@nestjs/common"
 import { MetadataScanner, ModulesContainer } from "@nestjs/core";
 
 import { Campanile } from "../campanile.js";
+import { LAZY } from "../client.js";
 import type { Logger } from "../job.js";
 import { LAST_MODULE, LastHooks, orderHooks } from "./lifecycle.js";
 import { NestScheduler } from "./methods.js";
 import { Runner } from "./runner.js";
-import { type CampanileModuleOptions, checkName } from "./settings.js";
+import { type CampanileModuleOptions, checkName, whyDisabled } from "./settings.js";
 
 export { currentJob } from "./calls.js";
-export type { CampanileModuleOptions, CampanileOptionsFactory } from "./settings.js";
+export type { CampanileModuleOptions, CampanileOptionsFactory, Delivery } from "./settings.js";
 
 const OPTIONS = "CAMPANILE_MODULE_OPTIONS";
 
@@ -46,7 +47,9 @@ const { ConfigurableModuleClass } = new ConfigurableModuleBuilder<CampanileModul
 export class CampanileModule extends ConfigurableModuleClass {}
 
 function createApplication(options: CampanileModuleOptions): Campanile {
-  return new Campanile(checkName(options), { ...options, logger: loggerOf(options) });
+  // Where the module is disabled, the files with the credentials often do not exist.
+  const lazy = whyDisabled(options) ? { [LAZY]: true } : {};
+  return new Campanile(checkName(options), { ...options, ...lazy, logger: loggerOf(options) });
 }
 
 function createRunner(

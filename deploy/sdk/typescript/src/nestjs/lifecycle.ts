@@ -9,7 +9,7 @@ import type { DynamicModule } from "@nestjs/common";
 import type { ModulesContainer } from "@nestjs/core";
 
 interface Work {
-  start(): void;
+  start(): Promise<void>;
   stop(): Promise<void>;
 }
 
@@ -21,8 +21,8 @@ export class LastHooks {
     this.#work.push(work);
   }
 
-  onApplicationBootstrap(): void {
-    for (const work of this.#work) work.start();
+  async onApplicationBootstrap(): Promise<void> {
+    await Promise.all(this.#work.map((work) => work.start()));
   }
 
   async onModuleDestroy(): Promise<void> {

@@ -43,3 +43,8 @@ export function intervalJob(millis: number): JobOptions {
   }
   return { ...COMMON, every: `${seconds}s` };
 }
+
+/** Returns the options of a job that is never retried. */
+export function atMostOnce(options: JobOptions): JobOptions {
+  return { ...options, retry: {}, more: { ...options.more, delivery: "at_most_once" } };
+}

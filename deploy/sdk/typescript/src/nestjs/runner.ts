@@ -9,12 +9,15 @@ import { type Framework, internals } from "../registry.js";
 import { fullName } from "../schedule.js";
 import { Calls } from "./calls.js";
 import type { Method, NestScheduler } from "./methods.js";
-import { cronJob, intervalJob } from "./options.js";
-import { type CampanileModuleOptions, whyDisabled } from "./settings.js";
+import { atMostOnce, cronJob, intervalJob } from "./options.js";
+import { type CampanileModuleOptions, checkDelivery, whyDisabled } from "./settings.js";
 import { StandIn } from "./stand-in.js";
 
 /** Milliseconds between two tries after the cluster has rejected the application. */
 const RESTART_DELAY = 30_000;
+/** Maximum milliseconds for which `failOnRejection` waits for the cluster. Then the application starts without it. */
+const START_WAIT = 5_000;
+const START_POLL = 20;
 /** NestJS has no limit, so this is higher than the default of `run`. */
 const CONCURRENCY = 100;
 /** With the wait before the next attempt, a dead replica blocks a method for less than 15 seconds. */
@@ -28,7 +31,13 @@ export class Runner {
   readonly #whyDisabled: string | undefined;
   /** The methods that the cluster runs, by the names of their schedules. */
   readonly #standIns = new Map<string, StandIn>();
+  #localMethods: readonly Method[] = [];
+  /** Set once an enabled module is initialized. */
+  #scheduler: NestScheduler | undefined;
   #isInitialized = false;
+  #hasStarted = false;
+  /** The last error with which the cluster has rejected the application. */
+  #rejection: unknown;
   #running: Promise<void> | undefined;
   #resolveStarted = () => {};
   readonly #framework: Framework = {
@@ -51,6 +60,7 @@ export class Runner {
     this.#work = { ...options, concurrency, ttl, signal: this.#stop.signal };
     // The start does not wait for the worker, so it would not see this error.
     limitsOf(this.#work);
+    checkDelivery(options);
     this.#whyDisabled = whyDisabled(options);
     this.#calls = new Calls(logger, this.#stop.signal);
   }
@@ -58,7 +68,8 @@ export class Runner {
   onModuleInit(): void {
     if (this.#isInitialized) return;
     this.#isInitialized = true;
-    if (this.#whyDisabled) this.logger.info(`NestJS runs the methods itself, because ${this.#whyDisabled}`);
+    if (this.#whyDisabled)
+      this.logger.info(`NestJS runs the methods itself, on every replica, because ${this.#whyDisabled}`);
     else this.#takeOverMethods();
   }
 
@@ -66,20 +77,25 @@ export class Runner {
   onApplicationBootstrap(): void {
     if (this.#whyDisabled || this.#running) return;
     const { registry, run } = this.#internals;
-    if (registry.definitions.size === 0) this.logger.info("no method is scheduled");
-    else this.#running = this.#keepRunning(() => run(this.#work, this.#framework));
+    // A process that is set up to run no methods says nothing about those of the application, so it must not prune them.
+    if (registry.definitions.size === 0 && !this.#scheduler?.runsAllMethods) return;
+    this.#running = this.#keepRunning(() => run(this.#work, this.#framework));
   }
 
   onModuleDestroy(): Promise<void> {
     return this.stop();
   }
 
-  /** Lets the worker take firings. */
-  start(): void {
-    if (!this.#running) return;
-    const { application, namespace } = this.#internals.registry;
+  /** Lists the jobs, which the hooks of other providers can have changed, and lets the worker take firings. */
+  async start(): Promise<void> {
+    if (!this.#scheduler || this.#hasStarted) return;
+    this.#hasStarted = true;
+    this.#logJobs(this.#scheduler);
+    const { application, namespace, definitions } = this.#internals.registry;
+    if (definitions.size === 0) return this.logger.info("this process runs no job for the cluster");
     this.logger.info(`this process takes the firings of ${application} in namespace ${namespace}`);
     this.#resolveStarted();
+    if (this.options.failOnRejection) await this.#waitForCluster();
   }
 
   /** Takes no more firings, and waits for the running methods. */
@@ -94,10 +110,49 @@ export class Runner {
     return parts;
   }
 
+  /** Says where each job runs, because only a job that runs once in the cluster can do without a lock. */
+  #logJobs(scheduler: NestScheduler): void {
+    const dynamic = scheduler.dynamicJobs();
+    for (const [schedule, definition] of this.#internals.registry.definitions) {
+      const standIn = this.#standIns.get(schedule);
+      const { name } = standIn?.method ?? definition;
+      if (standIn?.runsLocally) dynamic.push(name);
+      // The application can also replace the timer of a method with its own, under the same name.
+      if (standIn?.runsLocally || (standIn && !standIn.takesFirings(true) && dynamic.includes(name))) continue;
+      const notes = `${definition.delivery ?? "at_least_once"}${definition.paused ? ", disabled" : ""}`;
+      this.logger.info(`${name} runs once in the cluster (${notes})`);
+    }
+    const local = this.#localMethods.map(({ name }) => name);
+    for (const [reason, names] of Object.entries({
+      local,
+      "@Timeout": scheduler.timeouts(),
+      SchedulerRegistry: dynamic,
+    })) {
+      for (const name of names) this.logger.info(`${name} runs on every replica (${reason})`);
+    }
+    if (!scheduler.isImported)
+      this.logger.info("no method is scheduled, because ScheduleModule.forRoot() is not imported");
+  }
+
+  /** Throws if the cluster rejects the application. An absent cluster only delays the start. */
+  async #waitForCluster(): Promise<void> {
+    const until = performance.now() + START_WAIT;
+    while (!this.app.health().ok && !this.#stop.signal.aborted) {
+      if (this.#rejection) {
+        await this.stop();
+        throw this.#rejection;
+      }
+      if (performance.now() >= until)
+        return this.logger.warn("the cluster has not responded yet; the methods run when it does");
+      await sleep(START_POLL);
+    }
+  }
+
   /** Declares the jobs. Throws one error that names all methods that cannot become one. */
   #takeOverMethods(): void {
-    const { local = [] } = this.options;
+    const { local = [], deliveryByMethod = {} } = this.options;
     const scheduler = this.findScheduler();
+    this.#scheduler = scheduler;
     const found = scheduler.methods();
     const methods = found.map((method) => (local.includes(method.name) ? method : withUniqueName(method, found)));
     const isLocal = ({ name }: Method) => local.includes(name);
@@ -114,16 +169,20 @@ export class Runner {
         ['Campanile cannot run these methods; change them, or list them in "local"', ...problems].join("\n  "),
       );
     }
-    for (const name of local.filter((name) => !methods.some((method) => method.name === name))) {
-      this.logger.warn(`"local" lists ${name}, but no scheduled method has this name`);
+    for (const [option, names] of Object.entries({ local, deliveryByMethod: Object.keys(deliveryByMethod) })) {
+      for (const name of names.filter((name) => !methods.some((method) => method.name === name))) {
+        this.logger.warn(`"${option}" lists ${name}, but no scheduled method has this name`);
+      }
     }
-    const own = methods.filter(isLocal);
-    const guarded = own.map((method) => ({ ...method, call: () => this.#calls.locally(method) }));
+    this.#localMethods = methods.filter(isLocal);
+    const guarded = this.#localMethods.map((method) => ({ ...method, call: () => this.#calls.locally(method) }));
     scheduler.mountInstead(guarded, [...this.#standIns.values()]);
   }
 
   #declare(method: Method): void {
-    const options = "cron" in method ? cronJob(method.cron) : intervalJob(method.interval);
+    const translated = "cron" in method ? cronJob(method.cron) : intervalJob(method.interval);
+    const delivery = this.options.deliveryByMethod?.[method.name] ?? this.options.delivery;
+    const options = delivery === "at_most_once" ? atMostOnce(translated) : translated;
     const name = method.name.replace(/[^\w.-]/g, "-");
     if (name.length > 200 || !/[a-z\d]/i.test(name)) {
       throw new RangeError("a name needs an ASCII letter or digit, and has at most 200 characters; rename it");
@@ -151,8 +210,10 @@ export class Runner {
       try {
         return await run();
       } catch (error) {
+        this.#rejection = error;
         this.logger.error(`no scheduled method runs; next try in ${RESTART_DELAY / 1000} s: ${messageOf(error)}`);
-        await sleep(RESTART_DELAY, undefined, { signal }).catch(() => {});
+        const ref = this.#internals.registry.definitions.size > 0;
+        await sleep(RESTART_DELAY, undefined, { signal, ref }).catch(() => {});
       }
     }
   }

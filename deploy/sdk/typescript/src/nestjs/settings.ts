@@ -2,6 +2,11 @@
 
 import type { CampanileOptions, WorkOptions } from "../campanile.js";
 
+const DELIVERIES = ["at_least_once", "at_most_once"] as const;
+
+/** The delivery guarantee of a method. */
+export type Delivery = (typeof DELIVERIES)[number];
+
 export interface CampanileModuleOptions extends CampanileOptions, Pick<WorkOptions, "drainWithin" | "namespaces"> {
   /** Identifies the application in the cluster. All replicas have the same name and the same methods. */
   readonly name: string;
@@ -12,6 +17,18 @@ export interface CampanileModuleOptions extends CampanileOptions, Pick<WorkOptio
   readonly enabled?: boolean | undefined;
   /** Names of the methods that continue to run in every replica, such as `Prices.refreshCache`. */
   readonly local?: readonly string[];
+  /**
+   * With `at_most_once`, a call is never repeated, as in NestJS. With `at_least_once`, the default, another replica repeats
+   * a call whose replica has died. Does not apply to tasks.
+   */
+  readonly delivery?: Delivery;
+  /** Overrides `delivery` for the methods with these names, such as `{ "Orders.export": "at_least_once" }`. */
+  readonly deliveryByMethod?: Readonly<Record<string, Delivery>>;
+  /**
+   * If true, the start waits up to 5 seconds for the cluster, and fails if that rejects the token or a schedule. By
+   * default, the application starts, and the module logs the error and retries.
+   */
+  readonly failOnRejection?: boolean;
   /** @deprecated Has no effect: patterns always follow the rules of Campanile at a clock change. */
   readonly acceptClockChanges?: boolean;
   /** Maximum number of methods that run at the same time in one replica. The default is 100. */
@@ -29,6 +46,13 @@ export interface CampanileOptionsFactory {
 export function checkName({ name }: CampanileModuleOptions): string {
   if (typeof name === "string" && name !== "") return name;
   throw new TypeError('CampanileModule needs the name of the application, such as { name: "billing" }');
+}
+
+/** Throws for a misspelled guarantee, which would otherwise let a method run twice. */
+export function checkDelivery({ delivery, deliveryByMethod = {} }: CampanileModuleOptions): void {
+  for (const value of [delivery ?? "at_least_once", ...Object.values(deliveryByMethod)]) {
+    if (!DELIVERIES.includes(value)) throw new TypeError(`delivery must be ${DELIVERIES.join(" or ")}, not "${value}"`);
+  }
 }
 
 /** Returns why the module is disabled, or nothing if it is enabled. */

@@ -61,6 +61,13 @@ export class StandIn {
     return Boolean(isMounted) && !(this.#interval as { _destroyed?: boolean })._destroyed;
   }
 
+  /** True if the application has given the job another time, or has started a disabled one, so that its ticks call it. */
+  get runsLocally(): boolean {
+    const job = this.#job;
+    if (!job) return false;
+    return job.cronTime !== this.#cronTime || (this.isDisabled && Boolean(job.isActive ?? job.running));
+  }
+
   /** Version 3 of `cron` stops a job whose next time passes while it is computed, which would look like a user's stop. */
   #keepTicking(): void {
     for (let tries = 0; tries < 3 && this.#job?.running === false; tries += 1) this.#job.start();

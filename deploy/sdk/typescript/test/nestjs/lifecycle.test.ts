@@ -104,6 +104,21 @@ test("a rejection by the cluster is an error in the log and in the health", LIMI
   assert.deepEqual([app.health().ok, app.health().lastError], [false, "unauthorized (unauthorized)"]);
 });
 
+test("with failOnRejection, a rejection fails the start, and an absent cluster only delays it", LIMIT, async (t) => {
+  // A failed start cannot be closed, so this method must not have a running timer.
+  class Off {
+    @Cron(NEVER.cron, { disabled: true }) off(): void {}
+  }
+  const strict = (url: string) =>
+    create(t, { imports: scheduling("strict", url, { failOnRejection: true }), providers: [Off] });
+  for (const route of ["/deployments/", "/apply", "/lease"]) {
+    const { url } = await proxy(t, node.url, ({ path }) => (path.includes(route) ? [403, "forbidden"] : undefined));
+    await assert.rejects(strict(url), /forbidden/);
+  }
+  assert.equal((await strict(node.url)).app.health().state, "ready");
+  assert.equal((await strict(`http://${await freeAddress()}`)).app.health().state, "starting");
+});
+
 test(
   "at a shutdown, a method that fails is tried again, and one that returns is not, however late",
   LIMIT,

@@ -4,10 +4,11 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from "@nestjs/schedule";
-import { CronTime } from "cron";
+import { CronJob, CronTime } from "cron";
 
+import { Campanile, RetryError } from "../../src/index.js";
 import { CampanileModule, type CampanileModuleOptions, currentJob } from "../../src/nestjs/index.js";
-import { all, LIMIT, NEVER, progress, proxy, until } from "../application.js";
+import { all, LIMIT, NEVER, progress, proxy, QUIET, until } from "../application.js";
 import { Node } from "../node.js";
 import { create, moduleOf, scheduling, start } from "./application.js";
 
@@ -69,7 +70,7 @@ test(
   },
 );
 
-test("a method that runs every second and succeeds logs nothing, as in NestJS", LIMIT, async (t) => {
+test("a method that runs every second and succeeds logs nothing for its runs, as in NestJS", LIMIT, async (t) => {
   class Ticking {
     @Cron("* * * * * *", { timeZone: "UTC" })
     tick(): void {}
@@ -83,7 +84,7 @@ test("a method that runs every second and succeeds logs nothing, as in NestJS", 
   await nest.close();
   assert.deepEqual(
     lines.filter((line) => line.includes("Ticking.tick")),
-    [],
+    ["Ticking.tick runs once in the cluster (at_least_once)"],
   );
 });
 
@@ -127,10 +128,6 @@ test("the start fails with the name of each method that cannot be carried over",
     assert.deepEqual(names, ["fast", "date", "never", "delayed", "offset", "zone", "twice"]);
     return true;
   });
-  await assert.rejects(
-    start(t, { imports: scheduling("alone", node.url).slice(1), providers: [Jobs] }),
-    /needs ScheduleModule/,
-  );
 });
 
 test(
@@ -141,6 +138,8 @@ test(
     const twice = create(t, { imports: [...scheduling("twice", node.url, { local: ["cache"] }), ...modules] });
     await assert.rejects(twice, /Jobs.poll: Jobs is a provider of both Billing and Reports/);
     for (const [options, error] of [
+      [{ delivery: "once" }, /delivery must/],
+      [{ deliveryByMethod: { report: "at-most-once" } }, /delivery must/],
       [{ ttl: 5 }, /ttl must/],
       [{ enabled: "no" }, /true or false/],
       [{ name: undefined }, /needs the name/],
@@ -284,5 +283,141 @@ test("a method that one replica disables runs in the other one, in any order of 
     await until(t, () => /warn .*Mail\.send/.test(lines.join()));
     assert(!calls.includes(false));
     await Promise.all(replicas.map(({ nest }) => nest.close()));
+  }
+});
+
+test("the start lists where each job runs", LIMIT, async (t) => {
+  class More {
+    @Cron(NEVER.cron) unnamed(): void {}
+    @Cron(NEVER.cron) replaced(): void {}
+    @Cron(NEVER.cron, { disabled: true }) started(): void {}
+    @Timeout(1_000_000) later(): void {}
+  }
+  const useFactory = (registry: SchedulerRegistry, app: Campanile) => ({
+    task: app.task("remind", {}, () => {}),
+    onModuleInit: () => registry.addCronJob("backup", new CronJob(NEVER.cron, () => {})),
+    onApplicationBootstrap() {
+      registry.addInterval(
+        "sweep",
+        setInterval(() => {}, 1_000_000),
+      );
+      registry.getCronJob("Jobs.fail").setTime(new CronTime(NEVER.cron));
+      registry.getCronJob("More.started").start();
+      registry.deleteCronJob("More.replaced");
+      registry.addCronJob("More.replaced", new CronJob(NEVER.cron, () => {}));
+    },
+  });
+  const lines: string[] = [];
+  const imports = scheduling("listed", node.url, {
+    logger: { ...QUIET, info: (line) => void lines.push(line) },
+    local: ["cache", "More.unnamed"],
+    deliveryByMethod: { "leap day": "at_most_once" },
+  });
+  await create(t, {
+    imports,
+    providers: [Jobs, More, { provide: "dynamic", inject: [SchedulerRegistry, Campanile], useFactory }],
+  });
+  assert.deepEqual(
+    lines.filter((line) => line.includes(" runs ")),
+    [
+      "remind runs once in the cluster (at_least_once)",
+      "leap day runs once in the cluster (at_most_once)",
+      "Jobs.off runs once in the cluster (at_least_once, disabled)",
+      "Jobs.poll runs once in the cluster (at_least_once)",
+      "cache runs on every replica (local)",
+      "More.unnamed runs on every replica (local)",
+      "warm runs on every replica (@Timeout)",
+      "More.later runs on every replica (@Timeout)",
+      ...["backup", "More.replaced", "sweep", "Jobs.fail", "More.started"].map(
+        (name) => `${name} runs on every replica (SchedulerRegistry)`,
+      ),
+    ],
+  );
+});
+
+test("with at-most-once delivery, only a method that overrides it is called again", LIMIT, async (t) => {
+  class Work {
+    @Cron(NEVER.cron) once(): void {
+      if (currentJob()?.attempt === 1) throw new RetryError("busy", 0);
+    }
+    @Cron(NEVER.cron) again(): void {
+      this.once();
+    }
+  }
+  const lines: string[] = [];
+  const deliveryByMethod = { "Work.again": "at_least_once", typo: "at_most_once" } as const;
+  const imports = scheduling("delivery", node.url, { delivery: "at_most_once", deliveryByMethod }, lines);
+  const { app } = await start(t, { imports, providers: [Work] });
+  assert.match(lines.join(), /"deliveryByMethod" lists typo/);
+  for (const [name, expected] of Object.entries({
+    "Work.once": /^failed,\w+$/,
+    "Work.again": /^succeeded,\w+,succeeded$/,
+  })) {
+    const firing = await app.schedules.trigger(name);
+    await until(t, async () => /^(failed|succeeded)/.test(await progress(app, firing)));
+    assert.match(await progress(app, firing), expected);
+  }
+});
+
+test("a replica without methods deletes the last schedule, once no other replica has it", LIMIT, async (t) => {
+  class Work {
+    @Cron(NEVER.cron, { name: "a" }) a(): void {}
+    @Cron(NEVER.cron, { name: "b" }) b(): void {}
+  }
+  const deploy = async (local: string[], expected: string[]) => {
+    const { nest, app } = await create(t, { imports: scheduling("empty", node.url, { local }), providers: [Work] });
+    // This request waits for the first apply.
+    const schedules = await all(app.schedules.list({ namespace: "empty" }));
+    assert.deepEqual(
+      schedules.map(({ name }) => name),
+      expected,
+    );
+    return { nest, app };
+  };
+  const first = await deploy([], ["a", "b"]);
+  const { app } = await deploy(["a", "b"], ["a", "b"]);
+  await first.nest.close();
+  await until(t, async () => (await all(app.schedules.list({ namespace: "empty" }))).length === 0);
+});
+
+test(
+  "a process without ScheduleModule, or with its methods switched off, starts and changes nothing",
+  LIMIT,
+  async (t) => {
+    for (const scheduler of [[], [ScheduleModule.forRoot({ cronJobs: false, intervals: false })]]) {
+      const { url, seen } = await proxy(t, node.url);
+      const { app } = await create(t, {
+        imports: [...scheduler, ...scheduling("web", url).slice(1)],
+        providers: [Jobs],
+      });
+      assert.equal(await app.schedules.get("Jobs.poll"), undefined);
+      assert.equal(seen.length, 1);
+    }
+  },
+);
+
+test("a disabled module reads no credentials until it is used", LIMIT, async (t) => {
+  for (const variable of ["CAMPANILE_TOKEN_FILE", "CAMPANILE_CA_FILE"]) {
+    process.env[variable] = "no-such-file";
+    try {
+      const { app } = await create(t, { imports: scheduling("lazy", node.url, { enabled: false }) });
+      await assert.rejects(app.schedules.get("report"), /no-such-file/);
+      await assert.rejects(create(t, { imports: scheduling("lazy", node.url) }), /no-such-file/);
+    } finally {
+      delete process.env[variable];
+    }
+  }
+});
+
+test("under Vitest, the option or the variable enables the module", LIMIT, async (t) => {
+  for (const [options, CAMPANILE_ENABLED] of [
+    [{ enabled: true }, ""],
+    [{}, "true"],
+  ] as const) {
+    Object.assign(process.env, { VITEST: "true", CAMPANILE_ENABLED });
+    const imports = scheduling(`vitest${CAMPANILE_ENABLED}`, node.url, { ...options, local: ["cache"] });
+    const { app } = await create(t, { imports, providers: [Jobs] });
+    for (const name of ["VITEST", "CAMPANILE_ENABLED"]) delete process.env[name];
+    assert.equal((await app.schedules.get("Jobs.poll"))?.state, "active");
   }
 });
