@@ -5,7 +5,8 @@
     set-address.py --check                        lists the placeholders that are left, and fails if there are any
 
 The Go module in the source tree keeps the name example.com/campanile, because programs import it so with a `replace`.
-Its manual changes to the path under which tag-go-module.sh publishes it.
+Its manual changes to the path under which tag-go-module.sh publishes it. The quick starts for Python and Node.js
+change from git URLs to the names of the published packages.
 """
 
 import re
@@ -20,15 +21,28 @@ EMAIL = re.compile(r"[A-Za-z0-9._+-]+@[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+")
 UNCHANGED = ["deploy/set-address.py", "deploy/tests/address.py", "cluster-tests/compat/v*", "raft/tests/data"]
 # The pages with Go programs for users.
 GO_MANUAL = ["deploy/sdk/go/README.md", "docs/guides/sdks.md"]
+# The pages that PyPI and npm show, where a relative link leads nowhere.
+PACKAGE_PAGES = ["deploy/sdk/python/README.md", "deploy/sdk/typescript/README.md"]
 
 
 def replacements(file: str, address: str, owner: str, email: str) -> list[tuple[str, str]]:
     """Returns the pattern of each placeholder with its replacement, in the order in which they apply."""
     module = f"{address}/deploy/sdk/go"
     go = [(r"go mod edit -replace=example\.com/campanile=.*", f"go get {module}"), (r"example\.com/campanile", module)]
+    package_page = [
+        (r"(install the package.*) from the repository,", r"\1 from the registry,"),
+        (r"pip install 'git\+.*", "pip install campanile-sdk"),
+        (r"npm install --allow-git.*", "npm install campanile    # or: pnpm add campanile"),
+        *(
+            (re.escape("](" + "../" * levels), f"](https://{address}/blob/main/{folder}")
+            for levels, folder in [(3, ""), (2, "deploy/"), (1, "deploy/sdk/")]
+        ),
+    ]
     return [
         (r"(?m)^.*<!-- until published -->\n\n?", ""),
         *(go if file in GO_MANUAL else []),
+        *(package_page if file in PACKAGE_PAGES else []),
+        (r" @ git\+https://HOST/REPO#subdirectory=deploy/sdk/python", ""),
         # Go needs `.git` to recognize a repository on an unknown host, and refuses it on GitHub.
         (r"HOST/REPO(\.git(?=/))?", address),
         (r"registry\.example(?=/(campanile|charts)\b)", f"ghcr.io/{owner.lower()}"),

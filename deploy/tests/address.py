@@ -66,6 +66,16 @@ def set_address(lab):
     return address
 
 
+def check_package_pages(lab, address):
+    for language, command in [("python", "pip install campanile-sdk"), ("typescript", "npm install campanile")]:
+        page = (lab.folder / "deploy/sdk" / language / "README.md").read_text()
+        assert command in page and "git+" not in page, f"the page for {language} installs from git"
+        for link in re.findall(r"\]\(([^)#]+)", page):
+            path = link.removeprefix(f"https://{address}/blob/main/")
+            assert link.startswith("https://") and (path == link or (lab.folder / path).exists()), link
+    print("the pages of the packages name them, and have absolute links")
+
+
 def tag_go_module(lab, address):
     command = ["deploy/tag-go-module.sh", address, "v0.2.0"]
     for _ in ["first", "repeated"]:
@@ -83,6 +93,7 @@ def build_go(way, env, program, *edit):
 def main(copy):
     copy_tree(copy)
     address = set_address(copy)
+    check_package_pages(copy, address)
     tag_go_module(copy, address)
     module = f"{address}/deploy/sdk/go"
     env = {"GIT_ALLOW_PROTOCOL": "file", "GOPRIVATE": address, "GOPROXY": "off", "GONOPROXY": address}

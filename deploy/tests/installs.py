@@ -84,7 +84,7 @@ def test_nestjs(source):
     with Lab() as lab:
         built = shutil.ignore_patterns("node_modules", "dist")
         shutil.copytree(ROOT / "deploy/examples/nestjs", lab.folder, ignore=built, dirs_exist_ok=True)
-        lab.run("npm", "install", "--no-audit", source)
+        lab.run("npm", "install", "--no-audit", "--allow-git=root", source)
         lab.run("npm", "run", "build")
         lab.start_node()
         lab.start("program", "node", "dist/main.js")
@@ -100,7 +100,7 @@ def with_pip(lab, source):
 
 def with_npm(lab, source):
     lab.write("package.json", "{}")
-    lab.run("npm", "install", "--no-audit", source)
+    lab.run("npm", "install", "--no-audit", "--allow-git=root", source)
     return ["node", "jobs.mjs"]
 
 
