@@ -28,7 +28,7 @@ if [[ ${SHORT:-} != 1 ]]; then
 fi
 
 # Both halves mostly wait.
-exec 3< <("${pytest[@]}" tests/adapters/test_{celery,celery_timers,django_celery_beat}.py "$@" 2>&1)
+exec 3< <("${pytest[@]}" tests/adapters/test_{celery,celery_polling,celery_timers,django_celery_beat}.py "$@" 2>&1)
 in_process=$! status=0
 "${pytest[@]}" tests/adapters/test_django.py "$@" || status=$?
 cat <&3

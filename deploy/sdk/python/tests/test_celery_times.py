@@ -65,34 +65,31 @@ def start(rng: random.Random, app: Any) -> datetime:
     return rng.choice(changes if changes and rng.random() < 0.7 else days) - timedelta(seconds=rng.randrange(86_400))
 
 
-def test_generated_patterns_have_the_times_of_celery_or_are_refused(node: Node) -> None:
+def test_generated_patterns_have_the_times_of_celery_or_are_polled(node: Node) -> None:
     seed = int(os.environ.get("SEED", "57"))
     print(f"SEED={seed}")
     rng, client = random.Random(seed), Client([node.url])
     apps = [celery_in(zone) for zone in ZONES + IRREGULAR_ZONES]
     equal = 0
-    refused: list[str] = []
-    while equal + len(refused) < 200:
+    polled: list[str] = []
+    while equal + len(polled) < 200:
         app, fields = rng.choice(apps), pattern(rng)
         after = start(rng, app)
         try:
             schedule, expected = crontab(**fields, app=app), times_of_celery(app, fields, after)
         except (ValueError, RuntimeError):
             continue  # Celery has no times for it.
-        try:
-            specs = specs_of(schedule)
-        except ValueError:
-            refused.append(app.conf.timezone)
+        if not (specs := specs_of(schedule)):
+            polled.append(app.conf.timezone)
             continue
         assert times_of_node(client, specs, after) == expected, (fields, specs, after)
         equal += 1
-    print(f"{equal} equal, refused in {refused}")
-    assert set(refused) <= set(IRREGULAR_ZONES)
+    print(f"{equal} equal, polled in {polled}")
+    assert set(polled) <= set(IRREGULAR_ZONES)
 
 
-def test_a_time_in_an_irregular_clock_change_is_refused() -> None:
-    with pytest.raises(ValueError, match="clock change in America/Nuuk"):
-        specs_of(crontab(minute=30, hour=23, app=celery_in("America/Nuuk")))
+def test_a_time_in_an_irregular_clock_change_is_polled() -> None:
+    assert specs_of(crontab(minute=30, hour=23, app=celery_in("America/Nuuk"))) == []
 
 
 @pytest.mark.parametrize("month", [3, 10])

@@ -3,19 +3,34 @@
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from datetime import datetime
 from typing import Any
 
 import pytest
 from celery import Celery
-from celery.schedules import crontab
+from celery.schedules import BaseSchedule, crontab, schedstate
 
 from campanile import Client
 from campanile.celery import Scheduler
+from campanile.celery.settings import application_of
 from lab import Node
-from test_cluster import wait_until
+from test_cluster import running, wait_until
 
 RARE = crontab(minute=0, hour=0, day_of_month=29, month_of_year=2)
 Create = Callable[..., Any]
+
+
+class WhenDirty(BaseSchedule):  # type: ignore[misc]
+    """Is due for as long as there is work, whenever its last run was."""
+
+    def __init__(self, seconds: float = 0.2, *, is_dirty: bool = True) -> None:
+        super().__init__()
+        self.seconds, self.is_dirty = seconds, is_dirty
+        self.last_runs: list[datetime] = []
+
+    def is_due(self, last_run_at: datetime) -> Any:
+        self.last_runs.append(last_run_at)
+        return schedstate(self.is_dirty, self.seconds if self.is_dirty else 0.05)
 
 
 def add(a: Any, b: Any) -> Any:
@@ -44,8 +59,8 @@ def create_fixture(node: Node, monkeypatch: pytest.MonkeyPatch) -> Iterator[Crea
 
 
 @contextmanager
-def beat(app: Any) -> Iterator[Any]:
-    scheduler = Scheduler(app)
+def beat(app: Any, state_file: str | None = None) -> Iterator[Any]:
+    scheduler = Scheduler(app, schedule_filename=state_file)
     try:
         wait_until(lambda: scheduler.tick() and scheduler._application and scheduler._application.health().ok)
         yield scheduler
@@ -91,6 +106,19 @@ def firings(app: Any, name: str) -> list[Any]:
 
 def trigger(app: Any, name: str) -> str:
     return str(Client().request("POST", f"{path(app, name)}/trigger", {})["id"])
+
+
+def pause(app: Any, name: str) -> None:
+    Client().request("POST", f"{path(app, name)}/pause", {})
+
+
+def store_paused(app: Any, name: str) -> str:
+    """Declares a schedule as an earlier deployment, and pauses it. Returns its uid."""
+    earlier = application_of(app)
+    earlier.job(cron="0 0 29 2 *", name=name)(lambda: None)
+    with running(earlier):
+        pause(app, name)
+    return str(schedules(app)[name]["uid"])
 
 
 def attempts(firing: str) -> list[Any]:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from celery.beat import BeatLazyFunc
-from celery.schedules import crontab, schedule
+from celery.schedules import crontab
 from in_process import (
     RARE,
     Create,
@@ -18,8 +18,10 @@ from in_process import (
     firings,
     next_message,
     next_messages,
+    path,
     received,
     schedules,
+    store_paused,
     trigger,
 )
 from kombu.transport import memory
@@ -229,7 +231,7 @@ def test_many_waiting_results_need_no_threads_and_do_not_delay_the_next_task(cre
     assert received(app) == []
 
 
-def test_after_an_outage_of_the_broker_only_the_newest_time_is_sent_with_its_own_expiry(
+def test_after_an_outage_of_the_broker_only_the_newest_time_is_sent_and_expires_counts_from_then(
     create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     entry = {"task": "add", "schedule": 2, "args": [1, 2], "options": {"expires": 600}}
@@ -249,8 +251,8 @@ def test_after_an_outage_of_the_broker_only_the_newest_time_is_sent_with_its_own
             patch.undo()
             messages = next_messages(app, 1)
             assert {ended(firing)[0] for firing in outdated} <= {"failed", "cancelled"}
-    scheduled_at = Client().request("GET", f"/v1/firings/{messages[0].headers['campanile_firing']}")["scheduled_at"]
-    assert datetime.fromisoformat(messages[0].headers["expires"]) == parse_time(scheduled_at) + timedelta(seconds=600)
+    started_at = parse_time(attempts(messages[0].headers["campanile_firing"])[0]["started_at"])
+    assert datetime.fromisoformat(messages[0].headers["expires"]) > started_at + timedelta(seconds=600)
 
 
 def test_only_an_error_of_the_broker_before_it_has_the_task_is_retried(
@@ -276,32 +278,33 @@ def test_only_an_error_of_the_broker_before_it_has_the_task_is_retried(
         assert (ended(firing)[0], len(calls)) == ("succeeded", 2)
 
 
-def test_an_entry_that_cannot_be_carried_over_is_reported_by_name_and_stops_no_other(
-    create: Create, caplog: pytest.LogCaptureFixture
-) -> None:
-    # Only older versions of Celery accept such a pattern.
-    never = crontab(day_of_month=30)
-    never.month_of_year = {2}
-    entries = {
-        "own": {"schedule": type("solar", (schedule,), {})(60)},
-        "fraction": {"schedule": 0.5},
-        "rounded": {"schedule": timedelta(hours=1), "relative": True},
-        "clock": {"schedule": crontab(nowfun=datetime.now)},
-        "fixed": {"schedule": 60, "options": {"task_id": "a"}},
-        "never": {"schedule": never},
-        "misspelt": {"schedule": 60, "kwarg": {}},
-    }
-    app = create(beat_schedule={**WORK, **{name: {"task": "add", **entry} for name, entry in entries.items()}})
-
-    def unhealthy() -> set[str]:
-        return {name for name, item in schedules(app).items() if item["status"]["health"]["state"] == "unhealthy"}
-
+def test_an_entry_with_a_fixed_task_id_ignores_the_result_of_an_earlier_run(create: Create) -> None:
+    app = create(beat_schedule={"work": {**WORK["work"], "options": {"task_id": "fixed"}}})
+    app.backend.mark_as_failure("fixed", OSError())
     with beat(app):
-        trigger(app, "work")
-        next_message(app)
-        wait_until(lambda: unhealthy() == set(entries))
-    assert all(f"the entry {name!r} does not run" in caplog.text for name in entries)
-    assert "type solar" in schedules(app)["own"]["description"]
+        firing = trigger(app, "work")
+        assert next_message(app).headers["id"] == "fixed"
+        assert "all runs have the same `task_id`" in ended(firing)[1]
+
+
+def test_generated_specs_cause_no_dst_warnings(create: Create, caplog: pytest.LogCaptureFixture) -> None:
+    app = create(beat_schedule={"night": {"task": "add", "schedule": crontab(30, 2)}}, timezone="Europe/Berlin")
+    with beat(app):
+        assert "dst_gap" in str(Client().request("GET", path(app, "night"))["status"]["warnings"])
+    assert "night" not in caplog.text
+
+
+@pytest.mark.parametrize("name", ["bill-eu-0c7b792e", "bill-0c7b792e"], ids=["0.0.6", "0.1.0"])
+def test_a_schedule_of_an_earlier_release_keeps_its_name_uid_and_pause(create: Create, name: str) -> None:
+    app = create()
+    app.add_periodic_task(RARE, app.signature("bill", ["eu"]))
+    before = store_paused(app, name)
+    with beat(app):
+        after = schedules(app)
+        assert after.keys() == {name, "celery.timers"}
+        assert (after[name]["uid"], after[name]["status"]["state"]) == (before, "paused")
+        trigger(app, name)
+        assert next_message(app).decode()[0] == ["eu"]
 
 
 def test_the_cluster_does_not_get_the_arguments_of_an_entry_without_a_name(create: Create) -> None:

@@ -13,17 +13,21 @@ from django.db import connections, transaction
 from in_process import (
     RARE,
     Create,
+    WhenDirty,
     beat,
     create_fixture,  # noqa: F401
     ended,
     firings,
     next_message,
     next_messages,
+    path,
     received,
     schedules,
+    store_paused,
     trigger,
 )
 
+from campanile import Client
 from test_cluster import wait_until
 
 HOUR = timedelta(hours=1)
@@ -131,8 +135,6 @@ def test_a_row_that_cannot_run_is_reported_by_name_and_stops_no_other(
     create: Create, models: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
     app = create(campanile_database_entries=True)
-    add_row(models, "sunrise", solar=models.SolarSchedule.objects.create(event="sunrise", latitude=1, longitude=1))
-    add_row(models, "fraction", interval=models.IntervalSchedule.objects.create(every=5, period="microseconds"))
     add_row(models, "garbled", 60, args="[1,")
     add_row(models, "minute-61", crontab=models.CrontabSchedule.objects.create(minute="61"))
     # Only the cluster finds this mistake.
@@ -140,13 +142,13 @@ def test_a_row_that_cannot_run_is_reported_by_name_and_stops_no_other(
     add_row(models, "backwards", 60, start_time=later + HOUR, expires=later)
     broken = set(models.PeriodicTask.objects.values_list("name", flat=True))
     add_row(models, "fine", 1)
-
-    def unhealthy() -> set[str]:
-        return {name for name, item in schedules(app).items() if item["status"]["health"]["state"] == "unhealthy"}
-
+    placeholder = {"specs": [], "description": "This entry does not run: …", "target": {"queue": {"name": "any"}}}
+    Client().request(
+        "PUT", path(app, "garbled"), {**placeholder, "labels": {"celery.database": app.conf.campanile_application}}
+    )
     with beat(app):
         next_messages(app, 1)
-        wait_until(lambda: unhealthy() >= broken)
+        assert not broken & schedules(app).keys()
     assert [caplog.text.count(f"the entry {name!r} does not run") for name in broken] == [1] * len(broken)
     assert not models.PeriodicTask.objects.filter(enabled=False)
 
@@ -171,6 +173,52 @@ def test_an_entry_of_the_settings_that_has_a_row_runs_from_there(create: Create,
         row.enabled = False
         row.save()
         wait_until(lambda: state(app, "both") == "paused")
+
+
+def test_a_row_keeps_the_schedule_that_an_earlier_release_declared_for_its_entry(create: Create, models: Any) -> None:
+    app, name = create(campanile_database_entries=True), "bill-eu-0c7b792e"
+    add_row(models, app.add_periodic_task(RARE, app.signature("bill", ["eu"])), 60)
+    uid = store_paused(app, name)
+    with beat(app):
+        wait_until(lambda: "celery.database" in str(schedules(app).get(name, {}).get("target")))
+        assert (schedules(app)[name]["uid"], state(app, name)) == (uid, "paused")
+
+
+def test_rows_that_are_due_at_the_switch_run_once_and_are_not_due_after_the_way_back(
+    create: Create, models: Any
+) -> None:
+    from django_celery_beat.schedulers import ModelEntry  # noqa: PLC0415
+
+    app, now = create(campanile_database_entries=True), datetime.now(timezone.utc)
+    long_ago = now - timedelta(days=3000)
+    leap_day = models.CrontabSchedule.objects.create(minute="0", hour="0", day_of_month="29", month_of_year="2")
+    sunrise = models.SolarSchedule.objects.create(event="sunrise", latitude=1, longitude=1)
+    fraction = models.IntervalSchedule.objects.create(every=5, period="microseconds")
+    add_row(models, "recent", crontab=leap_day, last_run_at=now)
+    add_row(models, "not-started", interval=fraction, start_time=now + HOUR)
+    add_row(models, "crontab", crontab=leap_day, last_run_at=long_ago)
+    add_row(models, "solar", solar=sunrise, last_run_at=long_ago)
+    add_row(models, "once", interval=fraction, one_off=True)
+    with beat(app), beat(app):
+        messages = next_messages(app, 3)
+    sent = sorted(message.headers["periodic_task_name"] for message in messages + received(app))
+    assert sent == ["crontab", "once", "solar"]
+    assert not [row.name for row in models.PeriodicTask.objects.all() if ModelEntry(row, app).is_due()[0]]
+
+
+def test_rows_control_entries_with_their_own_schedule_class(create: Create, models: Any) -> None:
+    meta = type("Meta", (), {"proxy": True, "app_label": "shop"})
+    schedule = property(lambda row: WhenDirty(3600) if row.name == "subclass" else None)
+    type("CustomTask", (models.PeriodicTask,), {"__module__": __name__, "Meta": meta, "schedule": schedule})
+    entries = {name: {"task": "add", "schedule": WhenDirty(3600), "args": [5, 6]} for name in ("on", "off")}
+    for name in ("off", "on", "subclass"):
+        add_row(models, name, 60, enabled=name != "off")
+    models.PeriodicTask.objects.update(interval=None)
+    app = create(campanile_database_entries=True, beat_schedule=entries)
+    with beat(app):
+        sent = {message.headers["periodic_task_name"]: message.decode()[0] for message in next_messages(app, 2)}
+    assert (sent, state(app, "off")) == ({"on": [5, 6], "subclass": [1, 2]}, "paused")
+    assert models.PeriodicTask.objects.filter(last_run_at__isnull=False).count() == 2
 
 
 def test_environments_keep_their_own_rows(create: Create, models: Any) -> None:

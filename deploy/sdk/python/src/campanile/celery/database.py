@@ -20,9 +20,9 @@ from .database_rows import Row
 from .database_schedules import RowSchedules
 from .delivery import Delivery
 from .django_connections import close_connections
-from .entries import message_of, schedule_name
+from .entries import ScheduleNames, Timing, message_of
 from .message import Message
-from .settings import DATABASE, SCHEDULED, TIMERS
+from .settings import DATABASE, TIMERS, is_scheduled
 
 logger = logging.getLogger("campanile")
 
@@ -33,16 +33,19 @@ RELOAD = 60.0
 MAX_UNRECORDED = 10_000
 """Runs that wait for the database. Older ones are not counted in the admin."""
 TIMEOUT = 10.0
-"""Seconds for which a firing waits until its row has been read again."""
+"""Seconds for which a firing waits until its row has been read again, and a stop until the runs are recorded."""
 
 
 class Database:
     """Has one thread for all queries, so that a database that is down delays no task."""
 
-    def __init__(self, celery: Any, application: Campanile, delivery: Delivery, code: Mapping[str, Any]) -> None:
+    def __init__(
+        self, celery: Any, application: Campanile, delivery: Delivery, names: ScheduleNames, code: Mapping[str, Any]
+    ) -> None:
         """`code` has the entries of `beat_schedule`, as dictionaries."""
         self._celery = celery
         self._delivery = delivery
+        self._names = names
         self._code = code
         self.adopted: set[str] | None = None
         """The entries of `beat_schedule` that have a row, and run from there. `None` until the database answers."""
@@ -62,7 +65,11 @@ class Database:
         """Ends the thread after it has recorded the last runs."""
         self._stop.set()
         self._wake.set()
-        self._thread.join(POLL)
+        self._thread.join(TIMEOUT if self._runs else POLL)
+
+    def timings(self) -> dict[str, Timing]:
+        """Returns the rows that can need polling, by the name of their schedule."""
+        return {name: row.timing for name, row in self._rows.items() if row.timing}
 
     def deliver(self, job: Job) -> NoReturn:
         """Is the function of all its schedules."""
@@ -70,7 +77,7 @@ class Database:
 
         def prepare() -> Message:
             found.append(row := self._find(name))
-            if not row or not (row.model.enabled or job.kind not in SCHEDULED):
+            if not row or not (row.model.enabled or not is_scheduled(job)):
                 job.log("not sent: the periodic task was disabled, deleted or moved")
                 raise Cancelled
             if row.problem:
@@ -80,8 +87,8 @@ class Database:
             return message_of(row.entry, job, repeats=not row.is_one_off, defaults=defaults)
 
         def record() -> None:
-            if found[0] and job.kind in SCHEDULED:
-                self._runs.append((found[0], datetime.now(timezone.utc)))
+            if found[0] and is_scheduled(job):
+                self._runs.append((found[0], max(datetime.now(timezone.utc), job.scheduled_at)))
                 if found[0].is_one_off:
                     self._wake.set()
 
@@ -133,7 +140,8 @@ class Database:
     def _load(self) -> Mapping[str, Row]:
         self._needs_load = False
         now, change = time.monotonic(), tables.last_change()
-        rows = self._without_name_conflicts(tables.load(self._celery))
+        custom = {name: fields["schedule"] for name, fields in self._code.items() if tables.has_custom_schedule(fields)}
+        rows = self._without_name_conflicts(tables.load(self._celery, self._names, custom))
         with self._loaded:
             self._rows, self._loaded_at, self._last_change = rows, now, change
             self._loaded.notify_all()
@@ -157,7 +165,7 @@ class Database:
 
     def _without_name_conflicts(self, rows: list[Row]) -> dict[str, Row]:
         declared = {name: entry for name, entry in self._code.items() if name not in (self.adopted or ())}
-        taken = {TIMERS, DATABASE, *(schedule_name(name, entry.get("task", "")) for name, entry in declared.items())}
+        taken = {TIMERS, DATABASE, *(self._names.of(name, entry.get("task", "")) for name, entry in declared.items())}
         for row in rows:
             if row.model.name in declared or row.name in taken:
                 self._schedules.report(row, "an entry of `beat_schedule` or the adapter has this name; rename the row")

@@ -10,7 +10,6 @@ import re
 import threading
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from typing import Any
 
 from ..application import Campanile
@@ -18,13 +17,15 @@ from ..client import ApiError, Call
 from ..connection import Connection, schedule_path
 from ..schedule import definition
 from .database_rows import Row
-from .entries import report_unsupported, unsupported_fields
+from .entries import report_invalid
 from .settings import DATABASE
 
 CONFIRM = 4.0
 """Seconds after which a change is stored again, because another copy can have stored an older row and then died."""
 COMPARE = 300.0
 """Seconds after which all schedules are stored again."""
+PLACEHOLDER = "This entry does not run"
+"""Starts the description of a schedule that 0.1.0 has stored for an invalid row."""
 TIMEOUT = 10.0
 """Seconds for one request, with its retries."""
 
@@ -48,8 +49,11 @@ class RowSchedules:
         now = time.monotonic()
         if now >= self._compare_at:
             # In this order, a schedule without a row cannot be a new one.
-            stored, rows = self._stored_names(), load()
-            self._changed |= stored | rows.keys()
+            stored, rows = self._stored(), load()
+            self._changed |= stored.keys() | rows.keys()
+            for name in stored.keys() & rows.keys():
+                if rows[name].problem and (stored[name].get("description") or "").startswith(PLACEHOLDER):
+                    self._delete(name)
             self._compare_at = now + COMPARE
         if rows is not self._known:
             self._changed |= self._known.keys() ^ rows.keys()
@@ -60,7 +64,7 @@ class RowSchedules:
         names = self._changed | {name for name, at in self._unconfirmed.items() if at <= now}
         self._store({name: rows[name] for name in sorted(names & rows.keys())})
         for name in names - rows.keys():
-            self._send("DELETE", schedule_path(f"{self._application.namespace}/{name}"))
+            self._delete(name)
         self._unconfirmed = {name: at for name, at in self._unconfirmed.items() if at > now}
         self._unconfirmed |= dict.fromkeys(self._changed, time.monotonic() + CONFIRM)
         self._changed = set()
@@ -69,25 +73,31 @@ class RowSchedules:
         """Logs once that a row does not run."""
         if row.model.enabled and self._problems.get(row.model.name) != problem:
             self._problems[row.model.name] = problem
-            report_unsupported(row.model.name, row.model.task, problem)
+            report_invalid(row.model.name, problem)
 
     def _store(self, rows: dict[str, Row]) -> None:
-        """An apply is all or nothing, so it is repeated with a replacement for each row that it fails for."""
+        """An apply is all or nothing, so it is repeated without the rows that it fails for."""
+        for row in list(rows.values()):
+            if row.problem:
+                # An earlier schedule of the row stays, so that its runs fail with the reason.
+                self.report(rows.pop(row.name), row.problem)
         while rows:
             try:
                 self._send("POST", "/v1/apply", {"schedules": [self._definition(row) for row in rows.values()]})
                 break
             except ApiError as error:
-                if not (replacements := _rejected(error, list(rows.values()))):
+                if not (problems := _rejected(error, list(rows))):
                     raise
-                rows |= replacements
-        for row in rows.values():
-            if row.problem:
-                self.report(row, row.problem)
+                for name, problem in problems.items():
+                    self.report(rows.pop(name), problem)
+                    self._delete(name)
 
-    def _stored_names(self) -> set[str]:
+    def _delete(self, name: str) -> None:
+        self._send("DELETE", schedule_path(f"{self._application.namespace}/{name}"))
+
+    def _stored(self) -> dict[str, Any]:
         query = {"namespace": self._application.namespace, "label": f"{DATABASE}={self._application.name}"}
-        return {schedule["name"] for schedule in self._connection.items("/v1/schedules", query)}
+        return {schedule["name"]: schedule for schedule in self._connection.items("/v1/schedules", query)}
 
     def _definition(self, row: Row) -> dict[str, Any]:
         application = self._application
@@ -99,12 +109,10 @@ class RowSchedules:
         self._connection.send(Call(method, path, body, aborted=self._stop))
 
 
-def _rejected(error: ApiError, rows: list[Row]) -> dict[str, Row]:
-    """Returns a replacement for each row that an error is about."""
-    replacements = {}
-    for item in error.errors:
-        if (place := re.match(r"/schedules/(\d+)", item.pointer)) and (row := rows[int(place[1])]).entry:
-            problem = f"{item.detail} ({item.hint})" if item.hint else item.detail
-            fields = {**unsupported_fields(problem), "paused": None if row.model.enabled else True}
-            replacements[row.name] = replace(row, fields=fields, entry=None, problem=problem)
-    return replacements
+def _rejected(error: ApiError, names: list[str]) -> dict[str, str]:
+    """Returns the problem of each schedule that an error is about."""
+    return {
+        names[int(index[1])]: f"{item.detail} ({item.hint})" if item.hint else item.detail
+        for item in error.errors
+        if (index := re.match(r"/schedules/(\d+)", item.pointer))
+    }

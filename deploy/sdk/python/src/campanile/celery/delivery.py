@@ -5,24 +5,25 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, fields, replace
+from dataclasses import asdict, fields
 from datetime import datetime, timedelta, timezone
 from typing import Any, NoReturn
 
-from celery import schedules
-from celery.utils.time import maybe_make_aware
-
 from ..client import ApiError, Client, UnavailableError
+from ..connection import Connection
 from ..job import Cancelled, Detached, Failed, Job, Retry
 from ..lease_timer import parse_time
+from .last_runs import recent_firings
 from .message import Message, Sent, task_id_of
 from .sender import RefusedError, Sender
-from .settings import SCHEDULED
+from .settings import is_scheduled
 from .trace_headers import trace_continued
 from .watcher import Watcher
 
 LATE = timedelta(seconds=5)
 """The delay of a timer after which there can have been an outage of the cluster."""
+TIMEOUT = 5.0
+"""Seconds for reading the other firings of a schedule."""
 RECORD = "sent: "
 """Starts the line in the output of an attempt that replaces a checkpoint."""
 HANDOVER_WITHOUT_RECORD = "beat has stopped; the next attempt waits for the result"
@@ -33,10 +34,11 @@ class Delivery:
     """Runs the firings of one process."""
 
     def __init__(self, scheduler: Any, client: Client) -> None:
-        self._celery = scheduler.app
         self._client = client
         self._sender = Sender(scheduler)
         self.watcher = Watcher(scheduler.app, client)
+        self.sent_at: dict[str, datetime] = {}
+        """When this process has last sent the task of a repeating entry, by the name of its schedule."""
 
     def deliver(self, job: Job, prepare: Callable[[], Message], on_sent: Callable[[], None] | None = None) -> NoReturn:
         """Is the function of a job. `prepare` is called only if the task is still to be sent."""
@@ -46,7 +48,9 @@ class Delivery:
             if not has_checkpoint:
                 job.log(_record(sent))
         else:
-            sent = self._send(job, prepare())
+            sent = self._send(job, message := prepare())
+            if message.repeats and is_scheduled(job):
+                self.sent_at[job.schedule.partition("/")[2]] = max(datetime.now(timezone.utc), job.scheduled_at)
             if on_sent:
                 on_sent()
             self._save(job, sent)
@@ -60,9 +64,9 @@ class Delivery:
         elif self._has_reached_worker(job, message):
             job.log("a worker has it already")
             return Sent(message.id, time.time(), message.task)
-        if message.entry and job.kind in SCHEDULED:
-            message = self._with_fixed_expiry(message, job.scheduled_at)
         try:
+            if message.entry and self._is_duplicate(job):
+                raise RefusedError("another copy of beat has started this run")
             self._check(job, message)
             with trace_continued(message.options.get("headers") or {}):
                 return self._sender.send(message, lambda: self._check(job, message))
@@ -76,26 +80,31 @@ class Delivery:
         is_in_doubt = (job.attempt > 1 or is_late_timer) and message.has_own_id
         return is_in_doubt and not self._sender.why_no_result(message) and self.watcher.has_state(message.id)
 
-    def _with_fixed_expiry(self, message: Message, scheduled_at: datetime) -> Message:
-        expires = message.options.get("expires", getattr(self._celery.tasks.get(message.task), "expires", None))
-        if not isinstance(expires, int | float):
-            return message
-        return replace(message, options={**message.options, "expires": scheduled_at + timedelta(seconds=expires)})
+    def _is_duplicate(self, job: Job) -> bool:
+        """Copies of beat with different tokens share no idempotency keys, so each can set the timer for one run."""
+        if not (job.timer and is_scheduled(job)):
+            return False
+        same = [firing for firing in self._recent_firings(job) if firing.get("timer") == job.timer]
+        return any(parse_time(firing["scheduled_at"]) < job.scheduled_at for firing in same)
+
+    def _has_newer_run(self, job: Job) -> bool:
+        others = [firing for firing in self._recent_firings(job) if not job.timer or firing.get("timer") != job.timer]
+        return any(parse_time(firing["scheduled_at"]) > job.scheduled_at for firing in others)
+
+    def _recent_firings(self, job: Job) -> list[Any]:
+        return recent_firings(Connection(self._client, TIMEOUT), job.schedule)
 
     def _check(self, job: Job, message: Message) -> None:
         """Raises if the task must not be sent anymore."""
         job.check()
-        if not message.entry or job.kind not in SCHEDULED:
+        if not message.entry or not is_scheduled(job):
             return
         was_held_up = job.attempt > 1 or self._sender.failed_at > job.scheduled_at.timestamp()
-        if was_held_up and message.repeats and _has_newer_time(message.entry.schedule, job.scheduled_at):
+        if was_held_up and message.repeats and self._has_newer_run(job):
             # A cancelled firing does not count for the health, which must be red for as long as the broker is down.
             if self._sender.is_failing:
                 raise Failed("not sent: the broker has not taken the task before the next scheduled time")
             raise RefusedError("a newer scheduled time runs in its place")
-        expires = message.options.get("expires")
-        if isinstance(expires, datetime) and maybe_make_aware(expires) <= datetime.now(timezone.utc):
-            raise Failed("not sent: the task has expired")
 
     def _save(self, job: Job, sent: Sent) -> None:
         """Records the send in the checkpoint, or else in the report of this attempt, which any cluster stores."""
@@ -130,9 +139,3 @@ def _record(sent: Sent) -> str:
 
 def _read_sent(value: Mapping[str, Any]) -> Sent:
     return Sent(**{field.name: value[field.name] for field in fields(Sent) if field.name in value})
-
-
-def _has_newer_time(schedule: Any, scheduled_at: datetime) -> bool:
-    if isinstance(schedule, schedules.crontab):
-        return bool(schedule.remaining_estimate(scheduled_at.astimezone(schedule.tz)) <= timedelta(0))
-    return bool(scheduled_at + schedule.run_every <= datetime.now(timezone.utc))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import sys
 from collections.abc import Mapping
 from concurrent.futures import Future, wait
@@ -10,9 +11,12 @@ from typing import TYPE_CHECKING, Any
 from celery import beat
 
 from ..application import Campanile
-from ..job import Failed, Job
+from ..client import ApiError, Call, UnavailableError
+from ..connection import Connection, schedule_path
+from ..job import Job
 from .delivery import Delivery
-from .entries import message_of, report_unsupported, schedule_fields, schedule_name, unsupported_fields
+from .entries import ScheduleNames, Timing, message_of, report_invalid, schedule_fields
+from .poller import Poller
 from .sender import publication
 from .settings import DATABASE, RETRY, application_of, declare_timers
 from .specs import specs_of
@@ -21,10 +25,14 @@ from .timers import read_message
 if TYPE_CHECKING:
     from .database import Database
 
+logger = logging.getLogger("campanile")
+
 TICK = 1.0
 """Seconds after which beat notices that the application has ended."""
 STARTING_TICK = 0.1
 """The same while beat waits for the database of django-celery-beat."""
+START_TIMEOUT = 10.0
+"""Seconds for one request of the start, after which beat logs that it waits for the cluster."""
 STOP_TIMEOUT = 15.0
 """Seconds for which `close` waits for tasks that are being sent. It is longer than the shutdown of the application."""
 HANDOVER_TIMEOUT = 10.0
@@ -36,12 +44,18 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
 
     _application: Campanile | None = None
     _delivery: Delivery
+    _names: ScheduleNames | None = None
+    _poller: Poller
     _database: Database | None = None
     _ended: Future[None] | None = None
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         self._unread: dict[str, tuple[Mapping[str, Any], str]] = {}
         """The entries that Celery's own class cannot read, each with the reason."""
+        self._timings: dict[str, Timing] = {}
+        self._declared_before: set[str] = set()
+        """The schedules that an earlier deployment has declared."""
+        self.schedule_filename = kwargs.get("schedule_filename")
         super().__init__(*args, **kwargs)
 
     def setup_schedule(self) -> None:
@@ -62,13 +76,12 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
         if not self._application:
             self._application = application_of(self.app)
             self._delivery = Delivery(self, self._application.client)
-            self._database = self._open_database(self._application)
-        if self._database and self._database.adopted is None:
-            return STARTING_TICK
         if not self._ended:
-            self._declare(self._application)
-            self._delivery.watcher.start()
-            self._ended = self._application._start((), deploys=True)
+            try:
+                self._start(self._application)
+            except UnavailableError as error:
+                logger.warning("waiting for the cluster: %s", error)
+            return STARTING_TICK
         if self._ended.done():
             self._ended.result()
         return TICK
@@ -87,14 +100,41 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
     def close(self) -> None:
         """Stops taking firings, and passes those that wait for a result to the other copies."""
         if self._application and self._ended:
+            self._poller.stop()
             self._application.stop()
             wait([self._ended], STOP_TIMEOUT)
             self._delivery.watcher.stop(HANDOVER_TIMEOUT)
+            self._poller.save()
         if self._database:
             self._database.stop()
         super().close()
 
-    def _open_database(self, application: Campanile) -> Database | None:
+    def _start(self, application: Campanile) -> None:
+        """Starts the application, unless the database has not responded yet."""
+        connection = Connection(application.client, START_TIMEOUT)
+        if not self._names:
+            items = connection.items("/v1/schedules", {"namespace": application.namespace})
+            stored = {schedule["name"]: schedule for schedule in items}
+            self._declared_before = {
+                name for name in stored if stored[name].get("labels", {}).get("application") == application.name
+            }
+            self._names = ScheduleNames(stored)
+            self._database = self._open_database(application, self._names)
+        adopted = self._database.adopted if self._database else set()
+        if adopted is None:
+            return
+        for name in adopted & self.schedule.keys():
+            if (schedule := self._names.of(name, self.schedule[name].task)) in self._declared_before:
+                _transfer_to_row(connection, application, schedule)
+        self._declare(application, self._names, adopted)
+        self._delivery.watcher.start()
+        self._poller = Poller(self, application, self._all_timings, self._delivery.sent_at)
+        self._ended = application._start((), deploys=True)
+
+    def _all_timings(self) -> dict[str, Timing]:
+        return self._timings | (self._database.timings() if self._database else {})
+
+    def _open_database(self, application: Campanile, names: ScheduleNames) -> Database | None:
         django = sys.modules.get("django.apps")
         is_installed = django and django.apps.ready and django.apps.is_installed("django_celery_beat")
         if not is_installed or self.app.conf.get("campanile_database_entries") is False:
@@ -104,44 +144,40 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
         keys = ("task", "schedule", "args", "kwargs", "options")
         code = {name: {key: getattr(entry, key) for key in keys} for name, entry in self.schedule.items()}
         unread = {name: fields for name, (fields, _) in self._unread.items()}
-        return Database(self.app, application, self._delivery, {**code, **unread})
+        return Database(self.app, application, self._delivery, names, {**code, **unread})
 
-    def _declare(self, application: Campanile) -> None:
+    def _declare(self, application: Campanile, names: ScheduleNames, adopted: set[str]) -> None:
         declare_timers(
             application, lambda job: self._delivery.deliver(job, lambda: read_message(self.app, job.payload))
         )
-        adopted: set[str] = set()
         if database := self._database:
-            adopted = database.adopted or set()
             application.task(name=DATABASE, description="Runs the entries of django-celery-beat", retry=RETRY)(
                 database.deliver
             )
         for name, entry in sorted(self.schedule.items()):
             if database and name in adopted:
                 # An earlier deployment can have declared the schedule, and firings of that definition can wait.
-                application._functions[f"{application.namespace}/{schedule_name(name, entry.task)}"] = database.deliver
+                application._functions[f"{application.namespace}/{names.of(name, entry.task)}"] = database.deliver
             else:
-                self._declare_entry(application, entry)
-        for name, (fields, reason) in sorted(self._unread.items()):
+                self._declare_entry(application, names.of(name, entry.task), entry)
+        for name, (_, reason) in sorted(self._unread.items()):
             if name not in adopted:
-                _declare_unsupported(application, name, fields.get("task", ""), reason)
+                report_invalid(name, reason)
 
-    def _declare_entry(self, application: Campanile, entry: Any) -> None:
-        try:
-            fields = schedule_fields(entry, specs_of(entry.schedule))
-        except ValueError as error:
-            _declare_unsupported(application, entry.name, entry.task, str(error))
-            return
-
+    def _declare_entry(self, application: Campanile, name: str, entry: Any) -> None:
         def send(job: Job) -> None:
             self._delivery.deliver(job, lambda: message_of(entry, job))
 
-        application.job(name=schedule_name(entry.name, entry.task), more=fields)(send)
+        specs = specs_of(entry.schedule)
+        self._timings[name] = Timing(entry, has_specs=bool(specs))
+        application.job(name=name, more=schedule_fields(entry, specs))(send)
 
 
-def _declare_unsupported(application: Campanile, name: str, task: str, reason: str) -> None:
-    def fail() -> None:
-        raise Failed(reason)
-
-    report_unsupported(name, task, reason)
-    application.job(name=schedule_name(name, task), more=unsupported_fields(reason))(fail)
+def _transfer_to_row(connection: Connection, application: Campanile, name: str) -> None:
+    """Keeps the deployment from pruning the schedule of an entry that now runs from its row."""
+    labels = {"application": None, DATABASE: application.name}
+    try:
+        connection.send(Call("PATCH", schedule_path(f"{application.namespace}/{name}"), {"labels": labels}))
+    except ApiError as error:
+        if error.code != "not_found":
+            raise

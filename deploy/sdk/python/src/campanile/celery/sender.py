@@ -130,6 +130,8 @@ class Sender:
             return "the backend rpc stores no results"
         if self._celery.conf.task_always_eager:
             return "`task_always_eager` is set"
+        if message.entry and not message.has_own_id:
+            return "all runs have the same `task_id`"
         task = self._celery.tasks.get(message.task)
         if message.options.get("ignore_result", task.ignore_result if task else self._celery.conf.task_ignore_result):
             return "`ignore_result` is set"

@@ -18,8 +18,8 @@ TTL = 15.0
 """Seconds after which another process continues the firings of one that has died."""
 RETRY: RetryPolicy = {"max_attempts": 1000, "initial": "1s", "max": "1m"}
 """Outlasts hours without a broker. A task that has failed is not sent again."""
-SCHEDULED = ("scheduled", "catch_up")
-"""The kinds of firings that are for a time of their schedule."""
+DUE_AFTER = "due-after-"
+"""Starts the key of the timer for a run that `is_due` has asked for. The time of the run before follows."""
 TIMERS = "celery.timers"
 """The task that has the timers of all Celery tasks."""
 DATABASE = "celery.database"
@@ -37,6 +37,11 @@ def declare_timers(application: Campanile, function: Callable[[Job], object]) ->
     """Declares the task for timers. They yield to periodic entries, whose runs are cancelled if they wait too long."""
     description = "Celery tasks with an eta or a countdown"
     return application.task(name=TIMERS, description=description, retry=RETRY, priority=-1)(function)
+
+
+def is_scheduled(job: Job) -> bool:
+    """Returns true if a firing is for a time of its entry, and not one that a user has asked for."""
+    return job.kind in ("scheduled", "catch_up") or (job.kind == "timer" and (job.timer or "").startswith(DUE_AFTER))
 
 
 def valid_name(text: str, readable: str | None = None) -> str:

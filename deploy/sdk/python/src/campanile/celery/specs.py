@@ -1,4 +1,4 @@
-"""Translates a schedule of Celery into specs with the same times."""
+"""Translates a schedule of Celery into specs with the same times. Where that is impossible, there are no specs."""
 
 from __future__ import annotations
 
@@ -19,23 +19,19 @@ YEARS = 28
 
 
 def specs_of(schedule: Any) -> list[dict[str, Any]]:
-    """Returns the specs of a `crontab` or an interval. Raises `ValueError` if no specs have its times."""
+    """Returns the specs of a plain `crontab` or interval."""
     # A subclass can have any times.
-    if type(schedule) not in (schedules.crontab, schedules.schedule):
-        raise ValueError(f"a schedule of the type {type(schedule).__name__} is not supported; use crontab or seconds")
-    if schedule.nowfun:
-        raise ValueError("`nowfun` is not supported; use the setting `timezone`")
+    if type(schedule) not in (schedules.crontab, schedules.schedule) or schedule.nowfun:
+        return []
     if isinstance(schedule, schedules.crontab):
         return cron_specs(schedule)
-    if schedule.relative:
-        raise ValueError("`relative` is not supported; use crontab")
-    return interval_specs(schedule.seconds)
+    return [] if schedule.relative else interval_specs(schedule.seconds)
 
 
 def interval_specs(seconds: float, anchor: datetime | None = None) -> list[dict[str, Any]]:
     """Returns the specs of an interval that counts from `anchor`, or from the Unix epoch."""
     if seconds < 1 or seconds % 1:
-        raise ValueError(f"an interval of {seconds} seconds is not supported; use whole seconds, at least 1")
+        return []
     return [{"every": f"{int(seconds)}s", **({"anchor": anchor.replace(microsecond=0)} if anchor else {})}]
 
 
@@ -43,23 +39,21 @@ def cron_specs(crontab: Any) -> list[dict[str, Any]]:
     """Returns the specs of a `crontab`."""
     zone = _zone_name(crontab.tz)
     fields = [crontab.minute, crontab.hour, crontab.day_of_month, crontab.month_of_year, crontab.day_of_week]
-    if not all(fields):
-        raise ValueError("a field of the crontab is empty; give it a value")
+    if not zone or not all(fields):
+        return []
     if min(crontab.day_of_month) > max(calendar.monthrange(LEAP_YEAR, month)[1] for month in crontab.month_of_year):
-        raise ValueError("no month of the crontab has one of its days; choose another day")
+        return []
     gaps = _gaps(zone, datetime.now(timezone.utc).year)
+    if (moved := _moved_patterns(crontab, gaps)) is None:
+        return []
     # Celery needs both day fields to match, and runs a repeated time once.
     rules = {"time_zone": zone, "day_match": "all", "dst_gap": "skip", "dst_overlap": "first"}
-    patterns = [fields, *_moved_patterns(crontab, zone, gaps)]
-    return [{"cron": _pattern(pattern, has_clock_changes=bool(gaps)), **rules} for pattern in patterns]
+    return [{"cron": _pattern(pattern, has_clock_changes=bool(gaps)), **rules} for pattern in [fields, *moved]]
 
 
-def _zone_name(zone: tzinfo) -> str:
+def _zone_name(zone: tzinfo) -> str | None:
     # `key` is that of zoneinfo, and `zone` that of pytz.
-    name = "UTC" if zone == timezone.utc else getattr(zone, "key", None) or getattr(zone, "zone", None)
-    if not name:
-        raise ValueError(f"the time zone {zone} has no name; set `timezone` to one such as Europe/Berlin")
-    return str(name)
+    return "UTC" if zone == timezone.utc else getattr(zone, "key", None) or getattr(zone, "zone", None)
 
 
 @functools.cache
@@ -82,15 +76,18 @@ def _gaps(name: str, year: int) -> list[tuple[datetime, timedelta]]:
     return gaps
 
 
-def _moved_patterns(crontab: Any, zone: str, gaps: list[tuple[datetime, timedelta]]) -> list[list[set[int]]]:
-    """Returns a pattern for the days of clock changes, if one is needed. Celery then runs 02:30 at 03:30."""
+def _moved_patterns(crontab: Any, gaps: list[tuple[datetime, timedelta]]) -> list[list[set[int]]] | None:
+    """Returns a pattern for the days of clock changes, if one is needed. Celery then runs 02:30 at 03:30.
+
+    Returns `None` if the clock changes are too irregular for a cron expression.
+    """
     moved = set()
     for start, length in gaps:
         if first := next(_times(crontab, start, length), None):
             time = first + length
             # Celery also leaves out the times between the end of the gap and the moved one.
             if any(_times(crontab, start + length, first - start)):
-                raise _irregular(zone)
+                return None
             if not _matches(crontab, time):
                 moved.add(time)
     if not moved:
@@ -100,13 +97,9 @@ def _moved_patterns(crontab: Any, zone: str, gaps: list[tuple[datetime, timedelt
     # A rule such as "the last Sunday of March" is one weekday within seven days of one month.
     is_weekly = len({(end.month, end.weekday(), end.time()) for end in ends}) == 1 and max(days) - min(days) == 6
     if not is_weekly or len(gaps) < YEARS or ends[0].date() != gaps[0][0].date():
-        raise _irregular(zone)
+        return None
     time = min(moved)
     return [[{time.minute}, {time.hour}, days & crontab.day_of_month, {time.month}, {time.isoweekday() % 7}]]
-
-
-def _irregular(zone: str) -> ValueError:
-    return ValueError(f"a clock change in {zone} skips a time of the crontab, and cannot be followed; use another hour")
 
 
 def _times(crontab: Any, start: datetime, length: timedelta) -> Iterator[datetime]:

@@ -24,7 +24,7 @@ from ..output import error_text
 from ..timer import read_delay
 from .django_connections import close_connections
 from .message import Sent
-from .settings import SCHEDULED, TTL
+from .settings import TTL, is_scheduled
 from .workers import Progress, WorkerMonitor
 
 logger = logging.getLogger("campanile")
@@ -253,7 +253,7 @@ class Watcher:
         """The failed attempts of a lost task would make its schedule unhealthy again a minute after each success."""
         job, now = watch.job, time.monotonic()
         is_lasting = job.attempt > STALL_ATTEMPTS or now - (watch.stalled_since or now) > STALL_PAUSE
-        if job.kind not in SCHEDULED or not is_lasting:
+        if not is_scheduled(job) or not is_lasting:
             return False
         path = f"{schedule_path(job.schedule)}/firings?state=succeeded&limit=1"
         try:
