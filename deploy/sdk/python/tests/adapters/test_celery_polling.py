@@ -34,6 +34,13 @@ from test_cluster import wait_until
 DECADE = timedelta(days=3650)
 
 
+class RestOfHour(BaseSchedule):  # type: ignore[misc]
+    """Is always due, and asks beat to wait until an hour after the last run."""
+
+    def is_due(self, last_run_at: datetime) -> tuple[bool, float]:
+        return True, max(3600 - (self.now() - last_run_at).total_seconds(), 0)
+
+
 def entries(**times: Any) -> dict[str, Any]:
     return {name: {"task": name, "schedule": value} for name, value in times.items()}
 
@@ -68,6 +75,13 @@ def test_two_copies_run_a_schedule_class_only_when_due_and_at_its_own_pace(creat
         dirty.is_dirty = True
         next_messages(app, 5)
     assert min(b - a for a, b in pairwise(run_times(app, "index"))) >= timedelta(seconds=dirty.seconds)
+
+
+def test_the_wait_after_a_run_counts_from_that_run(create: Create, tmp_path: Path) -> None:
+    app = create(beat_schedule=entries(index=RestOfHour(), later=WhenDirty()))
+    with beat(app, state_file(app, tmp_path / "state", index=timedelta(hours=1))):
+        next_messages(app, 4)
+    assert len(firings(app, "index")) == 1
 
 
 def test_the_last_run_survives_a_restart(create: Create) -> None:

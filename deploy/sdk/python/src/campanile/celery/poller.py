@@ -64,7 +64,7 @@ class Poller:
         self._polls: dict[str, tuple[object, float]] = {}
         """For each schedule, the version of its entry and the time of `time.monotonic` for its next poll."""
         self._requested: dict[str, tuple[float, float]] = {}
-        """For each schedule, the Unix time of this copy's last timer, and the wait that `is_due` returned then."""
+        """For each schedule, the Unix time of this copy's last timer, and the seconds to wait after that run."""
         self._errors: dict[str, str] = {}
         self._stop = threading.Event()
         threading.Thread(target=self._run, daemon=True).start()
@@ -133,20 +133,21 @@ class Poller:
             return math.inf
         last = latest(previous, self._inherited(timing)) or parse_time(stored["created_at"])
         is_due, wait = self._is_due(timing, last)
-        if is_due and previous and (left := self._remaining_wait(name, timing, previous)) > 0:
-            is_due, wait = False, left
         if is_due:
-            self._set_timer(stored, previous)
-            self._requested[name] = time.time(), wait
+            # A schedule that is still due right after a run relies on beat to wait, whichever copy has sent that run.
+            stays_due, wait = self._is_due(timing, datetime.now(timezone.utc))
+            if stays_due and previous and (left := self._remaining_wait(name, previous, wait)) > 0:
+                wait = left
+            else:
+                self._set_timer(stored, previous)
+                self._requested[name] = time.time(), wait
         return min(wait, float(self._scheduler.max_interval))
 
-    def _remaining_wait(self, name: str, timing: Timing, previous: datetime) -> float:
-        """A schedule that ignores the last run relies on beat to wait after it, also if another copy has sent it."""
-        stays_due, wait = self._is_due(timing, datetime.now(timezone.utc))
-        requested_at, requested_wait = self._requested.get(name, (0.0, 0.0))
-        if abs(requested_at - previous.timestamp()) < TIMEOUT:
-            wait = requested_wait
-        return previous.timestamp() + wait - time.time() if stays_due else 0.0
+    def _remaining_wait(self, name: str, previous: datetime, current_wait: float) -> float:
+        """Prefers the wait from the time of the previous run, if this copy knows it, because waits can vary."""
+        requested_at, wait = self._requested.get(name, (0.0, 0.0))
+        is_known = abs(requested_at - previous.timestamp()) < TIMEOUT
+        return previous.timestamp() + (wait if is_known else current_wait) - time.time()
 
     def _poll_first_run(self, name: str, timing: Timing) -> float:
         if not (inherited := self._inherited(timing)):
