@@ -9,6 +9,7 @@ mod backfill;
 mod catch_up;
 mod error;
 mod follow_up;
+mod freezes;
 mod prepared;
 mod recompute;
 mod rerun;
@@ -22,7 +23,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use crate::machine::command::{Decision, OnTime, PauseEnd, Tick};
 use crate::model::definition::{CatchUp, Definition, Jitter};
 use crate::model::firing::MayHaveRun;
-use crate::model::maintenance::Deferral;
 use crate::model::schedule::{Schedule, ScheduleState};
 use crate::primitives::format::Since;
 use crate::primitives::id::{LogIndex, ScheduleUid};
@@ -37,6 +37,7 @@ use crate::state::recovery_window::{Gap, Origin};
 pub use backfill::{BackfillPreview, FiringHistory};
 pub use catch_up::first_run_after;
 pub use error::PlanError;
+pub use freezes::Freezes;
 pub use prepared::Prepared;
 pub use rerun::FiringOverrides;
 pub use restore::GapWork;
@@ -209,6 +210,9 @@ impl Planner {
         if schedule.definition.policy.jitter != Jitter::default() {
             return Ok(None); // Jitter needs a full decision.
         }
+        if schedule.unfinished > 0 && Freezes::of(state, schedule).early_run.is_some() {
+            return Ok(None);
+        }
         let series = self.series(state, &schedule.definition)?;
         #[cfg(feature = "mutants")]
         if let Some(again) = self.repeat_last_decision(schedule, &series) {
@@ -236,7 +240,7 @@ impl Planner {
             let series = planner.series(state, &schedule.definition)?;
             let from = undecided_after(state, schedule);
             let (options, freezes) =
-                (planner.options.for_schedule(state, schedule), run_once_freezes(state, schedule));
+                (planner.options.for_schedule(state, schedule), Freezes::of(state, schedule));
             let is_skipped = |gap: &&Gap| {
                 gap.skipped_by.is_some()
                     && gap.classify(state, schedule, Origin::ScheduledTime(from.next_millis()))
@@ -261,7 +265,7 @@ impl Planner {
     ) -> usize {
         let decision = self.guard(state, schedule, |planner, schedule| {
             let (options, freezes) =
-                (planner.options.for_schedule(state, schedule), run_once_freezes(state, schedule));
+                (planner.options.for_schedule(state, schedule), Freezes::of(state, schedule));
             let series = planner.series(state, &schedule.definition)?;
             // An unlimited catch-up also covers the pause.
             if schedule.definition.policy.catch_up == CatchUp::UNLIMITED {
@@ -333,13 +337,6 @@ fn undecided_after(state: &MachineState, schedule: &Schedule) -> Timestamp {
         Some((forgotten, next_at)) => schedule.watermark.max(forgotten.min(next_at - Span::from_millis(1))),
         None => schedule.watermark,
     }
-}
-
-/// Returns the freezes after which a schedule runs at least once, also those that were removed.
-fn run_once_freezes(state: &MachineState, schedule: &Schedule) -> Vec<Deferral> {
-    let present = (!state.windows.is_empty()).then(|| state.windows.iter()).into_iter().flatten();
-    let known = present.chain(&state.removed_freezes).filter(|freeze| freeze.run_once.0);
-    known.filter(|freeze| freeze.selector.selects(schedule)).filter_map(|freeze| freeze.deferral()).collect()
 }
 
 /// Limits the new watermark to the last decided time. A tick moves the watermark to a scheduled time, not to

@@ -482,11 +482,13 @@ impl MachineState {
         // In this order, so that names in both definitions stay in use.
         new.into_iter().for_each(|new| self.count_names(new, 1));
         old.into_iter().for_each(|old| self.count_names(old, -1));
-        self.joins.set_upstream(
-            uid,
-            old.map_or(&[], Definition::upstream),
-            new.map_or(&[], Definition::upstream),
-        );
+        let [was_after, is_after] = [old, new].map(|it| it.map_or(&[][..], Definition::upstream));
+        self.joins.set_upstream(uid, was_after, is_after);
+        // Like the watermark, a started period lasts as long as its schedule, so that no edit can repeat it.
+        let keeps_started = self.format_level.0 >= 8;
+        if is_after.is_empty() && (!was_after.is_empty() || keeps_started && new.is_none()) {
+            self.joins.retain(uid, |join| keeps_started && new.is_some() && join.has_started());
+        }
         if let Some(queue) = old.and_then(|old| old.target.queue())
             && self.by_queue.get_mut(queue).is_some_and(|uids| uids.remove(&uid).is_some() && uids.is_empty())
         {

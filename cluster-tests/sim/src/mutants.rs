@@ -39,6 +39,7 @@ pub const fn expected(mutant: Mutant) -> Option<&'static str> {
         | Mutant::FollowUpNeverInDoubt
         | Mutant::LaterRetryInDoubt
         | Mutant::PayloadsNotCounted
+        | Mutant::StallCancelsQueued
         | Mutant::FollowUpByName => return None,
     })
 }

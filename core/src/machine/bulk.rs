@@ -195,6 +195,7 @@ pub(super) fn resolve_put(
 ) -> Result<PutSchedule, Rejection> {
     let current = cx.state.named(&staged.name);
     let before = match current {
+        Some(schedule) if super::defer::outlasts_edit(cx, schedule, &staged.definition) => None,
         Some(schedule) if !schedule.is_as_defined_by(&staged.definition) => decide_nothing(cx, schedule)?,
         _ => None,
     };

@@ -4,6 +4,7 @@
 //! the next tick asks again. So only [`crate::query::hold`] decides what is held.
 
 use super::ApplyContext;
+use crate::model::definition::Definition;
 use crate::model::event::Event;
 use crate::model::schedule::Schedule;
 use crate::primitives::format::Needs;
@@ -14,12 +15,7 @@ use crate::query::hold::{self, Hold, Timers, Times};
 
 /// Defers the due times of an active schedule, if a hold leaves them to `catch_up`. Returns true if one does.
 pub(super) fn times(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {
-    if cx.state.windows.is_empty() {
-        return false;
-    }
-    let defers =
-        |hold: Hold<'_>, schedule: &Schedule| hold.kind().times_of(&schedule.definition) == Times::CatchUp;
-    let Some(until) = held_until(cx, uid, defers) else { return false };
+    let Some(until) = times_held_until(cx, uid) else { return false };
     let Some(first) = cx.state.schedule(uid).and_then(|schedule| cx.state.first_undecided(schedule)) else {
         return false;
     };
@@ -27,6 +23,19 @@ pub(super) fn times(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {
     set_next(cx, uid, until);
     cx.emit(Event::Held { uid, until, needs: Needs });
     true
+}
+
+/// Returns true if a pause or a freeze holds times of a schedule that stay undecided when it gets this definition.
+pub(super) fn outlasts_edit(cx: &ApplyContext<'_>, schedule: &Schedule, new: &Definition) -> bool {
+    if !cx.since(8) || !new.has_times_of(&schedule.definition) {
+        return false;
+    }
+    if schedule.is_paused_after(new) {
+        return schedule.is_paused();
+    }
+    schedule.is_active()
+        && cx.state.first_undecided(schedule).is_some_and(|first| first <= cx.commit.at)
+        && times_held_until(cx, schedule.uid).is_some()
 }
 
 /// Defers the due timers of a schedule, if a hold keeps them. Returns true if one does.
@@ -69,6 +78,13 @@ pub(super) fn restate(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     if let Some(until) = until.filter(|until| *until > cx.commit.at) {
         cx.emit(Event::Held { uid, until, needs: Needs });
     }
+}
+
+fn times_held_until(cx: &ApplyContext<'_>, uid: ScheduleUid) -> Option<Timestamp> {
+    if cx.state.windows.is_empty() {
+        return None;
+    }
+    held_until(cx, uid, |hold, schedule| hold.kind().times_of(&schedule.definition) == Times::CatchUp)
 }
 
 fn times_until(cx: &ApplyContext<'_>, uid: ScheduleUid) -> Option<Timestamp> {

@@ -223,14 +223,19 @@ fn pause_by_definition(cx: &mut ApplyContext<'_>, command: &PutSchedule, uid: Sc
     }
 }
 
-/// Creates a new revision. It decides the scheduled times after the commit of the edit.
+/// Creates a new revision. It decides the scheduled times after the commit of the edit, and those that are still held.
 fn edit(
     cx: &mut ApplyContext<'_>,
     command: &PutSchedule,
     before: &Schedule,
 ) -> Result<WriteResult, Rejection> {
-    decide_before(cx, before, command.before.as_ref())?;
     let uid = before.uid;
+    let keeps_held_times = defer::outlasts_edit(cx, before, &command.definition);
+    if keeps_held_times {
+        defer::times(cx, uid);
+    } else {
+        decide_before(cx, before, command.before.as_ref())?;
+    }
     let revision = Revision(before.revision.0 + 1);
     let commit = cx.commit;
     let stays_paused = before.is_paused() && before.is_paused_after(&command.definition);
@@ -243,7 +248,7 @@ fn edit(
     });
     cx.state.redefine(uid, &command.definition);
     notice::expect_success(cx, uid);
-    let mark = commit.at.max(before.watermark);
+    let mark = if keeps_held_times { before.watermark } else { commit.at.max(before.watermark) };
     emit_defined(cx, uid, command, revision, mark);
     if before.is_paused() && !stays_paused {
         cx.emit(Event::Resumed { uid, mark, by: command.request.by.clone() });
@@ -251,12 +256,16 @@ fn edit(
     if !before.is_active() && !stays_paused {
         waiting::resume(cx, uid);
     }
-    if command.definition.policy.overlap == Overlap::Allow {
+    // A trigger or a backfill can have its own overlap rule, which an unrelated edit must not lift.
+    let keeps_overlap = cx.since(8) && before.definition.policy.overlap == command.definition.policy.overlap;
+    if command.definition.policy.overlap == Overlap::Allow && !keeps_overlap {
         release::release_all_of(cx, uid);
     }
     // A watermark that a user has set ahead of the clock stays where it is.
     let next_at = command.next_at.filter(|_| !stays_paused).map(|next_at| next_at.max(mark.next_millis()));
-    decide::move_watermark(cx, uid, mark, next_at);
+    if !keeps_held_times {
+        decide::move_watermark(cx, uid, mark, next_at);
+    }
     defer::review_one(cx, uid);
     pause_by_definition(cx, command, uid);
     lifecycle::remove_if_done(cx, uid);

@@ -144,6 +144,7 @@ fn extend_start_limits(cx: &mut ApplyContext<'_>, stalled_for: Span) {
     let at_most = now + stalled_for.max(lease::AFTER_OUTAGE);
     let overdue = cx.state.due().deadlines().take_while(|(at, _)| *at <= now);
     let waiting = overdue.filter_map(|(_, id)| cx.state.firing(id)).filter(|firing| firing.lease().is_none());
+    let waiting = waiting.filter(|it| !(mutant::is_on(Mutant::StallCancelsQueued) && it.can_be_missed()));
     let limits: Vec<_> = waiting.map(|firing| (firing.id, firing.begin_by_from(now).min(at_most))).collect();
     for (id, begin_by) in limits {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);

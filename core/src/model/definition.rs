@@ -133,6 +133,14 @@ impl Definition {
         is_frequent && self.exclude.is_empty() && *self.window == Window::default()
     }
 
+    /// Returns true if both definitions have the same scheduled times.
+    pub fn has_times_of(&self, other: &Self) -> bool {
+        self.specs == other.specs
+            && self.exclude == other.exclude
+            && self.window == other.window
+            && self.max_firings == other.max_firings
+    }
+
     /// Returns the target of its firings, and those of its notifications.
     pub fn targets(&self) -> impl Iterator<Item = &Target> {
         std::iter::once(&self.target).chain(self.actions().filter_map(Action::target))

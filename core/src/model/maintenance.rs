@@ -82,7 +82,7 @@ pub struct Maintenance {
     /// Whether the freeze defers scheduled times instead of skipping them. At its end, the `catch_up` rule of each
     /// schedule decides about them, as after an outage.
     pub catch_up: Since<6, bool>,
-    /// Whether a schedule that such a freeze has held runs at least once afterwards, whatever its catch-up window.
+    /// Whether a schedule that such a freeze has held runs once afterwards, whatever its catch-up window.
     pub run_once: Since<7, bool>,
     /// The log index of the last change; used as the entity tag.
     pub updated_index: LogIndex,

@@ -10,9 +10,10 @@
 //! Skipped times are counted by arithmetic. Only times that fire are visited one by one, and their number is
 //! bounded.
 //!
-//! After a freeze with [`Deferral::run_once`], the newest time is never too late, and it stands for the older ones.
+//! A freeze that has deferred a time ends like such an outage. With [`Deferral::run_once`], the newest time is never too
+//! late, and it stands for the older ones.
 
-use super::PlannerOptions;
+use super::{Freezes, PlannerOptions};
 use crate::machine::command::{Decision, Fire, Skip};
 use crate::model::definition::{CatchUp, CatchUpMode, Jitter};
 use crate::model::event::SkipReason;
@@ -23,9 +24,6 @@ use crate::primitives::format::Needs;
 use crate::primitives::hash::mix;
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::occurrences::Occurrences;
-
-/// A preview assumes that the tick comes this long after the end of a freeze.
-const TICK_DELAY: Span = Span::from_secs(1);
 
 /// The maximum delay with `auto`.
 const MAX_AUTO_JITTER: Span = Span::from_secs(10);
@@ -45,7 +43,7 @@ struct Outcome {
 /// Decides the times in `(from, now]`. `from` is the watermark, or later if nothing before it can be
 /// undecided. `freezes` are those that may have held the schedule.
 pub(super) fn decide(
-    freezes: &[Deferral],
+    freezes: &Freezes,
     options: &PlannerOptions,
     schedule: &Schedule,
     series: &Occurrences,
@@ -62,8 +60,27 @@ pub(super) fn decide(
     Decision { skips: outcome.skips, fire, ..empty(schedule, series, now.max(from)) }
 }
 
-/// Returns the first time that runs at the end of the freezes that defer the time `at`. All later ones run too, and
-/// earlier ones are skipped. `freezes` are those that select the schedule.
+impl Freezes {
+    /// Returns the first time that runs at the end of the freezes that defer the time `at`. Earlier ones are skipped.
+    /// `watermark` is the time up to which the schedule is decided.
+    pub fn first_run(
+        &self,
+        options: &PlannerOptions,
+        rule: CatchUp,
+        series: &Occurrences,
+        watermark: Timestamp,
+        at: Timestamp,
+    ) -> Timestamp {
+        let until = self.end_of_hold(at);
+        let chain =
+            self.deferring.iter().map(|freeze| freeze.from).filter(|from| self.end_of_hold(*from) == until);
+        let from = before(chain.min().unwrap_or(at), Span::ZERO).max(watermark);
+        let outcome = apply_rule(self, options, rule, series, from, until);
+        outcome.late.first().or(outcome.fresh.first()).copied().unwrap_or(until)
+    }
+}
+
+/// [`Freezes::first_run`] for freezes that all catch up.
 pub fn first_run_after(
     freezes: &[Deferral],
     options: &PlannerOptions,
@@ -71,67 +88,75 @@ pub fn first_run_after(
     series: &Occurrences,
     at: Timestamp,
 ) -> Timestamp {
-    let (mut from, mut until) = (at, at);
-    while let Some(freeze) = freezes.iter().find(|freeze| (freeze.from..freeze.until).contains(&until)) {
-        (from, until) = (from.min(freeze.from), freeze.until);
-    }
-    let outcome = apply_rule(freezes, options, rule, series, before(from, Span::ZERO), until + TICK_DELAY);
-    outcome.late.first().or(outcome.fresh.first()).copied().unwrap_or(until)
+    let mut all = Freezes::default();
+    all.deferring.extend(freezes);
+    all.first_run(options, rule, series, Timestamp::EPOCH, at)
 }
 
 fn apply_rule(
-    freezes: &[Deferral],
+    freezes: &Freezes,
     options: &PlannerOptions,
     rule: CatchUp,
     series: &Occurrences,
-    from: Timestamp,
+    mut from: Timestamp,
     now: Timestamp,
 ) -> Outcome {
     let mut outcome = Outcome::default();
     if now <= from {
         return outcome;
     }
+    let mut skip = Skips { series, skips: &mut outcome.skips };
+    let holding = freezes.holding(series, from, now);
+    let runs_once = holding.iter().any(|freeze| freeze.run_once);
+    let is_one_run = match rule.mode {
+        CatchUpMode::Latest => !holding.is_empty(),
+        // A window beyond the default one asks for every run in it.
+        CatchUpMode::All => runs_once && rule.window.is_some() && rule.window <= CatchUp::default().window,
+        CatchUpMode::None => runs_once,
+    };
+    if is_one_run && let Some(early) = freezes.early_run {
+        let covered = freezes.end_of_hold(early).clamp(from, now);
+        skip.all(SkipReason::Coalesced, from, covered);
+        from = covered;
+    }
+
+    // After a freeze, ages count from its end, so that the result does not depend on how punctual the tick is.
+    let end = holding.iter().map(|freeze| freezes.end_of_hold(freeze.until)).max();
+    let as_of = end
+        .filter(|end| (now - options.failover_grace..=now).contains(end))
+        .map_or(now, Timestamp::next_millis);
     // Both are the last millisecond that is too old. A time that is exactly as old as the limit is still
     // included.
-    let missed = before(now, options.failover_grace).max(from);
-    let lost = rule.window.map_or(from, |window| before(now, window)).clamp(from, missed);
-    let has_held_a_time = |freeze: &Deferral| {
-        let (after, until) =
-            (before(freeze.from, Span::ZERO).max(from), before(freeze.until, Span::ZERO).min(now));
-        after < until && last_of(series, after, until).is_some()
-    };
-    let runs_once = freezes.iter().any(|freeze| freeze.run_once && has_held_a_time(freeze));
-    let (lost, too_old) = match runs_once.then(|| last_of(series, from, now)).flatten() {
-        Some(newest) => (lost.min(before(newest, Span::ZERO)), SkipReason::Coalesced),
-        None => (lost, SkipReason::TooLate),
-    };
+    let missed = before(as_of, options.failover_grace).max(from);
+    let mut lost = rule.window.map_or(from, |window| before(as_of, window)).clamp(from, missed);
+    let mut too_old = SkipReason::TooLate;
+    let newest = || freezes.last_unskipped(series, from, now).or_else(|| last_of(series, from, now));
+    if rule.mode == CatchUpMode::None {
+        lost = missed;
+    } else if runs_once && let Some(newest) = newest() {
+        lost = lost.min(before(newest, Span::ZERO));
+        too_old = SkipReason::Coalesced;
+    }
+    skip.all(too_old, from, lost);
 
-    let mut skip = Skips { series, skips: &mut outcome.skips };
-    match rule.mode {
-        CatchUpMode::None => skip.all(SkipReason::TooLate, from, missed),
-        CatchUpMode::Latest => {
-            let outage = if rule.replaces_waiting() {
-                missed.max(before(now, CatchUp::REPLACE_AFTER))
-            } else {
-                missed
-            };
-            if last_of(series, from, outage).is_some() {
-                skip.all(too_old, from, lost);
-                if let Some(newest) = last_of(series, lost, now) {
-                    skip.all(SkipReason::Coalesced, lost, before(newest, Span::ZERO));
-                    let fired = if newest <= missed { &mut outcome.late } else { &mut outcome.fresh };
-                    fired.push(newest);
-                }
-                return outcome;
-            }
-        }
-        CatchUpMode::All => {
-            skip.all(too_old, from, lost);
-            outcome.late = newest_of(series, lost, missed, options.max_catch_up);
-            if let Some(oldest) = outcome.late.first() {
-                skip.all(SkipReason::Limit, lost, *oldest - Span::from_millis(1));
-            }
-        }
+    let outage =
+        if rule.replaces_waiting() { missed.max(before(now, CatchUp::REPLACE_AFTER)) } else { missed };
+    let keeps_newest =
+        is_one_run || rule.mode == CatchUpMode::Latest && last_of(series, from, outage).is_some();
+    if keeps_newest {
+        let Some(run) = newest().filter(|at| *at > lost).or_else(|| last_of(series, lost, now)) else {
+            return outcome;
+        };
+        skip.all(SkipReason::Coalesced, lost, before(run, Span::ZERO));
+        // Apply skips the later times, and records the name of their freeze.
+        let frozen = newest_of(series, run, now, options.max_catch_up);
+        skip.all(SkipReason::Limit, run, frozen.first().map_or(now, |first| before(*first, Span::ZERO)));
+        (outcome.late, outcome.fresh) = [run].into_iter().chain(frozen).partition(|at| *at <= missed);
+        return outcome;
+    }
+    outcome.late = newest_of(series, lost, missed, options.max_catch_up);
+    if let Some(oldest) = outcome.late.first() {
+        skip.all(SkipReason::Limit, lost, *oldest - Span::from_millis(1));
     }
     outcome.fresh = newest_of(series, missed, now, options.max_catch_up.max(options.instants_per_tick));
     if let Some(oldest) = outcome.fresh.first() {
@@ -157,7 +182,7 @@ pub(super) fn skip_pause(schedule: &Schedule, series: &Occurrences, now: Timesta
 /// Ends a pause at `until`. Times in the pause are skipped; later ones, including `until` itself, follow the
 /// catch-up rule.
 pub(super) fn end_pause(
-    freezes: &[Deferral],
+    freezes: &Freezes,
     options: &PlannerOptions,
     schedule: &Schedule,
     series: &Occurrences,
@@ -173,7 +198,7 @@ pub(super) fn end_pause(
 
 /// Skips the times of a recovery window, because an operator has chosen to. Later ones follow the catch-up rule.
 pub(super) fn skip_gap(
-    freezes: &[Deferral],
+    freezes: &Freezes,
     options: &PlannerOptions,
     schedule: &Schedule,
     series: &Occurrences,

@@ -71,10 +71,12 @@ pub enum Mutant {
     PayloadsNotCounted,
     /// A follow-up finds its schedule only by its present name.
     FollowUpByName,
+    /// A stall of the leader does not extend the catch-up window of a queued firing.
+    StallCancelsQueued,
 }
 
 impl Mutant {
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::NoDuplicateRefusal,
         Self::NoEpochCheck,
         Self::MarkBeforeCommit,
@@ -99,6 +101,7 @@ impl Mutant {
         Self::LaterRetryInDoubt,
         Self::PayloadsNotCounted,
         Self::FollowUpByName,
+        Self::StallCancelsQueued,
     ];
 
     /// Returns the name on command lines and in reports.
@@ -128,6 +131,7 @@ impl Mutant {
             Self::LaterRetryInDoubt => "later-retry-in-doubt",
             Self::PayloadsNotCounted => "payloads-not-counted",
             Self::FollowUpByName => "follow-up-by-name",
+            Self::StallCancelsQueued => "stall-cancels-queued",
         }
     }
 

@@ -171,16 +171,19 @@ impl Joins {
         oldest.into_iter().for_each(|from| self.remove((uid, from)));
     }
 
-    /// Replaces the upstream schedules of a schedule. Without any, forgets its periods.
+    /// Replaces the upstream schedules of a schedule.
     pub(crate) fn set_upstream(&mut self, uid: ScheduleUid, old: &[ScheduleName], new: &[ScheduleName]) {
         for name in old {
             self.dependents.remove(&(name.clone(), uid));
         }
         self.dependents.extend(new.iter().map(|name| (name.clone(), uid)));
-        if new.is_empty() && !old.is_empty() {
-            let starts: Vec<Timestamp> = self.of(uid).map(|join| join.period.from).collect();
-            starts.into_iter().for_each(|from| self.remove((uid, from)));
-        }
+    }
+
+    /// Forgets the periods of a schedule that `keeps` rejects.
+    pub(crate) fn retain(&mut self, uid: ScheduleUid, keeps: impl Fn(&Join) -> bool) {
+        let starts: Vec<Timestamp> =
+            self.of(uid).filter(|join| !keeps(join)).map(|join| join.period.from).collect();
+        starts.into_iter().for_each(|from| self.remove((uid, from)));
     }
 
     fn remove(&mut self, key: (ScheduleUid, Timestamp)) {

@@ -338,7 +338,9 @@ impl ScheduleTracker {
     /// Changes to a new revision.
     pub(super) fn redefine(&mut self, name: &ScheduleName, version: &Version<'_>, cx: &mut CheckContext<'_>) {
         self.settle_due(cx);
-        self.decided_by(cx.at, cx);
+        let keeps_held_times =
+            self.held_until > Some(cx.at) && version.definition.has_times_of(&self.definition);
+        self.decided_by(if keeps_held_times { version.mark.min(cx.at) } else { cx.at }, cx);
         let (before, cursor) = (self.revision, self.cursor);
         let follows = version.revision.0 == before.0 + 1 && version.mark >= cursor;
         if self.state != TrackedState::Unknown && !follows {

@@ -8,6 +8,7 @@
 #![allow(clippy::print_stdout)]
 
 mod generate;
+mod metamorphic;
 mod shrink;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,6 +43,19 @@ impl fmt::Display for Failure {
     }
 }
 
+/// A kind of sequence.
+#[derive(Clone, Copy)]
+struct Suite {
+    /// Writes and runs the sequence of a seed.
+    run: fn(u64) -> Result<BTreeSet<Case>, Failure>,
+    replay: Replay,
+}
+
+/// Runs a script, and panics if it fails.
+type Replay = fn(&[String]);
+
+const ALL_OPERATIONS: Suite = Suite { run, replay };
+
 /// The result of many sequences.
 #[derive(Default)]
 struct Found {
@@ -52,19 +66,25 @@ struct Found {
 
 #[test]
 fn random_sequences_of_all_operations_keep_every_rule() {
+    let (count, cases) = check(ALL_OPERATIONS);
+    let missing: Vec<Case> = all_cases().difference(&cases).copied().collect();
+    assert!(missing.is_empty() || count < SEQUENCES, "no sequence has reached {missing:?}");
+}
+
+/// Asserts that the sequences pass. Returns their number, and the cases that they have reached.
+fn check(suite: Suite) -> (u64, BTreeSet<Case>) {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let first = number("SEED").unwrap_or(1);
     let count = number("SEQUENCES").unwrap_or(if number("SEED").is_some() { 1 } else { scaled(SEQUENCES) });
     println!("SEED={first} SEQUENCES={count}");
-    let Found { cases, failures } = search(first, count, || ());
+    let Found { cases, failures } = search(suite, first, count, || ());
     let scripts: String = failures.values().map(Failure::to_string).collect();
     assert!(
         failures.is_empty(),
         "
 {scripts}"
     );
-    let missing: Vec<Case> = all_cases().difference(&cases).copied().collect();
-    assert!(missing.is_empty() || count < SEQUENCES, "no sequence has reached {missing:?}");
+    (count, cases)
 }
 
 /// `make mutants` runs this.
@@ -87,11 +107,12 @@ fn random_sequences_find_the_known_bugs() {
         (Mutant::LaterRetryInDoubt, "a restore has ended work that cannot have run"),
         (Mutant::PayloadsNotCounted, "a namespace has exceeded its bytes"),
         (Mutant::FollowUpByName, "a rename has lost a follow-up"),
+        (Mutant::StallCancelsQueued, "while the leader was stalled"),
     ];
     let mut missed = Vec::new();
     for (bug, expected) in bugs {
         let found = (1..=SEQUENCES).step_by(BATCH).find_map(|first| {
-            let failures = search(first, BATCH as u64, || mutant::set(Some(bug))).failures;
+            let failures = search(ALL_OPERATIONS, first, BATCH as u64, || mutant::set(Some(bug))).failures;
             failures.into_values().find(|failure| failure.message.contains(expected))
         });
         match found {
@@ -103,7 +124,7 @@ fn random_sequences_find_the_known_bugs() {
 }
 
 /// Runs sequences on all cores, and continues after a failure. `prepare` runs first on each thread.
-fn search(first: u64, count: u64, prepare: impl Fn() + Sync) -> Found {
+fn search(suite: Suite, first: u64, count: u64, prepare: impl Fn() + Sync) -> Found {
     let report = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         if thread::current().name() != Some(THREAD) {
@@ -115,11 +136,13 @@ fn search(first: u64, count: u64, prepare: impl Fn() + Sync) -> Found {
     let work = || {
         prepare();
         while let Some(seed) = next_seed() {
-            match run(seed) {
+            match (suite.run)(seed) {
                 Ok(cases) => found.lock().unwrap().cases.extend(cases),
                 Err(failure) => {
                     let failures = &mut found.lock().unwrap().failures;
-                    failures.entry(shrink::kind(&failure.message)).or_insert_with(|| shrink::shrink(failure));
+                    failures
+                        .entry(shrink::kind(&failure.message))
+                        .or_insert_with(|| shrink::shrink(failure, suite.replay));
                 }
             }
         }
@@ -150,6 +173,12 @@ fn run(seed: u64) -> Result<BTreeSet<Case>, Failure> {
         runner.verify();
     });
     result.map(|()| runner.audit.cases).map_err(|message| Failure { seed, lines, message })
+}
+
+fn replay(lines: &[String]) {
+    let mut runner = silent_runner();
+    lines.iter().for_each(|line| drop(runner.run(line)));
+    runner.verify();
 }
 
 fn silent_runner() -> Runner {

@@ -41,6 +41,7 @@ const LINES: &[(u64, &str)] = &[
     (2, "clock <later>[\ntick]"),
     (1, "clock <earlier>"),
     (1, "clock <later>\ntick stalled=(1s|20s)"),
+    (1, "put c/x at=<now> queue=r in-queue window=8s\ntick\nclock <later>\ntick stalled=20s"),
     (1, "idle-tick"),
     (1, "leader node=(1|2|3)[ since=<earlier>]"),
     (1, "restart"),
@@ -306,7 +307,7 @@ impl Generator {
     }
 
     /// Returns `None` if the state has no value for a name in the template.
-    fn expand(&mut self, template: &'static str, runner: &Runner) -> Option<String> {
+    pub(super) fn expand(&mut self, template: &'static str, runner: &Runner) -> Option<String> {
         let (mut text, mut rest) = (String::new(), template);
         while let Some(start) = rest.find(['(', '[', '<']) {
             text.push_str(&rest[..start]);
@@ -363,6 +364,9 @@ impl Generator {
             "second" => {
                 shown(now + millis(&[0, 2_000]) - Span::from_millis(now.as_millis().unsigned_abs() % 2_000))
             }
+            "minute" => shown(
+                now + millis(&[60_000, 120_000]) - Span::from_millis(now.as_millis().unsigned_abs() % 60_000),
+            ),
             "large" => "1".repeat([100, 3_000][self.dice.below(2) as usize]),
             "key" => {
                 self.keys += 1;

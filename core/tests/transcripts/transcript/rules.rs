@@ -231,20 +231,26 @@ fn nothing_starts_in_a_hold(entry: &Entry<'_>) {
     }
 }
 
-/// Nothing can start while the leader is stalled, so right afterwards only a `deadline` or a newer firing can end one
-/// that waits.
+/// Nothing can start while the leader is stalled, so right afterwards only a `deadline` can end a firing that waits,
+/// or a newer one of the same schedule or concurrency key.
 fn a_stall_ends_no_waiting_firing(entry: &Entry<'_>) {
     if !matches!(&entry.command.body, Operation::Tick(tick) if tick.stalled_for.0 > Span::ZERO) {
         return;
     }
-    let has_fired = entry.rows.iter().any(|row| matches!(row.event, Event::Fired { .. }));
     for row in entry.rows {
         let Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } = row.event else {
             continue;
         };
         let Some(waiting) = entry.before.firing(firing).filter(|it| it.lease().is_none()) else { continue };
         let has_deadline = matches!(waiting.definition.policy.deadline, Deadline::After(_));
-        let is_replaced = has_fired && state == FiringResult::Cancelled;
+        let key = waiting.definition.concurrency_key.as_ref();
+        let shares_key = |uid| {
+            key.is_some()
+                && entry.before.schedule(uid).and_then(|it| it.definition.concurrency_key.as_ref()) == key
+        };
+        let replaces = |event: &Event| matches!(event, Event::Fired { firing: new, .. } if new.uid == firing.uid || shares_key(new.uid));
+        let is_replaced =
+            state == FiringResult::Cancelled && entry.rows.iter().any(|row| replaces(&row.event));
         assert!(has_deadline || is_replaced, "a firing has timed out while the leader was stalled");
     }
 }

@@ -24,7 +24,7 @@ use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::describe::{describe, describe_definition, describe_moves};
 use campanile_core::hold::{Kind, Times};
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
-use campanile_core::plan::{PlannerOptions, first_run_after};
+use campanile_core::plan::{Freezes, PlannerOptions};
 use campanile_core::query::start_estimate::StartEstimator;
 use campanile_core::spec::{Exclusion, Window};
 use campanile_core::time::{Span, Timestamp};
@@ -328,10 +328,15 @@ impl<'a> Agenda<'a> {
             }
             let times = Kind::of_freeze(window.catch_up).times_of(definition);
             let is_dropped = series.filter(|_| times == Times::CatchUp).is_some_and(|series| {
-                let freezes: Vec<_> = own().filter_map(|freeze| freeze.window.deferral()).collect();
+                let mut freezes = Freezes::default();
+                for Maintenance { window, .. } in own() {
+                    let from = window.from.map_or(Timestamp::EPOCH, |from| from.0);
+                    freezes.add(definition, from..window.until.0, window.deferral());
+                }
                 let (rule, first) = (definition.policy.catch_up, series.next(held - Span::from_millis(1)));
                 first.is_some_and(|it| {
-                    it.at < first_run_after(&freezes, &PlannerOptions::default(), rule, series, held)
+                    it.at
+                        < freezes.first_run(&PlannerOptions::default(), rule, series, Timestamp::EPOCH, held)
                 })
             });
             Some((name.clone(), if is_dropped { Times::Skipped } else { times }))

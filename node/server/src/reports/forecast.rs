@@ -6,7 +6,7 @@ use campanile_api::upcoming::FrozenTimes;
 use campanile_core::hold::{self, Hold, Kind, Times};
 use campanile_core::maintenance::Deferral;
 use campanile_core::occurrences::Occurrences;
-use campanile_core::plan::{PlannerOptions, first_run_after};
+use campanile_core::plan::{Freezes, PlannerOptions};
 use campanile_core::schedule::Schedule;
 use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};
@@ -47,7 +47,8 @@ impl<'a> Forecast<'a> {
         let times = hold.kind().times_of(&self.schedule.definition);
         let (Hold::Freeze(freeze), Times::CatchUp) = (hold, times) else { return times };
         let known = self.known.filter(|(until, _)| *until == freeze.until);
-        let first = known.map_or_else(|| self.first_run(&self.deferrals(), at), |(_, first)| first);
+        let first = known
+            .map_or_else(|| self.first_run(&Freezes::of(self.state, self.schedule), at), |(_, first)| first);
         self.known = Some((freeze.until, first));
         if at < first { Times::Skipped } else { times }
     }
@@ -56,7 +57,9 @@ impl<'a> Forecast<'a> {
     pub(crate) fn frozen_times(&self, freeze: Option<Deferral>, count: u64) -> FrozenTimes {
         let late = match (Kind::of_freeze(freeze.is_some()).times_of(&self.schedule.definition), freeze) {
             (Times::CatchUp, Some(freeze)) => {
-                let first = self.first_run(&[freeze], freeze.from).min(freeze.until);
+                let mut alone = Freezes::default();
+                alone.add(&self.schedule.definition, freeze.from..freeze.until, Some(freeze));
+                let first = self.first_run(&alone, freeze.from).min(freeze.until);
                 self.series.count(first - MILLISECOND, freeze.until - MILLISECOND).min(count)
             }
             (Times::Skipped, _) => 0,
@@ -65,12 +68,8 @@ impl<'a> Forecast<'a> {
         FrozenTimes { schedule: self.schedule.name.to_string(), late, skipped: count - late }
     }
 
-    fn deferrals(&self) -> Vec<Deferral> {
-        let own = self.state.windows().iter().filter(|window| window.selector.selects(self.schedule));
-        own.filter_map(|freeze| freeze.deferral()).collect()
-    }
-
-    fn first_run(&self, freezes: &[Deferral], at: Timestamp) -> Timestamp {
-        first_run_after(freezes, &self.options, self.schedule.definition.policy.catch_up, self.series, at)
+    fn first_run(&self, freezes: &Freezes, at: Timestamp) -> Timestamp {
+        let rule = self.schedule.definition.policy.catch_up;
+        freezes.first_run(&self.options, rule, self.series, self.schedule.watermark, at)
     }
 }

@@ -135,6 +135,7 @@ impl Service {
                 .joins()
                 .of(schedule.uid)
                 .next_back()
+                .filter(|_| !schedule.definition.upstream().is_empty())
                 .map(|join| PeriodStatus::of(join, &schedule.definition)),
             away_workers: away.take(WORKERS_SHOWN).map(ToString::to_string).collect(),
             failing_workers: roster

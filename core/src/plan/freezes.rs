@@ -1,0 +1,96 @@
+//! What the freezes of a schedule mean for its undecided times.
+
+use std::ops::Range;
+
+use crate::model::definition::Definition;
+use crate::model::firing::FiringKind;
+use crate::model::maintenance::{Deferral, MaintenanceKind};
+use crate::model::schedule::Schedule;
+use crate::primitives::time::{Span, Timestamp};
+use crate::query::hold::{Kind, Times};
+use crate::recurrence::occurrences::Occurrences;
+use crate::state::MachineState;
+
+const MILLISECOND: Span = Span::from_millis(1);
+
+/// The freezes that select a schedule. Decisions and previews both use it, so that they agree.
+#[derive(Debug, Clone, Default)]
+pub struct Freezes {
+    pub(super) deferring: Vec<Deferral>,
+    skipping: Vec<Range<Timestamp>>,
+    /// A held time that has a firing already, because a pause or a change of the times had to decide it. Its
+    /// deadline is after the hold.
+    pub(super) early_run: Option<Timestamp>,
+}
+
+impl Freezes {
+    /// Collects those that reach past the watermark, also if they were removed.
+    pub fn of(state: &MachineState, schedule: &Schedule) -> Self {
+        let mut all = Self::default();
+        let present = (!state.windows.is_empty()).then(|| state.windows.iter()).into_iter().flatten();
+        for window in present.chain(&state.removed_freezes) {
+            if window.kind == MaintenanceKind::Freeze
+                && window.until > schedule.watermark
+                && window.selector.selects(schedule)
+            {
+                all.add(&schedule.definition, window.from..window.until, window.deferral());
+            }
+        }
+        if !all.deferring.is_empty() {
+            let live = state.live_firings_of(schedule.uid);
+            let planned =
+                live.filter(|firing| matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp));
+            let mut held = planned.map(|firing| (firing.id.scheduled_at, firing.deadline()));
+            let early =
+                held.find(|(at, deadline)| (at.next_millis()..*deadline).contains(&all.end_of_hold(*at)));
+            all.early_run = early.map(|(at, _)| at);
+        }
+        all
+    }
+
+    /// Adds a freeze. It has a `deferral` if it catches up.
+    pub fn add(&mut self, definition: &Definition, time: Range<Timestamp>, deferral: Option<Deferral>) {
+        match Kind::of_freeze(deferral.is_some()).times_of(definition) {
+            Times::CatchUp => self.deferring.extend(deferral),
+            Times::Skipped => self.skipping.push(time),
+            Times::Wait | Times::Overlap => {}
+        }
+    }
+
+    /// Returns the first instant from `at` on that no freeze defers.
+    pub(super) fn end_of_hold(&self, mut at: Timestamp) -> Timestamp {
+        while let Some(freeze) =
+            self.deferring.iter().find(|freeze| (freeze.from..freeze.until).contains(&at))
+        {
+            at = freeze.until;
+        }
+        at
+    }
+
+    /// Returns the freezes that have deferred the early run, or a scheduled time in `(after, until]`.
+    pub(super) fn holding(&self, series: &Occurrences, after: Timestamp, until: Timestamp) -> Vec<Deferral> {
+        let holds = |freeze: &Deferral| {
+            let first =
+                series.next(after.max(freeze.from - MILLISECOND)).map(|it| it.at).filter(|at| *at <= until);
+            first.iter().chain(&self.early_run).any(|at| (freeze.from..freeze.until).contains(at))
+        };
+        self.deferring.iter().copied().filter(holds).collect()
+    }
+
+    /// Returns the newest scheduled time in `(after, until]` that no freeze skips.
+    pub(super) fn last_unskipped(
+        &self,
+        series: &Occurrences,
+        after: Timestamp,
+        mut until: Timestamp,
+    ) -> Option<Timestamp> {
+        while after < until {
+            let at = series.last_in(after, until)?.at;
+            match self.skipping.iter().find(|freeze| freeze.contains(&at)) {
+                Some(freeze) => until = freeze.start - MILLISECOND,
+                None => return Some(at),
+            }
+        }
+        None
+    }
+}
