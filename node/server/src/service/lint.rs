@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use campanile_api::backup::Destination;
 use campanile_api::schedule::Warning;
 use campanile_core::cron::{Cron, CronWarning, timestamp_text};
-use campanile_core::definition::{After, Definition, Jitter, ScheduleName, Target};
+use campanile_core::definition::{After, Definition, Delivery, Jitter, ScheduleName, Target};
 use campanile_core::follow_up::MAX_FOLLOW_UP_DEPTH;
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
 use campanile_core::period::Period;
@@ -85,6 +85,47 @@ pub(super) fn check_ping_phase(definition: &Definition) -> Option<Warning> {
          expect_success_within"
     );
     Some(warning("ping_phase", &format!("/specs/{index}/every"), message))
+}
+
+/// Warns if a timeout would stop only the client of a job that runs elsewhere, and a retry would then start a second
+/// copy. The worker cannot see such a job, because it is not among the processes of the command.
+pub(super) fn check_remote_retry(definition: &Definition) -> Option<Warning> {
+    let command = definition.target.command()?;
+    let policy = &definition.policy;
+    if command.timeout.is_none() || policy.delivery == Delivery::AtMostOnce || policy.retry.max_attempts == 1
+    {
+        return None;
+    }
+    let client = command.run.split([';', '&', '|', '\n']).find_map(remote_client)?;
+    let terminal = if client == "ssh" { "use `ssh -tt`, " } else { "" };
+    let message = format!(
+        "a timeout stops only `{client}`, not the job that it has started, so a retry can run beside that job; \
+         {terminal}run the job under a shorter `timeout` on the other side, or set retry.max_attempts to 1 (--retry 1)"
+    );
+    Some(warning("remote_retry", "/target/command/timeout", message))
+}
+
+/// Returns the program with which a simple command starts a job on another machine or in a container, unless the command
+/// already makes that job stop.
+fn remote_client(command: &str) -> Option<String> {
+    let words: Vec<&str> = command
+        .split([' ', '\t', '\'', '"', '(', '`', '='])
+        .filter(|word| !word.is_empty())
+        .map(|word| word.rsplit_once("bin/").map_or(word, |(_, program)| program))
+        .collect();
+    // The other side of `rsync -e ssh` ends with its connection.
+    let mut programs = words.iter().copied().take_while(|word| *word != "rsync").enumerate();
+    programs.find_map(|(index, program)| {
+        let arguments = &words[index + 1..];
+        match program {
+            _ if arguments.is_empty() || arguments.contains(&"timeout") => None,
+            "ssh" if !arguments.contains(&"-tt") => Some(program.to_owned()),
+            "docker" | "docker-compose" | "podman" | "kubectl" if arguments.contains(&"exec") => {
+                Some(format!("{program} exec"))
+            }
+            _ => None,
+        }
+    })
 }
 
 /// Warns if this node lacks the folder of a backup, which would otherwise show only at its first run. Only a new target
@@ -344,4 +385,27 @@ fn different_rhythms(
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_is_found_unless_its_job_stops_too() {
+        for (command, expected) in [
+            ("ssh db dump", Some("ssh")),
+            ("timeout 9 /usr/bin/ssh db dump", Some("ssh")),
+            ("ExecStart=/usr/bin/docker compose exec db dump", Some("docker exec")),
+            ("ssh -tt host 'docker exec db dump'", Some("docker exec")),
+            ("ssh -tt db dump", None),
+            ("docker exec db timeout 50m dump", None),
+            ("docker image prune", None),
+            ("rsync -e ssh /a db:/a", None),
+            ("cp -r /etc/ssh /backup", None),
+            ("systemctl restart ssh", None),
+        ] {
+            assert_eq!(remote_client(command).as_deref(), expected, "{command}");
+        }
+    }
 }
