@@ -15,6 +15,7 @@ mod backfill;
 mod backup;
 mod calendar;
 mod cert;
+mod changes;
 mod cluster;
 mod cluster_files;
 mod context;

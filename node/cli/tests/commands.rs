@@ -360,10 +360,10 @@ fn import_prints_schedules_that_put_accepts_and_can_apply_them() {
         applied.err
     );
     let requests = node.requests();
-    assert_eq!(requests[2].line(), "GET /v1/schedules?namespace=ops&limit=1000");
-    assert_eq!(requests[3].line(), "POST /v1/apply");
-    assert_eq!(requests[3].body["schedules"], json!([requests[0].body]));
-    assert_eq!(requests[0].body["payload"], json!({"command": "/opt/sync.sh a", "stdin": "b\n"}));
+    assert_eq!(requests[3].line(), "GET /v1/schedules?namespace=ops&limit=1000");
+    assert_eq!(requests[4].line(), "POST /v1/apply");
+    assert_eq!(requests[4].body["schedules"], json!([requests[1].body]));
+    assert_eq!(requests[1].body["payload"], json!({"command": "/opt/sync.sh a", "stdin": "b\n"}));
 
     let strict = import(&["--apply", "--strict", "--endpoint", &node.url()]);
     let applies = node.requests().iter().filter(|request| request.method == "POST").count();

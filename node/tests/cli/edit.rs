@@ -177,11 +177,11 @@ fn flags_change_what_they_name_and_keep_the_rest() {
         ("--attempt-timeout 1h", json!({"/target/command/timeout": "1h"})),
         ("-l tier=1", json!({"/labels": {"team": "db", "tier": "1"}})),
         ("--payload {\"b\":null}", json!({"/payload": {"b": null}})),
-        ("--retry 3", json!({"/retry/max_attempts": 3, "/retry_on": "any"})),
+        ("--retry 3", json!({"/retry/max_attempts": 3})),
         ("--retry-on 2", json!({"/retry_on": [2]})),
         ("--retry 4", json!({"/retry/max_attempts": 4})),
         ("--catch-up latest", json!({"/catch_up": {"mode": "latest", "window": "unlimited"}})),
-        ("--catch-up none", json!({"/catch_up": {"mode": "none", "window": "1m"}})),
+        ("--catch-up none", json!({"/catch_up/mode": "none"})),
         ("--on-failure other", json!({"/on_failure": {"schedule": "default/other"}})),
         ("--every 1m", json!({"/specs": [{"every": "1m", "anchor": "1970-01-01T00:00:00Z"}]})),
         ("--manual", json!({"/specs": []})),
@@ -192,7 +192,8 @@ fn flags_change_what_they_name_and_keep_the_rest() {
         assert_eq!(after(&node, &format!("edit a {flags}")), expected, "{flags}");
     }
     let ran = node.run(&["schedule", "edit", "a", "--every", "5m"]);
-    assert!(ran.out == "updated default/a\n" && ran.err.starts_with("Every 5 minutes"), "{ran:?}");
+    assert!(ran.out == "updated default/a\n" && ran.err.contains("\nEvery 5 minutes"), "{ran:?}");
+    assert!(ran.err.starts_with("default/a: /specs/0/every: \"5m\" added\n"), "{ran:?}");
     assert_eq!(node.run(&["schedule", "edit", "a", "--every", "5m"]).out, "unchanged default/a\n");
 }
 
@@ -266,7 +267,7 @@ fn a_flag_that_does_not_fit_the_schedule_changes_nothing() {
 
 #[test]
 fn flags_keep_the_text_of_the_payload() {
-    const PAYLOAD: &str = r#"{"z":12345678901234567890123,"a":1.10}"#;
+    const PAYLOAD: &str = r#"{"z":12345678901234567890123,"a":1.10,"s":"\u00e9"}"#;
     let node = RealNode::start();
     let port = node.url.rsplit(':').next().unwrap().parse().unwrap();
     let body = format!(r#"{{"specs": [], "target": {{"queue": {{"name": "q"}}}}, "payload": {PAYLOAD}}}"#);
@@ -274,4 +275,24 @@ fn flags_keep_the_text_of_the_payload() {
     node.run(&["schedule", "edit", "a", "--every", "1h"]);
     let stored = serve_support::get(port, "/v1/schedules/default/a");
     assert!(stored.contains(PAYLOAD) && stored.contains("Every hour"), "{stored}");
+}
+
+#[test]
+fn an_edit_warns_of_kept_exit_codes_and_of_a_retry_beside_a_remote_job() {
+    let node = RealNode::start();
+    let create =
+        ["schedule", "create", "a", "--manual", "--command", "ssh db dump", "--attempt-timeout", "1h"];
+    assert!(node.run(&create).err.contains("ssh -tt"));
+    for (flags, remedy, warns) in [
+        ("--retry 1", "ssh -tt", false),
+        ("--retry 3", "--retry-on any", true),
+        ("--success-codes 1", "ssh -tt", true),
+        ("--delivery at_most_once", "ssh -tt", false),
+        ("--command x", "--success-codes 0", true),
+        ("--success-codes 0", "success_codes: [1] removed", true),
+    ] {
+        let ran =
+            node.run(&["schedule", "edit", "a"].into_iter().chain(flags.split(' ')).collect::<Vec<_>>());
+        assert_eq!(ran.err.contains(remedy), warns, "{flags}: {}", ran.err);
+    }
 }

@@ -48,6 +48,29 @@ fn what_was_put_is_listed_until_it_is_removed() {
 }
 
 #[test]
+fn a_put_prints_the_limits_and_channels_that_it_drops() {
+    let node = RealNode::start();
+    let said = |line: &str| node.run(&line.split(' ').collect::<Vec<_>>()).err;
+    for (put, first, second, dropped) in [
+        ("queue put q", "--max-in-flight 4", "--rate 1/1s", "q: /max_in_flight: 4 removed\n"),
+        ("namespace limit shop", "--timers 7", "--schedules 9", "shop: /timers: 7 removed\n"),
+        (
+            "notify put -n shop",
+            "--webhook http://127.0.0.1:9/",
+            "--email a@example.com",
+            "shop: /webhook: removed\n",
+        ),
+    ] {
+        assert_eq!(said(&format!("{put} {first}")), "");
+        assert_eq!(said(&format!("{put} {second}")), dropped);
+    }
+    said("schedule create a --manual --command x --deadline 1h");
+    let file = "name: a\nspecs: []\ntarget: {command: {run: x}}\n";
+    let ran = cli_reading(&["schedule", "put", "-f", "-", "--endpoint", &node.url], file);
+    assert!(ran.err.starts_with("default/a: /deadline: \"1h\" removed\n"), "{}", ran.err);
+}
+
+#[test]
 fn a_freeze_says_what_it_changes_and_warns_if_it_holds_nothing() {
     let node = RealNode::start();
     let said = |line: &str| node.run(&line.split(' ').collect::<Vec<_>>()).err;

@@ -7,6 +7,7 @@ use campanile_client::ApiRequest;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 
+use super::changes;
 use crate::connection::{connect, print_list};
 use crate::input::args::{self, RemoteArgs};
 use crate::input::manifest::read_object;
@@ -72,7 +73,15 @@ pub(super) async fn run(args: RemoteArgs<NamespaceCommand>, io: &mut Io<'_>) -> 
         Some(file) => read_object(io, &file)?,
         None => json!({ "schedules": schedules, "timers": timers, "firings": firings }),
     };
+    let before = changes::find_current(&client, "/v1/namespaces", |item| item["name"] == name).await?;
     let response = client.send(&ApiRequest::put(format!("/v1/namespaces/{name}/limits"), body)).await?;
+    changes::print_replaced(
+        io,
+        &name,
+        &before["limits"],
+        &response.body,
+        &["schedules", "timers", "firings"],
+    );
     print_one(io, format, &response.body, &name, |io, limits| match format::fields(limits, &[]).as_str() {
         "" => Ok(writeln!(io.out, "{name} has no quotas")?),
         limits => Ok(writeln!(io.out, "quotas of {name}: {limits}")?),

@@ -8,6 +8,7 @@ use campanile_core::definition::ScheduleName;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 
+use super::changes;
 use crate::connection::response::{list_in, read_as};
 use crate::connection::{connect, print_list, without_nulls};
 use crate::input::args::{self, RemoteArgs};
@@ -116,14 +117,7 @@ pub(super) async fn run(args: RemoteArgs<NotifyCommand>, io: &mut Io<'_>) -> Res
         NotifyCommand::Ls => {
             print_list(&client, ApiRequest::get(path_of(None)), None, &RECIPIENTS, format, io).await
         }
-        NotifyCommand::Put(put) => {
-            let response =
-                client.send(&ApiRequest::put(path_of(put.namespace.as_deref()), body(&put, io)?)).await?;
-            let name = whose(put.namespace.as_deref());
-            print_typed(io, format, &response.body, &name, |io, now| {
-                Ok(writeln!(io.out, "notification channels of {name}: {}", channels(&now))?)
-            })
-        }
+        NotifyCommand::Put(put_args) => put(&client, &put_args, format, io).await,
         NotifyCommand::Rm { namespace } => {
             client.send(&ApiRequest::delete(path_of(namespace.as_deref()))).await?;
             let done = json!({ "namespace": namespace, "deleted": true });
@@ -137,6 +131,20 @@ pub(super) async fn run(args: RemoteArgs<NotifyCommand>, io: &mut Io<'_>) -> Res
 
 fn path_of(namespace: Option<&str>) -> String {
     format!("/v1/recipients{}", namespace.map(|name| format!("/{name}")).unwrap_or_default())
+}
+
+async fn put(client: &Client, args: &NotifyPutArgs, format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
+    let namespace = args.namespace.as_deref();
+    let request = ApiRequest::put(path_of(namespace), body(args, io)?);
+    let is_replaced = |item: &Value| item["source"] == "api" && item["namespace"].as_str() == namespace;
+    let before = changes::find_current(client, &path_of(None), is_replaced).await?;
+    let after = client.send(&request).await?.body;
+    let name = whose(namespace);
+    let fields = ["on", "email", "slack", "pagerduty", "webhook", "secrets", "after_failures"];
+    changes::print_replaced(io, &name, &before, &after, &fields);
+    print_typed(io, format, &after, &name, |io, now| {
+        Ok(writeln!(io.out, "notification channels of {name}: {}", channels(&now))?)
+    })
 }
 
 fn body(args: &NotifyPutArgs, io: &mut Io<'_>) -> Result<Value, CliError> {

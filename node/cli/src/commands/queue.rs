@@ -6,6 +6,7 @@ use campanile_core::time::Span;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 
+use super::changes;
 use crate::connection::{connect, print_list, remove_each, without_nulls};
 use crate::input::args::{self, RemoteArgs};
 use crate::terminal::error::CliError;
@@ -196,14 +197,19 @@ async fn put(client: &Client, args: QueuePutArgs, format: Format, io: &mut Io<'_
         "max_in_flight": args.max_in_flight, "max_in_flight_per_key": args.max_in_flight_per_key,
         "rate": args.rate.map(|rate| json!({ "count": rate.count, "per": rate.per.to_string() })),
     }));
+    let before = changes::read_current(client, &path_of(&args.name)).await?;
     if args.all_namespaces || !args.namespaces.is_empty() {
         if body == json!({}) {
-            body = client.send(&ApiRequest::get(path_of(&args.name))).await?.body;
+            body.clone_from(&before);
         }
         body["namespaces"] = json!(args.namespaces);
     }
     let condition = args.if_match.map_or(Precondition::None, Precondition::Unchanged);
     let response = client.send(&ApiRequest::put(path_of(&args.name), body).precondition(condition)).await?;
+    if response.status != 201 {
+        let fields = ["max_in_flight", "max_in_flight_per_key", "rate", "namespaces"];
+        changes::print_replaced(io, &args.name, &before, &response.body, &fields);
+    }
     print_typed(io, format, &response.body, &args.name, |io, queue| {
         let done = if response.status == 201 { "created" } else { "put" };
         Ok(writeln!(io.out, "{done} {}: {}", args.name, limits(&queue))?)

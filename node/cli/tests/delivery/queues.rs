@@ -63,9 +63,9 @@ fn put_sends_only_the_given_limits_and_prints_all_of_them() {
     assert_eq!(created, "created batch: at most 10 leased, 1 per key, at most 600/1h\n");
     let expected =
         json!({"max_in_flight": 10, "max_in_flight_per_key": 2, "rate": {"count": 600, "per": "1h"}});
-    assert_eq!(node.requests()[0].body, expected);
+    assert_eq!(node.requests()[1].body, expected);
     output(&node, &["queue", "put", "batch", "--per-key", "3"]);
-    assert_eq!(node.requests()[1].body, json!({"max_in_flight_per_key": 3}));
+    assert_eq!(node.requests()[3].body, json!({"max_in_flight_per_key": 3}));
     let stale = node.cli(&["queue", "put", "batch", "--per-key", "3", "--if-match", "\"44\""]);
     assert_eq!(stale.exit, ExitStatus::Conflict, "{}", stale.err);
     for bad in [["batch", "--rate", "10"], ["batch", "--max-in-flight", "-1"], ["a/b", "--per-key", "1"]] {
@@ -77,7 +77,7 @@ fn put_sends_only_the_given_limits_and_prints_all_of_them() {
     }
     let nothing = node.cli(&["queue", "put", "batch"]);
     assert_eq!(nothing.exit, ExitStatus::Usage, "at least one limit is required: {}", nothing.err);
-    assert_eq!(node.requests().len(), 3);
+    assert_eq!(node.requests().len(), 6);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use campanile_api::diff::FieldChange;
 use campanile_client::{ApiRequest, Client, Error};
 use serde_json::{Value, json};
 
+use crate::commands::changes::describe;
 use crate::commands::schedule::apply::apply_all;
 use crate::connection::response::{Summary, Target, read_as};
 use crate::input::manifest::ScheduleManifest;
@@ -142,18 +143,8 @@ async fn changes(client: &Client, documents: &[ScheduleManifest]) -> Result<Vec<
     let mut lines = Vec::new();
     for diff in dry_run.diffs.iter().flatten().filter(|diff| diff.change == "changed") {
         for FieldChange { pointer, from, to } in &diff.fields {
-            let (from, to) = (&*from.0, &*to.0);
-            // Never print variables or headers, or a whole target that contains them, because they can be passwords.
-            let is_private = ["/env", "/headers"].iter().any(|part| pointer.contains(part))
-                || (pointer.starts_with("/target") && (from.starts_with('{') || to.starts_with('{')));
-            let what = match (from, to) {
-                (_, "") if is_private => "removed, but earlier revisions still show it".to_owned(),
-                _ if is_private => "changed".to_owned(),
-                (_, "") => format!("{from} removed"),
-                ("", _) => format!("{to} added"),
-                _ => format!("{from} -> {to}"),
-            };
-            lines.push(format!("{}: {pointer}: {what}", diff.schedule));
+            let changed = describe(pointer, &json!(from), &json!(to));
+            lines.extend(changed.iter().map(|line| format!("{}: {line}", diff.schedule)));
         }
     }
     Ok(lines)

@@ -24,7 +24,8 @@ use tokio::process::Command;
 
 use super::apply;
 use super::create::print_stored;
-use super::flags::{DefinitionFlags, change, warn_of_unused_retry};
+use super::flags::{DefinitionFlags, change, warn_of_kept_codes, warn_of_unused_retry};
+use crate::commands::changes;
 use crate::connection::response::{Summary, read_as};
 use crate::connection::{path_of, without_nulls};
 use crate::input::args;
@@ -37,8 +38,8 @@ use crate::terminal::print::{Format, print_one, print_warnings};
 
 const FLAGS_HELP: &str = "\
 A flag that you leave out keeps its current value; the defaults above apply only to new schedules. --cron, --every and
---at replace all times of the schedule. Labels, variables, headers and exclusions are added to the existing ones; use
-the editor to remove one.";
+--at replace all times of the schedule. Labels, variables, files with variables, headers and exclusions are added to
+the existing ones; use the editor to remove one. The command prints each field that it has changed.";
 
 /// Arguments of `campanile schedule edit`. A flag such as `--env` needs no `--command` here, because the schedule can
 /// already have one.
@@ -121,13 +122,15 @@ async fn edit_with_flags(
         serde_json::to_string(&DefinitionWithPayload { fields, payload }).map_err(std::io::Error::from)?;
     let request = ApiRequest::put_text(path, body, "application/json").precondition(condition);
     let stored = client.send(&request).await?.body;
+    changes::print_for_schedule(io, args.name.as_str(), schedule, &stored);
     let is_same = ["revision", "paused"].iter().all(|field| stored[field] == schedule[field]);
     print_stored(io, format, &stored, if is_same { "unchanged" } else { "updated" }, &args.name)?;
     warn_of_unused_retry(&args.flags, args.name.as_str(), &stored, io);
+    warn_of_kept_codes(&args.flags, args.name.as_str(), &stored, io);
     Ok(())
 }
 
-/// Reads the payload of a schedule as text, because a parsed response has lost the digits of long numbers.
+/// Reads the payload of a schedule as text, because parsing it would rewrite its escape sequences.
 async fn exact_payload(client: &Client, path: &str) -> Result<Payload, CliError> {
     let mut bytes = Vec::new();
     client.download_into(path, |chunk| bytes.write_all(chunk)).await?;

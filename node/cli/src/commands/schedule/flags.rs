@@ -308,6 +308,26 @@ pub(super) fn warn_of_unused_retry(args: &DefinitionFlags, name: &str, stored: &
     }
 }
 
+/// Warns about exit codes that an edit has kept, where the same flags of `schedule create` would give others.
+pub(super) fn warn_of_kept_codes(args: &DefinitionFlags, name: &str, stored: &Value, io: &mut Io<'_>) {
+    let Some(command) = stored["target"].get("command") else { return };
+    let DefinitionFlags { policy, target, .. } = args;
+    let wants_retries = policy.retry.is_some_and(|attempts| attempts > 1);
+    if wants_retries && policy.retry_on.is_none() && stored["retry_on"].is_array() {
+        let codes = &stored["retry_on"];
+        io.warn(&format!(
+            "{name}: only the exit codes {codes} are retried; --retry-on any retries every failure"
+        ));
+    }
+    let has_new_command = target.command.is_some() || !target.words.is_empty();
+    if has_new_command && target.success_codes.is_empty() && command["success_codes"].is_array() {
+        let codes = &command["success_codes"];
+        io.warn(&format!(
+            "{name}: the exit codes {codes} still count as a success; --success-codes 0 removes them"
+        ));
+    }
+}
+
 fn exclusions(args: &DefinitionFlags, zone: &str) -> Vec<Exclusion> {
     let calendars = args.exclude_calendar.iter().map(|name| json!({ "calendar": name }));
     let weekends = args.exclude_weekends.then(|| json!({ "cron": "* * * * SAT,SUN", "time_zone": zone }));

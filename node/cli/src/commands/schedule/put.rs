@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use campanile_api::diff::ScheduleDryRun;
-use campanile_client::{ApiRequest, ApiResponse, Client, Precondition};
+use campanile_client::{ApiRequest, ApiResponse, Client, Error, Precondition};
 
 use super::apply;
+use crate::commands::changes;
 use crate::connection::path_of;
 use crate::connection::response::{Summary, read_as};
 use crate::input::manifest::{ScheduleManifest, read_all};
@@ -48,10 +49,7 @@ async fn put_each(
     let mut first_failure: Option<ExitStatus> = None;
     let mut warnings = Vec::new();
     for document in documents {
-        let request =
-            ApiRequest::put(path_of(&document.name), document.body.clone()).precondition(condition.clone());
-        let request = request.query_if("dry_run", (mode == PutMode::Dry).then_some("true"));
-        match client.send(&request).await {
+        match put_one(client, document, condition, mode, io).await {
             Ok(response) => {
                 print_result(document, &response, mode, format, io)?;
                 let found = match mode {
@@ -77,6 +75,27 @@ async fn put_each(
     }
     print_warnings_of_set(io, warnings);
     first_failure.map_or(Ok(()), |exit| Err(CliError::AlreadyReported(exit)))
+}
+
+/// Sends one document, and prints what it has changed, because a field that it leaves out returns to its default.
+async fn put_one(
+    client: &Client,
+    document: &ScheduleManifest,
+    condition: &Precondition,
+    mode: PutMode,
+    io: &mut Io<'_>,
+) -> Result<ApiResponse, Error> {
+    let path = path_of(&document.name);
+    let request = ApiRequest::put(path.as_str(), document.body.clone()).precondition(condition.clone());
+    if mode == PutMode::Dry {
+        return client.send(&request.query("dry_run", "true")).await;
+    }
+    let before = changes::read_current(client, &path).await?;
+    let response = client.send(&request).await?;
+    if response.status != 201 {
+        changes::print_for_schedule(io, document.name.as_str(), &before, &response.body);
+    }
+    Ok(response)
 }
 
 /// Prints the result of one document, or of its dry run.

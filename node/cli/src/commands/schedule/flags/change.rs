@@ -4,9 +4,9 @@
 use campanile_api::command::DEFAULT_QUEUE;
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::merge_patch::merge;
-use campanile_api::policy::RetryOnCodes;
+use campanile_api::policy::{CatchUpFields, RetryOnCodes};
 use campanile_api::time::DurationText;
-use campanile_core::definition::RetryOn;
+use campanile_core::definition::{CatchUp, RetryOn};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -42,16 +42,22 @@ pub(super) fn new_definition(flags: &DefinitionFlags) -> serde_json::Result<Sche
 /// Returns the definition with the changes of all flags except `--payload`.
 pub(crate) fn apply(flags: &DefinitionFlags, mut definition: Value) -> Result<Value, CliError> {
     let kind = changed_kind(&flags.target, &definition["target"])?.to_owned();
+    // A response has the key inside a queue target. Beside the target, a flag can replace it, and it outlives the target.
+    if let Some(key) = definition.pointer_mut("/target/queue/concurrency_key").map(Value::take) {
+        replace_fields(&mut definition, json!({ "concurrency_key": key }));
+    }
     set_fields(flags, &kind, &mut definition);
     if flags.tz.is_some() && zone_of(&definition).is_none() && !flags.exclude_weekends {
         let hint = "add --cron; intervals and single times have no time zone";
         return Err(CliError::usage("--tz needs a schedule with a cron expression", hint));
     }
-    // As in `schedule create`, --retry covers every failure of a command, unless the user has chosen exit codes.
-    let (policy, usual) = (&flags.policy, json!(RetryOnCodes::from(&RetryOn::default())));
-    let is_chosen = policy.retry_on.is_some() || ![&usual, &Value::Null].contains(&&definition["retry_on"]);
-    if !is_chosen && [COMMAND, QUEUE].contains(&kind.as_str()) {
-        definition["retry_on"] = if policy.retry.is_some() { "any".into() } else { usual };
+    // A job that moves to workers has no exit codes yet, and gets those of `schedule create`. The node would choose
+    // `any`, because a stored definition always has `retry`.
+    if definition["retry_on"].is_null()
+        && flags.policy.retry.is_none()
+        && [COMMAND, QUEUE].contains(&kind.as_str())
+    {
+        definition["retry_on"] = json!(RetryOnCodes::from(&RetryOn::default()));
     }
     Ok(definition)
 }
@@ -76,20 +82,17 @@ fn set_times(flags: &DefinitionFlags, definition: &mut Value) {
     }
     let specs = specs(flags, zone);
     if !specs.is_empty() || flags.manual || !flags.after.is_empty() {
-        // A new cron expression keeps the options of the old one, such as its rules for daylight saving.
-        let old = list_in(definition, "specs").iter().find(|spec| spec["cron"].is_string()).cloned();
-        let specs = specs.iter().map(|spec| match (given_fields(json!(spec)), &old) {
-            (spec, Some(old)) if spec["cron"].is_string() => merge(old.clone(), &spec),
-            (spec, _) => spec,
-        });
-        definition["specs"] = specs.collect();
+        let old = list_in(definition, "specs");
+        let specs: Value = specs.iter().map(|spec| with_old_options(json!(spec), old)).collect();
+        definition["specs"] = specs;
         if flags.after.is_empty() {
             ["after", "period", "wait_for"].into_iter().for_each(|field| definition[field] = Value::Null);
         }
     }
+    let old_period = std::slice::from_ref(&definition["period"]);
+    let period = period(flags, zone).map(|spec| with_old_options(json!(spec), old_period));
     let fields = json!({
-        "after": flags.after, "period": period(flags, zone), "wait_for": flags.wait_for,
-        "if_excluded": flags.if_excluded,
+        "after": flags.after, "period": period, "wait_for": flags.wait_for, "if_excluded": flags.if_excluded,
     });
     replace_fields(definition, fields);
     for exclusion in exclusions(flags, zone) {
@@ -98,6 +101,19 @@ fn set_times(flags: &DefinitionFlags, definition: &mut Value) {
             definition["exclude"] = old.iter().cloned().chain([exclusion]).collect();
         }
     }
+}
+
+/// Gives a spec the options that no flag sets, such as the anchor of an interval or the rules for daylight saving. They
+/// come from the old spec with the same expression or interval, or else from the first of the same kind.
+fn with_old_options(spec: Value, old: &[Value]) -> Value {
+    let kept = ["cron", "every"].into_iter().find_map(|kind| {
+        let value = spec.get(kind)?;
+        let same = old.iter().find(|old| old[kind] == *value);
+        let mut kept = same.or_else(|| old.iter().find(|old| old[kind].is_string()))?.clone();
+        kept[kind] = value.clone();
+        Some(kept)
+    });
+    kept.unwrap_or_else(|| given_fields(spec))
 }
 
 /// Returns the time zone of the first spec that has one, or else that of the period.
@@ -134,9 +150,13 @@ fn set_policies(flags: &DefinitionFlags, definition: &mut Value) {
     replace_fields(definition, fields);
     flags.label.iter().for_each(|(key, value)| definition["labels"][key] = value.as_str().into());
     if let Some(mode) = &policy.catch_up {
-        // The flag has no time limit, unlike the default of the API.
-        let rule = json!({ "mode": mode, "window": (mode != "none").then_some("unlimited") });
-        definition["catch_up"] = merge(definition["catch_up"].take(), &rule);
+        let rule = &mut definition["catch_up"];
+        rule["mode"] = mode.as_str().into();
+        // The default window is too short to catch up after an outage, so the flag lifts it. Any other window stays.
+        let default = CatchUpFields::from(&CatchUp::default()).window;
+        if mode != "none" && rule["window"].as_str().is_none_or(|window| window == default) {
+            rule["window"] = "unlimited".into();
+        }
     }
     if let Some(attempts) = policy.retry {
         definition["retry"]["max_attempts"] = attempts.into();
@@ -166,20 +186,21 @@ fn changed_kind<'a>(flags: &TargetArgs, old: &'a Value) -> Result<&'a str, CliEr
 /// Returns the changed target, which has the given kind.
 fn target(flags: &TargetArgs, kind: &str, old: &Value) -> Value {
     let mut fields = if old[kind].is_object() { old[kind].clone() } else { carried_over(old, kind) };
-    // A variable or header is either a text or a secret, so setting the one replaces the other.
-    for (pairs, other) in [
-        (&flags.env, "secret_env"),
-        (&flags.secret_env, "env"),
-        (&flags.header, "secret_headers"),
-        (&flags.secret_header, "headers"),
-    ] {
-        let is_same = |a: &str, b: &str| if kind == WEBHOOK { a.eq_ignore_ascii_case(b) } else { a == b };
-        if let Some(values) = fields.get_mut(other).and_then(Value::as_object_mut) {
-            values.retain(|old, _| pairs.iter().all(|(new, _)| !is_same(old, new)));
+    // A variable or header replaces both the text and the secret of its name. Header names are case-insensitive.
+    let named = [&flags.env, &flags.secret_env, &flags.header, &flags.secret_header];
+    let is_same = |a: &str, b: &str| if kind == WEBHOOK { a.eq_ignore_ascii_case(b) } else { a == b };
+    for field in ["env", "secret_env", "headers", "secret_headers"] {
+        if let Some(values) = fields.get_mut(field).and_then(Value::as_object_mut) {
+            values.retain(|old, _| named.into_iter().flatten().all(|(new, _)| !is_same(old, new)));
         }
     }
+    // A later file overrides an earlier one, so the given files come last.
+    let mut env_files = list_in(&fields, "env_file").to_vec();
+    env_files.retain(|old| flags.env_file.iter().all(|new| old != new));
+    env_files.extend(flags.env_file.iter().map(|new| json!(new)));
     for (_, kinds, field, value) in target_fields(flags, kind) {
         if is_given(&value) && kinds.contains(&kind) {
+            let value = if field == "env_file" { json!(env_files) } else { value };
             fields = merge(fields, &json!({ field: value }));
         }
     }
@@ -270,3 +291,6 @@ fn replace_fields(definition: &mut Value, fields: Value) {
         definition[field] = value.clone();
     }
 }
+
+#[cfg(test)]
+mod tests;
