@@ -56,6 +56,26 @@ fn an_import_says_where_a_password_stays_readable() {
     }
 }
 
+#[test]
+fn a_line_with_the_derived_name_of_another_job_replaces_neither_that_job_nor_its_secret() {
+    let node = RealNode::start();
+    let import = |hour: u8, container: &str, more: &[&str]| {
+        let args = ["import", "crontab", "-", "--secrets", "--apply", "--endpoint", &node.url];
+        let crontab = format!("TOKEN=for-{container}\n0 {hour} * * * docker exec -t {container} job\n");
+        cli_reading(&[&args, more].concat(), &crontab)
+    };
+    assert_eq!(import(1, "db", &[]).out, "created default/docker-exec\n");
+    assert_eq!(import(2, "web", &[]).out, "created default/docker-exec-2\n");
+    assert_eq!(import(3, "web", &[]).out, "changed default/docker-exec-2\n");
+    assert_eq!(node.run(&["secret", "ls", "-o", "name"]).out.lines().count(), 2);
+
+    // At the same times, it can be an edited line or another job.
+    let refused = import(1, "mail", &[]);
+    assert!(refused.exit == ExitStatus::Conflict && refused.err.contains("# name:"), "{refused:?}");
+    assert_eq!(node.schedules()[0]["revision"], 1);
+    assert_eq!(import(1, "mail", &["--replace"]).out, "changed default/docker-exec\n");
+}
+
 /// An import of one file must not replace the jobs of another machine.
 #[test]
 fn a_schedule_of_another_queue_is_only_replaced_on_request() {

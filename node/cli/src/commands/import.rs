@@ -38,7 +38,7 @@ use crate::terminal::local_time::machine_zone;
 use crate::terminal::ordered;
 use machine::ImportMachineArgs;
 use secrets::Secrets;
-use stored::Stored;
+use stored::{Stored, refuse};
 use systemd::ImportSystemdArgs;
 use worker_options::WorkerOptions;
 
@@ -103,7 +103,7 @@ struct SharedArgs {
     /// Create or replace the schedules instead of printing them; existing schedules are neither paused nor resumed
     #[arg(long)]
     apply: bool,
-    /// Also replace schedules of the same name that belong to another queue or machine
+    /// Also replace schedules of the same name that belong to another queue, machine or user, or run another command
     #[arg(long, requires = "apply")]
     replace: bool,
     /// Exit with code 1, and apply nothing, if a job cannot be converted
@@ -166,22 +166,14 @@ async fn print_or_apply(
     }
     set_attempt_timeout(&mut import, shared);
     report(io, &file, source.item, &import);
-    let secrets = Secrets::extract(import.schedules.iter_mut(), shared.secrets, io);
     let fails_strict = shared.strict && import.error_count() > 0;
     if !shared.apply {
+        let secrets = Secrets::extract(import.schedules.iter_mut(), shared.secrets, io);
         print(io, import.schedules.iter().map(|found| (describe_line(found), found)))?;
         secrets.print_needed(io);
         warn_of_paused(&import, io);
     } else if !fails_strict && !import.schedules.is_empty() {
-        let client = connect(connection)?;
-        let mut documents: Vec<_> = import.schedules.iter().map(|found| document(&file, found)).collect();
-        earlier_names::keep(&client, &mut documents, &import.derived).await?;
-        let stored = Stored::read(&client, &documents).await?;
-        if !shared.replace {
-            stored.check_queues(&documents)?;
-        }
-        secrets.store(&client, io).await?;
-        stored.replace(&client, documents, None, io).await?;
+        apply(connection, shared, &file, &mut import, io).await?;
     }
     if fails_strict {
         return Err(CliError::AlreadyReported(ExitStatus::Failed));
@@ -190,6 +182,34 @@ async fn print_or_apply(
         print_next_step(io, &step);
     }
     Ok(())
+}
+
+/// Stores the schedules and their secrets, unless that could replace another job.
+async fn apply(
+    connection: &Connect,
+    shared: &SharedArgs,
+    file: &str,
+    import: &mut Import,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let client = connect(connection)?;
+    let mut documents: Vec<_> = import.schedules.iter().map(|found| document(file, found)).collect();
+    let ambiguous = earlier_names::keep(&client, &mut documents, &import.derived).await?;
+    let stored = Stored::read(&client, &documents).await?;
+    if !shared.replace {
+        stored.check_queues(&documents)?;
+        let hint =
+            "if you have edited the line, add --replace; if it is another job, write `# name: NAME` above it";
+        refuse("the import would replace schedules that may be other jobs", &ambiguous, hint)?;
+    }
+    // A secret is named after its schedule, so with the derived name it could replace the secret of another job.
+    for (found, renamed) in import.schedules.iter_mut().zip(documents) {
+        found.draft.name = renamed.name;
+    }
+    let secrets = Secrets::extract(import.schedules.iter_mut(), shared.secrets, io);
+    secrets.store(&client, io).await?;
+    let documents = import.schedules.iter().map(|found| document(file, found)).collect();
+    stored.replace(&client, documents, None, io).await
 }
 
 /// Prints the problems of a file, and the number of its jobs.

@@ -8,7 +8,7 @@
 //! Workers run the commands, or a webhook receives them as `{"command": …, "stdin": …}`. Every line that is
 //! not blank or a plain comment results in a schedule, applies to the lines below it, or is reported.
 
-mod exit_code;
+pub(crate) mod exit_code;
 mod line;
 mod name;
 mod random_range;
@@ -578,6 +578,13 @@ impl Reader<'_> {
             CommandTarget::Queue(queue) => {
                 definition.target = self.command(&command, stdin, user, queue).into();
                 definition.catch_up = Some(rhythm::catch_up_of_command(&spec));
+                if let Some(overlap) = exit_code::overlap_for_lock(&command) {
+                    definition.overlap = Some(overlap.to_owned());
+                    let detail = format!(
+                        "the schedule gets `overlap: {overlap}`, so that a run that hangs under flock is reported"
+                    );
+                    self.report(Severity::Info, None, detail, "");
+                }
                 // Cron never starts a command again.
                 definition.delivery = Some("at_most_once".to_owned());
                 // With the flag, cron mails only the output of failures.

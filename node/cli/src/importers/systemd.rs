@@ -148,6 +148,15 @@ impl Job<'_> {
             delivery: Some("at_most_once".to_owned()),
             ..ScheduleDefinition::default()
         };
+        // A timer and its service become one schedule, so neither depends on another unit through the other.
+        for setting in timer.take_dependencies_on(&service.name) {
+            if ["Requires", "BindsTo", "Wants"].contains(&setting.key.as_str()) {
+                let detail =
+                    "also starts the job when the timer starts; the schedule runs it only at its times";
+                setting.note(detail, "", &mut self.notes);
+            }
+        }
+        service.take_dependencies_on(&timer.name);
         unread::report(&timer, &mut self.notes)?;
         unread::report(&service, &mut self.notes)?;
         Ok(Some((service.name, definition)))

@@ -460,3 +460,17 @@ fn the_suggested_worker_has_the_default_concurrency_or_what_slow_commands_need()
     assert_eq!(suggested_concurrency(hanging), 180);
     assert_eq!(suggested_concurrency(&"# campanile: every 1s\njob\n".repeat(2)), 1000);
 }
+
+#[test]
+fn a_run_that_hangs_under_flock_blocks_the_next_runs() {
+    for (command, overlap) in [
+        ("flock -n /l job", Some("skip")),
+        ("/usr/bin/flock -E 0 --nonblock /l job 2>&1 | logger", Some("skip")),
+        ("sh -c 'flock -w 0 /l job || true'", Some("skip")),
+        ("cd /a && flock -w 600 /l job", Some("queue_one")),
+        ("flock /l job -n", None),
+    ] {
+        let import = read(format!("* * * * * {command}\n").as_bytes(), &for_workers());
+        assert_eq!(import.schedules[0].draft.definition.overlap.as_deref(), overlap, "{command}");
+    }
+}

@@ -21,6 +21,15 @@ const TESTS: [&str; 14] = [
     "cmp",
 ];
 
+/// Opens the group around a test.
+const GROUP: &str = "{ ";
+/// Closes the group around a condition, and ends the line if that is false.
+const OR_EXIT: &str = " || exit 0; }";
+/// Closes the group around the last test of a line, and accepts only its exit code 1.
+const OR_NO: &str = " || [ $? -eq 1 ]; }";
+/// Makes flock succeed if its lock is taken.
+const CONFLICT_CODE: &str = " -E 0";
+
 /// A command line whose exit code says whether its job has failed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Adapted {
@@ -43,43 +52,61 @@ pub(super) fn adapt(line: &str) -> Adapted {
     };
     let chain =
         &before[before.iter().rposition(|it| end(it).operator != Operator::And).map_or(0, |at| at + 1)..];
-    let only_prepares =
-        |pipeline: &&[Command]| is_test(line, pipeline) || words(line, end(pipeline))[0] == "cd";
-    let mut guards: Vec<&[Command]> = chain.iter().copied().filter(|it| is_test(line, it)).collect();
-    match (is_test(line, last), lock_without_wait(line, end(last))) {
-        (true, _) if chain.iter().all(only_prepares) => {
+    if is_test(line, last) {
+        let program = name(words(line, end(last))[0]);
+        let detail = format!("exit code 1 of `{program}` counts as a success: it only means no");
+        // `success_codes` apply to the whole line, and would also excuse an earlier command, such as a failed `cd`.
+        if before.is_empty() {
             adapted.success_codes = vec![1];
-            let program = name(words(line, end(last))[0]);
-            adapted.notes.push((
-                format!("exit code 1 of `{program}` counts as a success: it only means no"),
-                "see success_codes",
-            ));
+            adapted.notes.push((detail, "see success_codes"));
+        } else {
+            enclose(&mut adapted.run, last, OR_NO);
+            adapted.notes.push((detail, "remove `|| [ $? -eq 1 ]` if that should alert you"));
         }
-        (true, _) => guards.push(last),
-        (false, Some(at)) => {
-            adapted.run.insert_str(at, " -E 0");
-            let hint = "with `overlap: skip` instead of flock, a run that hangs is reported";
-            adapted
-                .notes
-                .push(("flock gets -E 0, so that a lock that is taken gives exit code 0".into(), hint));
-        }
-        (false, None) => {}
+    } else if let Some(at) = lock_without_wait(line, end(last)) {
+        adapted.run.insert_str(at, CONFLICT_CODE);
+        let detail = "flock gets -E 0, so that a lock that is taken gives exit code 0";
+        adapted
+            .notes
+            .push((detail.into(), "remove that if a lock that another program holds should alert you"));
     }
     if chain.iter().any(|it| lock_without_wait(line, end(it)).is_some()) {
-        let detail = "if the lock of flock is taken, the line ends with exit code 1, which is a failure";
-        adapted.notes.push((detail.into(), "replace flock by `overlap: skip`"));
+        let detail =
+            "if another program holds the lock of flock, the line ends with exit code 1, which is a failure";
+        adapted.notes.push((detail.into(), ""));
     }
+    let guards: Vec<&[Command]> = chain.iter().copied().filter(|it| is_test(line, it)).collect();
     // From the right, so that the positions stay valid.
     for guard in guards.iter().rev() {
-        let last_word = &end(guard).words[end(guard).words.len() - 1];
-        adapted.run.insert_str(last_word.end, " || exit 0; }");
-        adapted.run.insert_str(guard[0].words[0].start, "{ ");
+        enclose(&mut adapted.run, guard, OR_EXIT);
     }
     if !guards.is_empty() {
         let detail = "its condition gets `|| exit 0`, so that the run succeeds if the condition is false";
         adapted.notes.push((detail.into(), "remove that if a false condition should alert you"));
     }
     adapted
+}
+
+/// Returns a text that is equal for a line and for each form in which a release has adapted it. It cannot be run.
+pub(crate) fn without_adaptations(line: &str) -> String {
+    [GROUP, OR_EXIT, OR_NO, CONFLICT_CODE]
+        .into_iter()
+        .fold(line.to_owned(), |line, added| line.replace(added, ""))
+}
+
+/// Returns the overlap policy for a line with a flock that gives up, also within quotes or a pipeline. Without it, the
+/// runs behind a hung one would do nothing and succeed, and the schedule would stay healthy.
+pub(super) fn overlap_for_lock(line: &str) -> Option<&'static str> {
+    let separators = [' ', '\t', '\'', '"', '(', ';', '&', '|'];
+    let words: Vec<&str> = line.split(separators).filter(|word| !word.is_empty()).collect();
+    let arguments = &words[words.iter().position(|word| name(word) == "flock")? + 1..];
+    if is_nonblocking(arguments) { Some("skip") } else { has_timeout(arguments).then_some("queue_one") }
+}
+
+fn enclose(line: &mut String, pipeline: &[Command], closer: &str) {
+    let words = &end(pipeline).words;
+    line.insert_str(words[words.len() - 1].end, closer);
+    line.insert_str(pipeline[0].words[0].start, GROUP);
 }
 
 fn end(pipeline: &[Command]) -> &Command {
@@ -110,15 +137,26 @@ fn lock_without_wait(line: &str, command: &Command) -> Option<usize> {
     // In a compound command, something else can depend on its result.
     let is_simple = !shell::OPENERS.contains(&words[0]);
     let at = words.iter().position(|word| name(word) == "flock").filter(|_| is_simple)?;
+    let arguments = &words[at + 1..];
+    let gives_up = is_nonblocking(arguments) || has_timeout(arguments);
+    (gives_up && !has_option(arguments, &["conflict-exit-code"], 'E')).then(|| command.words[at].end)
+}
+
+fn is_nonblocking(arguments: &[&str]) -> bool {
+    has_option(arguments, &["nonblock", "nb"], 'n') || matches!(arguments, ["-w", "0", ..] | ["-w0", ..])
+}
+
+fn has_timeout(arguments: &[&str]) -> bool {
+    has_option(arguments, &["wait", "timeout"], 'w')
+}
+
+/// Returns true if the arguments of flock have this option before the lock file.
+fn has_option(arguments: &[&str], long: &[&str], short: char) -> bool {
     let is_option = |word: &&&str| word.starts_with('-') || word.parse::<f32>().is_ok();
-    let has = |long: &[&str], short: &[char]| {
-        words[at + 1..].iter().take_while(is_option).any(|word| match word.strip_prefix("--") {
-            Some(option) => long.iter().any(|it| option.starts_with(it)),
-            None => word.contains(short),
-        })
-    };
-    let is_nonblocking = has(&["nonblock", "nb", "wait", "timeout"], &['n', 'w']);
-    (is_nonblocking && !has(&["conflict-exit-code"], &['E'])).then(|| command.words[at].end)
+    arguments.iter().take_while(is_option).any(|word| match word.strip_prefix("--") {
+        Some(option) => long.iter().any(|it| option.starts_with(it)),
+        None => word.contains(short),
+    })
 }
 
 #[cfg(test)]
@@ -135,7 +173,7 @@ mod tests {
             ("cd /a && [ -f b ] && c > d 2>&1", "cd /a && { [ -f b ] || exit 0; } && c > d 2>&1"),
             ("ps ax | grep -q a && b | c", "{ ps ax | grep -q a || exit 0; } && b | c"),
             ("[ -x a ] && if [ -d b ]; then c; fi", "{ [ -x a ] || exit 0; } && if [ -d b ]; then c; fi"),
-            ("a && grep WARN log # why", "a && { grep WARN log || exit 0; } # why"),
+            ("a && grep WARN log # why", "a && { grep WARN log || [ $? -eq 1 ]; } # why"),
             ("nice /usr/bin/flock -xn /l job -E", "nice /usr/bin/flock -E 0 -xn /l job -E"),
             (
                 "test -x a && flock -w 5 /l -c 'a; b'",
@@ -153,9 +191,25 @@ mod tests {
 
     #[test]
     fn a_search_may_find_nothing() {
-        for line in ["df -h | grep 100%", "cd /var/log && grep ERROR app.log"] {
+        for line in ["df -h | grep 100%", "diff a b"] {
             let adapted = adapt(line);
             assert_eq!((adapted.run.as_str(), adapted.success_codes), (line, vec![1]));
+        }
+    }
+
+    #[test]
+    fn a_search_excuses_no_other_failure() {
+        for (line, succeeds) in [
+            ("cd / && grep x /dev/null", true),
+            ("cd /dev/null/a && grep x /dev/null", false),
+            ("cd /dev/null/a || exit 1; grep x /dev/null", false),
+            ("cd / && grep x /dev/null/a", false),
+        ] {
+            let Adapted { run, success_codes, .. } = adapt(line);
+            let output = std::process::Command::new("/bin/sh").arg("-c").arg(&run).output().expect("a shell");
+            assert_eq!(output.status.success(), succeeds, "{run}");
+            assert!(success_codes.is_empty(), "{run}");
+            assert_eq!(without_adaptations(&run), line);
         }
     }
 

@@ -126,13 +126,23 @@ impl<'a> Entry<'a> {
         let mut after = user.into_iter().chain(command.split(is_blank).filter(|word| !word.is_empty()));
         let (first, second) = (after.next().unwrap_or_default(), after.next());
         if expected == 5
-            && second.is_some()
+            && second.is_some_and(|word| !is_numeric_field(word))
             && is_weekday_field(first)
             && (!system || first.parse::<u32>().is_err())
         {
             return Err(ParseError {
                 detail: format!("has a `{first}` after its five time fields"),
                 hint: "cron has no seconds; if the first field is seconds, add '# campanile: seconds' above",
+            });
+        }
+        // The shell would expand a `*`, and run the first file of the directory. A user can be a number.
+        let program = command.split(is_blank).next();
+        let year = second.filter(|_| expected == 5 && is_weekday_field(first));
+        let suspects = [user.filter(|user| user.parse::<u32>().is_err()), program, year];
+        if let Some(field) = suspects.into_iter().flatten().find(|word| is_numeric_field(word)) {
+            return Err(ParseError {
+                detail: format!("has the extra time field `{field}` before its command"),
+                hint: "a line has five time fields, or six below '# campanile: seconds'; remove a field for the year",
             });
         }
         // `root` followed by an option is the ROOT program of CERN, not the user.
@@ -169,6 +179,11 @@ fn is_weekday_field(word: &str) -> bool {
         matches!(part.as_bytes(), [b'*' | b'?' | b'0'..=b'7']) || WEEKDAYS.contains(&part.as_str())
     };
     word.split([',', '-', '/', '#']).all(is_part)
+}
+
+/// Returns true for a word such as `*`, `*/2` or `2030-2035`.
+fn is_numeric_field(word: &str) -> bool {
+    word.split([',', '-', '/']).all(|part| matches!(part, "*" | "?") || part.parse::<u32>().is_ok())
 }
 
 /// Splits the flags `-n`, `-q` and `-s` from the command. No command starts with a dash.
@@ -340,6 +355,12 @@ mod tests {
             ("@daily", FieldCount::Five, false, "no command"),
             ("@daily root", FieldCount::Five, true, "no command"),
             ("* * * * * * run", FieldCount::Five, false, "five time fields"),
+            ("*/5 * * * * * * run", FieldCount::Five, false, "extra time field `*`"),
+            ("*/5 * * * * * * run", FieldCount::Six, false, "extra time field `*`"),
+            ("*/5 * * * * * * root run", FieldCount::Six, true, "extra time field `*`"),
+            ("0 0 0 * * MON 2030 run", FieldCount::Five, false, "extra time field `2030`"),
+            ("0 0 * * * 2030-2035 run", FieldCount::Five, false, "extra time field `2030-2035`"),
+            ("*/5 * * * * run", FieldCount::None, false, "extra time field `*/5`"),
             ("1 5 cron.daily run-parts --report /etc/cron.daily", FieldCount::Five, false, "anacrontab"),
             ("@monthly 15 cron.monthly run-parts /etc/cron.monthly", FieldCount::Five, true, "anacrontab"),
             ("0 0 * * *", FieldCount::Five, true, "no user and command"),

@@ -101,6 +101,26 @@ impl Unit {
         }
     }
 
+    /// Removes a unit from all dependencies, and returns the settings that named it. Other units in them stay.
+    pub(super) fn take_dependencies_on(&mut self, unit: &str) -> Vec<Setting> {
+        let mut taken = Vec::new();
+        for mut setting in std::mem::take(&mut self.settings) {
+            if setting.section == "Unit"
+                && list_has("Requires Requisite BindsTo Wants PartOf", &setting.key)
+                && let Ok(units) = self.resolve(&setting)
+                && units.split_whitespace().any(|named| named == unit)
+            {
+                taken.push(setting.clone());
+                setting.value =
+                    units.split_whitespace().filter(|named| *named != unit).collect::<Vec<_>>().join(" ");
+            }
+            if !setting.value.is_empty() {
+                self.settings.push(setting);
+            }
+        }
+        taken
+    }
+
     pub(super) fn specifier(&self, letter: char) -> Result<String, String> {
         Name::parse(&self.name).specifier(letter, self.owner.as_ref())
     }
