@@ -114,7 +114,11 @@ const RESTRICTED_CRATES: &[CrateUsage] = &[
     },
     CrateUsage {
         krate: "regex",
-        inside: &["node/server/src/reports/schedule_lookup.rs", "node/server/src/history/error_line.rs"],
+        inside: &[
+            "node/server/src/reports/schedule_lookup.rs",
+            "node/server/src/history/error_line.rs",
+            "node/server/src/history/text.rs",
+        ],
     },
     CrateUsage { krate: "sd_notify", inside: &["node/server/src/run"] },
     CrateUsage { krate: "tun_tap", inside: &["cluster-tests/network-faults/network.rs"] },

@@ -29,8 +29,8 @@ pub(super) fn pick(reason: Option<&str>, last: Option<&Attempt>) -> Option<Strin
     if let Some(status) = status {
         // The last line of a body is often only a bracket.
         let body = error.as_ref().or(output.as_ref()).map_or("", |body| page_title(body).unwrap_or(body));
-        let words = body.split_whitespace();
-        let body = shortened(&printable(&words.collect::<Vec<_>>().join(" ")), MAX_CHARS);
+        let body = printable(body);
+        let body = shortened(&body.split_whitespace().collect::<Vec<_>>().join(" "), MAX_CHARS);
         return Some(match body.as_str() {
             "" => format!("HTTP status {status}"),
             _ => format!("HTTP status {status}: {body}"),

@@ -8,7 +8,7 @@ use campanile_core::cron::local_text;
 use campanile_core::time::Timestamp;
 
 use super::refusals;
-use crate::history::text::{printable, shortened};
+use crate::history::text::{printable, printable_lines, shortened};
 
 /// Maximum number of sections with details, and of events with their runs.
 pub(super) const DETAILED: usize = 10;
@@ -348,14 +348,6 @@ pub(super) fn last_lines(event: &NotifyEvent) -> Option<String> {
     Some(lines[lines.len().saturating_sub(OUTPUT_LINES)..].join("\n")).filter(|lines| !lines.is_empty())
 }
 
-/// Keeps tabs, which align the columns of a report.
-fn printable_lines(text: &str) -> Vec<String> {
-    text.trim_end()
-        .lines()
-        .map(|line| line.split('\t').map(printable).collect::<Vec<_>>().join("\t"))
-        .collect()
-}
-
 /// Returns `a, b, c and 4 more`.
 fn names<'a>(mut all: impl ExactSizeIterator<Item = &'a String>) -> String {
     let first: Vec<&str> = all.by_ref().take(NAMED).map(String::as_str).collect();
@@ -369,7 +361,7 @@ fn after_colon(text: Option<String>) -> String {
 
 /// Returns a text in one line, shortened.
 fn one_line(text: &str) -> String {
-    shortened(&text.trim().lines().map(printable).collect::<Vec<_>>().join(" "), MAX_LINE)
+    shortened(&printable(text.trim()), MAX_LINE)
 }
 
 #[cfg(test)]
