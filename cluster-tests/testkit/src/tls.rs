@@ -1,7 +1,9 @@
-//! A certificate authority for servers on loopback.
+//! A certificate authority and self-signed certificates for servers on loopback.
 
 use std::fs;
+use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::ServerConfig;
@@ -30,13 +32,9 @@ impl TestCa {
     }
 
     /// Returns the settings of a server with a new certificate.
-    pub fn server_config(&self) -> std::sync::Arc<ServerConfig> {
+    pub fn server_config(&self) -> Arc<ServerConfig> {
         let (certificate, key) = self.issue();
-        let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
-        let builder = ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
-        let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-        builder.with_single_cert(vec![certificate], key).unwrap().into()
+        server_config(&certificate, &key)
     }
 
     /// Writes `ca.pem`, and a new certificate as `node.pem` and `node-key.pem`.
@@ -54,4 +52,43 @@ impl TestCa {
         let certificate = reqwest::Certificate::from_pem(self.pem().as_bytes()).unwrap();
         reqwest::Client::builder().no_proxy().tls_certs_only([certificate])
     }
+}
+
+/// A certificate like those of `openssl req -x509`, which are marked as CA certificates.
+pub struct SelfSigned {
+    certificate: String,
+    key: String,
+}
+
+impl SelfSigned {
+    /// Creates a certificate that is valid for these hosts in these years.
+    pub fn new(hosts: &[&str], years: Range<i32>) -> Self {
+        let hosts: Vec<String> = hosts.iter().map(|&host| host.to_owned()).collect();
+        let mut params = CertificateParams::new(hosts).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_before = rcgen::date_time_ymd(years.start, 1, 1);
+        params.not_after = rcgen::date_time_ymd(years.end, 1, 1);
+        let key = KeyPair::generate().unwrap();
+        Self { certificate: params.self_signed(&key).unwrap().pem(), key: key.serialize_pem() }
+    }
+
+    pub fn pem(&self) -> String {
+        self.certificate.clone()
+    }
+
+    pub fn key_pem(&self) -> String {
+        self.key.clone()
+    }
+
+    pub fn server_config(&self) -> Arc<ServerConfig> {
+        server_config(&self.certificate, &self.key)
+    }
+}
+
+fn server_config(certificate: &str, key: &str) -> Arc<ServerConfig> {
+    let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+    let builder = ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    builder.with_single_cert(vec![certificate], key).unwrap().into()
 }

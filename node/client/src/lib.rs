@@ -20,6 +20,8 @@ mod health_check;
 mod json;
 mod lease;
 mod ledger_stream;
+#[doc(hidden)]
+pub mod outgoing;
 mod output;
 mod pages;
 mod request;

@@ -12,14 +12,16 @@ use base64::prelude::BASE64_STANDARD;
 use campanile_api::text_file;
 use md5::{Digest, Md5};
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
-use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
+use reqwest::{Client, ClientBuilder, RequestBuilder, Response, StatusCode, Url};
 use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
 use serde_json::Value;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
 use url::form_urlencoded;
 
+use super::outgoing::{TrustStore, describe_certificate, describe_redirect};
 use super::retry::Backoff;
+use super::tls::read_bundle;
 use super::transport::error_chain;
 use super::{Error, client_error, http_client};
 
@@ -88,7 +90,7 @@ impl S3Bucket {
         let invalid =
             |why: String| Error::InvalidConfig(format!("the endpoint {endpoint:?} is invalid: {why}"));
         let url = Url::parse(&endpoint).map_err(|error| invalid(error.to_string()))?;
-        let http = http_client(url.scheme() == "https").build().map_err(client_error)?;
+        let http = client_builder(url.scheme() == "https").build().map_err(client_error)?;
         let bucket =
             Bucket::new(url, style, name.to_owned(), region).map_err(|error| invalid(error.to_string()))?;
         Ok(Self { http, bucket, credentials })
@@ -179,12 +181,18 @@ impl S3Bucket {
     async fn send(&self, request: RequestBuilder) -> Result<Response, RequestFailure> {
         let response = request.send().await.map_err(|error| RequestFailure {
             // The URL has a signature, which must not be logged.
-            why: error_chain(error.without_url()),
+            why: describe(error.without_url()),
             is_retryable: true,
         })?;
         let status = response.status();
         if status.is_success() {
             return Ok(response);
+        }
+        if let Some(redirect) =
+            describe_redirect(status, response.headers()).or_else(|| other_region(&response))
+        {
+            let why = format!("the bucket {} responded {status}: {redirect}", self.name());
+            return Err(RequestFailure { why, is_retryable: false });
         }
         let code = error_code(response).await;
         let is_retryable = status.is_server_error()
@@ -193,6 +201,29 @@ impl S3Bucket {
         let why = format!("the bucket {} responded {status} {code}", self.name());
         Err(RequestFailure { why: why.trim_end().to_owned(), is_retryable })
     }
+}
+
+/// Returns the settings of an HTTP client whose trusted file is the one in `SSL_CERT_FILE`.
+fn client_builder(is_encrypted: bool) -> ClientBuilder {
+    let file = std::env::var_os("SSL_CERT_FILE").filter(|_| is_encrypted);
+    match file.and_then(|file| TrustStore::new(read_bundle(Path::new(&file))).ok()) {
+        Some(store) => store.add_to(http_client(is_encrypted)),
+        None => http_client(is_encrypted),
+    }
+}
+
+/// Says why a request has no response.
+fn describe(error: reqwest::Error) -> String {
+    describe_certificate(&error, "the file in SSL_CERT_FILE").unwrap_or_else(|| error_chain(error))
+}
+
+/// Describes a redirect of Amazon to another region, which has no `Location`.
+fn other_region(response: &Response) -> Option<String> {
+    let region = response.headers().get("x-amz-bucket-region")?.to_str().ok()?;
+    response
+        .status()
+        .is_redirection()
+        .then(|| format!("redirects to the region {region}; set AWS_REGION to it"))
 }
 
 /// Returns the endpoint of a service of Amazon.
@@ -313,7 +344,7 @@ async fn assume_web_identity(endpoint: &str, role: &str, token_file: &str) -> Re
             ("WebIdentityToken", &read_token(token_file)?),
         ])
         .finish();
-    let http = http_client(endpoint.starts_with("https:")).build().map_err(error_chain)?;
+    let http = client_builder(endpoint.starts_with("https:")).build().map_err(error_chain)?;
     let xml =
         fetch_text(http.post(endpoint).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(form))
             .await?;
@@ -346,7 +377,7 @@ async fn fetch_from_instance(endpoint: &str) -> Result<Credentials, String> {
 
 /// Returns a client for a service on this machine, which no proxy can reach.
 fn client_without_proxy(url: &str) -> Result<Client, String> {
-    http_client(url.starts_with("https:")).no_proxy().build().map_err(error_chain)
+    client_builder(url.starts_with("https:")).no_proxy().build().map_err(error_chain)
 }
 
 fn read_token(file: &str) -> Result<String, String> {
@@ -367,8 +398,11 @@ fn temporary_credentials(parts: [Option<&str>; 3]) -> Result<Credentials, String
 }
 
 async fn fetch_text(request: RequestBuilder) -> Result<String, String> {
-    let response = request.timeout(CREDENTIALS_TIMEOUT).send().await.map_err(error_chain)?;
+    let response = request.timeout(CREDENTIALS_TIMEOUT).send().await.map_err(describe)?;
     let (url, status) = (response.url().clone(), response.status());
+    if let Some(redirect) = describe_redirect(status, response.headers()) {
+        return Err(format!("{url} {redirect}"));
+    }
     let text = response.text().await.map_err(error_chain)?;
     match status.is_success() {
         true => Ok(text),

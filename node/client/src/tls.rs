@@ -1,24 +1,23 @@
 //! Certificates of a client, and the errors of encrypted connections.
 
-use std::error::Error as StdError;
 use std::fmt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use reqwest::{Certificate, ClientBuilder, Identity};
+use reqwest::ClientBuilder;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::CertifiedKey;
-use rustls::{AlertDescription, CertificateError, InvalidMessage, RootCertStore};
+use rustls::{AlertDescription, ClientConfig, InvalidMessage, RootCertStore};
 use serde::{Deserialize, Serialize};
 
-use super::{Error, client_error};
+use super::Error;
+use super::outgoing::{TrustStore, causes, describe_certificate, tls_error};
 
 /// Files with certificates in PEM format. The default trusts the CA certificates of the system.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClientTls {
-    /// CA certificates that are trusted in addition to those of the system.
+    /// CA certificates or self-signed certificates that are trusted in addition to the CAs of the system.
     pub ca_file: Option<PathBuf>,
     /// Certificate of this client with its chain, for clusters that require one.
     pub cert_file: Option<PathBuf>,
@@ -57,40 +56,51 @@ impl ClientTls {
     }
 
     /// Adds the certificates of the files to an HTTP client. The error names the file that cannot be used.
-    pub(super) fn add_to(&self, pems: &Pems, mut builder: ClientBuilder) -> Result<ClientBuilder, Error> {
-        if let Some(file) = &self.ca_file {
-            builder = builder.tls_certs_merge(ca_certificates(file, &pems.ca)?);
+    pub(super) fn add_to(&self, pems: &Pems, builder: ClientBuilder) -> Result<ClientBuilder, Error> {
+        if !self.is_set() {
+            return Ok(builder);
         }
+        let mut config = self.config(pems)?;
+        // The client of a cluster does not use HTTP/2.
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(builder.tls_backend_preconfigured(config))
+    }
+
+    fn config(&self, pems: &Pems) -> Result<ClientConfig, Error> {
         match (&self.cert_file, &self.key_file) {
-            (None, None) => Ok(builder),
-            (Some(cert), Some(key)) => Ok(builder.identity(identity(cert, key, pems)?)),
+            (None, None) => Ok(self.trust_store(pems)?.config_builder().with_no_client_auth()),
+            (Some(cert), Some(key)) => {
+                let chain = certificates(cert, &pems.cert)?;
+                let private = PrivateKeyDer::from_pem_slice(&pems.key)
+                    .map_err(|_| invalid(key, "contains no private key in PEM format"))?;
+                let config = self.trust_store(pems)?.config_builder().with_client_auth_cert(chain, private);
+                config.map_err(|_| invalid(key, &format!("is not the key of {}", cert.display())))
+            }
             (Some(cert), None) => Err(invalid(cert, "needs its key: set --key-file or CAMPANILE_KEY_FILE")),
             (None, Some(key)) => {
                 Err(invalid(key, "needs its certificate: set --cert-file or CAMPANILE_CERT_FILE"))
             }
         }
     }
-}
 
-fn ca_certificates(file: &Path, pem: &[u8]) -> Result<Vec<Certificate>, Error> {
-    let mut roots = RootCertStore::empty();
-    let mut trusted = Vec::new();
-    for certificate in certificates(file, pem)? {
-        trusted.push(Certificate::from_der(&certificate).map_err(client_error)?);
-        // The HTTP client would report a damaged certificate without the name of the file.
-        roots.add(certificate).map_err(|error| invalid(file, &format!("cannot be used: {error}")))?;
+    fn trust_store(&self, pems: &Pems) -> Result<TrustStore, Error> {
+        match &self.ca_file {
+            Some(file) => TrustStore::new(certificates(file, &pems.ca)?)
+                .map_err(|error| invalid(file, &format!("cannot be used: {error}"))),
+            None => TrustStore::new(Vec::new()).map_err(|_| {
+                Error::InvalidConfig(
+                    "this machine has no CA certificates; set --ca-file or CAMPANILE_CA_FILE".into(),
+                )
+            }),
+        }
     }
-    Ok(trusted)
 }
 
-fn identity(cert_file: &Path, key_file: &Path, pems: &Pems) -> Result<Identity, Error> {
-    let (cert, key) = (pems.cert.as_slice(), pems.key.as_slice());
-    let chain = certificates(cert_file, cert)?;
-    let private = PrivateKeyDer::from_pem_slice(key)
-        .map_err(|_| invalid(key_file, "contains no private key in PEM format"))?;
-    CertifiedKey::from_der(chain, private, &rustls::crypto::ring::default_provider())
-        .map_err(|_| invalid(key_file, &format!("is not the key of {}", cert_file.display())))?;
-    Identity::from_pem(&[cert, key].join(&b'\n')).map_err(client_error)
+/// Returns the usable certificates of a file. Other programs share such a bundle, so the rest is not an error.
+pub(super) fn read_bundle(file: &Path) -> Vec<CertificateDer<'static>> {
+    let mut found = read(file).and_then(|pem| certificates(file, &pem)).unwrap_or_default();
+    found.retain(|certificate| RootCertStore::empty().add(certificate.clone()).is_ok());
+    found
 }
 
 /// Returns the certificates in the content of a file. Fails if there is none.
@@ -143,11 +153,10 @@ pub(super) fn client_rejected(error: &reqwest::Error) -> Option<String> {
 }
 
 fn describe(failure: &rustls::Error) -> String {
+    if let Some(text) = describe_certificate(failure, "the file in --ca-file or CAMPANILE_CA_FILE") {
+        return text;
+    }
     let text = match failure {
-        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
-            "its certificate is not from a trusted CA; set --ca-file or CAMPANILE_CA_FILE to the CA certificate \
-             of the cluster"
-        }
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "this port does not use TLS; write http:// in the address"
         }
@@ -160,19 +169,4 @@ fn describe(failure: &rustls::Error) -> String {
         other => return other.to_string(),
     };
     text.to_owned()
-}
-
-fn tls_error(error: &reqwest::Error) -> Option<&rustls::Error> {
-    causes(error).find_map(|cause| cause.downcast_ref())
-}
-
-/// Returns an error and its causes. An `io::Error` does not return the error that it wraps as its source, but the source
-/// of that one.
-fn causes(error: &reqwest::Error) -> impl Iterator<Item = &(dyn StdError + 'static)> {
-    std::iter::successors(Some(error as &(dyn StdError + 'static)), |&cause| {
-        match cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
-            Some(wrapped) => Some(wrapped as &(dyn StdError + 'static)),
-            None => cause.source(),
-        }
-    })
 }

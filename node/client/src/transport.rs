@@ -4,13 +4,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use reqwest::header::{
-    ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderMap, IF_MATCH, IF_NONE_MATCH, LOCATION, USER_AGENT,
+    ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderMap, IF_MATCH, IF_NONE_MATCH, USER_AGENT,
 };
 use reqwest::{RequestBuilder, Response, StatusCode};
 use serde_json::Value;
 
 use super::error::is_size_limit;
 use super::json::parse;
+use super::outgoing::describe_redirect;
 use super::request::RequestBody;
 use super::{ApiRequest, Client, Endpoint, Error, Precondition, Problem, Token, tls};
 
@@ -189,7 +190,10 @@ fn refused(endpoint: &Endpoint, status: StatusCode, headers: &HeaderMap, body: &
     match Problem::read(status.as_u16(), body) {
         Some(problem) if problem.is_retryable() => TryError::Retryable(Box::new(problem)),
         Some(problem) => TryError::Final(Error::Problem(Box::new(problem))),
-        None if status.is_redirection() => TryError::Redirected(redirected(headers)),
+        None if status.is_redirection() => TryError::Redirected(
+            describe_redirect(status, headers)
+                .unwrap_or_else(|| format!("responded {status} without a target")),
+        ),
         // A proxy responds with these when the node behind it is down.
         None if matches!(status.as_u16(), 502..=504) => {
             TryError::NoResponse(format!("a proxy responded {status}"))
@@ -237,11 +241,6 @@ async fn whole_body(endpoint: &Endpoint, mut response: Response) -> Result<Vec<u
 
 fn unexpected_response(endpoint: &Endpoint, status: StatusCode) -> TryError {
     TryError::Final(Error::UnexpectedResponse { endpoint: endpoint.to_string(), status: status.as_u16() })
-}
-
-fn redirected(headers: &HeaderMap) -> String {
-    let to = headers.get(LOCATION).and_then(|value| value.to_str().ok()).unwrap_or("elsewhere");
-    format!("redirects to {to}; redirects are not followed, use that address if it is correct")
 }
 
 /// Returns the reason, such as "connection refused".

@@ -8,6 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use campanile_testkit::tls::SelfSigned;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::crypto::ring::default_provider;
@@ -338,6 +339,17 @@ fn a_server_needs_a_certificate_of_a_trusted_ca() {
     assert!(untrusted.err.contains("--ca-file"), "{}", untrusted.err);
     let trusted = run(dir.path(), &[hosts.as_slice(), &["--ca-file", "ca.pem"]].concat());
     assert_eq!((trusted.code, trusted.out.as_str()), (Some(0), "jobs.example\n"), "{}", trusted.err);
+}
+
+#[test]
+fn a_self_signed_certificate_of_a_node_can_be_the_ca_file() {
+    let (dir, own) = (tempfile::tempdir().unwrap(), SelfSigned::new(&["127.0.0.1"], 2000..3000));
+    fs::write(dir.path().join("node.pem"), own.pem()).unwrap();
+    fs::write(dir.path().join("node-key.pem"), own.key_pem()).unwrap();
+    let url = serve(dir.path(), false);
+    let untrusted = run(dir.path(), &["cluster", "hosts", "--endpoint", &url]);
+    assert!(untrusted.err.contains("--ca-file"), "{}", untrusted.err);
+    output(dir.path(), &["cluster", "hosts", "-o", "name", "--endpoint", &url, "--ca-file", "node.pem"]);
 }
 
 #[test]

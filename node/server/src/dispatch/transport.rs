@@ -9,22 +9,22 @@
 mod http;
 mod proxy;
 
+use std::error::Error;
 use std::fmt::Debug;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use campanile_client::outgoing::{TrustStore, describe_certificate};
 use campanile_core::text;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use hyper::Method;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_platform_verifier::Verifier;
 use url::Url;
 
 use super::response_verdict::RequestFailure;
@@ -57,6 +57,8 @@ pub struct WebhookResponse {
     pub status: u16,
     /// The value of `Retry-After`, if it is text.
     pub retry_after: Option<String>,
+    /// For a redirect, the error that names its target.
+    pub redirect: Option<String>,
     /// The body. An error means that it is incomplete, and is the last item.
     pub body: BoxStream<'static, Result<Bytes, String>>,
 }
@@ -75,7 +77,8 @@ const POST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum length of the response that [`post_json`] returns, in bytes.
 const POST_RESPONSE: usize = 200;
 
-/// Sends a POST request with a JSON body. Returns the status, `Retry-After` and the start of the response.
+/// Sends a POST request with a JSON body. Returns the status, `Retry-After` and the start of the response, or the
+/// target if it is a redirect.
 pub async fn post_json(
     transport: &dyn WebhookTransport,
     url: Url,
@@ -85,6 +88,9 @@ pub async fn post_json(
     let outgoing =
         OutgoingRequest { method: Method::POST, url, headers, body: body.into(), timeout: POST_TIMEOUT };
     let mut response = transport.send(outgoing).await.map_err(|error| error.why)?;
+    if let Some(redirect) = response.redirect {
+        return Ok((response.status, response.retry_after, redirect));
+    }
     let start = match response.body.next().await {
         Some(Ok(bytes)) => String::from_utf8_lossy(&bytes[..bytes.len().min(POST_RESPONSE)]).into_owned(),
         Some(Err(_)) | None => String::new(),
@@ -95,13 +101,13 @@ pub async fn post_json(
 impl WebhookResponse {
     /// Creates a response with a complete body.
     pub fn from_bytes(status: u16, retry_after: Option<String>, body: Bytes) -> Self {
-        Self { status, retry_after, body: stream::iter([Ok(body)]).boxed() }
+        Self { status, retry_after, redirect: None, body: stream::iter([Ok(body)]).boxed() }
     }
 }
 
 impl Debug for WebhookResponse {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { status, retry_after, body: _ } = self;
+        let Self { status, retry_after, .. } = self;
         out.debug_struct("WebhookResponse")
             .field("status", status)
             .field("retry_after", retry_after)
@@ -125,22 +131,31 @@ fn tls_config(ca_file: Option<&Path>) -> Result<(ClientConfig, Option<String>), 
     // Other clients of this process use the default provider. An error means that one is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let extra = ca_file.map(read_certificates).transpose()?.unwrap_or_default();
-    let builder = ClientConfig::builder();
-    match Verifier::new_with_extra_roots(extra, Arc::clone(builder.crypto_provider())) {
-        // `dangerous` only means that the verifier is not part of rustls.
-        Ok(verifier) => {
-            let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-            Ok((builder.with_no_client_auth(), None))
-        }
+    let (store, warning) = trust_store(extra).map_err(ClientBuildError)?;
+    Ok((store.config_builder().with_no_client_auth(), warning))
+}
+
+/// Returns the trust store for the certificates of `dispatch.ca_file`. Also returns a warning if it trusts no CA.
+pub(crate) fn trust_store(
+    extra: Vec<CertificateDer<'static>>,
+) -> Result<(TrustStore, Option<String>), String> {
+    let has_file = !extra.is_empty();
+    match TrustStore::new(extra) {
+        Ok(store) => Ok((store, None)),
         // The system's certificates cannot be the reason: the verifier ignores invalid ones.
-        Err(error) if ca_file.is_some() => Err(ClientBuildError(format!("{error}; check dispatch.ca_file"))),
+        Err(error) if has_file => Err(format!("{error}; check dispatch.ca_file")),
         Err(error) => {
             let warning = format!(
                 "webhooks to https URLs will fail: this machine has no CA certificates ({error}); install ca-certificates"
             );
-            Ok((builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth(), Some(warning)))
+            Ok((TrustStore::empty(), Some(warning)))
         }
     }
+}
+
+/// Says why this node has rejected the certificate of a server. Returns `None` if the error has another cause.
+pub(crate) fn certificate_problem(error: &(dyn Error + 'static)) -> Option<String> {
+    describe_certificate(error, "dispatch.ca_file")
 }
 
 /// Reads `dispatch.ca_file`, which must have at least one certificate.

@@ -117,6 +117,7 @@ impl WebhookSender {
         let status = response.status;
         let verdict =
             response_verdict::result_for_response(status, response.retry_after.as_deref(), clock.now());
+        let redirect = response.redirect.as_deref().map(|text| mask.text(text));
         // Only the status decides. An incomplete body does not change the result.
         let (body, error) = output::read(&mut response.body, mask).await;
         let lease = LeaseId { firing: request.firing.id, attempt: request.lease.attempt };
@@ -125,7 +126,7 @@ impl WebhookSender {
             result: verdict,
             sent_at,
             status: Some(status),
-            error: error.into(),
+            error: redirect.unwrap_or(error).into(),
             output: output.into(),
         };
         SendResult { report, host: RequestResult::Responded }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_client::outgoing::{TrustStore, describe_redirect};
 use campanile_core::token::Access;
 use futures_util::{FutureExt, TryStreamExt};
 
@@ -11,7 +12,7 @@ use crate::auth::oidc::{
     Fetch, HttpRequest, HttpResponse, Oidc, OidcOptions, Provider, Registration, Role, SignIn, Transport,
 };
 use crate::config::{Config, OidcRole};
-use crate::dispatch::transport::read_certificates;
+use crate::dispatch::transport::{certificate_problem, read_certificates};
 
 /// The maximum time for a response of the issuer. API requests with an unknown key wait for it.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -69,11 +70,9 @@ fn client(config: &Config) -> Result<reqwest::Client, ServeError> {
     let usage = |why: String| ServeError::Usage(format!("cannot create a client for oidc.issuer: {why}"));
     let certificates = config.dispatch.ca_file.as_deref().map(read_certificates).transpose();
     let certificates = certificates.map_err(|error| usage(error.to_string()))?.unwrap_or_default();
-    let certificates = certificates.iter().map(|certificate| reqwest::Certificate::from_der(certificate));
-    let certificates: Vec<_> =
-        certificates.collect::<Result<_, _>>().map_err(|error| usage(error.to_string()))?;
+    let store = TrustStore::new(certificates).map_err(|error| usage(error.to_string()))?;
     // Without `egress.proxy`, the client follows the variables `HTTPS_PROXY` and `NO_PROXY`.
-    let (mut builder, egress) = (reqwest::Client::builder(), config.egress.clone());
+    let (mut builder, egress) = (store.add_to(reqwest::Client::builder()), config.egress.clone());
     if !egress.proxy.is_empty() {
         builder = builder
             .proxy(reqwest::Proxy::custom(move |url| egress.uses_proxy(url).then(|| egress.proxy.clone())));
@@ -81,7 +80,6 @@ fn client(config: &Config) -> Result<reqwest::Client, ServeError> {
     builder
         .timeout(TIMEOUT)
         .redirect(reqwest::redirect::Policy::none())
-        .tls_certs_merge(certificates)
         .build()
         .map_err(|error| usage(error.to_string()))
 }
@@ -114,6 +112,9 @@ fn transport(client: reqwest::Client) -> Transport {
 }
 
 async fn body(response: reqwest::Response) -> Result<Vec<u8>, String> {
+    if let Some(redirect) = describe_redirect(response.status(), response.headers()) {
+        return Err(format!("the issuer {redirect}"));
+    }
     let chunks = response.bytes_stream().map_err(describe);
     let body = chunks.try_fold(Vec::new(), async |mut body, chunk| {
         body.extend_from_slice(&chunk);
@@ -124,5 +125,6 @@ async fn body(response: reqwest::Response) -> Result<Vec<u8>, String> {
 
 /// Returns the innermost cause, such as "connection refused".
 fn describe(error: reqwest::Error) -> String {
-    anyhow::Error::new(error.without_url()).root_cause().to_string()
+    certificate_problem(&error)
+        .unwrap_or_else(|| anyhow::Error::new(error.without_url()).root_cause().to_string())
 }

@@ -126,6 +126,13 @@ async fn a_rejected_webhook_is_not_retried_and_redirects_are_not_followed() {
         [(1, Some(AttemptResult::Refused), Some(FiringResult::Failed))]
     );
     assert_eq!(receiver.requests().iter().map(|request| request.path.clone()).collect::<Vec<_>>(), ["/here"]);
+    let names_target = |event: &Event| match event {
+        Event::AttemptEnded { report: Some(report), .. } => {
+            report.error.starts_with("redirects to /elsewhere;")
+        }
+        _ => false,
+    };
+    assert!(cluster.settled(1).await.iter().any(names_target));
     cluster.close().await;
 }
 

@@ -10,10 +10,10 @@ use std::time::Duration;
 use axum::http::{HeaderMap, Method};
 use campanile_server::dispatch::response_verdict::RequestFailure;
 use campanile_server::dispatch::transport::{
-    HttpTransport, OutgoingRequest, TransportError, WebhookTransport,
+    HttpTransport, OutgoingRequest, TransportError, WebhookTransport, post_json,
 };
 use campanile_server::egress::{DnsLookup, EgressPolicy, EgressRules};
-use campanile_testkit::tls::TestCa;
+use campanile_testkit::tls::{SelfSigned, TestCa};
 use futures_util::StreamExt;
 use rustls::{ServerConnection, StreamOwned};
 
@@ -68,7 +68,8 @@ async fn https_trusts_the_ca_file_and_no_other_ca() {
         let url = format!("https://{host}:{}/", tls_receiver(&ca));
         assert_eq!(send(&url, Some(&ca_file), LONG).await, Ok((200, vec![Ok("done".into())])));
     }
-    let unknown = "cannot connect: invalid peer certificate: UnknownIssuer";
+    let unknown = "cannot connect: the certificate is not from a trusted CA; add its CA, or the certificate \
+                   itself, to dispatch.ca_file";
     for ca_file in [Some(&*ca_file), None] {
         let url = format!("https://localhost:{}/", tls_receiver(&TestCa::new("other")));
         assert_eq!(
@@ -76,6 +77,51 @@ async fn https_trusts_the_ca_file_and_no_other_ca() {
             Err(TransportError::new(RequestFailure::NotConnected, unknown))
         );
     }
+}
+
+/// Sends a request to a receiver with the certificate `served`, while `dispatch.ca_file` contains `trusted`.
+async fn send_to_self_signed(served: &SelfSigned, trusted: &SelfSigned) -> Result<u16, String> {
+    let (file, config) = (tempfile::NamedTempFile::new().unwrap(), served.server_config());
+    std::fs::write(file.path(), trusted.pem()).unwrap();
+    let (port, _) = receiver(OK, |socket| StreamOwned::new(ServerConnection::new(config).unwrap(), socket));
+    let sent = send(&format!("https://127.0.0.1:{port}/"), Some(file.path()), LONG).await;
+    sent.map(|(status, _)| status).map_err(|error| error.why)
+}
+
+#[tokio::test]
+async fn a_self_signed_certificate_is_accepted_only_if_it_is_in_the_ca_file() {
+    let new = || SelfSigned::new(&["127.0.0.1"], 2000..3000);
+    let own = new();
+    assert_eq!(send_to_self_signed(&own, &own).await, Ok(200));
+    let why = send_to_self_signed(&new(), &own).await.unwrap_err();
+    assert!(why.ends_with("to dispatch.ca_file"), "{why}");
+}
+
+#[tokio::test]
+async fn the_name_and_the_dates_of_a_certificate_in_the_ca_file_are_checked() {
+    for (own, expected) in [
+        (SelfSigned::new(&["127.0.0.1"], 2000..2001), "expired at 2001-01-01"),
+        (SelfSigned::new(&["127.0.0.1"], 2999..3000), "is not valid before 2999-01-01"),
+        (
+            SelfSigned::new(&["a.test", "10.0.0.1"], 2000..3000),
+            "not for 127.0.0.1, but for a.test, 10.0.0.1;",
+        ),
+        (SelfSigned::new(&[], 2000..3000), "has no subjectAltName"),
+    ] {
+        let why = send_to_self_signed(&own, &own).await.unwrap_err();
+        assert!(why.contains(expected), "{why}");
+    }
+}
+
+#[tokio::test]
+async fn a_redirected_alert_names_the_target() {
+    let moved = "HTTP/1.1 301 Moved\r\nlocation: /alerts/?key=1\r\ncontent-length: 5\r\n\r\nmoved";
+    let (port, _) = receiver(moved, |socket| socket);
+    let egress = EgressPolicy::new(EgressRules::allow_private(), Arc::new(Vec::new));
+    let (transport, _) = HttpTransport::new(Arc::new(egress)).unwrap();
+    let url = format!("http://127.0.0.1:{port}/alerts").parse().unwrap();
+    let (status, _, text) = post_json(&transport, url, Vec::new()).await.unwrap();
+    assert!(status == 301 && text.starts_with("redirects to /alerts/; "), "{status} {text}");
 }
 
 #[tokio::test]
@@ -167,8 +213,10 @@ async fn https_goes_through_a_tunnel_and_still_checks_the_certificate() {
             StreamOwned::new(ServerConnection::new(config).unwrap(), socket)
         });
         let rules = EgressRules { no_proxy: Vec::new(), ..with_proxy(port) };
-        let sent =
-            post("https://127.0.0.1:1/", rules, ca_file.as_deref()).await.map_err(|error| error.failure);
+        let sent = post("https://127.0.0.1:1/", rules, ca_file.as_deref()).await.map_err(|error| {
+            assert!(error.why.contains("dispatch.ca_file"), "{error:?}");
+            error.failure
+        });
         assert_eq!(sent, ca_file.map(|_| 200).ok_or(RequestFailure::NotConnected));
     }
 }

@@ -12,6 +12,7 @@ use anyhow::Chain;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use campanile_client::outgoing::describe_redirect;
 use futures_util::future::BoxFuture;
 use futures_util::stream::try_unfold;
 use futures_util::{FutureExt, StreamExt};
@@ -33,7 +34,8 @@ use url::Url;
 
 use super::proxy::ProxyClient;
 use super::{
-    ClientBuildError, OutgoingRequest, TransportError, WebhookResponse, WebhookTransport, tls_config,
+    ClientBuildError, OutgoingRequest, TransportError, WebhookResponse, WebhookTransport,
+    certificate_problem, tls_config,
 };
 use crate::dispatch::response_verdict::RequestFailure;
 use crate::egress::{ClientKind, EgressDenied, EgressPolicy, FilteringResolver, ResolveError};
@@ -202,6 +204,7 @@ where
     WebhookResponse {
         status: head.status.as_u16(),
         retry_after: retry_after.map(str::to_owned),
+        redirect: describe_redirect(head.status, &head.headers),
         body: chunks.boxed(),
     }
 }
@@ -212,7 +215,7 @@ fn transport_error(error: &legacy::Error) -> TransportError {
         return TransportError::new(RequestFailure::NotConnected, unresolved.to_string());
     }
     // The outermost message only names the step that failed.
-    let why = error_chain(error.source().unwrap_or(error));
+    let why = certificate_problem(error).unwrap_or_else(|| error_chain(error.source().unwrap_or(error)));
     if error.is_connect() {
         TransportError::new(RequestFailure::NotConnected, format!("cannot connect: {why}"))
     } else {

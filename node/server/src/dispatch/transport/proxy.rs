@@ -7,7 +7,7 @@ use hyper::{Request, Response};
 use reqwest::{Body, Client, Proxy, redirect, retry};
 use rustls::ClientConfig;
 
-use super::{ClientBuildError, TransportError};
+use super::{ClientBuildError, TransportError, certificate_problem};
 use crate::dispatch::response_verdict::RequestFailure;
 
 /// A client that connects only to the proxy.
@@ -36,7 +36,8 @@ impl ProxyClient {
         sent.await.map(Response::from).map_err(|error| {
             let failure =
                 if error.is_connect() { RequestFailure::NotConnected } else { RequestFailure::Broken };
-            let cause = anyhow::Error::new(error.without_url()).root_cause().to_string();
+            let cause = certificate_problem(&error)
+                .unwrap_or_else(|| anyhow::Error::new(error.without_url()).root_cause().to_string());
             TransportError::new(failure, format!("no response through the proxy: {cause}"))
         })
     }
