@@ -256,14 +256,13 @@ async fn ended(tree: &mut Tree, reader: &mut AbortOnDropHandle<()>) -> ExitStatu
 }
 
 fn outcome(status: ExitStatus, success_codes: &[u8], retry_on: Option<&RetryOnCodes>) -> Outcome {
-    match (status.code(), status.signal()) {
-        (Some(code), _) if code == 0 || success_codes.iter().any(|listed| i32::from(*listed) == code) => {
-            Outcome::succeeded()
-        }
-        (Some(code), _) => failure(code, format!("exit code {code}"), retry_on),
-        (None, Some(signal)) => failure(SIGNALS + signal, format!("killed by signal {signal}"), retry_on),
-        (None, None) => Outcome::failed(status.to_string()),
-    }
+    let (code, why) = match (status.code(), status.signal()) {
+        (Some(code), _) => (code, format!("exit code {code}")),
+        (None, Some(signal)) => (SIGNALS + signal, format!("killed by signal {signal}")),
+        (None, None) => return Outcome::failed(status.to_string()),
+    };
+    let is_success = code == 0 || success_codes.iter().any(|listed| i32::from(*listed) == code);
+    if is_success { Outcome::succeeded() } else { failure(code, why, retry_on) }
 }
 
 /// Returns the outcome of a command that was stopped, whatever its exit code is. `left` of its processes still run.
@@ -364,6 +363,14 @@ mod tests {
         }
         assert_eq!(ended(0, Some(&any)), Outcome::succeeded());
         assert_eq!(ended(24 << 8, Some(&any)), Outcome::succeeded());
+    }
+
+    #[test]
+    fn success_codes_cover_a_signal_whether_or_not_a_shell_reports_it() {
+        for status in [15, 143 << 8].map(ExitStatus::from_raw) {
+            assert_eq!(outcome(status, &[143], None), Outcome::succeeded());
+            assert_ne!(outcome(status, &[15], None), Outcome::succeeded());
+        }
     }
 
     #[test]
