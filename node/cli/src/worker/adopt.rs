@@ -176,6 +176,7 @@ async fn follow(client: Arc<Client>, adopted: Adopted, entry: Entry) {
         Some(outcome) => outcome,
         None => record.processes.stop().await,
     };
+    entry.set_outcome(&outcome);
     if deliver(&client, &record.attempt, &outcome).await == JobResult::Settled {
         entry.set_accepted();
     }

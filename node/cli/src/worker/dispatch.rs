@@ -65,6 +65,7 @@ impl Dispatcher {
         let result = match handover {
             SupervisorExit::Done(result) => result,
             SupervisorExit::Unreported(outcome) => {
+                entry.set_outcome(&outcome);
                 let result = tokio::select! {
                     biased;
                     result = deliver(client, &attempt, &outcome) => result,

@@ -28,7 +28,7 @@ use super::printer::Printer;
 use super::procfs::ProcessId;
 use super::program::Program;
 use super::shutdown::StopOrders;
-use super::tree::{MARK, Reaper, Tree, still_running};
+use super::tree::{MARK, Reaper, Tree, still_running, with_unstopped};
 use super::users::Account;
 use super::{os_limits, platform};
 use crate::connection::duration;
@@ -164,6 +164,9 @@ impl Runner {
         if !reader.is_finished() {
             let _ = timeout(LAST_OUTPUT, reader).await;
         }
+        if left > 0 {
+            job.log(format!("campanile: the attempt has ended, but {}", still_running(left)));
+        }
         let outcome = stopped(cause, left, leased.retry_on.as_ref());
         let ending = Ending { is_interrupted: matches!(cause, StopCause::Worker), ..outcome.into() };
         (ending, if let StopCause::Job(reason) = cause { Some(reason) } else { None })
@@ -267,20 +270,14 @@ fn outcome(status: ExitStatus, success_codes: &[u8], retry_on: Option<&RetryOnCo
 
 /// Returns the outcome of a command that was stopped, whatever its exit code is. `left` of its processes still run.
 fn stopped(cause: StopCause, left: usize, retry_on: Option<&RetryOnCodes>) -> Outcome {
-    let error =
-        |why: &str| if left == 0 { why.to_owned() } else { format!("{why}; {}", still_running(left)) };
-    if left > 0 {
-        tracing::error!(left, "processes of the command could not be stopped");
-    }
-    match cause {
+    let outcome = match cause {
         StopCause::Job(StopReason::Cancelled) => Outcome::cancelled(),
-        StopCause::Job(reason) => Outcome::timed_out(error(reason.as_str())),
-        StopCause::Worker => Outcome::retry(error("the worker was stopped before the command ended")),
-        StopCause::Timeout(limit) => {
-            Outcome::timed_out(error(&format!("stopped after {limit}, its timeout")))
-        }
-        StopCause::Limit(limit) => failure(OVER_LIMIT, error(&limit.describe()), retry_on),
-    }
+        StopCause::Job(reason) => Outcome::timed_out(reason.as_str()),
+        StopCause::Worker => Outcome::retry("the worker was stopped before the command ended"),
+        StopCause::Timeout(limit) => Outcome::timed_out(format!("stopped after {limit}, its timeout")),
+        StopCause::Limit(limit) => failure(OVER_LIMIT, limit.describe(), retry_on),
+    };
+    with_unstopped(outcome, left)
 }
 
 /// Returns the outcome of a command that failed with an exit code. The rule of the schedule decides about a
@@ -337,6 +334,7 @@ async fn forward_output(
 
 #[cfg(test)]
 mod tests {
+    use campanile_api::lease::SettleOutcome;
     use campanile_api::policy::AnyCode;
 
     use super::*;
@@ -385,6 +383,22 @@ mod tests {
             stopped_by(StopCause::Timeout(Span::from_secs(7200))),
             Outcome::timed_out("stopped after 2h, its timeout")
         );
+    }
+
+    #[test]
+    fn every_stop_reports_unstopped_processes_and_prevents_a_retry() {
+        for (cause, expected) in [
+            (StopCause::Job(StopReason::Cancelled), SettleOutcome::Cancelled),
+            (StopCause::Job(StopReason::LeaseLost), SettleOutcome::Failed),
+            (StopCause::Job(StopReason::Expired), SettleOutcome::Failed),
+            (StopCause::Job(StopReason::Deadline), SettleOutcome::Failed),
+            (StopCause::Worker, SettleOutcome::Failed),
+            (StopCause::Timeout(Span::from_secs(2)), SettleOutcome::Failed),
+        ] {
+            let outcome = stopped(cause, 2, Some(&RetryOnCodes::Any(AnyCode::Any)));
+            assert_eq!(outcome.request().outcome, expected, "{cause:?}");
+            assert!(outcome.request().error.ends_with(&still_running(2)), "{outcome:?}");
+        }
     }
 
     #[tokio::test]

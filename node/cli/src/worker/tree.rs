@@ -179,9 +179,7 @@ impl CommandProcesses {
             (_, 0) => {
                 Outcome::timed_out("the supervisor of the command was killed, so the command was stopped")
             }
-            (_, left) => {
-                Outcome::unknown(format!("the supervisor of the command was killed; {}", still_running(left)))
-            }
+            (_, left) => with_unstopped(Outcome::unknown("the supervisor of the command was killed"), left),
         }
     }
 
@@ -202,6 +200,15 @@ impl CommandProcesses {
         found.retain(|one| !one.has_ended && one.id.pid != getpid().as_raw_pid());
         found
     }
+}
+
+/// Returns the outcome of a stopped command, of which `left` processes still run. Every way of stopping ends here.
+pub(super) fn with_unstopped(outcome: Outcome, left: usize) -> Outcome {
+    if left == 0 {
+        return outcome;
+    }
+    tracing::error!(left, "processes of the command could not be stopped, so it is not retried");
+    outcome.with_unstopped_processes(&still_running(left))
 }
 
 /// Describes processes that SIGKILL has not ended.

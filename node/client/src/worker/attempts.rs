@@ -8,8 +8,8 @@ use tokio::sync::watch;
 
 use super::Outcome;
 
-/// Maximum number of rejected successes that are remembered. The oldest is forgotten first.
-const MAX_SUCCESSES: usize = 1000;
+/// Maximum number of rejected final outcomes that are remembered. The oldest is forgotten first.
+const MAX_FINAL_OUTCOMES: usize = 1000;
 
 /// The attempts of one worker. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -21,8 +21,8 @@ struct State {
     open: BTreeMap<u64, Open>,
     /// The keys of the overdue attempts. Each pending request checks this after every change, so it must not need a scan.
     overdue: BTreeSet<u64>,
-    /// Successes that the cluster has not accepted, with their firings.
-    successes: VecDeque<(String, Outcome)>,
+    /// Outcomes that the cluster has not accepted, with their firings. See [`Outcome::is_final`].
+    final_outcomes: VecDeque<(String, Outcome)>,
 }
 
 #[derive(Debug)]
@@ -100,40 +100,42 @@ impl Entry {
 
     /// Records the outcome, before it is reported.
     pub fn set_outcome(&self, outcome: &Outcome) {
-        if outcome.is_success() {
+        if outcome.is_final() {
             self.attempts.0.send_modify(|state| {
-                state.successes.retain(|(firing, _)| *firing != self.firing);
-                if state.successes.len() == MAX_SUCCESSES {
-                    state.successes.pop_front();
+                state.final_outcomes.retain(|(firing, _)| *firing != self.firing);
+                if state.final_outcomes.len() == MAX_FINAL_OUTCOMES {
+                    state.final_outcomes.pop_front();
                 }
-                state.successes.push_back((self.firing.clone(), outcome.clone()));
+                state.final_outcomes.push_back((self.firing.clone(), outcome.clone()));
             });
         }
     }
 
     /// Records that the cluster has accepted the outcome.
     pub fn set_accepted(&self) {
-        self.attempts.0.send_modify(|state| state.successes.retain(|(firing, _)| *firing != self.firing));
+        self.attempts
+            .0
+            .send_modify(|state| state.final_outcomes.retain(|(firing, _)| *firing != self.firing));
     }
 
-    /// Returns true if an earlier attempt of the firing is still in the list, or has succeeded.
+    /// Returns true if an earlier attempt of the firing is still in the list, or has a final outcome.
     pub(super) fn has_earlier(&self) -> bool {
         self.end_of_earlier(&self.attempts.0.borrow()) != Earlier::Ended
     }
 
-    /// Waits until the earlier attempts of the firing have ended. Returns the success of one.
-    pub(super) async fn earlier_success(&self) -> Option<Outcome> {
+    /// Waits until the earlier attempts of the firing have ended. Returns the final outcome of one.
+    pub(super) async fn earlier_final_outcome(&self) -> Option<Outcome> {
         let find = |state: &State| match self.end_of_earlier(state) {
             Earlier::Open => None,
-            Earlier::Succeeded(outcome) => Some(Some(outcome.clone())),
+            Earlier::Final(outcome) => Some(Some(outcome.clone())),
             Earlier::Ended => Some(None),
         };
         self.attempts.wait(find).await
     }
 
     fn end_of_earlier<'a>(&self, state: &'a State) -> Earlier<'a> {
-        if let Some((_, outcome)) = state.successes.iter().find(|(firing, _)| *firing == self.firing) {
-            return Earlier::Succeeded(outcome);
+        if let Some((_, outcome)) = state.final_outcomes.iter().find(|(firing, _)| *firing == self.firing) {
+            return Earlier::Final(outcome);
         }
         let is_open =
             state.open.values().any(|open| open.firing == self.firing && open.attempt < self.attempt);
@@ -154,7 +156,28 @@ impl Drop for Entry {
 #[derive(Debug, PartialEq, Eq)]
 enum Earlier<'a> {
     Open,
-    Succeeded(&'a Outcome),
-    /// None of them runs or has succeeded.
+    Final(&'a Outcome),
+    /// None of them runs or has a final outcome.
     Ended,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::worker::StopReason;
+
+    #[tokio::test]
+    async fn a_retry_after_a_lost_lease_does_not_run_beside_unstopped_processes() {
+        let stopped = Outcome::timed_out("too late");
+        let unstopped = stopped.clone().with_unstopped_processes("one is left");
+        for (outcome, expected) in [(stopped, None), (unstopped.clone(), Some(unstopped))] {
+            // The worker gets the outcome as JSON, from the supervisor or from the spool.
+            let text = serde_json::to_string(&outcome.after(StopReason::Expired)).expect("JSON");
+            let received: Outcome = serde_json::from_str(&text).expect("an outcome");
+            let attempts = Attempts::default();
+            attempts.enter("frg_1", 1, true).set_outcome(&received);
+            let retry = attempts.enter("frg_1", 2, true);
+            assert_eq!(retry.earlier_final_outcome().await, expected);
+        }
+    }
 }

@@ -43,7 +43,7 @@ impl Holder {
     }
 
     /// Waits until the worker has no earlier attempt of the firing. Returns the result of the lease if the firing must
-    /// not run: an earlier attempt has succeeded, or the lease is lost.
+    /// not run: an earlier attempt has succeeded or has left processes that could not be stopped, or the lease is lost.
     pub async fn after_earlier(&self, entry: &Entry) -> Option<JobResult> {
         if !entry.has_earlier() {
             return None;
@@ -54,7 +54,7 @@ impl Holder {
         let _ = self.confirm().await;
         let outcome = tokio::select! {
             biased;
-            success = self.hold(entry.earlier_success()) => success?,
+            earlier = self.hold(entry.earlier_final_outcome()) => earlier?,
             stop = self.job.cancelled() => Outcome::cancelled().after(stop),
         };
         let result = self.report(&outcome).await;
@@ -155,7 +155,7 @@ impl Holder {
     pub(super) async fn prepare_report(&self, outcome: &Outcome) -> bool {
         let last_lines = &outcome.request().output;
         let is_lost = *self.renewer.stop.borrow() == Some(StopReason::LeaseLost);
-        if is_lost && last_lines.is_empty() && !outcome.is_success() {
+        if is_lost && last_lines.is_empty() && !outcome.is_final() {
             // The attempt has ended in the log, and the report would add no output to it.
             return false;
         }

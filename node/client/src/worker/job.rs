@@ -194,7 +194,13 @@ impl Job {
 
 /// Result of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outcome(#[serde(with = "StoredReport")] SettleRequest);
+pub struct Outcome {
+    #[serde(flatten, with = "StoredReport")]
+    report: SettleRequest,
+    /// True if processes of the attempt could not be stopped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_unstopped_processes: bool,
+}
 
 /// Reads and writes a report, which the API crate reads only as a request.
 #[derive(Serialize, Deserialize)]
@@ -244,22 +250,24 @@ impl Outcome {
     }
 
     fn new(outcome: SettleOutcome, error: String) -> Self {
-        Self(SettleRequest { outcome, output: String::new(), error: bounded(error), retry_after: None })
+        let report =
+            SettleRequest { outcome, output: String::new(), error: bounded(error), retry_after: None };
+        Self { report, has_unstopped_processes: false }
     }
 
     /// Adds output to the end of [`Job::output`]. Its last lines are also reported with the outcome, instead of
     /// those of the whole output.
     #[must_use]
     pub fn output(mut self, output: impl Into<String>) -> Self {
-        self.0.output = output.into();
+        self.report.output = output.into();
         self
     }
 
     /// Completes the report with the last lines of the output. Adds the text of [`Outcome::output`] to `output`.
     pub(crate) fn with_last_lines(mut self, output: &JobOutput) -> Self {
-        let own = std::mem::take(&mut self.0.output);
+        let own = std::mem::take(&mut self.report.output);
         output.write(own.as_bytes());
-        self.0.output = match own.as_bytes() {
+        self.report.output = match own.as_bytes() {
             [] => output.last_lines(),
             own => last_lines(own, own.len() as u64),
         };
@@ -270,32 +278,52 @@ impl Outcome {
     /// [`Outcome::retry`].
     #[must_use]
     pub fn retry_after(mut self, wait: Duration) -> Self {
-        if self.0.outcome == SettleOutcome::Retry {
-            self.0.retry_after = Some(DurationText(span(wait).min(MAX_RETRY_AFTER)));
+        if self.report.outcome == SettleOutcome::Retry {
+            self.report.retry_after = Some(DurationText(span(wait).min(MAX_RETRY_AFTER)));
         }
         self
     }
 
+    /// Adds to the error that processes of the attempt could not be stopped, and makes the failure permanent, because a
+    /// retry would run beside them. Only for `campanile worker`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_unstopped_processes(mut self, description: &str) -> Self {
+        let SettleRequest { outcome, error, retry_after, .. } = &mut self.report;
+        if *outcome != SettleOutcome::Cancelled {
+            (*outcome, *retry_after) = (SettleOutcome::Failed, None);
+        }
+        let separator = if error.is_empty() { "" } else { "; " };
+        *error = bounded(format!("{error}{separator}{description}"));
+        self.has_unstopped_processes = true;
+        self
+    }
+
     /// Returns the outcome of a job that was stopped for this reason. After the loss of its lease, it is `timed_out`,
-    /// because the cluster would accept a late success.
+    /// because the cluster would accept a late success. An outcome with unstopped processes stays permanent.
     pub(super) fn after(mut self, stop: StopReason) -> Self {
-        if stop.is_lost() {
-            (self.0.outcome, self.0.retry_after) = (SettleOutcome::TimedOut, None);
-            if self.0.error.is_empty() {
-                stop.as_str().clone_into(&mut self.0.error);
+        if stop.is_lost() && !self.has_unstopped_processes {
+            (self.report.outcome, self.report.retry_after) = (SettleOutcome::TimedOut, None);
+            if self.report.error.is_empty() {
+                stop.as_str().clone_into(&mut self.report.error);
             }
         }
         self
     }
 
     pub(super) fn is_success(&self) -> bool {
-        self.0.outcome == SettleOutcome::Succeeded
+        self.report.outcome == SettleOutcome::Succeeded
+    }
+
+    /// Returns true if the worker must not run the firing again, even if the cluster misses this outcome and retries.
+    pub(super) fn is_final(&self) -> bool {
+        self.is_success() || self.has_unstopped_processes
     }
 
     /// Returns the report without output and error. Sent if a node rejects the full report.
     pub(super) fn without_output(&self) -> SettleRequest {
         SettleRequest {
-            outcome: self.0.outcome,
+            outcome: self.report.outcome,
             output: String::new(),
             error: String::new(),
             retry_after: None,
@@ -305,7 +333,7 @@ impl Outcome {
     /// Returns the report to send.
     #[must_use]
     pub fn request(&self) -> &SettleRequest {
-        &self.0
+        &self.report
     }
 }
 
