@@ -177,3 +177,19 @@ fn a_worker_exits_if_its_token_queue_or_options_are_rejected() {
     let ended = Process::start(worker(&[], &["--ttl", "2h"], &["true"])).ended();
     assert_eq!(ended.code, Some(2), "{}", ended.err);
 }
+
+#[test]
+fn the_start_of_a_command_is_reported_and_an_older_node_still_gets_the_output() {
+    let queue = Queue::with([Value::Null]);
+    let node = Node::start(&queue);
+    let _process = Process::shell(&[&node], &[], "date +%s%3N");
+    let lease = queue.settled(1).remove(0);
+    let printed: i64 = lease.output().trim().parse().unwrap();
+    let report = lease.settled.unwrap();
+    let started = campanile_api::time::parse(report["started_at"].as_str().unwrap()).unwrap();
+    assert!((0..60_000).contains(&(printed - started.as_millis())), "{report}");
+
+    node.set(Verb::Settle, Behavior::RejectField("started_at"));
+    queue.push(Value::Null);
+    assert!(!queue.settled(2)[1].output().is_empty());
+}

@@ -40,6 +40,8 @@ pub(crate) enum Behavior {
     Problem(u16, &'static str),
     /// Rejects query parameters, as a node of the first release does.
     RejectQuery,
+    /// Rejects a body with this field, as a node of an older release does.
+    RejectField(&'static str),
 }
 
 /// The uploaded outputs of a node, by lease.
@@ -141,7 +143,14 @@ async fn handle(
                 &json!({"code": "bad_request", "status": 400, "detail": "unknown parameter"}),
             );
         }
-        Behavior::Normal | Behavior::RejectQuery | Behavior::LoseResponse | Behavior::DelayResponse(_) => {}
+        Behavior::RejectField(name) if body.get(name).is_some() => {
+            return respond(422, &json!({"code": "unknown_field", "status": 422, "detail": name}));
+        }
+        Behavior::Normal
+        | Behavior::RejectQuery
+        | Behavior::RejectField(_)
+        | Behavior::LoseResponse
+        | Behavior::DelayResponse(_) => {}
     }
     let (status, body) = match verb {
         Verb::Lease => queue.lease(id, &body, &key).await,

@@ -161,7 +161,7 @@ pub struct Attempt {
     /// When the lease ends, unless its holder extends it. `null` if the attempt has ended.
     #[serde(default)]
     pub until: Option<Rfc3339>,
-    /// When the request was sent, by the clock of the holder.
+    /// When the request was sent or the command started, by the clock of the holder. It is known when the attempt has ended.
     pub sent_at: Option<Rfc3339>,
     /// When the end of the attempt was recorded. `null` while it is active.
     pub settled_at: Option<Rfc3339>,

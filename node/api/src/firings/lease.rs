@@ -263,6 +263,19 @@ pub struct SettleRequest {
     pub retry_after: Option<DurationText>,
 }
 
+/// The result of an attempt, with the time at which its work started.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct SettleWithStart {
+    /// The result.
+    #[serde(flatten)]
+    pub result: SettleRequest,
+    /// When the work started, by the clock of the worker. It becomes `sent_at` of the attempt, limited to the time between
+    /// the lease and this report. The default is the start of the lease.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<Rfc3339>,
+}
+
 /// The state of a firing after its attempt was settled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SettleResponse {
@@ -318,6 +331,15 @@ impl SettleRequest {
 impl FromJson for SettleRequest {
     fn from_json(json: Json<'_>) -> Option<Self> {
         json.object(Self::read)
+    }
+}
+
+impl FromJson for SettleWithStart {
+    fn from_json(json: Json<'_>) -> Option<Self> {
+        json.object(|fields| {
+            let (result, started_at) = (SettleRequest::read(fields), fields.read("started_at"));
+            Some(Self { result: result?, started_at })
+        })
     }
 }
 

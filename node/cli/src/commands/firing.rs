@@ -588,7 +588,12 @@ fn holder(attempt: &Attempt) -> String {
 /// Formats an attempt as one line: `1 on node 2, started …, ended after 33.5 s, failed (503): no room`.
 fn attempt_line(attempt: &Attempt) -> String {
     let mut text = format!("{} {}, started {}", attempt.number, holder(attempt), attempt.started_at);
-    for (end, word) in [(attempt.sent_at, "sent"), (attempt.settled_at, "ended")] {
+    let sent = match is_by_worker(attempt) {
+        // If a worker reports no start time, the node stores that of the lease.
+        true => (attempt.sent_at.filter(|at| *at != attempt.started_at), "command started"),
+        false => (attempt.sent_at, "sent"),
+    };
+    for (end, word) in [sent, (attempt.settled_at, "ended")] {
         text.extend(end.map(|end| format!(", {word} after {}", between(attempt.started_at, end))));
     }
     format!("{text}, {}", attempt_result(attempt))

@@ -11,6 +11,7 @@ use std::time::Duration;
 use campanile_api::lease::LeasedFiring;
 use campanile_api::mask::Mask;
 use campanile_api::policy::RetryOnCodes;
+use campanile_api::time::Rfc3339;
 use campanile_client::worker::parts::Holder;
 use campanile_client::worker::{JobOutput, Outcome, StopReason};
 use campanile_core::definition::RetryOn;
@@ -32,6 +33,7 @@ use super::tree::{MARK, Reaper, Tree, still_running, with_unstopped};
 use super::users::Account;
 use super::{os_limits, platform};
 use crate::connection::duration;
+use crate::terminal::io::wall_clock;
 
 /// The exit code of a shell for a command that it cannot start.
 const NOT_STARTED: i32 = 127;
@@ -61,6 +63,7 @@ pub(super) struct Runner {
 #[derive(Debug)]
 pub(super) struct Running {
     pub(super) first: Option<ProcessId>,
+    pub(super) started_at: Rfc3339,
     tree: Tree,
     input: pipe::Sender,
     output: pipe::Receiver,
@@ -117,13 +120,14 @@ impl Runner {
             command.env_remove(ALLOW_HUGE_PAGES);
             platform::allow_huge_pages(true);
         }
+        let started_at = Rfc3339(wall_clock());
         let child = command.spawn();
         if self.restores_huge_pages {
             platform::allow_huge_pages(false);
         }
         let pid = child?.id().cast_signed();
         let first = platform::process(pid).map(|first| first.id);
-        Ok(Running { first, tree: Tree::new(pid, reaper), input, output, cpu_before })
+        Ok(Running { first, started_at, tree: Tree::new(pid, reaper), input, output, cpu_before })
     }
 
     /// Waits until the command has ended, or stops it. Also returns the reason if the holder has stopped it.

@@ -169,6 +169,7 @@ impl<'a> Supervisor<'a> {
             return self.events.send(&Event::Reported(JobResult::Lost));
         }
         let running = holder.hold(self.runner.start(leased)).await;
+        let started_at = running.as_ref().ok().map(|running| running.started_at);
         let first = running.as_ref().ok().and_then(|running| running.first);
         self.events.send(&Event::Started(first));
         let spooling = self.runner.settings.spool.clone().map(|directory| {
@@ -183,7 +184,7 @@ impl<'a> Supervisor<'a> {
             }
             Err(ending) => (ending, None),
         };
-        let conclude = || holder.conclude(ending.outcome.clone(), stopped_for);
+        let conclude = || holder.conclude(ending.outcome.clone(), stopped_for).with_start(started_at);
         holder.hold(self.store(Ending { outcome: conclude(), ..ending.clone() }, spooling.is_some())).await;
         if let Some(archived) = archived
             && let Some(line) = holder.hold(archived.finish()).await

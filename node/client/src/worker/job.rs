@@ -11,7 +11,7 @@ use campanile_api::lease::{
 };
 use campanile_api::output::last_lines;
 use campanile_api::payload::Payload;
-use campanile_api::time::DurationText;
+use campanile_api::time::{DurationText, Rfc3339};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -200,6 +200,8 @@ pub struct Outcome {
     /// True if processes of the attempt could not be stopped.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_unstopped_processes: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) started_at: Option<Rfc3339>,
 }
 
 /// Reads and writes a report, which the API crate reads only as a request.
@@ -252,7 +254,7 @@ impl Outcome {
     fn new(outcome: SettleOutcome, error: String) -> Self {
         let report =
             SettleRequest { outcome, output: String::new(), error: bounded(error), retry_after: None };
-        Self { report, has_unstopped_processes: false }
+        Self { report, has_unstopped_processes: false, started_at: None }
     }
 
     /// Adds output to the end of [`Job::output`]. Its last lines are also reported with the outcome, instead of
@@ -282,6 +284,13 @@ impl Outcome {
             self.report.retry_after = Some(DurationText(span(wait).min(MAX_RETRY_AFTER)));
         }
         self
+    }
+
+    /// Records when the command started. Only for `campanile worker`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_start(self, started_at: Option<Rfc3339>) -> Self {
+        Self { started_at, ..self }
     }
 
     /// Adds to the error that processes of the attempt could not be stopped, and makes the failure permanent, because a

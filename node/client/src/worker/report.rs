@@ -8,9 +8,11 @@ use tokio::time::sleep;
 use super::Outcome;
 use crate::error::describe;
 use crate::lease::read;
+use crate::request::RequestBody;
 use crate::retry::Backoff;
 use crate::{Client, Error};
 use campanile_api::lease::{LeasedFiring, SettleRequest, SettleResponse};
+use campanile_api::time::Rfc3339;
 
 /// Time for a node to respond to the first try. It leaves time for other nodes, and doubles after each round.
 pub(super) const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,13 +50,18 @@ pub enum JobResult {
 
 /// Reports an outcome, and retries without a time limit: it counts as long as no later attempt has started.
 pub async fn deliver(client: &Client, attempt: &Attempt, outcome: &Outcome) -> JobResult {
-    let (firing, mut result) = (&attempt.firing, settle(client, attempt, outcome.request()).await);
+    let firing = &attempt.firing;
+    let mut result = settle(client, attempt, outcome.request(), outcome.started_at).await;
+    if outcome.started_at.is_some() && result.as_ref().is_err_and(|error| error.has_code("unknown_field")) {
+        // Nodes of older releases do not know the start time.
+        result = settle(client, attempt, outcome.request(), None).await;
+    }
     if let Err(error) = &result
         && !error.is_lease_lost()
     {
         // The node may not understand the full report. Send at least the outcome.
         tracing::error!(firing, error = describe(error), "report rejected, sending only the outcome");
-        result = settle(client, attempt, &outcome.without_output()).await;
+        result = settle(client, attempt, &outcome.without_output(), None).await;
     }
     conclude(attempt, outcome, result.map_err(|why| describe(&why)))
 }
@@ -84,8 +91,12 @@ async fn settle(
     client: &Client,
     attempt: &Attempt,
     request: &SettleRequest,
+    started_at: Option<Rfc3339>,
 ) -> Result<SettleResponse, Error> {
     let mut call = client.settle_call(&attempt.lease, request)?;
+    if let (Some(RequestBody::Json(body)), Some(at)) = (&mut call.body, started_at) {
+        body["started_at"] = at.to_string().into();
+    }
     let (mut backoff, mut limit) = (Backoff::default(), FIRST_TIMEOUT);
     loop {
         limit = limit.min(client.rpc_timeout());

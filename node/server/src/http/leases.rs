@@ -11,7 +11,7 @@ use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use campanile_api::lease::{
     HeartbeatResponse, HeartbeatWithCheckpoint, LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_WAIT,
-    SettleRequest, SettleResponse, WithHandlers,
+    SettleResponse, SettleWithStart, WithHandlers,
 };
 use campanile_api::lease_batch::{SettleBatch, SettleBatchResult};
 use campanile_api::lease_id::LeaseId;
@@ -228,7 +228,7 @@ pub(crate) async fn heartbeat(
         ("lease" = String, Path, description = "The id of the lease."),
         ("Idempotency-Key" = Option<String>, Header, description = "Accepted, but not needed: an attempt is settled only once."),
     ),
-    request_body = SettleRequest,
+    request_body = SettleWithStart,
     responses((status = 200, description = "The attempt was settled.", body = SettleResponse)),
 )]
 pub(crate) async fn settle(

@@ -503,7 +503,10 @@ fn latency_steps(record: &OccurrenceRecord, cause: Option<String>) -> Vec<Latenc
             }
         });
         if let Some(sent_at) = attempt.sent_at {
-            builder.add_step("sent", number, sent_at.0, |_| Some("the node was slow to send it".into()));
+            builder.add_step("sent", number, sent_at.0, |_| match &attempt.holder {
+                LeaseHolder::Node(_) => Some("the node was slow to send it".into()),
+                LeaseHolder::Worker(worker) => Some(format!("{worker} was slow to start the command")),
+            });
         }
         if let Some(settled_at) = attempt.settled_at {
             builder.add_step("attempt_ended", number, settled_at.0, |_| Some(why_settled_late(attempt)));

@@ -1,7 +1,8 @@
 //! Tests the output of attempts: upload by workers, and reading it from any node.
 
+use campanile_api::time::Rfc3339;
 use campanile_core::attempt::AttemptResult;
-use campanile_core::time::Span;
+use campanile_core::time::{Span, Timestamp};
 use serde_json::json;
 
 use crate::fake_api::output::{Leased, first_lease, lease};
@@ -159,4 +160,18 @@ async fn the_response_of_a_webhook_is_its_output() {
     api.log.work(AttemptResult::Succeeded);
     let read = api.get(&path).await;
     assert_eq!((read.text.as_str(), range(&read)[3]), ("done", "true"));
+}
+
+#[tokio::test]
+async fn a_reported_start_is_stored_and_limited_to_the_time_of_the_attempt() {
+    for (reported, stored) in [(0, 1), (3, 3), (3600, 6)] {
+        let api = Api::leader();
+        let lease = first_lease(&api).await;
+        let before_lease = api.log.now().as_millis() - 1_000;
+        let at = |seconds: i64| json!(Rfc3339(Timestamp::from_millis(before_lease + seconds * 1_000)));
+        api.advance(Span::from_secs(5));
+        lease.settle(&api, json!({"outcome": "succeeded", "started_at": at(reported)})).await;
+        let firing = api.get(&format!("/v1/firings/{}", lease.firing)).await.body;
+        assert_eq!(firing["attempts"][0]["sent_at"], at(stored), "{firing}");
+    }
 }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_api::lease::{
-    DEFAULT_TTL, HeartbeatResponse, MAX_RETRY_AFTER, SettleOutcome, SettleRequest, SettleResponse, tail,
+    DEFAULT_TTL, HeartbeatResponse, MAX_RETRY_AFTER, SettleOutcome, SettleRequest, SettleResponse,
+    SettleWithStart, tail,
 };
 use campanile_api::lease_batch::{LeaseReport, LostLease, SettleBatch, SettleBatchResult};
 use campanile_api::lease_id::LeaseId;
@@ -83,8 +84,12 @@ impl Leases {
 
     /// Settles the attempt of a lease. If the attempt has already ended without a report, the output is stored, and
     /// the state machine decides whether the result counts.
-    pub async fn settle(&self, lease: LeaseId, request: SettleRequest) -> Result<SettleResponse, WriteError> {
-        let (outcome, item) = self.prepare_report(lease, request).await?;
+    pub async fn settle(
+        &self,
+        lease: LeaseId,
+        request: SettleWithStart,
+    ) -> Result<SettleResponse, WriteError> {
+        let (outcome, item) = self.prepare_report(lease, request.result, request.started_at).await?;
         let deadline = self.replica.write_deadline();
         let reply = match item {
             None => Err(LeaseError::NotLive),
@@ -101,15 +106,21 @@ impl Leases {
         &self,
         lease: LeaseId,
         request: SettleRequest,
+        started_at: Option<Rfc3339>,
     ) -> Result<(AttemptResult, Option<SettleAttempt>), Problem> {
         let firing = leased(&self.replica, lease).await?;
         let log_time = self.replica.cluster.state().clock();
-        let outcome = attempt_result(&request, self.replica.now().max(log_time));
+        let now = self.replica.now().max(log_time);
+        let outcome = attempt_result(&request, now);
         if firing.is_none() && !self.replica.cluster.state().awaits_report(lease.firing, lease.attempt) {
             return Ok((outcome, None));
         }
-        let started_at = firing.as_ref().and_then(|firing| firing.lease()).map(|lease| lease.started_at);
-        let sent_at = started_at.unwrap_or(log_time);
+        let leased_at = firing.as_ref().and_then(|firing| firing.lease()).map(|lease| lease.started_at);
+        let sent_at = match (leased_at, started_at) {
+            // The clock of the worker can be wrong.
+            (Some(leased_at), Some(Rfc3339(started_at))) => started_at.min(now).max(leased_at),
+            _ => leased_at.unwrap_or(log_time),
+        };
         let (error, output) = match self.outputs.secret_mask(lease.firing) {
             Some(mask) => {
                 let output = mask.output(request.output.as_bytes());
@@ -203,7 +214,7 @@ impl Leases {
             take
         });
         let prepare = async |LeaseReport { lease, result }| {
-            Ok::<_, Problem>((lease, unless_lost(self.prepare_report(lease, result).await)?))
+            Ok::<_, Problem>((lease, unless_lost(self.prepare_report(lease, result, None).await)?))
         };
         let mut reports = try_join_all(batch.reports.into_iter().map(prepare)).await?;
         let prepared = reports.iter_mut().filter_map(|(_, report)| report.as_mut().ok());
