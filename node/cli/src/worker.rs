@@ -1,7 +1,7 @@
 //! `campanile worker`: runs the commands of schedules, or one command for each firing of its queues.
 //!
 //! ```text
-//! worker:      queues (lease, signals) ─▶ dispatch ─▶ pool (starts supervisors)        adopt (what others have left)
+//! worker:      queues (lease, signals) ─▶ dispatch ─▶ spawner ─▶ fork_server           adopt (what others have left)
 //!                                            ▲ messages                                   ▲
 //! supervisor:  supervisor (heartbeats, report) ─▶ spool (result) ─────────────────────────┘
 //!                  └▶ process (start, wait, stop) ─▶ program, limits, tree
@@ -15,18 +15,19 @@ mod cgroup;
 mod dev;
 mod dispatch;
 mod env;
+mod fork_server;
 mod launcher;
 mod limits;
 mod messages;
 mod os_limits;
 mod platform;
-mod pool;
 mod printer;
 mod process;
 mod procfs;
 mod program;
 mod queues;
 mod shutdown;
+mod spawner;
 mod spool;
 mod supervisor;
 mod tree;
@@ -200,7 +201,8 @@ fn level(text: &str) -> Result<String, String> {
     telemetry::check_level(text).map(|()| text.to_owned())
 }
 
-/// Runs a supervisor or a launcher if this process was started as one. Call it before anything else.
+/// Runs a fork server, a supervisor or a launcher if this process was started as one. Call it before anything else,
+/// because a process that forks must not have started a thread.
 #[must_use]
 pub fn supervise_if_asked() -> Option<ExitCode> {
     supervisor::supervise_if_asked().or_else(launcher::launch_if_asked)
@@ -217,7 +219,7 @@ fn run(args: &WorkerArgs) -> Result<(), CliError> {
     let program = program(args)?;
     let format = if args.log_format == "json" { LogFormat::Json } else { LogFormat::Text };
     let log = Log { level: args.log.clone(), format };
-    // Only check the archive here: each supervisor opens it itself.
+    // Only check the archive here: the supervisors write to it.
     args.output_archive.as_deref().map(OutputArchive::open).transpose()?;
     let concurrency = args.concurrency.unwrap_or(match &program {
         Program::Fixed { .. } => 1,

@@ -129,32 +129,62 @@ fn a_supervisor_that_gets_sigterm_stops_its_command_and_reports_a_retry() {
     assert!(!is_running(&command));
 }
 
-#[test]
-fn killed_idle_supervisors_cost_no_attempt() {
-    let queue = Queue::default();
-    let node = Node::start(&queue);
-    let process = Process::start(worker(&[&node], &["--concurrency", "2"], &["true"]));
-    assert!(wait_for(|| process.all().len() == 3));
-    for idle in process.all().iter().filter(|pid| **pid != process.pid()) {
-        signal(idle, "KILL");
-        assert!(wait_for(|| !is_running(idle)));
-    }
-    queue.push(json!(null));
-    assert_eq!(queue.settled(1)[0].result().0, "succeeded");
+/// Waits until the worker has a fork server, and returns its process id.
+#[cfg(not(feature = "portable"))]
+fn fork_server(process: &Process) -> String {
+    let has_name = |pid: &String| {
+        fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name == "fork-server\n")
+    };
+    let mut found = None;
+    wait_for(|| {
+        found = process.all().into_iter().find(has_name);
+        found.is_some()
+    });
+    found.expect("a fork server")
 }
 
+#[cfg(not(feature = "portable"))]
 #[test]
-fn a_worker_keeps_a_few_idle_supervisors_or_as_many_as_were_busy() {
-    let (queue, folder) = (Queue::default(), tempfile::tempdir().unwrap());
+fn a_killed_fork_server_affects_no_running_waiting_or_later_command() {
+    let held = Held::new();
+    let fields = || json!({"command": {"run": held.line()}});
+    let (queue, _node, process) = run_one(&[], fields());
+    held.started(1);
+    let first = fork_server(&process);
+    signal(&first, "KILL");
+    assert!(wait_for(|| !is_running(&first)));
+    queue.push_fields(fields());
+    held.started(2);
+
+    // The request for the third supervisor waits in the socket of the fork server, and is lost with it.
+    let second = fork_server(&process);
+    signal(&second, "STOP");
+    queue.push_fields(fields());
+    queue.wait("the third lease", |state| state.leases.get(2).map(drop));
+    signal(&second, "KILL");
+    held.started(3);
+    held.release();
+    assert!(queue.settled(3).iter().all(|lease| lease.result().0 == "succeeded"));
+    assert_eq!(held.starts(), 3);
+}
+
+#[cfg(not(feature = "portable"))]
+#[test]
+fn after_a_burst_only_the_fork_server_is_left_with_one_thread_and_it_ends_with_the_worker() {
+    let (held, queue) = (Held::new(), Queue::default());
     let node = Node::start(&queue);
-    // Each command waits until all nine run.
-    let meet =
-        format!("cd {}; touch $$; until [ $(ls | wc -l) = 9 ]; do sleep 0.1; done", folder.path().display());
-    let process = Process::start(worker(&[&node], &["--concurrency", "94"], &["sh", "-c", &meet]));
-    assert!(wait_for(|| process.all().len() == 1 + 2));
+    // A line in the log of the fork server would start a thread.
+    let process = Process::shell(&[&node], &["--concurrency", "9", "--log", "trace"], &held.line());
+    let server = fork_server(&process);
     (0..9).for_each(|number| queue.push(json!(number)));
+    let (_, supervisor) = held.started(9);
+    held.release();
     queue.settled(9);
-    assert!(wait_for(|| process.all().len() == 1 + 9));
+    assert!(wait_for(|| process.all().len() == 2));
+    assert!(wait_for(|| fs::metadata(format!("/proc/{supervisor}")).is_err()), "a zombie is left");
+    assert_eq!(fs::read_dir(format!("/proc/{server}/task")).unwrap().count(), 1);
+    process.signal("KILL");
+    assert!(wait_for(|| !is_running(&server)));
 }
 
 #[test]

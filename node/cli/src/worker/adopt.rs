@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use super::pool::Pool;
+use super::spawner::Spawner;
 use super::spool::{self, Found, FoundFile, Record};
 
 /// Time between two searches for new files.
@@ -28,9 +28,8 @@ const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
 const ABANDONED_AFTER: Duration = Duration::from_secs(30 * 86_400);
 
 /// Watches the spool for one queue.
-#[derive(Debug)]
 pub(super) struct Adopter {
-    pool: Arc<Pool>,
+    spawner: Arc<Spawner>,
     queue: String,
     attempts: Attempts,
     /// The ids of the files that were already examined.
@@ -46,8 +45,8 @@ struct Adopted {
 }
 
 impl Adopter {
-    pub(super) fn new(pool: Arc<Pool>, queue: String, attempts: Attempts) -> Self {
-        Self { pool, queue, attempts, known: Arc::default() }
+    pub(super) fn new(spawner: Arc<Spawner>, queue: String, attempts: Attempts) -> Self {
+        Self { spawner, queue, attempts, known: Arc::default() }
     }
 
     /// Looks for new files from time to time.
@@ -69,27 +68,27 @@ impl Adopter {
     }
 
     async fn scan_spool(&self, is_start: bool) {
-        let Some(directory) = self.pool.settings.spool.clone() else { return };
+        let Some(directory) = self.spawner.settings.spool.clone() else { return };
         // Only one search runs at a time, also if the disk hangs.
         let Ok(mut known) = timeout(SEARCH_LIMIT, self.known.clone().lock_owned()).await else { return };
-        let (pool, queue, attempts) = (self.pool.clone(), self.queue.clone(), self.attempts.clone());
+        let (spawner, queue, attempts) = (self.spawner.clone(), self.queue.clone(), self.attempts.clone());
         let search = spawn_blocking(move || {
             let ids: BTreeSet<String> = spool::ids(&directory).into_iter().collect();
             known.retain(|id| ids.contains(id));
-            for id in ids.into_iter().filter(|id| !id.starts_with(&pool.prefix)) {
+            for id in ids.into_iter().filter(|id| !id.starts_with(&spawner.prefix)) {
                 if known.contains(&id) {
                     continue;
                 }
                 let path = spool::path(&directory, &id);
-                match examine(&path, &pool.client, &queue) {
+                match examine(&path, &spawner.client, &queue) {
                     Ok(Examined::Unwritten) => continue,
                     Ok(Examined::Unrelated) => {}
                     Ok(Examined::Ours(adopted)) => {
                         let Record { attempt, worker, .. } = &adopted.record;
-                        let takes_slot = is_start && *worker == pool.settings.worker;
+                        let takes_slot = is_start && *worker == spawner.settings.worker;
                         let entry = attempts.enter(&attempt.firing, attempt.attempt, takes_slot);
                         report_progress(&entry, &adopted.found);
-                        tokio::spawn(follow(pool.client.clone(), *adopted, entry));
+                        tokio::spawn(follow(spawner.client.clone(), *adopted, entry));
                     }
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     Err(error) => {

@@ -12,8 +12,8 @@ use tokio::time::sleep;
 
 use super::adopt::Adopter;
 use super::messages::{Channel, Event, Order};
-use super::pool::{Pool, Supervisor};
 use super::shutdown::ShutdownSignals;
+use super::spawner::{Spawner, Supervisor};
 use super::{os_limits, spool};
 
 /// How long a worker that has stopped its commands waits for their reports. One that drains waits for a whole lease.
@@ -21,11 +21,13 @@ const LAST_REPORT: Duration = Duration::from_secs(10);
 /// Maximum time that a worker with `--detach` waits for the start of a command, so that it can still report a supervisor
 /// that fails to start.
 const LAST_START: Duration = Duration::from_secs(2);
+/// How often a lease is passed to a new supervisor. A fork server that is killed loses the requests that wait for it, and
+/// the second try can reach it before its socket has closed.
+const START_TRIES: usize = 3;
 
 /// Runs the firings of one queue.
-#[derive(Debug)]
 pub(super) struct Dispatcher {
-    pub(super) pool: Arc<Pool>,
+    pub(super) spawner: Arc<Spawner>,
     pub(super) adopter: Arc<Adopter>,
     pub(super) shutdown: ShutdownSignals,
 }
@@ -42,26 +44,19 @@ impl Dispatcher {
     /// Runs the command of a lease. `entry` is the attempt in the worker's list of running attempts, which lets a retry
     /// of the same firing wait for it.
     pub(super) async fn run(self: Arc<Self>, grant: Grant, entry: Entry) -> JobResult {
-        let (client, attempt) = (&self.pool.client, Attempt::from(&*grant.leased));
+        let (client, attempt) = (&self.spawner.client, Attempt::from(&*grant.leased));
         if attempt.attempt > 1 {
             // Another worker process on this machine may have started the earlier attempt, which may still run. Find
             // it and wait for it. If it succeeds, the command does not run again.
             self.adopter.scan().await;
-            let holder = Holder::new(client.clone(), &grant, self.pool.settings.grace);
+            let holder = Holder::new(client.clone(), &grant, self.spawner.settings.grace);
             tokio::select! {
                 biased;
                 result = holder.after_earlier(&entry) => if let Some(result) = result { return result },
                 () = self.give_up(grant.ttl) => return JobResult::Lost,
             }
         }
-        let _slot = self.pool.occupy();
-        let (handover, id) = match self.pool.assign(&grant).await {
-            Ok(supervisor) => {
-                let id = supervisor.processes.id.clone();
-                (self.follow(supervisor, &entry, &grant).await, Some(id))
-            }
-            Err(error) => (SupervisorExit::Unreported(unusable(&os_limits::explain(&error))), None),
-        };
+        let (handover, id) = self.supervise(&entry, &grant).await;
         let result = match handover {
             SupervisorExit::Done(result) => result,
             SupervisorExit::Unreported(outcome) => {
@@ -72,7 +67,7 @@ impl Dispatcher {
                     () = self.give_up(grant.ttl) => return JobResult::Lost,
                 };
                 // The spool file lets a later worker find the attempt. A supervisor removes it after its own report.
-                if let Some((directory, id)) = self.pool.settings.spool.as_deref().zip(id) {
+                if let Some((directory, id)) = self.spawner.settings.spool.as_deref().zip(id) {
                     let _ = tokio::fs::remove_file(spool::path(directory, &id)).await;
                 }
                 result
@@ -85,12 +80,29 @@ impl Dispatcher {
         result
     }
 
-    async fn follow(&self, supervisor: Supervisor, entry: &Entry, grant: &Grant) -> SupervisorExit {
-        let Supervisor { mut channel, mut processes, mut spawn_permit } = supervisor;
+    /// Starts a supervisor and follows it. Also returns its id.
+    async fn supervise(&self, entry: &Entry, grant: &Grant) -> (SupervisorExit, Option<String>) {
+        let failed = |why: &str| (SupervisorExit::Unreported(unusable(why)), None);
+        for _ in 0..START_TRIES {
+            let supervisor = match self.spawner.assign(grant).await {
+                Ok(supervisor) => supervisor,
+                Err(error) => return failed(&os_limits::explain(&error)),
+            };
+            let id = supervisor.processes.id.clone();
+            if let Some(exit) = self.follow(supervisor, entry, grant).await {
+                return (exit, Some(id));
+            }
+        }
+        failed("its process ended before it had the lease")
+    }
+
+    /// Returns `None` if the supervisor or the fork server has ended before the command could start.
+    async fn follow(&self, supervisor: Supervisor, entry: &Entry, grant: &Grant) -> Option<SupervisorExit> {
+        let Supervisor { mut channel, mut processes } = supervisor;
         let shutdown = &self.shutdown;
         // A shutdown waits until this guard is dropped.
         let mut running_guard = Some(shutdown.running.token());
-        let (mut outcome, mut is_started) = (None, false);
+        let (mut outcome, mut is_accepted, mut is_started) = (None, false, false);
         let (mut sent_terminate, mut sent_kill) = (false, false);
         let (give_up, last_start) = (self.give_up(grant.ttl), after(shutdown.detach.cancelled(), LAST_START));
         tokio::pin!(give_up, last_start);
@@ -98,9 +110,11 @@ impl Dispatcher {
             tokio::select! {
                 biased;
                 event = channel.receive() => match event {
-                    None => break,
-                    Some(Event::Ready) => drop(spawn_permit.take()),
-                    Some(Event::Unusable(why)) => return SupervisorExit::Unreported(unusable(&why)),
+                    None if is_accepted => break,
+                    None => return None,
+                    Some(Event::Ready) => {}
+                    Some(Event::Accepted(pid)) => (processes.session, is_accepted) = (pid, true),
+                    Some(Event::Unusable(why)) => return Some(SupervisorExit::Unreported(unusable(&why))),
                     Some(Event::Started(root_process)) => (processes.first, is_started) = (root_process, true),
                     // The lease may have expired, and no heartbeat has got through since. Until one does, the worker asks
                     // for no leases, because it could be given the retry of its own running command.
@@ -113,7 +127,7 @@ impl Dispatcher {
                     }
                     Some(Event::Reported(result)) => {
                         shutdown.finishing.spawn(wait_for_exit(channel, shutdown.clone()));
-                        return SupervisorExit::Done(result);
+                        return Some(SupervisorExit::Done(result));
                     }
                 },
                 () = shutdown.orders.kill.cancelled(), if !sent_kill => {
@@ -124,16 +138,16 @@ impl Dispatcher {
                     sent_terminate = true;
                     let _ = channel.send(&Order::Terminate).await;
                 }
-                () = shutdown.detach.cancelled(), if is_started => return leave_to_supervisor(grant),
-                () = &mut last_start => return leave_to_supervisor(grant),
-                () = &mut give_up, if outcome.is_some() => return leave_to_supervisor(grant),
+                () = shutdown.detach.cancelled(), if is_started => return Some(leave_to_supervisor(grant)),
+                () = &mut last_start => return Some(leave_to_supervisor(grant)),
+                () = &mut give_up, if outcome.is_some() => return Some(leave_to_supervisor(grant)),
             }
         }
         if let Some(outcome) = outcome {
-            return SupervisorExit::Unreported(outcome);
+            return Some(SupervisorExit::Unreported(outcome));
         }
         tracing::error!(firing = grant.leased.firing, "the supervisor has ended, stopping its command");
-        SupervisorExit::Unreported(processes.stop().await)
+        Some(SupervisorExit::Unreported(processes.stop().await))
     }
 
     /// Waits until the worker shuts down and has waited long enough for the cluster.

@@ -3,6 +3,7 @@
 //! Both run the same program file, so these types can change in any release.
 
 use std::io;
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use tokio::time::Instant;
 use super::procfs::ProcessId;
 use super::program::Program;
 
-/// The only argument of a supervisor.
+/// The only argument of the fork server and of a supervisor.
 pub(super) const SUPERVISE: &str = "supervise-command";
 /// Set to 0, this stops the allocator from using huge pages, and turns them off for its process. A single huge page is
 /// larger than all other memory of a supervisor.
@@ -46,19 +47,18 @@ pub(super) struct Settings {
     pub(super) ends_with_worker: bool,
 }
 
-/// The first message to a supervisor.
+/// The first message to a process that the worker has executed. A forked supervisor inherits it from the fork server.
 #[derive(Serialize, Deserialize)]
+// On macOS, a worker whose file was replaced executes another release, which must fail rather than misunderstand it.
+#[serde(deny_unknown_fields)]
 pub(super) struct Setup {
     pub(super) settings: Settings,
     pub(super) client: ClientSettings,
-    pub(super) id: String,
-    /// The cgroup that the supervisor creates for its command.
-    pub(super) cgroup: Option<PathBuf>,
     /// True if the worker has set [`ALLOW_HUGE_PAGES`], which must not affect the command.
     pub(super) restores_huge_pages: bool,
 }
 
-/// The second message to a supervisor: its lease.
+/// The message that gives a supervisor its lease.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Assignment {
     leased: Arc<LeasedFiring>,
@@ -67,8 +67,11 @@ pub(super) struct Assignment {
     sent: Duration,
     received: Duration,
     /// The index of the endpoint that the worker uses. The first one may be dead.
-    #[serde(default)]
     pub(super) endpoint: usize,
+    /// The id of the supervisor.
+    pub(super) id: String,
+    /// The cgroup that the supervisor creates for its command.
+    pub(super) cgroup: Option<PathBuf>,
 }
 
 /// The further messages to a supervisor.
@@ -78,11 +81,13 @@ pub(super) enum Order {
     Kill,
 }
 
-/// The messages of a supervisor.
+/// The messages of a supervisor or of the fork server.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Event {
-    /// It waits for its lease.
+    /// The response to [`Setup`].
     Ready,
+    /// The supervisor with this process id has its lease. It starts nothing before it has sent this.
+    Accepted(i32),
     /// It cannot run a command, for this reason.
     Unusable(String),
     /// The command has this process.
@@ -112,7 +117,7 @@ impl From<Outcome> for Ending {
 }
 
 impl Assignment {
-    pub(super) fn new(grant: &Grant, endpoint: usize) -> Self {
+    pub(super) fn new(grant: &Grant, endpoint: usize, id: String, cgroup: Option<PathBuf>) -> Self {
         // Read this clock first, so that a delay between the readings makes the lease look older, never younger.
         let now = monotonic();
         let reading = |at: Instant| now.saturating_sub(at.elapsed());
@@ -122,6 +127,8 @@ impl Assignment {
             sent: reading(grant.sent),
             received: reading(grant.received),
             endpoint,
+            id,
+            cgroup,
         }
     }
 }
@@ -152,6 +159,10 @@ impl Channel {
         Ok(Self { lines: BufReader::new(from).lines(), out })
     }
 
+    pub(super) fn socket(&self) -> &tokio::net::UnixStream {
+        self.out.as_ref()
+    }
+
     pub(super) async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
         self.out.write_all(&line(message)).await
     }
@@ -165,6 +176,13 @@ impl Channel {
             }
         }
     }
+}
+
+/// Returns a duplicate of standard input. Fails if that is not a socket.
+pub(super) fn socket_to_worker() -> io::Result<UnixStream> {
+    let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    socket.local_addr()?;
+    Ok(socket)
 }
 
 /// Returns a value as a line of JSON.

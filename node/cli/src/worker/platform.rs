@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | list of processes | `/proc` | `ps` |
 //! | processes of a command | all its descendants | its session, and the descendants that still have their parent |
+//! | start of a supervisor | forked by the fork server | executes the binary |
 //! | after its file was replaced | starts supervisors from the old program | from the new one |
 //! | `user`, limits, `systemd` | yes | refused |
 

@@ -16,8 +16,8 @@ use tokio::time::{sleep, timeout};
 use super::adopt::Adopter;
 use super::dispatch::Dispatcher;
 use super::messages::Settings;
-use super::pool::Pool;
 use super::shutdown::ShutdownSignals;
+use super::spawner::Spawner;
 use super::tree::Reaper;
 use super::{platform, spool};
 use crate::terminal::error::{CliError, ExitStatus};
@@ -51,16 +51,23 @@ pub(super) async fn work(plan: Plan, shutdown: &ShutdownSignals) -> Result<(), C
         let spool = directory.display();
         tracing::warn!(%spool, %error, "results are kept only in memory: set --spool to a writable directory");
     }
-    let slots = plan.queues.iter().map(|options| options.concurrency).sum();
-    let pool = Arc::new(Pool::new(&plan.client, plan.settings.clone(), slots)?);
+    let slots: usize = plan.queues.iter().map(|options| options.concurrency).sum();
+    let spawner = Arc::new(Spawner::new(&plan.client, plan.settings.clone())?);
     let (reaper, signals) = (Reaper::new()?, handle_signals(&plan, shutdown)?);
     let queues: Vec<&str> = plan.queues.iter().map(|options| options.queue.as_str()).collect();
     let concurrency = slots / queues.len();
-    tracing::info!(queues = queues.join(", "), concurrency, cgroups = pool.has_cgroups(), "worker started");
+    tracing::info!(
+        queues = queues.join(", "),
+        concurrency,
+        cgroups = spawner.has_cgroups(),
+        "worker started"
+    );
     let running = async {
-        let done =
-            join_all(workers.iter().zip(queues).map(|(worker, queue)| run(worker, queue, &pool, shutdown)))
-                .await;
+        spawner.prepare().await;
+        let done = join_all(
+            workers.iter().zip(queues).map(|(worker, queue)| run(worker, queue, &spawner, shutdown)),
+        )
+        .await;
         shutdown.finishing.close();
         if !shutdown.detach.is_cancelled() && timeout(LAST_OUTPUTS, shutdown.finishing.wait()).await.is_err()
         {
@@ -72,7 +79,7 @@ pub(super) async fn work(plan: Plan, shutdown: &ShutdownSignals) -> Result<(), C
         biased;
         () = signals => return Err(CliError::AlreadyReported(ExitStatus::Failed)),
         done = running => done,
-        never = prepare_and_drain(&pool, plan.drain_within, shutdown) => match never {},
+        never = limit_drain(plan.drain_within, shutdown) => match never {},
         never = reap(reaper) => match never {},
     };
     let (mut settled, mut unsettled) = (0, 0);
@@ -100,13 +107,16 @@ fn workers(plan: &Plan) -> Result<Vec<Worker>, Error> {
 async fn run(
     worker: &Worker,
     queue: &str,
-    pool: &Arc<Pool>,
+    spawner: &Arc<Spawner>,
     shutdown: &ShutdownSignals,
 ) -> Result<WorkerStats, Error> {
-    let adopter = Arc::new(Adopter::new(pool.clone(), queue.to_owned(), worker.attempts().clone()));
+    let adopter = Arc::new(Adopter::new(spawner.clone(), queue.to_owned(), worker.attempts().clone()));
     adopter.scan_at_start().await;
-    let dispatcher =
-        Arc::new(Dispatcher { pool: pool.clone(), adopter: adopter.clone(), shutdown: shutdown.clone() });
+    let dispatcher = Arc::new(Dispatcher {
+        spawner: spawner.clone(),
+        adopter: adopter.clone(),
+        shutdown: shutdown.clone(),
+    });
     let done = tokio::select! {
         biased;
         done = worker.serve(|grant, entry| Box::pin(dispatcher.clone().run(grant, entry)), &shutdown.stop) => done,
@@ -154,20 +164,12 @@ fn handle_signals(plan: &Plan, shutdown: &ShutdownSignals) -> std::io::Result<im
     })
 }
 
-/// Keeps idle supervisors until the shutdown begins, and stops the commands `drain_within` after that.
-async fn prepare_and_drain(
-    pool: &Pool,
-    drain_within: Option<Duration>,
-    shutdown: &ShutdownSignals,
-) -> Infallible {
-    tokio::select! {
-        biased;
-        () = shutdown.stop.cancelled() => pool.close(),
-        never = pool.maintain() => match never {},
-    }
+/// Stops the commands `drain_within` after the shutdown has begun.
+async fn limit_drain(drain_within: Option<Duration>, shutdown: &ShutdownSignals) -> Infallible {
+    shutdown.stop.cancelled().await;
     if let Some(limit) = drain_within {
         sleep(limit).await;
-        if pool.is_busy() {
+        if !shutdown.running.is_empty() {
             tracing::warn!("drain timeout reached: stopping the commands, other workers retry them");
         }
         shutdown.orders.terminate.cancel();
@@ -175,7 +177,7 @@ async fn prepare_and_drain(
     std::future::pending().await
 }
 
-/// Collects supervisors that have ended. As process 1 of a container, the worker also gets all orphans.
+/// Collects children that have ended. As process 1 of a container, the worker also gets all orphans.
 async fn reap(mut reaper: Reaper) -> Infallible {
     loop {
         Reaper::reap(|_, _| {});

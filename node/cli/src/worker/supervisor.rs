@@ -2,8 +2,7 @@
 //!
 //! It never waits for the worker, a reader of its output or the disk of the spool while the command runs.
 
-use std::io::{self, Write};
-use std::os::fd::AsFd;
+use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -22,7 +21,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::archive::OutputArchive;
 use super::cgroup::Cgroup;
-use super::messages::{Assignment, Channel, Ending, Event, Order, SUPERVISE, Setup, line};
+use super::fork_server::{self, Role};
+use super::messages::{
+    Assignment, Channel, Ending, Event, Order, SUPERVISE, Settings, Setup, line, socket_to_worker,
+};
 use super::printer::Printer;
 use super::process::Runner;
 use super::procfs::ProcessId;
@@ -42,7 +44,7 @@ const MAX_REPORT_TIME: Duration = Duration::from_secs(24 * 3600);
 /// How long a thread for files waits for more work.
 const IDLE_THREAD: Duration = Duration::from_millis(100);
 
-/// Runs a supervisor if a worker has started this process as one.
+/// Runs a fork server or a supervisor if a worker has started this process as one.
 pub(super) fn supervise_if_asked() -> Option<ExitCode> {
     std::env::args_os().nth(1).filter(|first| first == SUPERVISE)?;
     Some(supervise().map_or_else(
@@ -55,48 +57,70 @@ pub(super) fn supervise_if_asked() -> Option<ExitCode> {
 }
 
 fn supervise() -> io::Result<()> {
-    let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    socket.local_addr()?;
+    let Some(prepared) = prepare()? else { return Ok(()) };
+    if platform::IS_LINUX && fork_server::serve()? == Role::ForkServer {
+        return Ok(());
+    }
+    let socket = socket_to_worker()?;
     // Signals of the terminal and of the process group of the worker do not reach another session.
     setsid()?;
     platform::adopt_orphans()?;
-    platform::name_supervisor();
+    platform::set_process_name(c"supervisor");
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().thread_keep_alive(IDLE_THREAD).build()?;
-    let done = runtime.block_on(Box::pin(serve(socket)));
+    let done = runtime.block_on(Box::pin(serve(socket, prepared)));
     runtime.shutdown_background();
     done
 }
 
-/// Prepares everything that needs no lease, then waits for one and runs its command.
-async fn serve(socket: UnixStream) -> io::Result<()> {
-    let (mut channel, events) = (Channel::new(socket.try_clone()?)?, Events(socket));
-    let (mut signals, _ignored) = (Signals::listen()?, signal(SignalKind::hangup())?);
-    let Some(setup) = channel.receive::<Setup>().await else { return Ok(()) };
-    let log = Printer::start_log(&setup.settings.log);
-    let supervisor = match Supervisor::new(setup, &events) {
-        Ok(supervisor) => supervisor,
-        Err(why) => {
-            events.send(&Event::Unusable(why));
-            return Ok(());
+/// What is the same for all commands of a worker. The fork server creates it once, and its supervisors share the memory.
+struct Prepared {
+    settings: Settings,
+    restores_huge_pages: bool,
+    client: Arc<Client>,
+    archive: Option<OutputArchive>,
+    log: Printer,
+}
+
+/// Reads the [`Setup`] and responds to it. Returns `None` if it cannot be used, or if the worker is gone.
+///
+/// This runs before the fork, so it must not start a thread or open a connection.
+fn prepare() -> io::Result<Option<Prepared>> {
+    let (events, mut text) = (Events(socket_to_worker()?), String::new());
+    // The buffer cannot swallow the next message, because the worker waits for the response.
+    if BufReader::new(&events.0).read_line(&mut text)? == 0 {
+        return Ok(None);
+    }
+    let Setup { settings, client, restores_huge_pages } = serde_json::from_str::<Setup>(&text)?;
+    let client = match client.connect() {
+        Ok(client) => Arc::new(client),
+        Err(error) => {
+            events.send(&Event::Unusable(error.to_string()));
+            return Ok(None);
         }
     };
+    // After an error, each supervisor tries again and logs the reason.
+    let archive = settings.archive.as_deref().and_then(|target| OutputArchive::open(target).ok());
+    // The first line of the log starts its thread, so nothing may log between here and the fork.
+    let log = Printer::start_log(&settings.log);
     events.send(&Event::Ready);
-    let assignment = tokio::select! {
+    Ok(Some(Prepared { settings, restores_huge_pages, client, archive, log }))
+}
+
+/// Receives a lease and runs its command.
+async fn serve(socket: UnixStream, prepared: Prepared) -> io::Result<()> {
+    let (mut channel, events) = (Channel::new(socket.try_clone()?)?, Events(socket));
+    let Some(assignment) = channel.receive::<Assignment>().await else { return Ok(()) };
+    let (signals, _ignored) = (Signals::listen()?, signal(SignalKind::hangup())?);
+    events.send(&Event::Accepted(getpid().as_raw_pid()));
+    let log = prepared.log.clone();
+    let supervisor = Supervisor::new(prepared, &assignment, &events);
+    let holder = Holder::new(supervisor.client.clone(), &assignment.into(), supervisor.runner.settings.grace);
+    tokio::select! {
         biased;
-        assignment = channel.receive::<Assignment>() => assignment,
-        _ = signals.received() => None,
-    };
-    if let Some(assignment) = assignment {
-        supervisor.client.set_preferred(assignment.endpoint);
-        let holder =
-            Holder::new(supervisor.client.clone(), &assignment.into(), supervisor.runner.settings.grace);
-        tokio::select! {
-            biased;
-            () = supervisor.run(&holder) => {}
-            () = supervisor.follow_orders(channel, signals) => {}
-            never = holder.track_overdue(|is_overdue| supervisor.set_overdue(is_overdue)) => match never {},
-        }
+        () = supervisor.run(&holder) => {}
+        () = supervisor.follow_orders(channel, signals) => {}
+        never = holder.track_overdue(|is_overdue| supervisor.set_overdue(is_overdue)) => match never {},
     }
     supervisor.runner.cgroup.iter().for_each(Cgroup::remove);
     let lines = supervisor.runner.stdout.flush();
@@ -131,22 +155,29 @@ struct Supervisor<'a> {
 }
 
 impl<'a> Supervisor<'a> {
-    fn new(setup: Setup, events: &'a Events) -> Result<Self, String> {
-        let Setup { settings, client, id, cgroup, restores_huge_pages } = setup;
-        let client = Arc::new(client.connect().map_err(|error| error.to_string())?);
-        let archive = settings.archive.as_deref().and_then(|target| {
-            OutputArchive::open(target)
+    fn new(prepared: Prepared, assignment: &Assignment, events: &'a Events) -> Self {
+        let Prepared { settings, restores_huge_pages, client, archive, .. } = prepared;
+        client.set_preferred(assignment.endpoint);
+        let archive = archive.or_else(|| {
+            OutputArchive::open(settings.archive.as_deref()?)
                 .inspect_err(|error| tracing::warn!(?error, "the whole output is not archived"))
                 .ok()
         });
-        let cgroup = cgroup.and_then(|path| {
+        let cgroup = assignment.cgroup.clone().and_then(|path| {
             Cgroup::enter(path)
                 .inspect_err(|error| tracing::debug!(%error, "the command gets no cgroup"))
                 .ok()
         });
         let (stdout, orders) = (Printer::stdout(), StopOrders::default());
-        Ok(Self {
-            runner: Runner { settings, id, cgroup, restores_huge_pages, stdout, orders },
+        Self {
+            runner: Runner {
+                settings,
+                id: assignment.id.clone(),
+                cgroup,
+                restores_huge_pages,
+                stdout,
+                orders,
+            },
             client,
             archive,
             events,
@@ -154,7 +185,7 @@ impl<'a> Supervisor<'a> {
             is_stored: CancellationToken::new(),
             got_signal: CancellationToken::new(),
             worker_is_gone: CancellationToken::new(),
-        })
+        }
     }
 
     /// Runs the command and reports its outcome.

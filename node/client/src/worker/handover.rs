@@ -35,6 +35,13 @@ impl ClientSettings {
         }
     }
 
+    /// Returns false if the client has got another token since these settings were taken from it.
+    #[must_use]
+    pub fn is_current(&self, client: &Client) -> bool {
+        let current = client.options.token.as_ref().map(Token::expose);
+        self.token.as_ref().map(|(text, _)| text) == current.as_ref()
+    }
+
     /// Creates the client.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! The worker on Linux.
 
+use std::ffi::CStr;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
@@ -57,8 +58,8 @@ pub(in crate::worker) fn adopt_orphans() -> io::Result<()> {
 }
 
 /// Names this process, which would otherwise be `exe`.
-pub(in crate::worker) fn name_supervisor() {
-    let _ = thread::set_name(c"supervisor");
+pub(in crate::worker) fn set_process_name(name: &CStr) {
+    let _ = thread::set_name(name);
 }
 
 pub(in crate::worker) fn has_huge_pages() -> bool {

@@ -1,5 +1,6 @@
 //! The worker on other systems than Linux. `linux.rs` documents the functions.
 
+use std::ffi::CStr;
 use std::io;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -51,7 +52,7 @@ pub(in crate::worker) fn adopt_orphans() -> io::Result<()> {
     Ok(())
 }
 
-pub(in crate::worker) fn name_supervisor() {}
+pub(in crate::worker) fn set_process_name(_: &CStr) {}
 
 pub(in crate::worker) fn has_huge_pages() -> bool {
     false
