@@ -58,8 +58,9 @@ type App struct {
 	// TTL is the duration of a lease without a heartbeat, between one second and one hour. If a process dies, its jobs
 	// start again after this time. The default is one minute.
 	TTL time.Duration
-	// Namespaces limits this process to the jobs of these namespaces. The default is Namespace, and those of the declared
-	// jobs and tasks. An empty list that is not nil means all that the token allows.
+	// Namespaces limits this process to the jobs of these namespaces. The default is Namespace, those of the declared
+	// jobs and tasks, and the schedules that the application has created elsewhere. An empty list that is not nil means
+	// all that the token allows.
 	Namespaces []string
 	// Namespace is the namespace of names that have none. The default is "default".
 	Namespace string

@@ -16,9 +16,11 @@ import (
 )
 
 const (
-	// claimInterval is the time between two claims of a deployment. The cluster counts a claim for 2 minutes.
-	claimInterval = 30 * time.Second
-	// supersededInterval is the same for a superseded deployment, so that a rollback takes effect soon.
+	// claimTTL lets the claim of a process expire 20 seconds after it has died.
+	claimTTL = "ttl=20"
+	// claimInterval is the time between two claims of a deployment.
+	claimInterval = 10 * time.Second
+	// supersededInterval is the same while another deployment runs, so that its end takes effect soon.
 	supersededInterval = 5 * time.Second
 	// compareInterval is the time between two comparisons with the schedules of a newer deployment that keeps running.
 	compareInterval = 10 * time.Minute
@@ -50,7 +52,7 @@ type Warning struct {
 	Message string `json:"message"`
 }
 
-// Apply stores the declared schedules in the cluster. It deletes those in its namespaces that are not declared
+// Apply stores the declared schedules in the cluster. It deletes those of this application that are not declared
 // anymore, except tasks that are still in use, and does not touch others. Either all changes succeed or none. It fails
 // with the code "conflict" if a schedule belongs to another application.
 //
@@ -117,6 +119,8 @@ type deployment struct {
 	hasOwnClaim bool
 	// waitsForOthers is true if another deployment ran at the last claim. It may have kept or created schedules.
 	waitsForOthers bool
+	// generation is that of the last claim.
+	generation uint64
 	// comparedAt is when the superseded deployment last called restoreStopped.
 	comparedAt time.Time
 	// isClaimed is true after a node has accepted any claim. Old nodes do not support deployments.
@@ -164,7 +168,7 @@ func (d *deployment) keep(ctx context.Context) error {
 }
 
 func (d *deployment) interval() time.Duration {
-	if d.isSuperseded {
+	if d.isSuperseded || d.waitsForOthers {
 		return cmp.Or(d.app.claimInterval, supersededInterval)
 	}
 	return cmp.Or(d.app.claimInterval, claimInterval)
@@ -180,7 +184,8 @@ func (d *deployment) update(ctx context.Context) error {
 			return nil
 		}
 		isCurrent := standing.Current
-		if isCurrent && (!d.isApplied || d.waitsForOthers && standing.Alone) {
+		isOutdated := standing.Generation != d.generation || d.waitsForOthers && standing.Alone
+		if isCurrent && (!d.isApplied || isOutdated) {
 			_, err = d.apply(ctx)
 			d.comparedAt = time.Time{}
 		}
@@ -204,10 +209,11 @@ func (d *deployment) update(ctx context.Context) error {
 		if !isCurrent && !d.isSuperseded {
 			log.Info("a newer deployment runs, so its schedules stay", "application", d.app.Name, "deployment", d.id)
 		}
-		if !isCurrent && d.isSuperseded && time.Since(d.comparedAt) > compareInterval {
+		if !isCurrent && d.isSuperseded && (isOutdated || time.Since(d.comparedAt) > compareInterval) {
 			d.restoreStopped(ctx)
 		}
 		d.isApplied, d.isSuperseded, d.waitsForOthers = isCurrent, !isCurrent, !standing.Alone
+		d.generation = standing.Generation
 		return nil
 	}
 }
@@ -218,12 +224,14 @@ type standing struct {
 	Current bool
 	// Alone is true if no other deployment of the application runs.
 	Alone bool
+	// Generation changes when another deployment may have changed or kept schedules. It is 0 on older nodes.
+	Generation uint64
 }
 
 // claim tells the cluster that the deployment runs.
 func (d *deployment) claim(ctx context.Context, force bool) (answer standing, err error) {
 	body := map[string]any{"force": force}
-	r := request{method: http.MethodPut, path: d.path(), body: body, onFailure: d.onFailure}
+	r := request{method: http.MethodPut, path: d.path(), body: body, prefer: claimTTL, onFailure: d.onFailure}
 	if d.process != "" {
 		// A claim that the stop cuts off could arrive after the release.
 		body["process"], r.grace = d.process, releaseTime
@@ -248,7 +256,7 @@ func (d *deployment) release() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTime)
 	defer cancel()
-	// A claim that stays ends after 2 minutes.
+	// A claim that stays expires.
 	_ = d.app.client().Do(ctx, http.MethodDelete, d.path()+"?process="+d.process, nil, nil)
 }
 

@@ -110,6 +110,8 @@ type request struct {
 	ifAbsent bool
 	// traceparent, if set, is the header with the trace context.
 	traceparent string
+	// prefer, if set, is the header with options that older nodes must ignore.
+	prefer string
 	// onFailure, if set, is called each time that all endpoints have failed.
 	onFailure func(error)
 }
@@ -214,6 +216,9 @@ func (c *Client) try(ctx context.Context, index int, r request, body []byte, res
 	}
 	if r.ifAbsent {
 		httpRequest.Header.Set("If-None-Match", "*")
+	}
+	if r.prefer != "" {
+		httpRequest.Header.Set("Prefer", r.prefer)
 	}
 	if r.traceparent != "" {
 		httpRequest.Header.Set("Traceparent", r.traceparent)

@@ -15,6 +15,8 @@ const maxNamespaces = 32
 // namespaces keep them apart.
 type servedNamespaces struct {
 	listed []string
+	// prefer asks the node to add the schedules that the application has created in other namespaces.
+	prefer string
 
 	mutex sync.Mutex
 	// own has lists of the application's namespaces, the longest first. A token may not allow each of them.
@@ -31,7 +33,7 @@ func (a *App) servedNamespaces() *servedNamespaces {
 		namespace, _, _ := strings.Cut(schedule.Name, "/")
 		declared = append(declared, namespace)
 	}
-	served := &servedNamespaces{}
+	served := &servedNamespaces{prefer: "include-owned"}
 	for _, names := range [][]string{append([]string{a.namespace()}, declared...), declared} {
 		slices.Sort(names)
 		if names = slices.Compact(names); len(names) <= maxNamespaces {

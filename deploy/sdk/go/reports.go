@@ -156,6 +156,7 @@ func (w *worker) sendReports(working context.Context, batch []*queuedReport) {
 		path:       w.path("settle", w.namespaces.names(), inPath),
 		body:       body,
 		key:        newKey(),
+		prefer:     w.namespaces.prefer,
 		tryTimeout: shareOf(until.Sub(sent)),
 		grace:      signOffTime,
 		onFailure:  w.onFailure,

@@ -266,13 +266,21 @@ func (s Schedules) definition(task *Task, own Schedule) map[string]any {
 		definition["labels"] = own.Labels
 	}
 	if own.Follow {
-		labels := map[string]any{}
-		// Labels from Extra can have any type. The cluster rejects those that are not an object.
-		if text, err := json.Marshal(definition["labels"]); err == nil && json.Unmarshal(text, &labels) == nil {
-			definition["labels"] = merge(labels, map[string]any{"campanile.settings": "task"})
-		}
+		addLabel(definition, "campanile.settings", "task")
+	}
+	owner, _, _ := strings.Cut(task.Name(), "/")
+	if namespace, _, _ := strings.Cut(own.Name, "/"); namespace != owner && namespace != s.app.namespace() {
+		addLabel(definition, "campanile.owner", owner)
 	}
 	return definition
+}
+
+func addLabel(definition map[string]any, key, value string) {
+	labels := map[string]any{}
+	// Labels from Extra can have any type. The cluster rejects those that are not an object.
+	if text, err := json.Marshal(definition["labels"]); err == nil && json.Unmarshal(text, &labels) == nil {
+		definition["labels"] = merge(labels, map[string]any{key: value})
+	}
 }
 
 // merge returns the entries of both maps. Those of the second one win.

@@ -263,6 +263,7 @@ func (w *worker) poll(ctx context.Context, count int, wait time.Duration) ([]*le
 			path:       w.path("lease", namespaces, inPath),
 			body:       leaseRequest{Worker: w.name, Max: count, TTL: durationText(w.ttl), Wait: durationText(wait), Handlers: inBody},
 			key:        newKey(),
+			prefer:     w.namespaces.prefer,
 			tryTimeout: wait + tryTimeout,
 			onFailure:  w.onFailure,
 		}

@@ -145,6 +145,34 @@ def test_staging_neither_deletes_nor_runs_the_work_of_production(case):
     assert waiting not in [job["timer"] for job in staging.jobs]
 
 
+def test_each_environment_runs_the_schedules_that_it_has_created_in_a_shared_namespace(case):
+    ada, bob = (f"{case.name}-customers/{name}" for name in ("ada", "bob"))
+    production = case.stored()
+    production.put(name=ada, task="remind", every=SECOND)
+    staging = case.start(namespace=f"{case.name}-staging")
+    assert staging.refusal("put", name=ada, task="remind", every=SECOND).code == "conflict"
+    staging.put(name=bob, task="remind", every=SECOND)
+    wait_for("two runs in staging", lambda: len(staging.jobs) >= 2, LIMIT)
+    production = case.start()
+    wait_for("two runs in production", lambda: len(production.jobs) >= 2, LIMIT)
+    for app, name in ((production, ada), (staging, bob)):
+        firings = [case.admin.request("GET", f"/v1/firings/{job['firing']}") for job in list(app.jobs)]
+        assert {firing["schedule"] for firing in firings} == {name}
+        app.delete_schedule(name=name)
+
+
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_the_newest_deployment_wins_again_after_an_old_replica_has_come_and_gone(case, end):
+    legacy = {"name": "legacy", "cron": "0 0 29 2 *"}
+    case.start(jobs=[legacy]).stop()
+    case.start()
+    assert case.schedules().keys() == {"remind"}
+    old = case.start(jobs=[legacy])
+    wait_for("the job of the old replica", lambda: "legacy" in case.schedules(), LIMIT)
+    getattr(old, end)()
+    wait_for("the deletion of the job", lambda: case.schedules().keys() == {"remind"}, 30 + SOON)
+
+
 def test_a_job_runs_for_as_long_as_one_replica_declares_it(case):
     disabled, removed = ({"name": name, "cron": "0 0 29 2 *"} for name in ("disabled", "removed"))
     running = {"disabled": "active", "removed": "active"}

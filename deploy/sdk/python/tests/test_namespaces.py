@@ -39,6 +39,7 @@ def test_an_environment_keeps_its_jobs_and_timers_beside_another_one(node: Node)
         ([], [IDLE], [["billing", "default"]]),
         ([], [FORBIDDEN, FORBIDDEN, IDLE], [["billing", "default"], ["billing"], None]),
         (["old"], [IDLE], [["old"]]),
+        (["*"], [IDLE], [None]),
     ],
 )
 def test_a_worker_asks_for_its_own_namespaces_as_far_as_its_token_has_them(
@@ -62,7 +63,7 @@ def test_a_token_without_any_access_ends_the_worker(fake_node: StartNode, listed
 
 
 def test_a_schedule_in_a_namespace_without_a_worker_is_reported(node: Node, caplog: pytest.LogCaptureFixture) -> None:
-    app = Campanile("tenants", [node.url], namespace="tenants")
+    app = Campanile("tenants", [node.url], namespace="tenants", namespaces=["tenants"])
     report = app.task(name="report")(lambda: None)
     app.schedules.put("own", report, cron=NEVER)
     app.schedules.put("ada/report", report, cron=NEVER)

@@ -29,8 +29,8 @@ export interface WorkOptions {
   /** The queues to work on. The default is the queues of all declared jobs. */
   readonly queues?: readonly string[];
   /**
-   * The namespaces whose jobs this process takes. The default is that of the application, and those of the declared jobs
-   * and tasks. An empty list means all that the token allows.
+   * The namespaces whose jobs this process takes. The default is that of the application, those of the declared jobs
+   * and tasks, and the schedules that it has created elsewhere. An empty list means all that the token allows.
    */
   readonly namespaces?: readonly string[];
   /** Maximum number of jobs of one queue that run at the same time. The default is 10. */

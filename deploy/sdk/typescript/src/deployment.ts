@@ -10,9 +10,11 @@ import type { Framework, Registry } from "./registry.js";
 import type { Definition } from "./schedule.js";
 import { withGrace } from "./wait.js";
 
-/** Milliseconds between two claims. After 2 minutes without one, an older deployment can become current. */
-const CLAIM_INTERVAL = 30_000;
-/** The same while changes wait for the end of another deployment, so that they take effect soon. */
+/** Lets the claim of a process expire 20 seconds after it has died. */
+const CLAIM_HEADERS = { prefer: "ttl=20" };
+/** Milliseconds between two claims. */
+const CLAIM_INTERVAL = 10_000;
+/** The same while another deployment runs, so that its end takes effect soon. */
 const WAITING_INTERVAL = 5_000;
 /** Milliseconds between two requests in which a superseded process restores its stopped schedules. */
 const RESTORE_INTERVAL = 600_000;
@@ -39,6 +41,8 @@ interface Claim {
   readonly standing: Standing;
   /** True if no other deployment of the application runs. Old nodes do not say. */
   readonly isAlone: boolean | undefined;
+  /** Changes when another deployment may have changed or kept schedules. Old nodes have none. */
+  readonly generation?: number | undefined;
 }
 
 /** One version of the schedules of an application. */
@@ -58,8 +62,7 @@ export class Deployment {
   #hasHeldClaim = false;
   /** What the last claim on which this process has acted says about other deployments. */
   #wasAlone: boolean | undefined;
-  /** True if the last apply has kept schedules, possibly only because another deployment ran. */
-  #hasRetired = false;
+  #generation: number | undefined;
   /** When a superseded process next restores its schedules, as `performance.now()`. */
   #restoreAt = 0;
 
@@ -127,8 +130,7 @@ export class Deployment {
 
   /** Calls `reconcile` after each interval, until `signal` aborts. */
   async keep(signal: AbortSignal, interval?: number): Promise<void> {
-    const isWaiting = () => this.#standing === "superseded" || (this.#hasRetired && this.hasOthers);
-    const usual = () => (isWaiting() ? WAITING_INTERVAL : CLAIM_INTERVAL);
+    const usual = () => (this.hasOthers ? WAITING_INTERVAL : CLAIM_INTERVAL);
     // A script without jobs must still end by itself.
     const options = { signal, ref: !this.#isEmpty };
     while (await sleep(interval ?? usual(), true, options).catch(() => false)) await this.reconcile(signal);
@@ -138,7 +140,7 @@ export class Deployment {
   async release(): Promise<void> {
     if (!this.#hasOwnClaim) return;
     const path = this.#path + query({ process: this.#process });
-    // A claim that stays ends after 2 minutes.
+    // A claim that stays expires.
     await this.client
       .request("DELETE", path, undefined, { timeout: shutdownTimeout(this.client), idempotencyKey: null })
       .catch(() => {});
@@ -158,21 +160,20 @@ export class Deployment {
   }
 
   async #reconcile(signal: AbortSignal): Promise<void> {
-    let { standing, isAlone } = await this.#claimAsProcess(signal);
+    let { standing, isAlone, generation } = await this.#claimAsProcess(signal);
     // An apply without the claim could delete the schedules of a newer deployment.
     if (standing === "unsupported" && this.#hasHeldClaim) return;
     this.#hasHeldClaim = standing !== "unsupported";
+    const isOutdated = generation !== this.#generation || (this.#wasAlone === false && isAlone);
+    if (isOutdated) this.#restoreAt = 0;
     const isDue =
       standing === "current"
-        ? this.#standing !== "current" || (this.#wasAlone === false && isAlone)
+        ? this.#standing !== "current" || isOutdated
         : standing === "unsupported" && !this.#standing;
     // Old nodes would let an empty set delete the jobs of replicas that still run.
     const mayApply = !this.#isEmpty || isAlone;
     try {
-      if (isDue && mayApply) {
-        const { retired = [] } = await this.#apply({ isClaimed: standing === "current", signal });
-        this.#hasRetired = retired.length > 0;
-      }
+      if (isDue && mayApply) await this.#apply({ isClaimed: standing === "current", signal });
     } catch (error) {
       if (!isSuperseded(error)) throw error;
       standing = "superseded";
@@ -192,6 +193,9 @@ export class Deployment {
     else if (this.#standing === "superseded" && performance.now() >= this.#restoreAt) await this.#restore(signal);
     this.#standing = standing;
     this.#wasAlone = isAlone;
+    this.#generation = generation;
+    // On an old node, a replica that this claim supersedes may be unable to restore its jobs.
+    if (this.#isEmpty && generation === undefined) await this.release();
   }
 
   /** Creates and activates the declared schedules that a newer deployment has stopped, and logs those that differ. */
@@ -210,7 +214,7 @@ export class Deployment {
   #claimAsProcess(stop: AbortSignal): Promise<Claim> {
     const grace = () => (this.client.outage ? 0 : shutdownTimeout(this.client));
     return withGrace(stop, grace, async (signal) => {
-      const options = { signal, timeout: 10_000, nodeTimeout: 5_000 };
+      const options = { signal, timeout: 10_000, nodeTimeout: 5_000, headers: CLAIM_HEADERS };
       try {
         const claim = await this.#claim({ force: false, process: this.#process }, options);
         this.#hasOwnClaim ||= claim.standing !== "unsupported";
@@ -225,10 +229,11 @@ export class Deployment {
   }
 
   async #claim(body: { force: boolean; process?: string }, options: RequestOptions): Promise<Claim> {
-    type Response = { current: boolean; alone?: boolean };
+    type Response = { current: boolean; alone?: boolean; generation?: number };
     try {
       const answer = await this.client.request<Response>("PUT", this.#path, body, { ...options, idempotencyKey: null });
-      return { standing: answer.current ? "current" : "superseded", isAlone: answer.alone };
+      const { current, alone: isAlone, generation } = answer;
+      return { standing: current ? "current" : "superseded", isAlone, generation };
     } catch (error) {
       if (isUnsupported(error)) return { standing: "unsupported", isAlone: undefined };
       throw error;

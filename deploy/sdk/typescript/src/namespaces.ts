@@ -15,7 +15,10 @@ export class Namespaces {
   #until = Number.POSITIVE_INFINITY;
 
   /** Each choice replaces the one before if the cluster rejects that. An empty one means all that the token allows. */
-  private constructor(private readonly choices: readonly (readonly string[])[]) {}
+  private constructor(
+    private readonly choices: readonly (readonly string[])[],
+    readonly headers: Readonly<Record<string, string>> = {},
+  ) {}
 
   static listed(namespaces: readonly string[]): Namespaces {
     return new Namespaces([namespaces]);
@@ -29,7 +32,8 @@ export class Namespaces {
     if (choices.length === 0) {
       logger.warn(`${application} has over ${MAX_NAMESPACES} namespaces, so it takes jobs of all; limit its token`);
     }
-    return new Namespaces([...choices, []]);
+    // The node adds the schedules that the application has created in other namespaces.
+    return new Namespaces([...choices, []], { prefer: "include-owned" });
   }
 
   current(): readonly string[] {

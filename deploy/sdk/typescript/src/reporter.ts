@@ -30,6 +30,7 @@ export interface Room {
   readonly isNamed: boolean;
   /** The namespaces in the path. */
   readonly namespaces: readonly string[];
+  readonly headers: Readonly<Record<string, string>>;
   /** Starts these leases, and frees the other places. The caller must call it once. */
   fill(leases: readonly LeasedFiring[]): void;
 }
@@ -88,7 +89,8 @@ export class Reporter {
     try {
       const reports = batch.map(({ lease, body }) => ({ lease, ...body }));
       const body = { reports, lease: room.request, handlers: room.request && room.handlers };
-      const options = limits(Math.min(...batch.map(({ until }) => until)) - performance.now(), this.signal);
+      const timeout = Math.min(...batch.map(({ until }) => until)) - performance.now();
+      const options = { ...limits(timeout, this.signal), headers: room.headers };
       const result = await this.client.request<BatchResult>("POST", room.path("settle"), body, options);
       leases = result.leases;
       for (const { lease, resolve, reject } of batch) {

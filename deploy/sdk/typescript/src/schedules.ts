@@ -188,7 +188,9 @@ export class Schedules {
     };
     const declared = definition(full, this.registry.application, options, task.handler);
     // With this label, the next apply would delete the schedule.
-    const { application: _, ...labels } = declared.labels;
+    const { application: _, ...labels }: Record<string, string> = declared.labels;
+    const [owner = ""] = task.name.split("/");
+    if (![owner, this.registry.namespace].includes(declared.namespace)) labels["campanile.owner"] = owner;
     return scheduleOf(await this.connection.request("PUT", schedulePath(full), { ...declared, labels }, { headers }));
   }
 

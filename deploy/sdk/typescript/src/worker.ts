@@ -189,6 +189,7 @@ export class Worker {
       handlers: isNamed && !inPath ? handlers : undefined,
       isNamed,
       namespaces,
+      headers: this.options.namespaces.headers,
       fill: (leases) => {
         this.#reserved -= reserved;
         for (const leased of leases) void this.#start(leased, sent);
@@ -243,7 +244,12 @@ export class Worker {
   async #lease(room: Room, wait: number): Promise<LeasedFiring[]> {
     const path = room.path("lease");
     const body = { ...room.request, wait: `${wait}ms`, handlers: room.handlers };
-    const options = { timeout: this.options.ttl, nodeTimeout: wait + COMMAND_TIMEOUT, idempotencyKey: randomUUID() };
+    const options = {
+      timeout: this.options.ttl,
+      nodeTimeout: wait + COMMAND_TIMEOUT,
+      idempotencyKey: randomUUID(),
+      headers: room.headers,
+    };
     for (;;) {
       try {
         return await withGrace(

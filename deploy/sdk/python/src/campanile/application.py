@@ -47,8 +47,8 @@ class Campanile:
     `name` identifies the application in the cluster: its schedules have the label `application` with this value, and
     its queue has this name. `endpoints`, `token` and `ssl_context` are those of `Client`. `concurrency` is the number
     of jobs of one queue that run at the same time in this process. If the process dies, its jobs start again after
-    `ttl` seconds, from 1 to 3600. This process gets only the jobs of `namespaces`. The default is `namespace`, and
-    those of the declared jobs and tasks.
+    `ttl` seconds, from 1 to 3600. This process gets only the jobs of `namespaces`. `["*"]` means all. The default
+    is `namespace`, those of the declared jobs and tasks, and the schedules that the application has created elsewhere.
 
     `namespace` is that of all names without one. After a stop, jobs that still run after `drain_within` seconds are
     interrupted and tried again elsewhere; by default there is no limit. Calls of tasks and of `schedules` give up after
@@ -335,7 +335,7 @@ class Campanile:
 
     def _serves(self, namespace: str) -> bool:
         served = self._served().names()
-        return not served or namespace in served
+        return not (self.namespaces and served) or namespace in served
 
     def _create_missing_tasks(self, until: float) -> bool:
         return Deployment(self.client, self.name, self.namespace, self._schedules).create_missing_tasks(until)

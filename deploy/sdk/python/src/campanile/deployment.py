@@ -20,12 +20,14 @@ from .client import ApiError, Call, CampanileError, Client, is_unsupported
 
 logger = logging.getLogger("campanile")
 
+CLAIM_HEADERS = {"prefer": "ttl=20"}
+"""Lets the claim of a process expire 20 seconds after it has died."""
 CLAIM_TIMEOUT = 20.0
 """Seconds for a claim or an apply of a running application, with its retries."""
 RELEASE_TIMEOUT = 2.0
 """Seconds for the request that gives up a claim."""
 MAX_SILENCE = 100.0
-"""Seconds without a claim after which an older deployment may have applied. The cluster allows that after 120."""
+"""Seconds without a claim after which an older deployment may have applied, on nodes without generations."""
 RESTORE_INTERVAL = 600.0
 """Seconds between two requests of a superseded process that restore its stopped schedules."""
 
@@ -73,6 +75,7 @@ class Deployment:
         self._is_superseded = False
         self.has_rivals = False
         """True while another deployment of the application is known to run."""
+        self._generation: int | None = None
         self._restored_at = -math.inf
         self._claimed_at = time.monotonic()
 
@@ -89,15 +92,16 @@ class Deployment:
             return self._store(until, is_claimed=False, dry_run=True)
 
     def renew(self) -> None:
-        """Claims that this process runs the deployment. Stores its schedules each time it becomes current or alone."""
+        """Claims that this process runs the deployment. Stores its schedules if the stored ones may differ."""
         claim = self._claim_as_process(time.monotonic() + CLAIM_TIMEOUT)
         if self._has_held_claim and not claim:
             # An apply without the claim could delete the schedules of a newer deployment.
             return
         self._has_held_claim = bool(claim)
-        is_current, is_alone = claim.get("current", True), claim.get("alone", False)
-        if (claim and time.monotonic() - self._claimed_at > MAX_SILENCE) or (is_alone and self.has_rivals):
-            self._has_applied = False
+        is_current = claim.get("current", True)
+        if claim and self._is_outdated(claim):
+            self._has_applied, self._restored_at = False, -math.inf
+        self._generation = claim.get("generation")
         self._claimed_at = time.monotonic()
         if is_current and not self._has_applied:
             try:
@@ -118,7 +122,7 @@ class Deployment:
         self.has_rivals = not is_current or not claim.get("alone", True)
 
     def release(self) -> None:
-        """Gives up the claim of this process. If that fails, the claim ends after 2 minutes."""
+        """Gives up the claim of this process. If that fails, the claim expires."""
         if self._has_own_claim:
             with suppress(CampanileError):
                 self._client.request("DELETE", f"{self._path}?process={self._process}", timeout=RELEASE_TIMEOUT)
@@ -135,6 +139,12 @@ class Deployment:
             return False
         return True
 
+    def _is_outdated(self, claim: Mapping[str, Any]) -> bool:
+        """Returns true if another deployment may have changed or kept schedules since the last claim."""
+        if "generation" in claim:
+            return bool(claim["generation"] != self._generation)
+        return bool(claim.get("alone") and self.has_rivals) or time.monotonic() - self._claimed_at > MAX_SILENCE
+
     def _restore_stopped(self) -> None:
         """Keeps the jobs of this process running if the newer deployment has removed or paused them."""
         try:
@@ -144,7 +154,7 @@ class Deployment:
                 logger.warning("application %s: its stopped schedules are not restored: %s", self._application, error)
         self._restored_at = time.monotonic()
 
-    def _claim_as_process(self, until: float) -> Mapping[str, bool]:
+    def _claim_as_process(self, until: float) -> Mapping[str, Any]:
         try:
             claim = self._claim({"force": False, "process": self._process}, until)
         except ApiError as error:
@@ -154,10 +164,11 @@ class Deployment:
         self._has_own_claim |= bool(claim)
         return claim
 
-    def _claim(self, body: Mapping[str, object], until: float) -> Mapping[str, bool]:
+    def _claim(self, body: Mapping[str, object], until: float) -> Mapping[str, Any]:
         """Returns the answer, which is empty if the nodes do not support deployments."""
         try:
-            return dict(self._client.send(Call("PUT", self._path, body, aborted=self._stop), until))
+            call = Call("PUT", self._path, body, aborted=self._stop, headers=CLAIM_HEADERS)
+            return dict(self._client.send(call, until))
         except ApiError as error:
             if is_unsupported(error):
                 return {}

@@ -6,21 +6,25 @@ from collections.abc import Collection, Sequence
 
 from .client import ApiError, Support, is_unsupported
 
+ALL = "*"
 MAX_NAMESPACES = 32
 """Namespaces that a request can name. A worker with more gets the firings of all that its token has."""
 
 
 class ServedNamespaces:
-    """Those that the user lists, or else the application's own, so that it takes no work of another environment."""
+    """Those that the user lists, or else the application's own. The node adds the schedules that these own."""
 
     def __init__(self, listed: Sequence[str], default: str, declared: Collection[str]) -> None:
         self._listed = listed
         own = [sorted({default, *declared}), sorted(declared), []]
         self._choices = [names for names in own if len(names) <= MAX_NAMESPACES]
         self._support = Support()
+        self.headers = {} if listed else {"prefer": "include-owned"}
 
     def names(self) -> Sequence[str]:
         """Returns the namespaces for the next request. Without any, the token decides."""
+        if ALL in self._listed:
+            return []
         return self._listed or (self._choices[0] if self._support.is_likely() else [])
 
     def fall_back(self, refused: Sequence[str], error: ApiError) -> bool:

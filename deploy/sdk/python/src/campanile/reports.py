@@ -33,11 +33,16 @@ class Reports:
     """The reports for one queue. `request` returns the path, and the fields that lease for a number of slots."""
 
     def __init__(
-        self, client: Client, request: Callable[[int], tuple[str, Mapping[str, Any]]], stop: threading.Event
+        self,
+        client: Client,
+        request: Callable[[int], tuple[str, Mapping[str, Any]]],
+        stop: threading.Event,
+        headers: Mapping[str, str],
     ) -> None:
         self._client = client
         self._request = request
         self._stop = stop
+        self._headers = headers
         self._batches = Support()
         self._batcher = Batcher(self._send, max_items=MAX_REPORTS, max_bytes=1_000_000, max_in_flight=2)
 
@@ -70,7 +75,8 @@ class Reports:
         body = b'{"reports":[%b]' % b",".join(report.body for report in reports)
         body += b"}" if self._stop.is_set() else b"," + json.dumps(fields).encode()[1:]
         # All tries are the same call, so that a lost response loses no leases.
-        call = Call("POST", path, Json(body), report_timeout(min(report.until for report in reports)))
+        timeout = report_timeout(min(report.until for report in reports))
+        call = Call("POST", path, Json(body), timeout, headers=self._headers)
         while True:
             try:
                 return self._client.send(call, max(time.monotonic() + LAST_REPORT, *(item.until for item in reports)))

@@ -17,7 +17,7 @@ from .worker import QueueWorker
 
 logger = logging.getLogger("campanile")
 
-CLAIM_INTERVAL = 30.0
+CLAIM_INTERVAL = 10.0
 """Seconds between two claims of the deployment."""
 SUPERSEDED_INTERVAL = 5.0
 """The same while another deployment runs. Its end, as in a rollback, takes effect with the next claim."""

@@ -183,6 +183,8 @@ class Schedules:
         body = {key: value for key, value in task.definition.items() if key not in ("namespace", "name", "formerly")}
         labels = {**body["labels"], **own.get("labels", {}), **(FOLLOWS if follow else {})}
         del labels["application"]
+        if namespace not in (self._namespace, task.definition["namespace"]):
+            labels["campanile.owner"] = task.definition["namespace"]
         body["specs"] = take_specs(f"the schedule {name}", own)
         return {**body, **own, "labels": labels, "payload": body["payload"] if payload is None else payload}
 

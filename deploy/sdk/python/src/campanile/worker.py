@@ -78,7 +78,7 @@ class QueueWorker:
         self._slots = threading.Semaphore(self.concurrency)
         self._request: Call | None = None
         self._handlers = Support()
-        self._reports = Reports(self.client, self._report_request, self.stop)
+        self._reports = Reports(self.client, self._report_request, self.stop, self.namespaces.headers)
         self._alarms = Alarms(WATCH_DELAY)
         self._runs: set[JobRun] = set()
         self._is_interrupted = False
@@ -163,7 +163,7 @@ class QueueWorker:
         namespaces = self.namespaces.names()
         path, handlers = self._route("lease")
         body = {**self._order(free), "wait": duration_text(timedelta(seconds=wait)), **handlers}
-        self._request = Call("POST", path, body, wait + RESPONSE_TIMEOUT)
+        self._request = Call("POST", path, body, wait + RESPONSE_TIMEOUT, headers=self.namespaces.headers)
         try:
             # Only the same key recovers leases whose response was lost, so the call is repeated until a node responds.
             leases: list[dict[str, Any]] = self.client.send(self._request, math.inf)
@@ -184,7 +184,7 @@ class QueueWorker:
     def _recover(self, aborted: Call) -> list[dict[str, Any]]:
         """Returns the leases that were on their way when the stop closed the connection of a request."""
         separator = "&" if "?" in aborted.path else "?"
-        call = Call("POST", f"{aborted.path}{separator}immediate=true", Json(aborted.body or b""))
+        call = Call("POST", f"{aborted.path}{separator}immediate=true", Json(aborted.body or b""), headers=aborted.headers)
         call.key = aborted.key
         try:
             return [] if self.client.outage else list(self.client.send(call, time.monotonic() + SIGN_OFF_TIMEOUT))
