@@ -128,13 +128,19 @@ def wait_for_new_runs(bed: Bed) -> None:
     now = time.time()
 
     def has_new_runs(side: Side) -> bool:
+        # A worker of Celery 5.7.0 crashes if Redis stops before it has acknowledged a message.
+        if side.worker.poll() is not None:
+            print(f"restarting worker {side.number}, which has exited")
+            side.start_worker()
         return all(any(run["sent_at"] > now for run in side.runs(name)) for name in COUNTED)
 
     def has_new_success(name: str) -> bool:
         succeeded = bed.lab.client.request("GET", f"/v1/schedules/{NAMESPACE}/{name}/firings?state=succeeded&limit=5")
         return any(parse_time(firing["scheduled_at"]).timestamp() > now for firing in succeeded["items"])
 
-    wait_for("new runs", lambda: all(map(has_new_runs, bed.sides)) and all(map(has_new_success, COUNTED)))
+    wait_for("new runs with django-celery-beat", lambda: has_new_runs(bed.framework))
+    wait_for("new runs with Campanile", lambda: has_new_runs(bed.ours))
+    wait_for("the results of the new runs", lambda: all(map(has_new_success, COUNTED)))
 
 
 def count(bed: Bed, side: Side, start: float, end: float) -> Count:
