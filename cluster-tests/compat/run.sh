@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Upgrades a running cluster of each release to this source tree, for `make compat`.
+# Checks that each release can be upgraded to this source tree, and that its tests still pass, for `make compat`.
 #
 # Builds the releases from the history of the repository, with their SDKs, and keeps them in target/compat.
 # RELEASES=5 selects releases by their format version. RELEASED_BINARY_5 names an existing binary of one; then only its
-# SDKs are built. SEED repeats a run. Needs git, Python 3.10, Go 1.22 and Node.js 20.6.
+# SDKs are built. SEED repeats a run. CONTRIBUTING.md explains CHECKS, LANGUAGES and TODAY.
+# Needs git, Python 3.10 with venv, Go 1.22 and Node.js 20.8.
 set -euo pipefail
 # The commit of each format version.
 commits=(
@@ -13,11 +14,13 @@ commits=(
   [7]=2460c245749b8e582b7c4b4b0731bde9c74a0997
 )
 read -r -a versions <<<"${RELEASES:-${!commits[*]}}"
+read -r -a languages <<<"${LANGUAGES:-python go typescript rust}"
+read -r -a checks <<<"${CHECKS:-cluster tests conformance applications}"
 
 binaries=()
-for version in "${versions[@]}"; do
+for version in "${versions[@]}" ${TODAY:+"$TODAY"}; do
   if [[ ! $version =~ ^[0-9]+$ || -z ${commits[version]:-} ]]; then
-    echo "no release has format version $version; RELEASES takes some of: ${!commits[*]}" >&2
+    echo "no release has format version $version; the versions are: ${!commits[*]}" >&2
     exit 2
   fi
   variable=RELEASED_BINARY_$version
@@ -59,6 +62,7 @@ build() {
   install -CD -m 644 cluster-tests/compat/rust-program.rs "$cache/source/node/client/examples/program/main.rs"
   install -C -m 644 "cluster-tests/compat/v$version/programs/program.rs" "$cache/source/node/client/examples/program/"
   [ -n "${binaries[version]}" ] || wanted+=(--bin campanile)
+  ((version < 6)) || wanted+=(--example driver)
   # All trees have one build folder, so that they share their compiled dependencies. Cargo would take a crate of one tree
   # for that of another, unless their profiles differ.
   for crate in campanile campanile-{core,storage,raft,api,client,server,cli}; do
@@ -71,15 +75,43 @@ build() {
   done
 }
 
-echo "Building this source tree ..."
-cargo build --workspace --locked --profile "$profile" --bin campanile --example upgrade --example driver
-
-for version in "${versions[@]}"; do
+for version in "${versions[@]}" ${TODAY:+"$TODAY"}; do
   cache=$target/compat/v$version
   echo "Building release ${commits[version]:0:8} of format version $version (some minutes the first time) ..."
   unpack "${commits[version]}" "$cache"
   build "$version" "$cache"
-  CAMPANILE_BINARY=$target/$built/campanile "$target/$built/examples/upgrade" "$version" \
-    "${binaries[version]:-$cache/target/$built/campanile}" "$cache/source" \
-    "$cache/target/$built/examples/program" "$cache"/{python,go,typescript}/program
+  export "RELEASED_BINARY_$version=${binaries[version]:=$cache/target/$built/campanile}"
 done
+
+if [[ -n ${TODAY:-} ]]; then
+  cache=$target/compat/v$TODAY
+  tree=$cache/source binary=${binaries[TODAY]} examples=$cache/target/$built/examples
+else
+  echo "Building this source tree ..."
+  cargo build --workspace --locked --profile "$profile" --bin campanile --example upgrade --example driver
+  tree=$PWD binary=$target/$built/campanile examples=$target/$built/examples
+fi
+
+sdk_checks=()
+for check in "${checks[@]}"; do
+  if [[ $check != cluster ]]; then
+    sdk_checks+=("$check")
+  elif [[ -n ${TODAY:-} ]]; then
+    echo "The upgrade of a cluster is NOT tested with TODAY, because it expects the format version of this tree"
+  else
+    for version in "${versions[@]}"; do
+      cache=$target/compat/v$version
+      CAMPANILE_BINARY=$binary "$examples/upgrade" "$version" "${binaries[version]}" "$cache/source" \
+        "$cache/target/$built/examples/program" "$cache"/{python,go,typescript}/program
+    done
+  fi
+done
+((${#sdk_checks[@]} > 0)) || exit 0
+
+# No SDK is installed here, so each program loads the one that its PYTHONPATH names.
+venv=$target/compat/venv
+[[ -x $venv/bin/pip ]] || python3 -m venv "$venv"
+"$venv/bin/pip" install --quiet --disable-pip-version-check --requirement deploy/sdk/python/tests/adapters/requirements.txt
+PYTHONPATH=$PWD/deploy/tests "$venv/bin/python" -B cluster-tests/compat/sdks/check.py "${versions[@]}" \
+  --cache "$target/compat" --built "$built" --tree "$tree" --binary "$binary" --rust-driver "$examples/driver" \
+  --languages "${languages[@]}" --checks "${sdk_checks[@]}"
