@@ -157,17 +157,20 @@ impl Deployments {
         self.processes.insert(application.clone(), all);
     }
 
-    /// Renews the short claims of an application if a process is late with its own. The others probably could not reach
-    /// the cluster either, and an old replica must not roll back just because it is the first to return.
+    /// Lets the short claims of other deployments last for at least half their ttl from now, unless this process has been in
+    /// contact all along. The others may have been cut off too, and an old replica must not roll back just because it is
+    /// the first to return.
     pub(crate) fn excuse_outage(&mut self, deployment: &DeploymentId, process: Option<u64>, now: Timestamp) {
         let Some(claims) = self.processes.get_mut(&deployment.application) else { return };
-        let is_late = |claim: &ProcessClaim| {
-            claim.ttl.0.is_some_and(|ttl| now.since(claim.at).as_millis() >= ttl.as_millis() / 4 * 3)
-        };
-        if claims.iter().any(|it| it.deployment == deployment.id && it.process == process && is_late(it)) {
-            for claim in Arc::make_mut(claims).iter_mut().filter(|claim| claim.ttl.0.is_some()) {
-                claim.at = now;
-            }
+        let half_ttl_ago = |claim: &ProcessClaim| Some(now - Span::from_millis(claim.ttl.0?.as_millis() / 2));
+        let own = claims.iter().find(|it| it.deployment == deployment.id && it.process == process);
+        if own.is_some_and(|own| Some(own.at) > half_ttl_ago(own)) || claims.len() >= KEPT_PROCESSES {
+            return;
+        }
+        let is_excused =
+            |it: &&mut ProcessClaim| it.deployment != deployment.id && now.since(it.at) < CLAIM_LASTS;
+        for claim in Arc::make_mut(claims).iter_mut().filter(is_excused) {
+            claim.at = half_ttl_ago(claim).map_or(claim.at, |at| at.max(claim.at));
         }
     }
 

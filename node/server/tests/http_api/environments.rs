@@ -107,7 +107,7 @@ async fn a_team_cannot_give_work_to_the_application_of_another() {
         json!(["/labels"])
     );
     assert_eq!(api.send_as("write@a", "PUT", "/v1/schedules/a/x", &caller(&json!({}))).await.status, 201);
-    assert!(api.send_as("admin", "POST", "/v1/schedules/a/x/trigger", &json!({})).await.status < 300);
+    assert!(api.send_as("admin", "POST", "/v1/schedules/a/x/trigger", &json!({})).await.status.is_success());
     let headers = [("authorization", "Bearer admin"), ("prefer", "include-owned")];
     let body = r#"{"worker": "w", "wait": "0s"}"#;
     assert_eq!(
