@@ -106,20 +106,13 @@ fn apply_rule(
         return outcome;
     }
     let mut skip = Skips { series, skips: &mut outcome.skips };
-    let holding = freezes.holding(series, from, now);
-    let runs_once = holding.iter().any(|freeze| freeze.run_once);
-    let is_one_run = match rule.mode {
-        CatchUpMode::Latest => !holding.is_empty(),
-        // A window beyond the default one asks for every run in it.
-        CatchUpMode::All => runs_once && rule.window.is_some() && rule.window <= CatchUp::default().window,
-        CatchUpMode::None => runs_once,
-    };
-    if is_one_run && let Some(early) = freezes.early_run {
+    if let Some(early) = freezes.early_run.filter(|at| ends_with_one_run(rule, &freezes.holding(*at))) {
         let covered = freezes.end_of_hold(early).clamp(from, now);
         skip.all(SkipReason::Coalesced, from, covered);
         from = covered;
     }
 
+    let holding = freezes.with_times(series, from, now);
     // After a freeze, ages count from its end, so that the result does not depend on how punctual the tick is.
     let end = holding.iter().map(|freeze| freezes.end_of_hold(freeze.until)).max();
     let as_of = end
@@ -133,7 +126,9 @@ fn apply_rule(
     let newest = || freezes.last_unskipped(series, from, now).or_else(|| last_of(series, from, now));
     if rule.mode == CatchUpMode::None {
         lost = missed;
-    } else if runs_once && let Some(newest) = newest() {
+    } else if runs_once(&holding)
+        && let Some(newest) = newest()
+    {
         lost = lost.min(before(newest, Span::ZERO));
         too_old = SkipReason::Coalesced;
     }
@@ -141,8 +136,8 @@ fn apply_rule(
 
     let outage =
         if rule.replaces_waiting() { missed.max(before(now, CatchUp::REPLACE_AFTER)) } else { missed };
-    let keeps_newest =
-        is_one_run || rule.mode == CatchUpMode::Latest && last_of(series, from, outage).is_some();
+    let keeps_newest = ends_with_one_run(rule, &holding)
+        || rule.mode == CatchUpMode::Latest && last_of(series, from, outage).is_some();
     if keeps_newest {
         let Some(run) = newest().filter(|at| *at > lost).or_else(|| last_of(series, lost, now)) else {
             return outcome;
@@ -165,6 +160,21 @@ fn apply_rule(
         skip.all(SkipReason::Limit, missed, *oldest - Span::from_millis(1));
     }
     outcome
+}
+
+fn runs_once(freezes: &[Deferral]) -> bool {
+    freezes.iter().any(|freeze| freeze.run_once)
+}
+
+/// Returns true if one run stands for all times that these freezes have held.
+fn ends_with_one_run(rule: CatchUp, freezes: &[Deferral]) -> bool {
+    // A window beyond the default one asks for every run in it.
+    let wants_each = rule.window.is_none() || rule.window > CatchUp::default().window;
+    match rule.mode {
+        CatchUpMode::Latest => !freezes.is_empty(),
+        CatchUpMode::All if wants_each => false,
+        CatchUpMode::All | CatchUpMode::None => runs_once(freezes),
+    }
 }
 
 /// Missed times fire without jitter.

@@ -1,9 +1,10 @@
 //! What the freezes of a schedule mean for its undecided times.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use crate::model::definition::Definition;
-use crate::model::firing::FiringKind;
+use crate::model::firing::{Firing, FiringKind};
 use crate::model::maintenance::{Deferral, MaintenanceKind};
 use crate::model::schedule::Schedule;
 use crate::primitives::time::{Span, Timestamp};
@@ -37,13 +38,14 @@ impl Freezes {
             }
         }
         if !all.deferring.is_empty() {
-            let live = state.live_firings_of(schedule.uid);
-            let planned =
-                live.filter(|firing| matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp));
-            let mut held = planned.map(|firing| (firing.id.scheduled_at, firing.deadline()));
-            let early =
-                held.find(|(at, deadline)| (at.next_millis()..*deadline).contains(&all.end_of_hold(*at)));
-            all.early_run = early.map(|(at, _)| at);
+            let is_early = |firing: &&Arc<Firing>| {
+                let end = all.end_of_hold(firing.id.scheduled_at);
+                matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp)
+                    && firing.decided.at < end
+                    && end < firing.deadline()
+            };
+            let early = state.live_firings_of(schedule.uid).find(is_early);
+            all.early_run = early.map(|firing| firing.id.scheduled_at);
         }
         all
     }
@@ -67,14 +69,24 @@ impl Freezes {
         at
     }
 
-    /// Returns the freezes that have deferred the early run, or a scheduled time in `(after, until]`.
-    pub(super) fn holding(&self, series: &Occurrences, after: Timestamp, until: Timestamp) -> Vec<Deferral> {
-        let holds = |freeze: &Deferral| {
-            let first =
-                series.next(after.max(freeze.from - MILLISECOND)).map(|it| it.at).filter(|at| *at <= until);
-            first.iter().chain(&self.early_run).any(|at| (freeze.from..freeze.until).contains(at))
+    /// Returns the freezes that defer the time `at`, directly or because they follow without a gap.
+    pub(super) fn holding(&self, at: Timestamp) -> Vec<Deferral> {
+        let end = self.end_of_hold(at);
+        self.deferring.iter().copied().filter(|freeze| at < freeze.until && freeze.from < end).collect()
+    }
+
+    /// Returns the freezes that have a scheduled time in `(after, until]`.
+    pub(super) fn with_times(
+        &self,
+        series: &Occurrences,
+        after: Timestamp,
+        until: Timestamp,
+    ) -> Vec<Deferral> {
+        let has_time = |freeze: &Deferral| {
+            let first = series.next(after.max(freeze.from - MILLISECOND));
+            first.is_some_and(|first| first.at <= until && first.at < freeze.until)
         };
-        self.deferring.iter().copied().filter(holds).collect()
+        self.deferring.iter().copied().filter(has_time).collect()
     }
 
     /// Returns the newest scheduled time in `(after, until]` that no freeze skips.

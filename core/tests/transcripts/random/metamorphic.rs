@@ -11,6 +11,7 @@ use std::sync::Arc;
 use campanile_core::command::{Precondition, RequestMeta};
 use campanile_core::definition::{Deadline, Definition, ScheduleName};
 use campanile_core::event::{AfterAttempt, Event, SkipReason};
+use campanile_core::firing::FiringId;
 use campanile_core::hold::{self, Times};
 use campanile_core::id::ScheduleUid;
 use campanile_core::plan::{Freezes, PlannerOptions, WriteTarget};
@@ -22,6 +23,7 @@ use super::generate::Generator;
 use super::{Case, Failure, Suite, caught, check, silent_runner};
 use crate::transcripts::transcript::{Runner, instant, shown};
 
+const MILLISECOND: Span = Span::from_millis(1);
 const LINES: usize = 60;
 const PUT: &str = "put (a/x|a/y|b/x) (every=(10s|20s|1m)|every=(10s|20s|1m)|at=<later>|after=a/x period=1m) queue=q\
     [ overlap=<overlap>][ lane=k][ catch-up=(latest|none)][ window=(unlimited|8s|2m)][ at-most-once][ deadline=10s]\
@@ -73,6 +75,12 @@ impl Pair {
     }
 
     fn execute(&mut self, line: &str) {
+        self.compare(line);
+        // A trigger in the millisecond of an edit waits for the next one.
+        self.compare(&format!("pass {}", shown(self.plain.now() + MILLISECOND)));
+    }
+
+    fn compare(&mut self, line: &str) {
         let (expected, found) = match line.strip_prefix("+ ") {
             Some(inserted) => (BTreeSet::new(), runs_of(&mut self.changed, inserted)),
             None => (runs_of(&mut self.plain, line), runs_of(&mut self.changed, line)),
@@ -112,9 +120,21 @@ fn runs_of(runner: &mut Runner, line: &str) -> BTreeSet<String> {
             }
             _ => return None,
         };
-        Some(format!("{}@{} {what}", firing.uid, shown(firing.scheduled_at)))
+        Some(format!("{} {what}", name_of(runner, *firing)))
     });
     runs.collect()
+}
+
+/// Names a run by its scheduled time. A follow-up just takes a free millisecond, so it is named by its cause.
+fn name_of(runner: &Runner, id: FiringId) -> String {
+    let cause = runner.rows.iter().rev().find_map(|(_, row)| match &row.event {
+        Event::Fired { firing, kind, .. } if *firing == id => Some(kind.cause()),
+        _ => None,
+    });
+    match cause.flatten() {
+        Some(cause) => format!("{} after {}", id.uid, name_of(runner, cause)),
+        None => format!("{}@{}", id.uid, shown(id.scheduled_at)),
+    }
 }
 
 /// Edits the description, puts the same definition, or makes an edit and undoes it.
@@ -152,7 +172,15 @@ fn tick_until(runner: &mut Runner, end: Timestamp, delay: Span) {
         if due > runner.now() {
             runner.clock = (due + delay).min(end);
         }
+        let applied = runner.machine.applied();
         runner.execute("tick");
+        // A follow-up whose millisecond is taken waits for the next one.
+        if runner.machine.applied() == applied {
+            if runner.now() >= end {
+                return;
+            }
+            runner.clock = runner.now() + MILLISECOND;
+        }
     }
     panic!("ticks do not end");
 }
