@@ -79,7 +79,9 @@ export class Runner {
     const { registry, run } = this.#internals;
     // A process that is set up to run no methods says nothing about those of the application, so it must not prune them.
     if (registry.definitions.size === 0 && !this.#scheduler?.runsAllMethods) return;
-    this.#running = this.#keepRunning(() => run(this.#work, this.#framework));
+    this.#running = this.#keepRunning(async () => {
+      if (registry.definitions.size > 0 || (await this.#hasStoredLocalMethod())) await run(this.#work, this.#framework);
+    });
   }
 
   onModuleDestroy(): Promise<void> {
@@ -108,6 +110,21 @@ export class Runner {
     const parts = internals.get(this.app);
     if (!parts) throw new TypeError("the provider Campanile was replaced; set enabled: false in such a test");
     return parts;
+  }
+
+  /**
+   * Returns true if a local method still has a schedule. Without one, a process that has no job for the cluster may be the
+   * web process of an application whose worker has them all.
+   */
+  async #hasStoredLocalMethod(): Promise<boolean> {
+    const options = { signal: this.#stop.signal, timeout: START_WAIT };
+    const paths = this.#localMethods.map(
+      (it) => `/v1/schedules/${this.#internals.registry.namespace}/${scheduleName(it)}`,
+    );
+    const found = await Promise.allSettled(
+      paths.map((path) => this.app.client.request("GET", path, undefined, options)),
+    );
+    return found.some(({ status }) => status === "fulfilled");
   }
 
   /** Says where each job runs, because only a job that runs once in the cluster can do without a lock. */
@@ -183,7 +200,7 @@ export class Runner {
     const translated = "cron" in method ? cronJob(method.cron) : intervalJob(method.interval);
     const delivery = this.options.deliveryByMethod?.[method.name] ?? this.options.delivery;
     const options = delivery === "at_most_once" ? atMostOnce(translated) : translated;
-    const name = method.name.replace(/[^\w.-]/g, "-");
+    const name = scheduleName(method);
     if (name.length > 200 || !/[a-z\d]/i.test(name)) {
       throw new RangeError("a name needs an ASCII letter or digit, and has at most 200 characters; rename it");
     }
@@ -217,6 +234,10 @@ export class Runner {
       }
     }
   }
+}
+
+function scheduleName({ name }: Method): string {
+  return name.replace(/[^\w.-]/g, "-");
 }
 
 /** Puts the module before a default name that a different class has too, such as `CleanupService.run`. */

@@ -396,6 +396,19 @@ test(
   },
 );
 
+test("a web process with only its own local methods makes no claim", LIMIT, async (t) => {
+  class Cache {
+    @Cron(NEVER.cron, { name: "refresh" }) refresh(): void {}
+  }
+  const { url, seen } = await proxy(t, node.url);
+  const imports = scheduling("cache", url, { local: ["refresh"] });
+  const { nest, app } = await create(t, { imports, providers: [Cache] });
+  await until(t, () => seen.length > 0);
+  await app.schedules.get("refresh");
+  await nest.close();
+  assert(!seen.some(({ path }) => path.includes("/deployments/")));
+});
+
 test("a disabled module reads no credentials until it is used", LIMIT, async (t) => {
   for (const variable of ["CAMPANILE_TOKEN_FILE", "CAMPANILE_CA_FILE"]) {
     process.env[variable] = "no-such-file";
