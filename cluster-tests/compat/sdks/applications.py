@@ -53,7 +53,7 @@ class Python(Application):
         return job if "/" in job else f"default/{job}"
 
     def start(self, tree: Tree, *, is_first: bool = False) -> None:
-        env = tree.python_path | {"FIRST_START": "1" if is_first else ""}
+        env = tree.python_path | {"FIRST_START": "1" if is_first else "", "HAS_TASKS": "1" if self.task else ""}
         self.process = self.lab.start(self.name, sys.executable, PROGRAMS / "plain.py", *self.jobs, env=env)
 
 

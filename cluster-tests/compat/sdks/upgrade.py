@@ -18,8 +18,8 @@ from applications import Application, applications_of
 from lab import TOKEN, Lab, wait_for
 from trees import Tree
 
-TIMEOUT = 60
-"""Seconds for each step. It outlasts the claim of a stopped deployment."""
+TIMEOUT = 150
+"""Seconds for each step. The SDK of 0.0.5 does not release its claim, which postpones pruning for two minutes."""
 WEBHOOK = "hooks/ping"
 Steps = Iterator[tuple[str, list[str]]]
 """The name of each step, with its problems."""

@@ -13,7 +13,7 @@ for name in sys.argv[1:]:
     app.job(name=name, every=EVERY)(lambda: None)
 
 # Release 0.0.4 has no tasks.
-if hasattr(app, "task"):
+if os.environ["HAS_TASKS"]:
     remind = app.task(name="remind")(lambda: None)
     if os.environ["FIRST_START"]:
         app.apply()
