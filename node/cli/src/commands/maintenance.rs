@@ -279,6 +279,7 @@ async fn print_effect(client: &Client, kind: MaintenanceKind, new: Maintenance, 
         return io
             .warn(&format!("it is {state}, but its schedules cannot be counted; see `campanile agenda`"));
     };
+    let times = times.max(frozen.iter().map(|it| it.late + it.skipped).sum());
     let (held, times) = (plural(schedules, "schedule"), plural(times, "scheduled time"));
     match (schedules, is_freeze) {
         (0, _) => {

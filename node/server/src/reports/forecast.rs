@@ -68,6 +68,15 @@ impl<'a> Forecast<'a> {
         FrozenTimes { schedule: self.schedule.name.to_string(), late, skipped: count - late }
     }
 
+    /// Returns the first of the undecided times that a freeze still holds at `at`, and their number.
+    pub(crate) fn held_before(&self, at: Timestamp) -> Option<(Timestamp, u64)> {
+        let first = self.state.first_undecided(self.schedule)?;
+        let is_held = first < at
+            && self.schedule.next_at != Some(first)
+            && hold::for_schedule(self.state, self.schedule, first)?.covers(at);
+        is_held.then(|| (first, self.series.count(first - MILLISECOND, at - MILLISECOND)))
+    }
+
     fn first_run(&self, freezes: &Freezes, at: Timestamp) -> Timestamp {
         let rule = self.schedule.definition.policy.catch_up;
         freezes.first_run(&self.options, rule, self.series, self.schedule.watermark, at)

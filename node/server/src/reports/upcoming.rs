@@ -44,7 +44,7 @@ pub enum PlannedFreeze {
     Skip,
     /// The catch-up rule decides at its end.
     CatchUp,
-    /// Likewise, but each schedule runs at least once.
+    /// Likewise, but each schedule runs once.
     RunOnce,
 }
 
@@ -88,10 +88,15 @@ impl Reports<'_> {
                 };
                 let mut forecast = Forecast::new(machine, schedule, &series, self.planners);
                 let (times, count) = own_times(machine, schedule, &range, &series, &mut forecast, &budget);
+                // The end of an active freeze also decides the times that it has held so far.
+                let held = deferral.and_then(|freeze| forecast.held_before(freeze.from));
+                let deferral = deferral
+                    .map(|freeze| Deferral { from: held.map_or(freeze.from, |(first, _)| first), ..freeze });
+                let frozen = count + held.map_or(0, |(_, count)| count);
                 // A freeze cannot hold a job that runs elsewhere and only pings.
-                if freeze.is_some() && count > 0 && schedule.definition.target.ping().is_none() {
+                if freeze.is_some() && frozen > 0 && schedule.definition.target.ping().is_none() {
                     found.frozen.extend(
-                        (found.frozen.len() < MAX_ITEMS).then(|| forecast.frozen_times(deferral, count)),
+                        (found.frozen.len() < MAX_ITEMS).then(|| forecast.frozen_times(deferral, frozen)),
                     );
                 }
                 (times, count)

@@ -86,8 +86,8 @@ impl Service {
     /// restricted to some namespaces. Slow.
     pub(crate) fn prepare_set(&self, params: &mut ApplyParams, namespaces: &NamespaceFilter) -> Vec<Warning> {
         let machine = self.cluster.state();
-        ownership::record(&machine, params);
-        let warnings = self.keep_next_runs(&machine, params);
+        let mut warnings = ownership::record(&machine, params);
+        warnings.extend(self.keep_next_runs(&machine, params));
         for (name, definition) in &mut params.schedules {
             let mark = has_limited_author(&machine, namespaces, name, definition);
             if mark.0 {

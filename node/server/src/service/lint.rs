@@ -7,6 +7,7 @@ use campanile_api::schedule::Warning;
 use campanile_core::cron::{Cron, CronWarning, timestamp_text};
 use campanile_core::definition::{After, Definition, Delivery, Jitter, ScheduleName, Target};
 use campanile_core::follow_up::MAX_FOLLOW_UP_DEPTH;
+use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
 use campanile_core::period::Period;
 use campanile_core::schedule::{Schedule, ScheduleState};
@@ -155,6 +156,23 @@ pub(super) fn check_stays_paused(current: Option<&Schedule>, definition: &Defini
         )),
         ScheduleState::Active | ScheduleState::Errored { .. } | ScheduleState::Finished => None,
     }
+}
+
+/// Warns if a firing of an earlier revision waits for the end of a freeze.
+pub(super) fn check_held_firings(
+    state: &MachineState,
+    schedule: &Schedule,
+    now: Timestamp,
+) -> Option<Warning> {
+    state.windows().of(MaintenanceKind::Freeze, schedule, now)?;
+    let mut firings = state.live_firings_of(schedule.uid);
+    let id = firings.find(|firing| firing.revision != schedule.revision && firing.lease().is_none())?.id;
+    let message = format!(
+        "the run of {} waits for the end of the freeze, and keeps the earlier definition; to use the new one, run \
+         `campanile firing cancel {id}` and trigger the schedule",
+        timestamp_text(id.scheduled_at)
+    );
+    Some(warning("held_old_revision", "", message))
 }
 
 /// Warns if a follow-up or upstream schedule does not exist. It may be created later, or its name may be misspelt.

@@ -80,6 +80,7 @@ impl Service {
                 .into_iter()
                 .chain(lint::check_references(machine, &schedule.definition))
                 .chain(calendars)
+                .chain(lint::check_held_firings(machine, schedule, self.now()))
                 .collect()
         });
         let (note, until) = match &schedule.state {

@@ -38,8 +38,8 @@ fn reported(applied: &Value) -> Vec<&str> {
 
 async fn start(api: &Api, name: &str, labels: Value) {
     assert_eq!(api.put(&format!("/v1/schedules/{name}"), &caller(&labels)).await.status, 201);
-    api.post(&format!("/v1/schedules/{name}/trigger"), &json!({})).await;
     api.log.pass(Span::from_secs(1));
+    assert!(api.post(&format!("/v1/schedules/{name}/trigger"), &json!({})).await.status.is_success());
 }
 
 async fn lease(api: &Api, home: &str, prefer: &str, max: u32) -> Value {
@@ -52,7 +52,11 @@ async fn lease(api: &Api, home: &str, prefer: &str, max: u32) -> Value {
 async fn an_application_prunes_its_own_jobs_in_any_namespace_and_keeps_shared_ones() {
     let api = Api::leader();
     deploy(&api, "production", &["billing/invoices", "billing/both"]).await;
-    assert_eq!(deploy(&api, "staging", &["billing/trial", "billing/both"]).await["pruned"], json!([]));
+    let staging = deploy(&api, "staging", &["billing/trial", "billing/both"]).await;
+    assert_eq!(staging["pruned"], json!([]));
+    assert!(
+        staging.to_string().contains("billing/both is declared by the environments production and staging")
+    );
     let staging = deploy(&api, "staging", &[]).await;
     assert_eq!((&staging["pruned"], reported(&staging)), (&json!(["billing/trial"]), vec!["billing/both"]));
     assert_eq!(deploy(&api, "production", &["billing/both"]).await["pruned"], json!(["billing/invoices"]));
@@ -107,6 +111,7 @@ async fn a_team_cannot_give_work_to_the_application_of_another() {
         json!(["/labels"])
     );
     assert_eq!(api.send_as("write@a", "PUT", "/v1/schedules/a/x", &caller(&json!({}))).await.status, 201);
+    api.log.pass(Span::from_secs(1));
     assert!(api.send_as("admin", "POST", "/v1/schedules/a/x/trigger", &json!({})).await.status.is_success());
     let headers = [("authorization", "Bearer admin"), ("prefer", "include-owned")];
     let body = r#"{"worker": "w", "wait": "0s"}"#;

@@ -150,3 +150,19 @@ async fn a_cluster_that_was_not_restored_has_nothing_to_release() {
     assert_eq!(api.post("/v1/restore/release", &json!({"gap": "skip"})).await.status, 404);
     assert!(api.post("/v1/restore/release", &json!({})).await.text.contains("gap"));
 }
+
+#[tokio::test]
+async fn held_times_are_in_the_preview_and_a_change_of_the_times_warns_about_their_run() {
+    let api = Api::leader();
+    api.put("/v1/schedules/a/night", &schedule(&json!([{"cron": "30 0 * * *"}]))).await;
+    api.put(
+        "/v1/freezes/upgrade",
+        &json!({"until": "2026-12-01T02:00:00Z", "catch_up": true, "run_once": true}),
+    )
+    .await;
+    api.advance(Span::from_secs(3_600));
+    let preview = api.get("/v1/upcoming?to=2026-12-01T02:00:00Z&freeze=run_once").await.body;
+    assert_eq!(preview["frozen"], json!([{"schedule": "a/night", "late": 1, "skipped": 0}]));
+    let moved = api.put("/v1/schedules/a/night", &schedule(&json!([{"cron": "30 4 * * *"}]))).await;
+    assert!(moved.text.contains("held_old_revision"), "{}", moved.text);
+}

@@ -41,7 +41,9 @@ fn warnings(applied: &Value) -> Vec<&str> {
 }
 
 async fn claim(api: &Api, id: &str) -> Value {
-    api.put(&format!("/v1/applications/a/shop/deployments/{id}"), &json!({"process": id})).await.body
+    let status =
+        api.put(&format!("/v1/applications/a/shop/deployments/{id}"), &json!({"process": id})).await.body;
+    json!({"current": status["current"], "alone": status["alone"]})
 }
 
 async fn stop(api: &Api, id: &str) {

@@ -80,7 +80,10 @@ pub(super) fn print_stored(
         io.message(&format!("{}{}", shown(&status.text), local.unwrap_or_default()));
         if let Some(next) = status.next.first() {
             let jitter = preview::jitter(body).map(|jitter| format!(", {jitter}")).unwrap_or_default();
-            io.message(&format!("next run {next}{jitter}"));
+            match body["status"]["freeze"].is_null() {
+                true => io.message(&format!("next run {next}{jitter}")),
+                false => io.message(&format!("next scheduled time {next}; a freeze holds the schedule")),
+            }
         }
         Ok(())
     })?;

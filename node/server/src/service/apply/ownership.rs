@@ -78,23 +78,34 @@ impl Environment {
             0 => format!("{} is {text}", names[0]),
             more => format!("{} (like {more} more) is {text}", names[0]),
         });
-        messages.map(|message| warning("unknown_owner", "/prune_label", message)).collect()
+        messages.map(|message| warning("unknown_owner", "", message)).collect()
     }
 }
 
-/// Labels the schedules that a deployment declares outside the namespace of its application.
-pub(super) fn record(machine: &Machine, params: &mut ApplyParams) {
-    let Some(environment) = Environment::of(params) else { return };
+/// Labels the schedules that a deployment declares outside the namespace of its application. Warns about those that
+/// another environment declares too.
+pub(super) fn record(machine: &Machine, params: &mut ApplyParams) -> Vec<Warning> {
+    let mut warnings = Vec::new();
+    let Some(environment) = Environment::of(params) else { return warnings };
     let home = environment.application.namespace();
     for (name, definition) in params.schedules.iter_mut().filter(|(name, _)| name.namespace() != home) {
         let recorded = machine.named(name).into_iter().flat_map(|schedule| owners(schedule));
         let others = recorded.filter(|owner| !environment.namespaces.contains(*owner));
         let all: Vec<&str> = others.chain([home]).collect::<BTreeSet<_>>().into_iter().collect();
+        if all.len() > 1 {
+            let message = format!(
+                "{name} is declared by the environments {}, which overwrite and run each other's job; give it a different name \
+                 in each, or delete it once if the application has moved",
+                all.join(" and ")
+            );
+            warnings.push(warning("shared_schedule", "", message));
+        }
         if definition.about.labels.len() < MAX_LABELS {
             let labels = &mut Arc::make_mut(&mut Arc::make_mut(definition).about).labels;
             labels.insert(OWNER.into(), all.join(",").into());
         }
     }
+    warnings
 }
 
 fn owners(schedule: &Schedule) -> impl Iterator<Item = &str> {
