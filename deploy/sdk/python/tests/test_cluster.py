@@ -216,8 +216,7 @@ def test_apply_removes_only_the_jobs_that_the_application_no_longer_declares(nod
     assert apply("shop", "a", "shop/b", "shop/c") == (["default/a", "shop/b", "shop/c"], [])
     assert apply("other", "c") == (["default/c"], [])
     assert apply("shop", "a", "shop/c") == ([], ["shop/b"])
-    # The namespace could be that of another environment.
-    assert apply("shop", "a") == ([], [])
+    assert apply("shop", "a") == ([], ["shop/c"])
     assert apply("other", "c") == ([], [])
     with pytest.raises(ValueError, match="no jobs are declared"):
         Campanile("shop", [node.url]).apply()

@@ -149,6 +149,18 @@ def test_the_switch_loses_no_run_and_the_way_back_repeats_none(create: Create, t
     assert due_in_celery(app, first) == due_in_celery(app, stale) == set()
 
 
+def test_a_second_switch_repeats_no_run_that_celery_has_sent(create: Create, tmp_path: Path) -> None:
+    app = create(beat_schedule=entries(tick=2))
+    with beat(app):
+        next_message(app)
+    received(app)
+    seen = {firing["id"] for firing in firings(app, "tick")}
+    wait_until(lambda: len(firings(app, "tick")) > len(seen))
+    seen = {firing["id"] for firing in firings(app, "tick") if not firing["attempts"]}
+    with beat(app, state_file(app, tmp_path / "state")):
+        assert next_message(app).headers["campanile_firing"] not in seen
+
+
 def test_an_upgrade_long_after_the_switch_starts_no_run(
     create: Create, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

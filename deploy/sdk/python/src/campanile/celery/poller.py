@@ -60,6 +60,7 @@ class Poller:
         self._sent_at = sent_at
         self._file = StateFile(scheduler.app, scheduler.schedule_filename)
         self._saved = self._file.read()
+        self._saved_at_start = dict(self._saved)
         self._saving = threading.Lock()
         self._polls: dict[str, tuple[object, float]] = {}
         """For each schedule, the version of its entry and the time of `time.monotonic` for its next poll."""
@@ -72,6 +73,10 @@ class Poller:
     def stop(self) -> None:
         """Ends the polling."""
         self._stop.set()
+
+    def was_sent_before_start(self, entry: str, scheduled_at: datetime) -> bool:
+        """Returns true if the state file covers a run, as when Celery's own scheduler has been used in between."""
+        return entry in self._saved_at_start and scheduled_at < self._saved_at_start[entry]
 
     def save(self) -> None:
         """Writes the runs of all copies to the state file, or those of this copy if the cluster is down."""

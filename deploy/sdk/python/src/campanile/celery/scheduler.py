@@ -13,7 +13,7 @@ from celery import beat
 from ..application import Campanile
 from ..client import ApiError, Call, UnavailableError
 from ..connection import Connection, schedule_path
-from ..job import Job
+from ..job import Cancelled, Job
 from .delivery import Delivery
 from .entries import ScheduleNames, Timing, message_of, report_invalid, schedule_fields
 from .poller import Poller
@@ -166,6 +166,10 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
 
     def _declare_entry(self, application: Campanile, name: str, entry: Any) -> None:
         def send(job: Job) -> None:
+            is_new = job.kind in ("scheduled", "catch_up") and job.attempt == 1
+            if is_new and self._poller.was_sent_before_start(entry.name, job.scheduled_at):
+                job.log("not sent: the state file has a later run")
+                raise Cancelled
             self._delivery.deliver(job, lambda: message_of(entry, job))
 
         specs = specs_of(entry.schedule)
