@@ -91,7 +91,17 @@ fn is_stale(binary: &Path) -> bool {
 
 fn build(target: &Path, profile: &str) {
     let mut build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    build.args(["build", "--locked", "-p", "campanile", "--bin", "campanile", "--target-dir"]);
+    // With an example, the dependencies have the features of the tests, so none of them is built again.
+    build.args([
+        "build",
+        "--locked",
+        "--workspace",
+        "--bin",
+        "campanile",
+        "--example",
+        "driver",
+        "--target-dir",
+    ]);
     build.arg(target).args(["--profile", profile]);
     let output = run_to_end(build);
     assert_eq!(output.code, Some(0), "the build failed: {output}");
