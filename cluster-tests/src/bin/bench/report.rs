@@ -39,7 +39,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("delivered_per_s", "8,000 or more"),
     ("drained_per_s", "6,500 or more"),
     ("drain_flatness", "0.8 or more"),
-    ("supervisor_private_kb", "3,000 or less"),
+    ("supervisor_private_kb", "1,000 or less"),
     ("command_start_ratio", "2 or less"),
     ("lateness_p99_ms", "8 or less"),
     ("failover_median_ms", "700 or less"),
