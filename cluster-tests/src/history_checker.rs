@@ -344,10 +344,10 @@ fn at_most_once_schedule(event: &LedgerEvent) -> Option<&str> {
 }
 
 /// No retry arrives before the end of `Retry-After`, even if another node sends it. A response that came after the
-/// timeout of its attempt does not count, because the node has not read it.
+/// timeout of its attempt does not count, because the node has not read it. Neither does one that was lost with its node.
 fn check_retry_after(rows: &[Row], calls: &[Call], violations: &mut Vec<Violation>) {
-    let timed_out: BTreeSet<(&str, u32)> =
-        rows.iter().filter_map(|row| timed_out_attempt(&row.event)).collect();
+    let unanswered: BTreeSet<(&str, u32)> =
+        rows.iter().filter_map(|row| attempt_without_response(&row.event)).collect();
     let mut not_before: BTreeMap<&str, (u32, Timestamp)> = BTreeMap::new();
     for call in calls {
         let Call { firing, attempt, received_at, .. } = call;
@@ -362,16 +362,18 @@ fn check_retry_after(rows: &[Row], calls: &[Call], violations: &mut Vec<Violatio
             violations.push(Violation { fault: ViolationKind::RetriedEarly, detail });
         }
         if let Some(wait) = call.asked_to_wait
-            && !timed_out.contains(&(firing.as_str(), *attempt))
+            && !unanswered.contains(&(firing.as_str(), *attempt))
         {
             not_before.insert(firing, (*attempt, *received_at + wait));
         }
     }
 }
 
-fn timed_out_attempt(event: &LedgerEvent) -> Option<(&str, u32)> {
+fn attempt_without_response(event: &LedgerEvent) -> Option<(&str, u32)> {
     match event {
-        LedgerEvent::AttemptEnded { firing, attempt, outcome, .. } if outcome == "timed_out" => {
+        LedgerEvent::AttemptEnded { firing, attempt, outcome, .. }
+            if ["timed_out", "broken"].contains(&&**outcome) =>
+        {
             Some((firing.firing.as_str(), *attempt))
         }
         _ => None,

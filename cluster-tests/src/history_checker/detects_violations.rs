@@ -263,6 +263,8 @@ fn a_retry_before_the_retry_after_time_is_found() {
     assert_found(&again_after(999, "failed"), &[ViolationKind::RetriedEarly]);
     assert_found(&again_after(1_000, "failed"), &[]);
     assert_found(&again_after(999, "timed_out"), &[]);
+    assert_found(&again_after(999, "broken"), &[]);
+    assert_found(&again_after(999, "retry"), &[ViolationKind::RetriedEarly]);
 }
 
 #[test]
