@@ -100,7 +100,7 @@ pub enum HandshakeError {
     /// A certificate is missing or is not valid for its node. The text has the reason.
     #[error("{0}")]
     Certificate(String),
-    #[error("no handshake in time: check that this is the address of a peer port")]
+    #[error("no handshake in time: the node hangs, or this is not the address of a peer port")]
     Timeout,
     #[error("the connection ended during the handshake: {0}")]
     Broken(#[from] io::Error),
