@@ -25,23 +25,20 @@ pub struct Freezes {
 }
 
 impl Freezes {
-    /// Collects those that reach past the watermark, also if they were removed.
+    /// Also collects those that have ended or were removed.
     pub fn of(state: &MachineState, schedule: &Schedule) -> Self {
         let mut all = Self::default();
         let present = (!state.windows.is_empty()).then(|| state.windows.iter()).into_iter().flatten();
         for window in present.chain(&state.removed_freezes) {
-            if window.kind == MaintenanceKind::Freeze
-                && window.until > schedule.watermark
-                && window.selector.selects(schedule)
-            {
+            if window.kind == MaintenanceKind::Freeze && window.selector.selects(schedule) {
                 all.add(&schedule.definition, window.from..window.until, window.deferral());
             }
         }
-        if !all.deferring.is_empty() {
+        if all.deferring.iter().any(|freeze| freeze.until > schedule.watermark) {
             let is_early = |firing: &&Arc<Firing>| {
                 let end = all.end_of_hold(firing.id.scheduled_at);
                 matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp)
-                    && firing.decided.at < end
+                    && firing.decided.at.max(schedule.watermark) < end
                     && end < firing.deadline()
             };
             let early = state.live_firings_of(schedule.uid).find(is_early);
