@@ -184,7 +184,9 @@ class QueueWorker:
     def _recover(self, aborted: Call) -> list[dict[str, Any]]:
         """Returns the leases that were on their way when the stop closed the connection of a request."""
         separator = "&" if "?" in aborted.path else "?"
-        call = Call("POST", f"{aborted.path}{separator}immediate=true", Json(aborted.body or b""), headers=aborted.headers)
+        call = Call(
+            "POST", f"{aborted.path}{separator}immediate=true", Json(aborted.body or b""), headers=aborted.headers
+        )
         call.key = aborted.key
         try:
             return [] if self.client.outage else list(self.client.send(call, time.monotonic() + SIGN_OFF_TIMEOUT))
