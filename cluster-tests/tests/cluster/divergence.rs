@@ -29,6 +29,8 @@ async fn a_leader_that_has_skipped_entries_is_reported_until_a_third_node_outvot
     cluster.kill(absent);
     take_snapshot(cluster, wrong).await;
     put(&cluster.api(wrong), TIMER, &json!({ "delay": "1h" })).await;
+    // A follower can respond to a write before it has applied it, but not to a read.
+    assert_eq!(cluster.api(wrong).get(TIMER).await.unwrap().status, 200);
     let status = cluster.api(wrong).get("/v1/cluster").await.unwrap().body;
     cluster.kill(wrong);
     change_snapshot(cluster.data(wrong), |header, body| {
