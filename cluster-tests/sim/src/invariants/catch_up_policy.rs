@@ -21,11 +21,13 @@ pub(super) struct CatchUpPolicy {
     bounds: Bounds,
     /// The start and the planned end of each freeze with `run_once`, which overrides the catch-up window.
     run_once: Vec<(Timestamp, Timestamp)>,
+    /// The same for each freeze that catches up.
+    deferring: Vec<(Timestamp, Timestamp)>,
 }
 
 impl CatchUpPolicy {
     pub(super) const fn new(bounds: Bounds) -> Self {
-        Self { bounds, run_once: Vec::new() }
+        Self { bounds, run_once: Vec::new(), deferring: Vec::new() }
     }
 }
 
@@ -39,6 +41,7 @@ impl Invariant for CatchUpPolicy {
         for row in step.rows {
             if let Event::MaintenancePut { window, .. } = &row.event {
                 self.run_once.extend(window.run_once.0.then_some((window.from, window.until)));
+                self.deferring.extend(window.catch_up.0.then_some((window.from, window.until)));
             }
             if let Some((firing, _, FiringKind::CatchUp)) = scheduled_firing(row) {
                 *fired.entry(firing.uid).or_default() += 1;
@@ -50,6 +53,10 @@ impl Invariant for CatchUpPolicy {
                 let own =
                     step.rows.iter().filter_map(scheduled_firing).filter(|(firing, ..)| firing.uid == uid);
                 self.check_count(step, uid, own.count(), found);
+            } else if let Event::Skipped { uid, reason: SkipReason::Coalesced, .. } = row.event
+                && self.ends_hold_with_one_run(step, uid, row.at)
+            {
+                // One run stands for the held times, however young they are.
             } else if let Event::Skipped {
                 uid, reason: SkipReason::TooLate | SkipReason::Coalesced, to, ..
             } = row.event
@@ -80,6 +87,14 @@ impl CatchUpPolicy {
             && step.rows.iter().any(|row| {
                 matches!(row.event, Event::Skipped { uid, from, .. } if uid == schedule && row.at.since(from) > failover)
             })
+    }
+
+    /// Returns true if a freeze with `run_once`, or for `latest` any that catches up, overlaps the undecided times.
+    fn ends_hold_with_one_run(&self, step: &CommittedEntry<'_>, uid: ScheduleUid, at: Timestamp) -> bool {
+        let Some(schedule) = step.before.schedule(uid) else { return false };
+        let is_latest = schedule.definition.policy.catch_up.mode == CatchUpMode::Latest;
+        let freezes = if is_latest { &self.deferring } else { &self.run_once };
+        freezes.iter().any(|(from, until)| *from <= at && schedule.watermark < *until)
     }
 
     fn check_age(

@@ -165,6 +165,10 @@ fn skips_within_the_grace_and_catch_ups_outside_the_window_are_found() {
     let Event::Skipped { to, .. } = &mut entry.rows[position].event else { unreachable!() };
     *to = instant(100_000);
     builder.assert_found("catch-up rule", "no older than the grace");
+    let (entry, position) = builder.find(|event| matches!(event, Event::Skipped { .. }));
+    let Event::Skipped { reason, .. } = &mut entry.rows[position].event else { unreachable!() };
+    *reason = SkipReason::Coalesced;
+    builder.assert_found("catch-up rule", "no older than the grace");
     let mut builder = HistoryBuilder::with(every(10, Policy::default()));
     builder.tick_at(300_000);
     fire_instead(&mut builder, 20_000, FiringKind::CatchUp);
