@@ -107,6 +107,27 @@ fn ledger() -> Node {
 }
 
 #[test]
+fn only_a_complete_export_becomes_a_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("ledger.jsonl");
+    let export = ["ledger", "export", file.to_str().unwrap()];
+    let failing = Node::start(|request| match request.query.contains("after=") {
+        false => json_response(200, json!({"items": [{"position": "1.0"}], "next_page_token": "1.0"})),
+        true => problem(403, "forbidden", "no"),
+    });
+    assert_eq!(failing.cli(&export).exit, ExitStatus::Auth);
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+
+    let saved = ledger().cli(&export);
+    assert!(saved.exit == ExitStatus::Done && saved.out.is_empty(), "{saved:?}");
+    assert_eq!(failing.cli(&export).exit, ExitStatus::Auth);
+    assert_eq!(std::fs::read_to_string(&file).unwrap().lines().count(), 2500);
+
+    let piped = failing.cli(&["ledger", "export"]);
+    assert!(piped.exit == ExitStatus::Auth && piped.err.contains("the export is incomplete"), "{piped:?}");
+}
+
+#[test]
 fn an_export_has_every_row_once_and_a_tail_the_newest() {
     let node = ledger();
     let positions = |ran: &crate::cli_support::CommandOutput| -> Vec<String> {

@@ -139,20 +139,20 @@ async fn fetch(download: Download, unfinished: &PartialFile, io: &mut Io<'_>) ->
 }
 
 /// A download under a temporary name. It is deleted on drop unless [`PartialFile::finish`] has renamed it.
-struct PartialFile {
+pub(super) struct PartialFile {
     path: PathBuf,
-    file: File,
+    pub(super) file: File,
 }
 
 impl PartialFile {
-    fn create(file: &Path) -> Result<Self, CliError> {
+    pub(super) fn create(file: &Path) -> Result<Self, CliError> {
         let path = file.with_added_extension("partial");
         let file = files::create_private(&path)
             .map_err(|error| CliError::usage(format!("cannot write {}: {error}", path.display()), ""))?;
         Ok(Self { path, file })
     }
 
-    fn finish(self, file: &Path) -> Result<(), CliError> {
+    pub(super) fn finish(self, file: &Path) -> Result<(), CliError> {
         Ok(files::persist(&self.file, &self.path, file)?)
     }
 }

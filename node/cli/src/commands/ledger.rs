@@ -1,5 +1,7 @@
 //! `campanile ledger`: prints and exports ledger events in log order.
 
+use std::io::BufWriter;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use campanile_api::ledger::LedgerEvent;
@@ -10,9 +12,10 @@ use campanile_core::definition::ScheduleName;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::Value;
 
+use super::backup::PartialFile;
 use crate::connection::connect;
 use crate::input::args::{self, Connect, Output};
-use crate::terminal::error::CliError;
+use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format::{fields, text};
 use crate::terminal::io::Io;
 use crate::terminal::print::Format;
@@ -25,7 +28,9 @@ const PAGE: usize = 1000;
 /// Redraw interval of the progress bar.
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 
-const EXPORT_HINT: &str = "delete the written file and export again, or use another node";
+const EXPORT_HINT: &str = "export again, or use another node";
+const INCOMPLETE: &str = "the export is incomplete, so discard its output; `campanile ledger export FILE` creates the file only if it is complete";
+
 /// Arguments of `campanile ledger`.
 #[derive(Debug, Args)]
 pub(super) struct LedgerArgs {
@@ -55,7 +60,7 @@ enum LedgerCommand {
         #[command(flatten)]
         output: Output,
     },
-    /// Write all events of the ledger to standard output
+    /// Write all events of the ledger to a file or to standard output
     Export {
         /// Selects the events; jsonl only.
         #[command(flatten)]
@@ -66,6 +71,9 @@ enum LedgerCommand {
         /// Output format
         #[arg(short = 'o', long = "output", value_enum, default_value_t)]
         format: ExportFormat,
+        /// File to write. It is created or replaced only if the export is complete [default: standard output]
+        #[arg(value_name = "FILE")]
+        file: Option<PathBuf>,
     },
 }
 
@@ -119,19 +127,22 @@ static ROWS: TableSpec<Value> = TableSpec {
 pub(super) async fn run(args: LedgerArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     let client = connect(&args.connect)?;
     match args.command {
-        LedgerCommand::Export { after, filter, format: ExportFormat::Segments } => {
-            if after.is_some() || !filter.selects_all() {
+        LedgerCommand::Export { after, filter, format, file } => {
+            if format == ExportFormat::Segments && (after.is_some() || !filter.selects_all()) {
                 return Err(CliError::usage(
                     "an export in segments always has every event",
                     "leave out --after, --type and --schedule, or write JSON lines with -o jsonl",
                 ));
             }
-            export_segments(&client, io).await
-        }
-        LedgerCommand::Export { after, filter, format: ExportFormat::Jsonl } => {
-            let mut list = TablePrinter::new(&ROWS, Format::Jsonl);
-            LedgerQuery { client: &client, filter }.print_after(after, &mut list, io).await?;
-            Ok(list.end(io)?)
+            let query = LedgerQuery { client: &client, filter };
+            if let Some(file) = file.as_deref().filter(|file| *file != Path::new("-")) {
+                return query.export_to_file(after, format, file, io).await;
+            }
+            query.export(after, format, io).await.inspect_err(|error| {
+                if !matches!(error.exit(), ExitStatus::Done | ExitStatus::Usage) {
+                    io.warn(INCOMPLETE);
+                }
+            })
         }
         LedgerCommand::Tail { lines, after, filter, follow, output } => {
             // A stream has no end, so a JSON document could not be closed.
@@ -162,6 +173,47 @@ struct LedgerPage {
 }
 
 impl LedgerQuery<'_> {
+    async fn export(
+        &self,
+        after: Option<String>,
+        format: ExportFormat,
+        io: &mut Io<'_>,
+    ) -> Result<(), CliError> {
+        if format == ExportFormat::Segments {
+            return export_segments(self.client, io).await;
+        }
+        let mut list = TablePrinter::new(&ROWS, Format::Jsonl);
+        self.print_after(after, &mut list, io).await?;
+        Ok(list.end(io)?)
+    }
+
+    /// Exports under a temporary name first, because JSON lines have no end marker that would reveal a truncated file.
+    async fn export_to_file(
+        &self,
+        after: Option<String>,
+        format: ExportFormat,
+        file: &Path,
+        io: &mut Io<'_>,
+    ) -> Result<(), CliError> {
+        let partial = PartialFile::create(file)?;
+        let mut out = BufWriter::new(partial.file.try_clone()?);
+        let mut redirected = Io {
+            out: &mut out,
+            err: &mut *io.err,
+            input: &mut *io.input,
+            terminal: false,
+            columns: io.columns,
+            wide: io.wide,
+            color: io.color,
+            now: io.now,
+            clock: io.clock,
+            zone: io.zone.clone(),
+        };
+        self.export(after, format, &mut redirected).await?;
+        redirected.out.flush()?;
+        partial.finish(file)
+    }
+
     /// Prints the newest events. Returns a position after which to continue.
     async fn print_newest(
         &self,
@@ -288,7 +340,7 @@ async fn export_segments(client: &Client, io: &mut Io<'_>) -> Result<(), CliErro
     if io.terminal {
         return Err(CliError::usage(
             "an export in segments is binary data, which a terminal cannot show",
-            "send it to a file: campanile ledger export -o segments > ledger.archive",
+            "send it to a file: campanile ledger export -o segments ledger.archive",
         ));
     }
     let mut download = client.download(&ApiRequest::get("/v1/ledger/export")).await?;
