@@ -77,3 +77,19 @@ fn the_agenda_reads_from_as_a_time_or_as_the_files_of_older_releases() {
         assert!(ran.exit == ExitStatus::Usage && ran.err.contains(expected), "{flags}: {}", ran.err);
     }
 }
+
+#[test]
+fn an_inclusive_end_without_a_time_says_how_to_include_its_day() {
+    let node = Node::start(|_| problem(403, "forbidden", "no"));
+    for command in ["schedule backfill a", "verify --only"] {
+        let messages = |until: &str| {
+            run(&format!("{command} --from {START} --until {until} --endpoint {}", node.url())).err
+        };
+        assert!(messages("2026-11-02").contains("use --until '2026-11-02 23:59:59'"), "{command}");
+        assert!(messages("today").contains("use --until now"), "{command}");
+        for until in [END, "2026-11-02T00:00", "00:00", "-1d", "now"] {
+            assert!(!messages(until).contains("left out"), "{command} {until}");
+        }
+        assert!(sent(&format!("{command} --from {START} --until 2026-11-02")).contains(END));
+    }
+}

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::connection::response::read_as;
 use crate::connection::{connect, print_list, span, without_nulls};
 use crate::input::args::{self, RemoteArgs};
-use crate::input::time_args;
+use crate::input::time_args::{self, TimeText};
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format::{self, escape_control, optional, shown};
 use crate::terminal::io::Io;
@@ -38,8 +38,8 @@ pub(super) struct CreateBackfillArgs {
     after: Option<Timestamp>,
     /// End of the range (inclusive). HH:MM means its most recent occurrence [default: the last scheduled time that has
     /// been handled]
-    #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-    pub(super) until: Option<Timestamp>,
+    #[arg(long, value_name = "TIME", value_parser = TimeText::parse, allow_hyphen_values = true)]
+    until: Option<TimeText>,
     /// Also repeat the scheduled times that have already run
     #[arg(long)]
     refire: bool,
@@ -146,6 +146,7 @@ pub(super) async fn create(
     format: Format,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
+    time_args::warn_of_omitted_day(args.until.as_ref(), io);
     let mut body = body_of(&args);
     body["dry_run"] = true.into();
     let counts = client.send(&ApiRequest::post(PATH, body.clone())).await?.body;
@@ -171,8 +172,9 @@ pub(super) async fn create(
 
 fn body_of(args: &CreateBackfillArgs) -> Value {
     let after = time_args::exclusive_start(args.from, args.after);
+    let until = args.until.as_ref().map(TimeText::last);
     without_nulls(json!({
-        "schedule": args.name.as_str(), "after": after.map(timestamp_text), "until": args.until.map(timestamp_text),
+        "schedule": args.name.as_str(), "after": after.map(timestamp_text), "until": until.map(timestamp_text),
         "refire": args.refire.then_some(true), "overlap": args.overlap, "pace": args.pace.map(|it| it.to_string()),
         "max_in_flight": args.max_in_flight,
     }))

@@ -21,7 +21,7 @@ use super::cluster::stale_status;
 use crate::connection::response::read_as;
 use crate::connection::{connect, duration};
 use crate::input::args::{self, Connect, Output};
-use crate::input::time_args;
+use crate::input::time_args::{self, TimeText};
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format::{escape_control, key_values, optional, shown};
 use crate::terminal::io::Io;
@@ -48,8 +48,8 @@ pub(super) struct VerifyArgs {
     after: Option<Timestamp>,
     /// Check only runs scheduled up to and including this time. If it is later than the last row of FILE, the rows
     /// missing at the end are reported [default: now, or the end of FILE]
-    #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-    until: Option<Timestamp>,
+    #[arg(long, value_name = "TIME", value_parser = TimeText::parse, allow_hyphen_values = true)]
+    until: Option<TimeText>,
     /// Wait until the leader has handled all scheduled times up to now, up to --timeout; exit code 7 on timeout
     #[arg(long, conflicts_with = "file")]
     wait: bool,
@@ -93,6 +93,7 @@ fn schedule(violation: &VerifyFailure) -> String {
 }
 
 pub(super) async fn run(args: VerifyArgs, io: &mut Io<'_>) -> Result<(), CliError> {
+    time_args::warn_of_omitted_day(args.until.as_ref(), io);
     let format = args.output.format;
     if let Some(file) = &args.file {
         let report = verify_file(file, build_request(&args), io)?;
@@ -227,7 +228,8 @@ fn exit_status(reports: &[Option<VerifyReport>], waited: bool) -> Result<(), Cli
 fn build_request(args: &VerifyArgs) -> VerifyRequest {
     let namespaces = args.namespace.as_deref().into_iter().map(Into::into).collect();
     let after = time_args::exclusive_start(args.from, args.after);
-    let scope = Scope { namespaces, after, until: args.until, ..Scope::default() };
+    let scope =
+        Scope { namespaces, after, until: args.until.as_ref().map(TimeText::last), ..Scope::default() };
     VerifyRequest { scope, heads: args.heads.clone() }
 }
 
@@ -275,7 +277,7 @@ async fn verify_node(client: &Client, args: &VerifyArgs, at: &str, io: &mut Io<'
     let call = ApiRequest::get("/v1/verify")
         .query_if("namespace", args.namespace.as_ref())
         .query_if("after", time_args::exclusive_start(args.from, args.after).map(timestamp_text))
-        .query_if("until", args.until.map(timestamp_text))
+        .query_if("until", args.until.as_ref().map(|until| timestamp_text(until.last())))
         .query_if("head", (!heads.is_empty()).then_some(heads))
         .query_if("wait", args.wait.then(|| args.connect.timeout.min(MAX_WAIT)))
         .attempt_timeout(duration(args.connect.timeout) + WAIT_MARGIN);

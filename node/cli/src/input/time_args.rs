@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use campanile_core::cron::parse_timestamp;
 use campanile_core::time::{Span, Timestamp};
 
+use crate::terminal::io::Io;
 use crate::terminal::local_time::{DAY, at_wall_clock, wall_clock};
 
 thread_local! {
@@ -67,6 +68,16 @@ impl TimeText {
         let next = CLOCK.with_borrow(|(_, zone)| local(&self.text, Nearest::Future, start, zone));
         next.filter(|_| has_no_date).unwrap_or(self.last)
     }
+}
+
+/// Warns if an inclusive `--until` is a date without a time, which seems to include that day but means its start.
+pub(crate) fn warn_of_omitted_day(until: Option<&TimeText>, io: &mut Io<'_>) {
+    let Some(TimeText { text, .. }) = until else { return };
+    // Only a date is still valid with a time after it.
+    let last_second = format!("{text} 23:59:59");
+    let Ok(end) = past_time(&last_second) else { return };
+    let instead = if end > io.now { "now".to_owned() } else { format!("'{last_second}'") };
+    io.warn(&format!("--until {text} means 00:00, so the rest of that day is left out; to include it, use --until {instead}"));
 }
 
 fn parse_with_clock(text: &str, nearest: Nearest) -> Result<Timestamp, String> {
