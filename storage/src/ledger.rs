@@ -308,12 +308,14 @@ impl Ledger {
         self.pending.steps.push((first, u32::try_from(offset).expect("segments stay below 4 GiB")));
     }
 
-    /// Starts the next segment if this one is full. Only called between two entries, so that segments contain
+    /// Starts the next segment if this one is full, or if retention has reached it: only a closed segment can be
+    /// deleted, and a small cluster takes years to fill one. Only called between two entries, so that segments contain
     /// complete entries.
     fn start_segment(&mut self) -> Result<(), StorageError> {
         self.close_record();
-        if self.active.len() as usize + self.pending.bytes.len() < self.shared.options.segment_bytes as usize
-        {
+        let bytes = self.active.len() as usize + self.pending.bytes.len();
+        let has_hidden_rows = self.active.before.next_index() < self.shared.floor();
+        if bytes < self.shared.options.segment_bytes as usize && !has_hidden_rows {
             return Ok(());
         }
         self.flush()?;

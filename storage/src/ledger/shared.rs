@@ -98,6 +98,10 @@ impl Shared {
         self.view.read().unwrap_or_else(PoisonError::into_inner).head
     }
 
+    pub(crate) fn floor(&self) -> u64 {
+        self.view.read().unwrap_or_else(PoisonError::into_inner).floor
+    }
+
     pub(crate) fn change(&self, change: impl FnOnce(&mut LedgerView)) {
         change(&mut self.view.write().unwrap_or_else(PoisonError::into_inner));
     }

@@ -78,3 +78,21 @@ fn segments_report_their_positions_and_sizes() {
     let bytes: u64 = segments.iter().map(|segment| segment.bytes).sum();
     assert_eq!(bytes, ledger.reader().size_on_disk());
 }
+
+#[test]
+fn dropped_rows_leave_the_disk_although_no_segment_gets_full() {
+    const KEPT: u64 = 10;
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("ledger");
+    let mut ledger = Ledger::open(&path, Options { segment_bytes: 1 << 20, ..SMALL }).unwrap();
+    for index in 1..60_u64 {
+        ledger.append(index, &["row"]).unwrap();
+        ledger.drop_prefix(index.saturating_sub(KEPT));
+        assert!(ledger.reader().segments().len() <= 2, "at entry {index}");
+    }
+    let head = ledger.sync().unwrap();
+    drop(ledger);
+    // Opening the ledger again reveals the hidden rows that are still in its files.
+    let stored = all_rows(&Ledger::open_at(&path, SMALL, &head).unwrap()).len() as u64;
+    assert!((KEPT + 1..=2 * (KEPT + 1)).contains(&stored), "{stored} rows");
+}
