@@ -279,6 +279,10 @@ pub fn load_from(environment: Vec<(String, String)>, args: &ServeArgs) -> Result
     let mut config = settings.config();
     if args.dev && settings.errors.is_empty() {
         security::protect_dev_node(&mut config, &mut settings);
+        if !settings.errors.is_empty() {
+            // Without the token, the checks below would ask for settings that a `--dev` node does not need.
+            return Err(ConfigErrors(settings.errors));
+        }
     }
     config.complete(&mut settings);
     let warnings = validate::validate(&config, &mut settings);

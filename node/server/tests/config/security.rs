@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use campanile_server::config::LoadedConfig;
+use campanile_server::config::{LoadedConfig, ServeArgs, load_from};
 use campanile_testkit::tls::TestCa;
 use tempfile::TempDir;
 
@@ -126,4 +126,17 @@ fn connections_without_encryption_cause_warnings() {
         "insecure = true\n{OPEN_API}token_file = \"DIR/token\"\n{OPEN_PEER}secret_file = \"DIR/token\""
     );
     load(&dir, &text).unwrap();
+}
+
+#[test]
+fn a_dev_node_that_cannot_store_its_token_reports_only_that() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let args = ServeArgs {
+        dev: true,
+        listen: Some("0.0.0.0:7700".into()),
+        data_dir: Some(file.path().join("data")),
+        ..ServeArgs::default()
+    };
+    let errors = load_from(Vec::new(), &args).map(drop).unwrap_err().0;
+    assert!(errors.len() == 1 && errors[0].contains("make it writable"), "{errors:#?}");
 }
