@@ -92,6 +92,11 @@ class Schema(unittest.TestCase):
             for wrong in misspellings(document):
                 self.assertFalse(VALIDATOR.is_valid(wrong), f"{page}: {wrong}")
 
+    def test_it_rejects_two_targets_without_hiding_their_completions(self):
+        self.assertNotIn("maxProperties", SCHEMA["definitions"]["Target"])
+        target = {**MINIMAL["target"], "webhook": {"url": "https://example.com"}}
+        self.assertFalse(VALIDATOR.is_valid({**MINIMAL, "target": target}))
+
     def test_it_rejects_wrong_values(self):
         for fields in [{"overlap": "forbid"}, {"jitter": "5 minutes"}, {"target": {}}, {"specs": None}]:
             self.assertFalse(VALIDATOR.is_valid({**MINIMAL, **fields}), fields)

@@ -127,6 +127,11 @@ fn convert(schema: &mut Value, used: &mut Vec<String>) {
             required.retain(|name| name.as_str().is_some_and(|name| fields[name].get("default").is_none()));
         }
     }
+    // On an empty line, yaml-language-server counts its own placeholder as a field, and then completes none of the
+    // `properties` beside this limit.
+    if let Some(limit) = keywords.shift_remove("maxProperties") {
+        keywords.insert("allOf".into(), json!([{ "maxProperties": limit }]));
+    }
     // Strict validators reject `int32` and `int64`, which only OpenAPI knows.
     if keywords.get("format").and_then(Value::as_str).is_some_and(|format| format.starts_with("int")) {
         keywords.shift_remove("format");
