@@ -230,7 +230,9 @@ fn a_node_is_added_with_the_ca_and_the_secrets_of_the_others() {
     create(dir.path());
     let cluster = dir.path().join("prod");
     for node in ["n4.example", "n5.example"] {
-        output(dir.path(), &["init", "--add", node, "--dir", "prod"]);
+        let ran = run(dir.path(), &["init", "--add", node, "--dir", "prod"]);
+        assert_eq!(ran.code, Some(0), "{}", ran.err);
+        assert!(ran.err.contains("initial settings") && ran.err.contains("second cluster"), "{}", ran.err);
     }
     let added = cluster.join("n5.example");
     assert_eq!(read(&added.join("secrets.key")), read(&cluster.join("secrets.key")));

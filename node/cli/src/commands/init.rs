@@ -121,10 +121,15 @@ fn add(host: &str, dir: &Path, io: &mut Io<'_>) -> Result<(), CliError> {
     write_node(dir, host, &settings, io)?;
     add_endpoint(dir, host)?;
     print_next_steps(dir, &[host.to_owned()], &settings, io)?;
+    io.message(&format!(
+        "{} has only the initial settings: before you start the node, copy what you have changed on the others, such as \
+         [smtp], [[notify]], [egress] or a new secrets.key; `campanile cluster status` reports settings that differ",
+        dir.join(host).join(CONFIG_FILE).display()
+    ));
     if is_new {
         io.message(&format!(
-            "also add \"{address}\" to cluster.peers on the other nodes; they need it only when they start with an \
-             empty disk"
+            "also add \"{address}\" to cluster.peers on the other nodes; with an outdated list, they can form a second \
+             cluster if they all lose their disks"
         ));
     }
     Ok(())
