@@ -149,8 +149,7 @@ enum Command {
     Notify(RemoteArgs<notify::NotifyCommand>),
     /// Start a worker, which runs job commands on this machine
     Worker(WorkerArgs),
-    /// Read or export the ledger, the append-only history of all events
-    #[command(hide = true)]
+    /// Read or export the ledger, the history of all events
     Ledger(ledger::LedgerArgs),
     /// Check that no run is missing or duplicated; reads the ledger of each node, or an export. `-o wide` shows the
     /// counts
@@ -162,15 +161,13 @@ enum Command {
     /// Explain why a job did or did not run, or a cron expression; recurrence rules (RRULE) work too. `-o wide` adds
     /// the decision and the timing of each step
     Explain(explain::ExplainArgs),
-    /// Show outages: periods in which no job could start, with the runs that were late or skipped
-    #[command(hide = true)]
+    /// Show outages: periods in which no job could start; lists the runs that were late or skipped
     Outage(RemoteArgs<outage::OutageCommand>),
     /// Convert crontabs and other schedulers' jobs to schedules
     Import(import::ImportArgs),
     /// Show and manage the nodes of the cluster
     Cluster(RemoteArgs<cluster::ClusterCommand>),
     /// Check the liveness and readiness of each endpoint; exit code 6 if one fails
-    #[command(hide = true)]
     Health(health::HealthArgs),
     /// Print a shell completion script
     Completions {

@@ -133,9 +133,7 @@ fn the_short_help_of_create_and_edit_has_ten_flags_and_names_the_long_one() {
 
 #[test]
 fn rare_commands_are_hidden_but_have_their_help() {
-    for words in
-        [["health"].as_slice(), &["ledger"], &["outage"], &["schedule", "put"], &["schedule", "watermark"]]
-    {
+    for words in [["schedule", "put"].as_slice(), &["schedule", "watermark"]] {
         let (name, parent) = words.split_last().unwrap();
         assert!(!cli(&[parent, &["--help"]].concat()).out.contains(&format!("\n  {name} ")), "{name}");
         assert!(cli(&[words, &["--help"]].concat()).out.contains(&format!("campanile {}", words.join(" "))));

@@ -115,3 +115,37 @@ fn white_space_at_the_end_of_a_secret_is_reported() {
         );
     }
 }
+
+#[test]
+fn the_status_and_a_waiting_trigger_name_an_active_freeze() {
+    let node = RealNode::start();
+    let run = |line: &str| cli(&format!("{line} --endpoint {}", node.url).split(' ').collect::<Vec<_>>());
+    let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap();
+    let until = timestamp_text(Timestamp::from_millis(now + 3_600_000));
+    node.run(&["schedule", "create", "jobs/a", "--manual", "--command", "true"]);
+    node.run(&["freeze", "put", "stocktaking", "-n", "shop", "--until", &until]);
+    let partly = run("status");
+    assert!(partly.out.starts_with("Jobs run.") && partly.out.contains("stocktaking"), "{}", partly.out);
+    assert!(!run("status -n jobs").out.contains("stocktaking"));
+
+    node.run(&["freeze", "put", "db-upgrade", "--all", "--until", &until]);
+    let frozen = run("status");
+    assert!(
+        frozen.out.starts_with("Jobs are frozen.") && frozen.out.contains("db-upgrade"),
+        "{}",
+        frozen.out
+    );
+    assert_eq!(frozen.exit, partly.exit);
+    let held = run("schedule trigger jobs/a --wait --timeout 2s").err;
+    assert!(held.contains("db-upgrade") && !held.contains("failed"), "{held}");
+}
+
+#[test]
+fn a_command_that_runs_at_most_once_shows_no_retries() {
+    let node = RealNode::start();
+    for (delivery, is_retried) in [("at_least_once", true), ("at_most_once", false)] {
+        node.run(&["schedule", "create", delivery, "--manual", "--command", "true", "--delivery", delivery]);
+        let shown = node.run(&["schedule", "get", delivery]).out;
+        assert_eq!([shown.contains("max_attempts"), shown.contains("Retry on")], [is_retried; 2], "{shown}");
+    }
+}

@@ -501,8 +501,11 @@ fn describe_progress(firing: &Firing) -> String {
         (None, None, None) => "it has not been sent yet".to_owned(),
         (None, None, Some(reason)) => reason,
         (None, Some(until), None) => format!("it starts at {until}"),
+        (None, Some(_), Some(hold)) if firing.attempts.is_empty() => hold,
         (None, Some(until), Some(reason)) => {
-            format!("the last attempt failed ({reason}), and the next one starts at {until}")
+            // While a retry is held, the reason describes the hold and not the failure.
+            let error = firing.error.as_deref().map_or(reason, escape_control);
+            format!("the last attempt failed ({error}), and the next one starts at {until}")
         }
     }
 }

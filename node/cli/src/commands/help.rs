@@ -11,10 +11,13 @@ use crate::terminal::wrap::{indentation, width, wrap, wrap_command};
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Get started", &["demo", "serve", "worker", "import"]),
     ("Define jobs", &["schedule", "timer", "calendar", "secret", "notify"]),
-    ("Monitor jobs", &["status", "agenda", "firing", "logs", "explain"]),
+    ("Monitor jobs", &["status", "agenda", "firing", "logs", "explain", "outage"]),
     ("Pause and rerun jobs", &["freeze", "silence", "queue", "dead-letter", "backfill"]),
     ("Access and teams", &["login", "logout", "whoami", "context", "token", "namespace", "audit"]),
-    ("Operate a cluster", &["init", "config", "cert", "cluster", "backup", "restore", "verify"]),
+    (
+        "Operate a cluster",
+        &["init", "config", "cert", "cluster", "health", "backup", "restore", "verify", "ledger"],
+    ),
     ("Other", &["completions"]),
 ];
 

@@ -151,7 +151,7 @@ pub(super) fn describe(Maintenance { name, window, .. }: &Maintenance) -> String
 }
 
 /// Describes the schedules that a window selects.
-fn selected(Maintenance { window, .. }: &Maintenance) -> String {
+pub(super) fn selected(Maintenance { window, .. }: &Maintenance) -> String {
     match (&window.namespace, key_values(&window.labels).as_str()) {
         (None, "") => "all".to_owned(),
         (None, labels) => labels.to_owned(),

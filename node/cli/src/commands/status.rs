@@ -6,16 +6,20 @@ use std::collections::BTreeMap;
 
 use campanile_api::cluster::{Cluster, ClusterProblem};
 use campanile_api::health::Health;
+use campanile_api::maintenance::Maintenance;
 use campanile_api::overview::{Overview, ScheduleCounts};
+use campanile_api::page::Page;
 use campanile_api::problem::Code;
 use campanile_api::restore::RestoreGap;
 use campanile_api::time::Rfc3339;
 use campanile_client::{ApiRequest, Client};
+use campanile_core::event::BY_RESTORE;
 use campanile_core::health::Reason;
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 
+use super::maintenance;
 use crate::connection::connect;
 use crate::connection::response::{Summary, has_code, read_as};
 use crate::input::args::{self, Connect, Output};
@@ -28,7 +32,7 @@ use crate::terminal::print::{Format, print_one};
 const MAX_READ: u64 = 1_000;
 /// Maximum number of problems in the table view. The other formats have all that were read.
 const MAX_SHOWN: usize = 6;
-/// Maximum number of schedules that a line names.
+/// Maximum number of schedules that a line names, and of freezes that are shown.
 const MAX_NAMED: usize = 3;
 /// The reason of the item for a cluster that is held after a restore.
 const RESTORED: &str = "restored";
@@ -52,7 +56,20 @@ struct Status {
     summary: String,
     /// Of the selected namespace, or of all that the user can read.
     schedules: ScheduleCounts,
+    /// The active freezes. They are intended, so they change neither `jobs_run` nor the exit code.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    freezes: Vec<Maintenance>,
     attention: Vec<Item>,
+}
+
+impl Status {
+    /// Returns true if freezes hold all schedules that are counted.
+    fn is_frozen(&self) -> bool {
+        let ScheduleCounts { total, frozen, .. } = self.schedules;
+        let selects_all =
+            |freeze: &Maintenance| freeze.window.namespace.is_none() && freeze.window.labels.is_empty();
+        (total > 0 && frozen == total) || self.freezes.iter().any(selects_all)
+    }
 }
 
 /// One cause, with the schedules that it holds up.
@@ -117,7 +134,23 @@ async fn read(client: &Client, namespace: Option<&str>, io: &mut Io<'_>) -> Resu
         .chain(away_workers(&waiting))
         .chain(by_cause(&unhealthy))
         .collect();
-    Ok(Status { jobs_run, summary, schedules: overview.schedules, attention })
+    let freezes =
+        if jobs_run == Some(false) { Vec::new() } else { active_freezes(client, namespace).await? };
+    Ok(Status { jobs_run, summary, schedules: overview.schedules, freezes, attention })
+}
+
+/// Returns the freezes that now apply to a namespace, or to any. The hold after a restore has its own item.
+async fn active_freezes(client: &Client, namespace: Option<&str>) -> Result<Vec<Maintenance>, CliError> {
+    let mut freezes = match client.send(&ApiRequest::get("/v1/freezes").query("limit", "1000")).await {
+        // A node of an older release has no freezes.
+        Err(error) if has_code(&error, Code::NotFound) => Vec::new(),
+        response => read_as::<Page<Maintenance>>(&response?.body)?.items,
+    };
+    freezes.retain(|freeze| freeze.state == "active" && freeze.updated_by != BY_RESTORE);
+    if let Some(namespace) = namespace {
+        freezes.retain(|freeze| freeze.window.namespace.as_deref().is_none_or(|own| own == namespace));
+    }
+    Ok(freezes)
 }
 
 async fn schedules(client: &Client, list: ApiRequest) -> Result<Vec<Summary>, CliError> {
@@ -245,6 +278,7 @@ fn names(all: &[String]) -> String {
 fn print(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
     let verdict = match status.jobs_run {
         Some(true) if status.attention.iter().any(|item| item.reason == RESTORED) => "No jobs start.",
+        Some(true) | None if status.is_frozen() => "Jobs are frozen.",
         Some(true) => "Jobs run.",
         Some(false) => "No jobs run.",
         None => "The cluster has a quorum.",
@@ -254,7 +288,9 @@ fn print(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
     let ScheduleCounts { total, unhealthy, held, .. } = status.schedules;
     if status.jobs_run != Some(false) {
         let healthy = total.saturating_sub(unhealthy + held);
-        writeln!(io.out, "Schedules: {healthy} healthy, {unhealthy} unhealthy, {held} held.\n")?;
+        writeln!(io.out, "Schedules: {healthy} healthy, {unhealthy} unhealthy, {held} held.")?;
+        print_freezes(io, &status.freezes)?;
+        writeln!(io.out)?;
         if status.attention.is_empty() {
             writeln!(io.out, "Nothing needs attention.")?;
         }
@@ -267,6 +303,22 @@ fn print(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
     if groups.len() > MAX_SHOWN {
         let more: usize = groups[MAX_SHOWN..].iter().map(Vec::len).sum();
         writeln!(io.out, "and {more} more\n  $ campanile schedule ls --status unhealthy")?;
+    }
+    Ok(())
+}
+
+fn print_freezes(io: &mut Io<'_>, freezes: &[Maintenance]) -> std::io::Result<()> {
+    for freeze in freezes.iter().take(MAX_NAMED) {
+        let until = io.short_time(freeze.window.until.0);
+        let schedules = maintenance::selected(freeze);
+        let line = io.wrapped(&format!(
+            "The freeze {} holds {schedules} schedules until {until}.",
+            shown(&freeze.name)
+        ));
+        writeln!(io.out, "{line}")?;
+    }
+    if freezes.len() > MAX_NAMED {
+        writeln!(io.out, "and {} more\n  $ campanile freeze ls", freezes.len() - MAX_NAMED)?;
     }
     Ok(())
 }

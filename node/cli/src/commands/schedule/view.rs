@@ -112,6 +112,20 @@ impl Details {
         self.specs.iter().map(spec).collect::<Vec<_>>().join("; ")
     }
 
+    /// Returns the retry policy that is in effect, and the failures to which it applies.
+    fn retries(&self) -> (String, String) {
+        let policy = format::fields(&self.retry, &[]);
+        if !self.target["ping"].is_null() {
+            ("none".to_owned(), String::new())
+        } else if self.delivery.as_deref() != Some("at_most_once") {
+            (policy, optional(self.retry_on.as_ref().map(retry_on)))
+        } else if self.target["webhook"].is_null() {
+            ("none, because it runs at most once".to_owned(), String::new())
+        } else {
+            (policy, "a request that could not be sent".to_owned())
+        }
+    }
+
     /// Describes the target: the webhook, the queue or the command.
     fn target(&self) -> String {
         shown(&match read_as(&self.target).unwrap_or_default() {
@@ -140,6 +154,7 @@ pub(super) fn print(io: &mut Io<'_>, body: &Value, etag: Option<&str>) -> Result
     let if_wide = |text: String| if io.wide { text } else { String::new() };
     let jitter = preview::jitter(body).filter(|_| !status.next.is_empty());
     let next: Vec<String> = status.next.iter().map(|at| with_hold(*at, holds)).chain(jitter).collect();
+    let (retry, retried_failures) = details.retries();
     let rows = [
         ("Name", schedule.full_name()),
         ("State", shown(&status.state)),
@@ -172,8 +187,8 @@ pub(super) fn print(io: &mut Io<'_>, body: &Value, etag: Option<&str>) -> Result
         ("Overlap", optional(details.overlap.as_ref())),
         ("Catch-up", format::fields(&details.catch_up, &[])),
         ("Delivery", optional(details.delivery.as_ref())),
-        ("Retry", format::fields(&details.retry, &[])),
-        ("Retry on", optional(details.retry_on.as_ref().map(retry_on))),
+        ("Retry", retry),
+        ("Retry on", retried_failures),
         ("Window", [details.start_at, details.end_at].map(optional).join(" to ")),
         ("Labels", key_values(&schedule.labels)),
         ("Description", shown(&details.description)),
