@@ -21,7 +21,8 @@ use crate::service::write::Caller;
 /// List the workers that asked for work in the last 10 minutes, and permanent ones that are away.
 ///
 /// Includes the workers of all nodes that respond. A worker with several queues is listed for each of them. A user of
-/// some namespaces sees the workers that name one of them, or whose queue does.
+/// some namespaces sees the workers that name one of them, and the workers of its queues that serve all namespaces. The
+/// names of other namespaces are left out.
 #[utoipa::path(
     get, path = "/v1/workers", operation_id = "list_workers", tag = "queues",
     params(

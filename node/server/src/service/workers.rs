@@ -110,7 +110,8 @@ impl Service {
     }
 
     /// Returns a page of the workers that asked any node for work in the last 10 minutes, and of those that are away. A
-    /// user who is restricted to some namespaces sees the workers that name one of them, or whose queue does.
+    /// user who is restricted to some namespaces sees the workers that name one of them, and those in its queues
+    /// that serve all. It never sees the names of other namespaces.
     pub async fn list_workers(
         self: &Arc<Self>,
         queue: Option<String>,
@@ -137,8 +138,9 @@ impl Service {
                     .or_insert_with(|| last_known(key, &machine.roster().workers()[key], now));
             }
             let is_visible = |worker: &SeenWorker| {
-                namespaces.is_named_in(&worker.said.namespaces)
-                    || namespaces.owns_queue(&machine, &worker.queue)
+                let served = &worker.said.namespaces;
+                namespaces.is_named_in(served)
+                    || (served.0.is_empty() && namespaces.owns_queue(&machine, &worker.queue))
             };
             let mut found: Vec<SeenWorker> = all.into_values().filter(is_visible).take(limit + 1).collect();
             let has_more = found.len() > limit;
@@ -147,7 +149,9 @@ impl Service {
             let next_page_token = last.map(|last| encode_page_token(&[&*last.queue, &*last.name]));
             let view = |worker: SeenWorker| {
                 let running = running.get(&worker.key()).copied().unwrap_or(0);
-                view(&machine, worker, running, now)
+                let mut shown = view(&machine, worker, running, now);
+                shown.namespaces.retain(|name| namespaces.has(name));
+                shown
             };
             Ok(Page { items: found.into_iter().map(view).collect(), next_page_token })
         })

@@ -123,3 +123,13 @@ async fn the_status_warns_about_a_queue_that_a_limited_token_can_reach() {
     api.send_as("right", "PUT", "/v1/queues/open", &json!({"namespaces": ["b"]})).await;
     assert!(!warnings().await.contains("queue"));
 }
+
+#[tokio::test]
+async fn a_shared_worker_does_not_show_a_team_the_other_namespaces() {
+    let api = cluster().await;
+    lease(&api, "worker", "shared/lease?namespace=a&namespace=b").await;
+    for (user, expected) in [("right", json!(["a", "b"])), ("read@b", json!(["b"]))] {
+        let workers = api.send_as(user, "GET", "/v1/workers", &Value::Null).await.body;
+        assert_eq!(workers["items"][0]["namespaces"], expected, "{user}");
+    }
+}
