@@ -75,6 +75,9 @@ pub struct BackupSummary {
     /// The work in the recovery window, which a restore repeats although the lost cluster may have done it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gap: Option<RestoreGap>,
+    /// The names of the API tokens, which a restored cluster accepts even if they were revoked after the backup.
+    #[serde(skip)]
+    pub tokens: Vec<String>,
 }
 
 impl BackupSummary {
@@ -206,6 +209,7 @@ fn contents<R: Read>(reader: &BackupReader<R>, bytes: u64) -> BackupSummary {
     BackupSummary {
         index: reader.index().0,
         state: Some(state),
+        tokens: machine.tokens().keys().map(ToString::to_string).collect(),
         ..without_state(reader.note(), reader.ledger(), bytes)
     }
 }
@@ -221,6 +225,7 @@ fn without_state(note: &[u8], [base, head]: [Head; 2], bytes: u64) -> BackupSumm
         hash: hex(&head.hash),
         bytes,
         gap: None,
+        tokens: Vec::new(),
     }
 }
 

@@ -41,3 +41,19 @@ async fn a_schedule_keeps_its_newest_backups() {
     let error = run(&api, "ops/backup", "failed").await["attempts"][0]["error"].to_string();
     assert!(error.contains("cannot write to") && error.contains("not-mounted"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_names_the_tokens_that_it_brings_back() {
+    let cluster = Cluster::start(Options { nodes: 1, ..Options::new(Seed::from_environment()) }).await;
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let file = path("backup");
+    let created = run_to_end(cluster.command(&["token", "create", "contractor", "--scope", "read"]));
+    assert_eq!(created.code, Some(0), "{created}");
+    assert_eq!(run_to_end(cluster.command(&["backup", &file])).code, Some(0));
+    for (flag, loses_pauses) in [("--hold", false), ("--definitions-only", true)] {
+        let restored = run_to_end(campanile(["restore", &file, "--data", &path(flag), flag]));
+        assert!(restored.stderr.contains("contractor") && restored.stderr.contains("token rm"), "{restored}");
+        assert_eq!(restored.stderr.contains("pauses"), loses_pauses, "{restored}");
+    }
+}

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::release;
 use crate::input::args::Output;
 use crate::terminal::error::{CliError, ExitStatus};
-use crate::terminal::format::{NOTHING, optional, shown};
+use crate::terminal::format::{NOTHING, escape_control, optional, shown};
 use crate::terminal::io::Io;
 use crate::terminal::print::{Format, print_one};
 use crate::terminal::progress::Progress;
@@ -76,6 +76,14 @@ pub(super) fn run(args: &RestoreArgs, io: &mut Io<'_>) -> Result<(), CliError> {
         io.message(
             "restored schedules, calendars, queues and secrets; the new cluster starts with an empty ledger",
         );
+        io.warn("pauses, freezes and silences that a wrong clock has ended early are not restored; set them again");
+    }
+    if !contents.tokens.is_empty() {
+        io.warn(&format!(
+            "these API tokens are restored as they were at the backup: {}; if you have revoked or rotated one since, \
+             revoke it with `campanile token rm NAME`",
+            escape_control(&contents.tokens.join(", "))
+        ));
     }
     io.message(&format!(
         "start the node with data_dir {} first: it creates the cluster; start the others with empty directories",
