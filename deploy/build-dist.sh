@@ -14,7 +14,7 @@ rm -rf "$out"
 mkdir -p "$out"
 python3 -m venv target/dist-python
 python=$PWD/target/dist-python/bin/python
-"$python" -m pip install --quiet --disable-pip-version-check build wheel
+"$python" -m pip install --quiet --disable-pip-version-check build packaging wheel
 
 package=$(deploy/build-deb.sh "$binary")
 mv "$package" "$out/"
@@ -22,17 +22,22 @@ architecture=$(dpkg-deb --field "$out"/*.deb Architecture)
 
 deploy/build-archive.sh "$binary" "$out"
 
+# pip refuses a wheel with the version 1.0.0-rc.1 in its name, which Python writes as 1.0.0rc1.
+wheel_version=$("$python" -c 'import sys, packaging.version as v; print(v.Version(sys.argv[1]))' "$version")
 # pip puts the scripts of a wheel on the PATH. A static program fits every C library.
-wheel=$work/wheel/campanile_scheduler-$version
+wheel=$work/wheel/campanile_scheduler-$wheel_version
 machine=$([[ $architecture == arm64 ]] && echo aarch64 || echo x86_64)
 install -D -m 0755 "$binary" "$wheel.data/scripts/campanile"
 deploy/build-licenses.py "$wheel.dist-info/licenses" || [[ ${CI:-} != true ]]
-printf '%s\n' "Metadata-Version: 2.4" "Name: campanile-scheduler" "Version: $version" \
+printf '%s\n' "Metadata-Version: 2.4" "Name: campanile-scheduler" "Version: $wheel_version" \
   "Summary: The program campanile, a highly available cron" "License-Expression: Apache-2.0 OR MIT" \
   "Project-URL: Repository, https://HOST/REPO" >"$wheel.dist-info/METADATA"
 printf '%s\n' "Wheel-Version: 1.0" "Root-Is-Purelib: false" \
   "Tag: py3-none-"{manylinux_2_17,musllinux_1_2}"_$machine" >"$wheel.dist-info/WHEEL"
 "$python" -m wheel pack --dest-dir "$out" "$work/wheel" >&2
+# `twine check` accepts file names that pip refuses.
+"$python" -m pip download --quiet --disable-pip-version-check --no-index --no-deps --dest "$work/accepted" \
+  --platform "manylinux_2_17_$machine" "$out"/campanile_scheduler-*.whl
 
 "$python" -m build --outdir "$out" deploy/sdk/python >&2
 (cd deploy/sdk/typescript && npm ci --loglevel=error && npm pack --loglevel=error --pack-destination "$out") >&2
