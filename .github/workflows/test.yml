@@ -5,6 +5,11 @@ on:
     branches: [main]
   pull_request:
   workflow_call:
+    inputs:
+      x86-only:
+        description: Test only on Linux on x86-64
+        type: boolean
+        default: false
 
 permissions:
   contents: read
@@ -18,7 +23,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        machine: [ubuntu-24.04, ubuntu-24.04-arm]
+        machine: ${{ fromJSON(inputs.x86-only && '["ubuntu-24.04"]' || '["ubuntu-24.04", "ubuntu-24.04-arm"]') }}
     runs-on: ${{ matrix.machine }}
     timeout-minutes: 120
     # .ci/setup installs packages of Debian; Ubuntu has Chromium only as a snap. Some tests need loop devices and cgroups.
@@ -26,29 +31,30 @@ jobs:
       image: rust:1.95-bookworm
       options: --init --privileged
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - run: git config --system --add safe.directory '*'
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v6
         with: {node-version: 20}
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with: {go-version: stable, cache: false}
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: target/tools
           key: tools-${{ matrix.machine }}-${{ hashFiles('.ci/setup') }}
       - run: .ci/run
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: failure()
         with: {name: "logs-${{ matrix.machine }}", path: target/*.log, overwrite: true}
 
   macos:
+    if: ${{ !inputs.x86-only }}
     runs-on: macos-15
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v6
         with: {node-version: 20}
       - run: make test
