@@ -96,6 +96,8 @@ pub struct ExtendLease {
     pub ttl: Span,
     /// A JSON text that later attempts receive. `None` keeps the one that the firing has.
     pub checkpoint: Since<7, Option<Box<str>>>,
+    /// The number of the checkpoint within its attempt, or 0 if the worker does not number its checkpoints.
+    pub sequence: Since<8, u32>,
 }
 
 /// A batch of lease operations. They are applied in the order of the fields, so that the batch can lease what
@@ -239,7 +241,8 @@ fn take_token(cx: &mut ApplyContext<'_>, name: &Arc<str>) -> bool {
 pub(super) fn extend(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<LeaseExtension, LeaseError> {
     let extension = renew(cx, item)?;
     if let Some(checkpoint) = &item.checkpoint.0 {
-        cx.state.set_checkpoint(item.firing, checkpoint);
+        let sequence = (cx.since(8) && item.sequence.0 > 0).then_some((item.attempt, item.sequence.0));
+        cx.state.set_checkpoint(item.firing, checkpoint, sequence);
     }
     Ok(extension)
 }

@@ -141,6 +141,7 @@ struct LiveFiring {
     followers: Since<7, Option<Box<Followers>>>,
     trace: Since<7, Option<Box<TraceContext>>>,
     checkpoint: Since<7, Option<Box<str>>>,
+    checkpoint_sequence: Since<8, (AttemptNumber, u32)>,
     phase: Phase,
 }
 
@@ -392,6 +393,7 @@ impl LiveFiring {
             followers: firing.followers.clone(),
             trace: firing.trace.clone(),
             checkpoint: firing.checkpoint.clone(),
+            checkpoint_sequence: firing.checkpoint_sequence,
             phase: firing.phase.clone(),
         }
     }
@@ -428,6 +430,7 @@ impl LiveFiring {
             followers: self.followers,
             trace: self.trace,
             checkpoint: self.checkpoint,
+            checkpoint_sequence: self.checkpoint_sequence,
             phase,
         }
     }

@@ -148,6 +148,7 @@ pub(super) fn start_as(
         followers,
         trace: Since(trace.map(Box::new)),
         checkpoint: Since(None),
+        checkpoint_sequence: Since::default(),
         phase,
     };
     let mut from = now.max(id.scheduled_at + delay);

@@ -226,6 +226,8 @@ pub struct Firing {
     pub trace: Since<7, Option<Box<TraceContext>>>,
     /// The JSON text that a heartbeat has stored last, for later attempts.
     pub checkpoint: Since<7, Option<Box<str>>>,
+    /// The attempt and the sequence number of the last checkpoint that had a number.
+    pub checkpoint_sequence: Since<8, (AttemptNumber, u32)>,
     pub phase: Phase,
 }
 

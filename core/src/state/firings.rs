@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::MachineState;
 use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
-use crate::primitives::id::ScheduleUid;
+use crate::primitives::id::{AttemptNumber, ScheduleUid};
 
 /// The name under which the firings of all other namespaces are added up.
 const OTHER_NAMESPACES: &str = "other";
@@ -54,11 +54,28 @@ impl MachineState {
         }
     }
 
-    /// Replaces the checkpoint of an unfinished firing.
-    pub(crate) fn set_checkpoint(&mut self, id: FiringId, checkpoint: &str) {
+    /// Replaces the checkpoint of an unfinished firing, unless its attempt has already stored this sequence number or a
+    /// higher one. That happens when a worker has repeated a request on another node, and the first copy arrives late.
+    pub(crate) fn set_checkpoint(
+        &mut self,
+        id: FiringId,
+        checkpoint: &str,
+        sequence: Option<(AttemptNumber, u32)>,
+    ) {
+        let stored = self.firing(id).map(|firing| firing.checkpoint_sequence.0);
+        if let (Some((attempt, number)), Some((last_attempt, last_number))) = (sequence, stored)
+            && attempt == last_attempt
+            && number <= last_number
+        {
+            return;
+        }
         let Some(mut firing) = self.firings.remove(&id) else { return };
         self.count_payload(&firing, -1);
-        Arc::make_mut(&mut firing).checkpoint.0 = Some(checkpoint.into());
+        let changed = Arc::make_mut(&mut firing);
+        changed.checkpoint.0 = Some(checkpoint.into());
+        if let Some(sequence) = sequence {
+            changed.checkpoint_sequence.0 = sequence;
+        }
         self.count_payload(&firing, 1);
         self.firings.insert(id, firing);
     }

@@ -238,6 +238,7 @@ impl Simulation {
             attempt,
             ttl: Span::from_secs(1 + self.dice.below(20)),
             checkpoint: Default::default(),
+            sequence: Default::default(),
         };
         let extended = self.work(LeaseOps { extends: vec![extend], ..LeaseOps::default() }).extended[0];
         assert_eq!(extended.is_ok(), item.leased && !is_old, "seed {}: {extended:?}", self.seed);

@@ -149,6 +149,7 @@ impl World {
                 attempt: *attempt,
                 ttl,
                 checkpoint: Default::default(),
+                sequence: Default::default(),
             })
             .collect()
     }

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -67,8 +68,9 @@ func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 		w.keep(ctx, l, cancelJob, lose)
 	})
 	stopWatching := startAfter(held, watchDelay, func(ctx context.Context) { w.watch(ctx, l, cancelJob, lose) })
+	var checkpointsSent atomic.Uint32
 	l.store = func(ctx context.Context, checkpoint json.RawMessage) error {
-		return w.storeCheckpoint(ctx, l.ID, checkpoint)
+		return w.storeCheckpoint(ctx, l.ID, checkpoint, checkpointsSent.Add(1))
 	}
 	finishUpload := w.startUpload(ctx, l)
 	started := time.Now()

@@ -34,8 +34,9 @@ func (j *Job) SaveCheckpoint(ctx context.Context, value any) error {
 	return nil
 }
 
-// storeCheckpoint sends a heartbeat beside those that keep the lease.
-func (w *worker) storeCheckpoint(ctx context.Context, lease string, checkpoint json.RawMessage) error {
+// storeCheckpoint sends a heartbeat beside those that keep the lease. The sequence number lets the cluster ignore a
+// copy of the request that arrives after a later checkpoint.
+func (w *worker) storeCheckpoint(ctx context.Context, lease string, checkpoint json.RawMessage, sequence uint32) error {
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	err := w.client.send(ctx, request{
@@ -43,6 +44,7 @@ func (w *worker) storeCheckpoint(ctx context.Context, lease string, checkpoint j
 		path:       "/v1/leases/" + lease + "/heartbeat",
 		body:       map[string]any{"ttl": durationText(w.ttl), "checkpoint": checkpoint},
 		tryTimeout: tryTimeout,
+		prefer:     fmt.Sprintf("sequence=%d", sequence),
 	}, nil)
 	switch {
 	case isLeaseLost(err):

@@ -59,22 +59,24 @@ impl Client {
         )
     }
 
-    /// Stores a checkpoint with a heartbeat.
+    /// Stores a checkpoint with a heartbeat. `sequence` lets the cluster ignore a copy that arrives after a later one.
     pub(crate) async fn save_checkpoint(
         &self,
         lease: &str,
         checkpoint: &Payload,
+        sequence: u32,
         until: Instant,
     ) -> Result<(), Error> {
         let mut request = HeartbeatWithCheckpoint::default();
         request.checkpoint = checkpoint.clone();
         // As text, so that numbers keep all digits.
         let text = serde_json::to_string(&request).expect("a JSON text serializes");
-        let call = ApiRequest::post_text(
+        let mut call = ApiRequest::post_text(
             format!("/v1/leases/{}/heartbeat", segment(lease)?),
             text,
             "application/json",
         );
+        call.prefer = Some(format!("sequence={sequence}"));
         match self.send_with_retry(&call.raw().attempt_timeout(self.rpc_timeout()), until).await {
             Err(Error::Problem(mut problem)) if problem.code == "unknown_field" => {
                 problem.detail += "; checkpoints need nodes that know them: upgrade the cluster";

@@ -20,7 +20,7 @@ pub struct ApiRequest {
     pub(super) accept: Option<&'static str>,
     pub(super) last_event: Option<String>,
     /// The header `Prefer`, for options that older nodes must ignore.
-    pub(super) prefer: Option<&'static str>,
+    pub(super) prefer: Option<String>,
     /// Replaces the `User-Agent` of the client.
     pub(super) user_agent: Option<&'static str>,
 }

@@ -162,7 +162,7 @@ fn build_request(http: &reqwest::Client, endpoint: &Endpoint, call: &ApiRequest)
     if let Some(accept) = call.accept {
         request = request.header(ACCEPT, accept);
     }
-    if let Some(preference) = call.prefer {
+    if let Some(preference) = &call.prefer {
         request = request.header("Prefer", preference);
     }
     if let Some(id) = &call.last_event {

@@ -341,6 +341,7 @@ mod tests {
             attempt: AttemptNumber(1),
             ttl: Span::from_secs(1),
             checkpoint: Default::default(),
+            sequence: Default::default(),
         };
         LeaseOps { extends: vec![extend; count], ..LeaseOps::default() }
     }

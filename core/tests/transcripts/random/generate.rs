@@ -171,7 +171,7 @@ const PARTS: &[(&str, &str)] = &[
         "(set=(k1|k2|k1,k2,k3) (at=(<soon>|<second>|<earlier>)|delay=(1s|9s))[ payload=(1|<large>)][ if-absent]<trace>|cancel=(k1|k2))",
     ),
     ("trace", "(||| trace=(1|2|3))"),
-    ("progress", "[ checkpoint=(1|2|<large>)]"),
+    ("progress", "[ checkpoint=(1|2|<large>)(| sequence=(1|2|3))]"),
     ("definition", "(<times>|<times>|<times>|<after>|) <target><policy><actions>"),
     ("after", "after=(a/x|a/y|a/x,a/y|a/y,b/x)[ period=(2s|10s|1m)][ wait-for-last]"),
     (

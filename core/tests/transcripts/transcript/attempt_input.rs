@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::command::Operation;
+use campanile_core::command::{ExtendLease, Operation};
 use campanile_core::event::Event;
 use campanile_core::firing::{FiringId, FiringKind};
-use campanile_core::id::{LogIndex, ScheduleUid};
+use campanile_core::id::{AttemptNumber, LogIndex, ScheduleUid};
 use campanile_core::reply::Reply;
 use campanile_core::trace::TraceContext;
 
@@ -26,6 +26,8 @@ pub struct AttemptInput {
     staged: BTreeMap<(LogIndex, Box<str>), Option<TraceContext>>,
     traces: BTreeMap<FiringId, Option<TraceContext>>,
     checkpoints: BTreeMap<FiringId, Box<str>>,
+    /// The attempt that has numbered a checkpoint last, with all its numbers.
+    sequences: BTreeMap<FiringId, (AttemptNumber, Vec<u32>)>,
 }
 
 impl AttemptInput {
@@ -39,7 +41,8 @@ impl AttemptInput {
             {
                 // After a restore, a worker can report on a firing that this cluster has not created yet.
                 let is_live = entry.before.firing(heartbeat.firing).is_some();
-                let saved = heartbeat.checkpoint.0.clone().filter(|_| is_live);
+                let saved =
+                    heartbeat.checkpoint.0.clone().filter(|_| is_live && self.note_sequence(heartbeat));
                 self.checkpoints.extend(saved.map(|text| (heartbeat.firing, text)));
             }
         }
@@ -50,6 +53,22 @@ impl AttemptInput {
                 assert_eq!(firing.trace.0.as_deref(), trace.as_ref(), "an attempt would get another trace");
             }
         }
+    }
+
+    /// Returns false if the heartbeat is a repetition, or was overtaken by a later one of its attempt.
+    fn note_sequence(&mut self, heartbeat: &ExtendLease) -> bool {
+        let number = heartbeat.sequence.0;
+        if number == 0 {
+            return true;
+        }
+        let (attempt, seen) = self.sequences.entry(heartbeat.firing).or_default();
+        if *attempt != heartbeat.attempt {
+            *attempt = heartbeat.attempt;
+            seen.clear();
+        }
+        let is_newest = seen.iter().all(|earlier| *earlier < number);
+        seen.push(number);
+        is_newest
     }
 
     fn note_traces(&mut self, entry: &Entry<'_>) {

@@ -154,7 +154,7 @@ fn workers(words: &Words) -> UpdateWorkers {
     }
 }
 
-/// `extend NAME scheduled_at=… [attempt=N] ttl=30s [checkpoint=C]`.
+/// `extend NAME scheduled_at=… [attempt=N] ttl=30s [checkpoint=C [sequence=N]]`.
 fn extend(runner: &Runner, words: &Words) -> ExtendLease {
     let ttl = words.value("ttl").map_or(Span::from_secs(30), span);
     ExtendLease {
@@ -162,6 +162,7 @@ fn extend(runner: &Runner, words: &Words) -> ExtendLease {
         attempt: attempt(words),
         ttl,
         checkpoint: Since(words.value("checkpoint").map(Into::into)),
+        sequence: Since(words.number("sequence").unwrap_or(0) as u32),
     }
 }
 

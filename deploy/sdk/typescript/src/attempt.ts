@@ -36,6 +36,8 @@ export class Attempt {
   #isAbandoned = false;
   /** The end of the last request with a checkpoint. The next one waits for it, so that the newest value stays. */
   #saved: Promise<void> = Promise.resolve();
+  /** Numbers the checkpoints, so that the cluster can ignore a request that arrives after a later one. */
+  #sequence = 0;
 
   /**
    * `sent` is the time of `performance.now()` before the lease was requested for `ttl` milliseconds.
@@ -196,7 +198,8 @@ export class Attempt {
     const { signal } = this.#ended;
     // Leave time to try other nodes.
     const nodeTimeout = Math.min(Math.max(ttl / 6, 500), sent < end ? COMMAND_TIMEOUT : MAX_DELAY);
-    const options = { timeout: until - sent, nodeTimeout, idempotencyKey: null, signal };
+    const headers: Record<string, string> = checkpoint === undefined ? {} : { prefer: `sequence=${++this.#sequence}` };
+    const options = { timeout: until - sent, nodeTimeout, idempotencyKey: null, signal, headers };
     const body = { ttl: `${ttl}ms`, checkpoint };
     this.#obey(await this.client.request("POST", this.#path("heartbeat"), body, options));
     this.#timer.renew(sent);

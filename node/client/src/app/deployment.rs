@@ -219,7 +219,7 @@ impl Deployment {
     }
 
     fn claim_call(&self, body: Value) -> ApiRequest {
-        ApiRequest { prefer: Some(CLAIM_TTL), ..ApiRequest::put(self.path(), body).raw() }
+        ApiRequest { prefer: Some(CLAIM_TTL.to_owned()), ..ApiRequest::put(self.path(), body).raw() }
     }
 
     fn apply_call(&self, state: ClaimState) -> ApiRequest {

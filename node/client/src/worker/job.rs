@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -67,6 +67,7 @@ pub struct Job {
     stop_observed: Arc<AtomicBool>,
     output: JobOutput,
     checkpoint: Arc<Mutex<Payload>>,
+    checkpoints_sent: Arc<AtomicU32>,
     /// `None` in a test without a cluster.
     client: Option<Arc<Client>>,
 }
@@ -78,7 +79,15 @@ impl Job {
         client: Option<Arc<Client>>,
     ) -> Self {
         let checkpoint = Arc::new(Mutex::new(leased.checkpoint.clone()));
-        Self { leased, stop, stop_observed: Arc::default(), output: JobOutput::default(), checkpoint, client }
+        Self {
+            leased,
+            stop,
+            stop_observed: Arc::default(),
+            output: JobOutput::default(),
+            checkpoint,
+            checkpoints_sent: Arc::default(),
+            client,
+        }
     }
 
     /// Returns the job whose handler calls this. Tasks and threads that the handler spawns have none.
@@ -137,8 +146,9 @@ impl Job {
         }
         let checkpoint = Payload(text.into());
         if let Some(client) = &self.client {
+            let sequence = self.checkpoints_sent.fetch_add(1, Ordering::Relaxed) + 1;
             client
-                .save_checkpoint(&self.leased.lease, &checkpoint, Instant::now() + client.timeout())
+                .save_checkpoint(&self.leased.lease, &checkpoint, sequence, Instant::now() + client.timeout())
                 .await?;
         }
         *self.checkpoint.lock().unwrap_or_else(PoisonError::into_inner) = checkpoint;

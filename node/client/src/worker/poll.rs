@@ -266,7 +266,7 @@ impl Poller {
     pub(super) fn with_selection(&self, mut call: ApiRequest) -> ApiRequest {
         call.user_agent = self.user_agent;
         let own = self.own_namespaces().first().filter(|_| self.namespace_filter.is_usable()).cloned();
-        call.prefer = own.is_some().then_some("include-owned");
+        call.prefer = own.is_some().then(|| "include-owned".to_owned());
         let namespaces = self.namespaces.iter().chain(own.iter().flatten());
         let mut call = namespaces.fold(call, |call, namespace| call.query("namespace", namespace));
         if self.handlers.len() <= state::MAX_HANDLERS && self.handler_filter.is_usable() {

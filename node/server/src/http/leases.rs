@@ -199,6 +199,8 @@ pub(crate) async fn watch(
     params(
         ("lease" = String, Path, description = "The id of the lease."),
         ("Idempotency-Key" = Option<String>, Header, description = "Accepted, but not needed: heartbeats can be repeated."),
+        ("Prefer" = Option<String>, Header, description = "`sequence=N` numbers the checkpoints of an attempt from 1, so \
+            that a delayed request cannot replace a newer checkpoint."),
     ),
     request_body(content = HeartbeatWithCheckpoint, description = "All fields are optional."),
     responses((status = 200, description = "The lease was extended.", body = HeartbeatResponse)),
@@ -208,6 +210,7 @@ pub(crate) async fn heartbeat(
     Extension(principal): Extension<Principal>,
     Path(lease): Path<String>,
     _: NoParams,
+    headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult {
     let lease = parse_lease_id(&lease)?;
@@ -215,7 +218,9 @@ pub(crate) async fn heartbeat(
     let HeartbeatWithCheckpoint { heartbeat, checkpoint, .. } =
         parse_short_or_blocking(&app, check_body_size(body)?, HeartbeatWithCheckpoint::read).await?;
     let checkpoint = Some(checkpoint.0).filter(|text| !text.is_empty());
-    commit(&app, pin!(app.service.leases.heartbeat(lease, heartbeat.ttl.map(|ttl| ttl.0), checkpoint))).await
+    let sequence = preference(&headers, "sequence").and_then(|text| text.parse::<u32>().ok());
+    let ttl = heartbeat.ttl.map(|ttl| ttl.0);
+    commit(&app, pin!(app.service.leases.heartbeat(lease, ttl, checkpoint, sequence))).await
 }
 
 /// Report the result of an attempt.

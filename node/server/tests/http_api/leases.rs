@@ -605,6 +605,29 @@ async fn later_attempts_get_the_last_checkpoint_with_all_its_digits() {
     assert_eq!(single(&lease(&api, json!({})).await).get("checkpoint"), None, "the next firing has its own");
 }
 
+/// Saves each number as a checkpoint with that sequence number, and returns the lease of the next attempt.
+async fn retry_after_checkpoints(api: &Api, held: &Value, numbers: &[u32]) -> Value {
+    let path = format!("/v1/leases/{}/heartbeat", held["lease"].as_str().unwrap());
+    for number in numbers {
+        let (prefer, body) = (format!("sequence={number}"), json!({"checkpoint": number}).to_string());
+        assert_eq!(api.send("POST", &path, &[("prefer", prefer.as_str())], &body).await.status, 200);
+    }
+    single(&retry(api, held).await)
+}
+
+#[tokio::test]
+async fn a_delayed_checkpoint_does_not_replace_a_newer_one() {
+    for (version, expected) in [(7, 2), (8, 3)] {
+        let api = with_schedule(Api::at_version(version)).await;
+        api.next_minute();
+        let first = single(&lease(&api, json!({})).await);
+        let second = retry_after_checkpoints(&api, &first, &[1, 2, 3, 2]).await;
+        assert_eq!(second["checkpoint"], expected, "format {version}");
+        let third = retry_after_checkpoints(&api, &second, &[1]).await;
+        assert_eq!(third["checkpoint"], 1, "each attempt has its own numbers");
+    }
+}
+
 #[tokio::test]
 async fn a_checkpoint_has_at_most_2048_bytes() {
     let api = cluster().await;

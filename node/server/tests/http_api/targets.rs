@@ -171,7 +171,13 @@ async fn a_queued_firing_names_its_worker_and_the_end_of_its_lease() {
     assert_eq!(attempt["until"], "2026-12-01T00:02:00Z");
     api.log.pass(Span::from_secs(30));
     let (firing, attempt) = (leased.firing, leased.lease.attempt);
-    let extend = ExtendLease { firing, attempt, ttl: Span::from_secs(60), checkpoint: Default::default() };
+    let extend = ExtendLease {
+        firing,
+        attempt,
+        ttl: Span::from_secs(60),
+        checkpoint: Default::default(),
+        sequence: Default::default(),
+    };
     api.work(LeaseOps { extends: vec![extend], ..LeaseOps::default() });
     assert_eq!(api.firings("a/b").await[0]["attempts"][0]["until"], "2026-12-01T00:02:30Z");
 

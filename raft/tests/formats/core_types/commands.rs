@@ -48,7 +48,13 @@ fn work() -> LeaseOps {
     let (firing, attempt, ttl) = (firing(), AttemptNumber(1), Span::from_secs(60));
     LeaseOps {
         settles: vec![SettleAttempt { firing, attempt, report: report() }],
-        extends: vec![ExtendLease { firing, attempt, ttl, checkpoint: Default::default() }],
+        extends: vec![ExtendLease {
+            firing,
+            attempt,
+            ttl,
+            checkpoint: Default::default(),
+            sequence: Default::default(),
+        }],
         takes: vec![LeaseFromQueue {
             queue: "told".into(),
             worker: "host/1".into(),

@@ -75,7 +75,13 @@ pub(super) fn state(first: LogIndex) -> Vec<Operation> {
         owners: Since::default(),
     };
     let report = AttemptReport { result: AttemptResult::Succeeded, ..report() };
-    let extend = ExtendLease { firing: running, attempt, ttl, checkpoint: Since(Some("7".into())) };
+    let extend = ExtendLease {
+        firing: running,
+        attempt,
+        ttl,
+        checkpoint: Since(Some("7".into())),
+        sequence: Since(0),
+    };
     vec![
         create(&job, Some(Box::new(Action::Trigger(next.clone())))),
         create(&next, None),

@@ -5,7 +5,14 @@ use campanile_core::queue::Namespaces;
 use campanile_core::time::Span;
 
 pub(super) fn commands() -> Vec<Command> {
-    super::version_5::commands().into_iter().filter_map(with_new_fields).collect()
+    let heartbeats = super::version_7::commands().into_iter().filter_map(with_sequence);
+    super::version_5::commands().into_iter().filter_map(with_new_fields).chain(heartbeats).collect()
+}
+
+fn with_sequence(mut command: Command) -> Option<Command> {
+    let Operation::LeaseOps(batch) = &mut command.body else { return None };
+    batch.extends.first_mut()?.sequence.0 = 3;
+    Some(command)
 }
 
 fn with_new_fields(mut command: Command) -> Option<Command> {

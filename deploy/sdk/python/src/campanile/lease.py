@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import logging
 import math
@@ -80,6 +81,8 @@ class Lease:
         self._closed = threading.Event()
         self._alarms = alarms
         self._watch_call: Call | None = None
+        self._sequence = itertools.count(1)
+        """Numbers the checkpoints, so that the cluster can ignore a request that arrives after a later one."""
         self._lost: str | None = None
         self._expired = False
         """True if the timer ended the lease. The cluster may not have ended it yet."""
@@ -168,8 +171,10 @@ class Lease:
         # A node counts the bytes of a checkpoint as they are sent, so letters must not be escaped.
         fields = {"ttl": duration_text(timedelta(seconds=self._timer.ttl)), **fields}
         body = Json(json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode())
+        headers = {"prefer": f"sequence={next(self._sequence)}"} if "checkpoint" in fields else None
+        call = Call("POST", f"{self._path}/heartbeat", body, timeout, aborted, headers=headers)
         try:
-            response = self._client.send(Call("POST", f"{self._path}/heartbeat", body, timeout, aborted), until)
+            response = self._client.send(call, until)
         except CampanileError as error:
             if is_lease_lost(error):
                 self._lose(str(error))

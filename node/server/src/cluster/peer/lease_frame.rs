@@ -103,6 +103,7 @@ mod tests {
             attempt: AttemptNumber(2),
             ttl: Span::from_secs(60),
             checkpoint: Default::default(),
+            sequence: Default::default(),
         };
         let work = LeaseOps { extends: vec![extend], ..LeaseOps::default() };
         let frame = encode_request(FormatVersion::OLDEST, &work, Duration::from_millis(900));

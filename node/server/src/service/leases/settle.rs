@@ -19,7 +19,7 @@ use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::command::{ExtendLease, SettleAttempt};
 use campanile_core::event::AfterAttempt;
 use campanile_core::firing::FiringResult;
-use campanile_core::format::Since;
+use campanile_core::format::{FormatVersion, Since};
 use campanile_core::machine::Machine;
 use campanile_core::reply::{LeaseError, SettleResult};
 use campanile_core::time::{Span, Timestamp};
@@ -52,6 +52,7 @@ impl Leases {
         lease: LeaseId,
         ttl: Option<Span>,
         checkpoint: Option<Box<str>>,
+        sequence: Option<u32>,
     ) -> Result<HeartbeatResponse, WriteError> {
         let firing = leased(&self.replica, lease).await?;
         let continues_until = || self.replica.cluster.state().continues_until(lease.firing, lease.attempt);
@@ -68,8 +69,15 @@ impl Leases {
             Some(ttl) => ttl,
             None => self.original_ttl(lease).await?,
         };
-        let extend =
-            ExtendLease { firing: lease.firing, attempt: lease.attempt, ttl, checkpoint: Since(checkpoint) };
+        // Workers always send the number, so it must not make a checkpoint fail during an upgrade.
+        let sequence = sequence.filter(|_| self.replica.cluster.state().format_level() >= FormatVersion(8));
+        let extend = ExtendLease {
+            firing: lease.firing,
+            attempt: lease.attempt,
+            ttl,
+            checkpoint: Since(checkpoint),
+            sequence: Since(sequence.unwrap_or(0)),
+        };
         let deadline = self.replica.write_deadline();
         match self.commands.extend(extend, deadline).await {
             Ok(Ok(extended)) => Ok(HeartbeatResponse {
