@@ -90,6 +90,17 @@ def test_a_row_runs_with_its_options_and_follows_edits_with_two_copies(create: C
         wait_until(lambda: not state(app, "sum"))
 
 
+def test_the_resumed_schedule_of_a_disabled_row_is_paused_again(create: Create, models: Any) -> None:
+    app = create(campanile_database_entries=True)
+    add_row(models, "off", 1, enabled=False)
+    with beat(app) as scheduler:
+        stored = scheduler._database._schedules
+        wait_until(lambda: state(app, "off") == "paused" and not stored._changed and not stored._unconfirmed)
+        Client().request("POST", f"{path(app, 'off')}/resume", {})
+        wait_until(lambda: state(app, "off") == "paused")
+    assert received(app) == []
+
+
 def test_the_times_of_rows_carry_over(create: Create, models: Any) -> None:
     app = create(campanile_database_entries=True)
     start = datetime(2100, 1, 1, 0, 0, 7, tzinfo=timezone.utc)

@@ -78,6 +78,9 @@ class Database:
         def prepare() -> Message:
             found.append(row := self._find(name))
             if not row or not (row.model.enabled or not is_scheduled(job)):
+                if row:
+                    # Pauses a schedule that a user has resumed, which would otherwise look as if it ran.
+                    self._schedules.store_again(name)
                 job.log("not sent: the periodic task was disabled, deleted or moved")
                 raise Cancelled
             if row.problem:

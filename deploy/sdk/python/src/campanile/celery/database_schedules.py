@@ -40,6 +40,8 @@ class RowSchedules:
         self._known: Mapping[str, Row] = {}
         self._changed: set[str] = set()
         """The names that are still to be stored or deleted."""
+        self._outdated: set[str] = set()
+        """The names that other threads have passed to `store_again`."""
         self._unconfirmed: dict[str, float] = {}
         self._compare_at = 0.0
         self._problems: dict[str, str] = {}
@@ -61,6 +63,8 @@ class RowSchedules:
                 name for name in self._known.keys() & rows if rows[name].fields != self._known[name].fields
             }
             self._known = rows
+        while self._outdated:
+            self._changed.add(self._outdated.pop())
         names = self._changed | {name for name, at in self._unconfirmed.items() if at <= now}
         self._store({name: rows[name] for name in sorted(names & rows.keys())})
         for name in names - rows.keys():
@@ -68,6 +72,10 @@ class RowSchedules:
         self._unconfirmed = {name: at for name, at in self._unconfirmed.items() if at > now}
         self._unconfirmed |= dict.fromkeys(self._changed, time.monotonic() + CONFIRM)
         self._changed = set()
+
+    def store_again(self, name: str) -> None:
+        """Makes the next update store a schedule that differs from its row. Any thread can call it."""
+        self._outdated.add(name)
 
     def report(self, row: Row, problem: str) -> None:
         """Logs once that a row does not run."""
