@@ -144,10 +144,12 @@ fn parse(text: &str) -> Result<Vec<Value>, String> {
     yaml::parse_values(text).map_err(|error| error.to_string())
 }
 
-/// Splits a list, or a response with `items`, into its schedules. An empty document has none.
+/// Splits a list, or a response with `items`, into its schedules. An empty document has none, and neither has a
+/// JSON Schema, which users keep beside their schedules for their editor.
 fn unfold(value: Value) -> Vec<Value> {
     match value {
         Value::Null => Vec::new(),
+        schema if is_json_schema(&schema) => Vec::new(),
         Value::Array(items) => items,
         Value::Object(mut map) if map.get("items").is_some_and(Value::is_array) => {
             match map.remove("items") {
@@ -157,6 +159,10 @@ fn unfold(value: Value) -> Vec<Value> {
         }
         other => vec![other],
     }
+}
+
+fn is_json_schema(value: &Value) -> bool {
+    value["name"].is_null() && value["$schema"].as_str().is_some_and(|url| url.contains("//json-schema.org/"))
 }
 
 /// Validates the name of a definition and removes the fields that only responses have.
@@ -254,6 +260,13 @@ mod tests {
         assert!(error(root.path()).contains("is more than 16 directories deep"));
         std::os::unix::fs::symlink(".", root.path().join("a")).expect("a link");
         assert!(error(root.path()).contains("is a link to a directory that contains it"));
+    }
+
+    #[test]
+    fn a_json_schema_is_not_read_as_a_schedule() {
+        let schema = r#"{"$schema": "http://json-schema.org/draft-07/schema#", "title": "a"}"#;
+        assert_eq!(names(schema), Ok(vec![]));
+        assert!(names(r#"{"$schema": "schedule.schema.json", "specs": []}"#).is_err(), "it lacks its name");
     }
 
     #[test]
