@@ -48,6 +48,33 @@ fn trigger_waits_for_its_firing_and_exits_with_its_result() {
 }
 
 #[test]
+fn trigger_waits_for_every_worker() {
+    let on = |worker: &str, state: &str| {
+        firing(json!({"id": format!("frg_{worker}"), "schedule": "shop/x", "worker": worker, "state": state}))
+    };
+    for (state, exit, printed) in
+        [("succeeded", ExitStatus::Done, "frg_a\n"), ("failed", ExitStatus::FiringFailed, "frg_b\n")]
+    {
+        let node = Node::start(move |request| match request.path.as_str() {
+            "/v1/schedules/shop/x/firings" => {
+                let (mut away, mut unrelated) = (on("c", "timed_out"), on("d", "failed"));
+                away["reason"] = json!("worker c was away");
+                unrelated["decided"]["index"] = json!(8);
+                json_response(
+                    200,
+                    json!({"items": [away, on("b", "running"), on("a", "succeeded"), unrelated]}),
+                )
+            }
+            "/v1/firings/frg_b" => json_response(200, on("b", state)),
+            _ => json_response(202, on("a", "succeeded")),
+        });
+        let ran = node.cli(&["schedule", "trigger", "shop/x", "--wait", "-o", "name"]);
+        assert_eq!((ran.exit, ran.out.as_str()), (exit, printed), "{}", ran.err);
+        assert!(ran.err.contains(&format!("b: {state} (frg_b)\nc: away (frg_c)\n")), "{}", ran.err);
+    }
+}
+
+#[test]
 fn firings_are_listed_and_shown_with_their_attempts() {
     let node = Node::start(|request| {
         let firing = firing(json!({

@@ -11,7 +11,7 @@ use campanile_api::time::Rfc3339;
 use campanile_client::{ApiRequest, Client, Error};
 use campanile_core::cron::timestamp_text;
 use campanile_core::definition::{Overlap, ScheduleName};
-use campanile_core::time::Timestamp;
+use campanile_core::time::{Span, Timestamp};
 use clap::{ArgGroup, Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -300,7 +300,7 @@ pub(super) async fn fire(
     }
     io.message(&format!("{done}, waiting for {}", escape_control(&id)));
     let limit = client.timeout();
-    match timeout(limit, poll_until(client, &id, &mut body, has_ended)).await {
+    let all = match timeout(limit, wait_for_all(client, &mut body)).await {
         Ok(ended) => ended?,
         Err(_) => {
             let firing: Firing = read_as(&body)?;
@@ -310,11 +310,19 @@ pub(super) async fn fire(
                 span(limit),
                 describe_progress(&firing)
             );
+            let id = shown(&firing.id);
             let hint =
                 format!("it continues: see `campanile firing get {id}`, or wait longer with --timeout 10m");
             return Err(CliError::Input { exit: ExitStatus::TimedOut, detail, hint });
         }
+    };
+    if all.len() > 1 {
+        for firing in &all {
+            let result = if was_away(firing) { "away".to_owned() } else { shown(&firing.state) };
+            io.message(&format!("{}: {result} ({})", optional(firing.worker.as_ref()), shown(&firing.id)));
+        }
     }
+    let id = id_of(&body)?;
     let output = poll_until(client, &id, &mut body, |firing| !awaits_output(firing));
     // Missing output does not change the result, so a timeout is ignored here.
     let _ = timeout(LATE_OUTPUT, output).await;
@@ -327,6 +335,52 @@ pub(super) async fn fire(
             Err(CliError::AlreadyReported(ExitStatus::FiringFailed))
         }
     }
+}
+
+/// Waits for the new firing in `body` and for those of the other workers, and returns them all.
+///
+/// While it waits, `body` is the firing that has not ended. Afterwards it is the one that decides the result: the first
+/// that has failed, or else the first of all.
+async fn wait_for_all(client: &Client, body: &mut Value) -> Result<Vec<Firing>, CliError> {
+    let mut bodies = vec![body.clone()];
+    bodies.extend(firings_of_other_workers(client, &read_as(&bodies[0])?).await?);
+    let mut all: Vec<Firing> = Vec::new();
+    for next in &mut bodies {
+        let id = id_of(next)?;
+        *body = next.take();
+        poll_until(client, &id, body, has_ended).await?;
+        all.push(read_as(body)?);
+        *next = body.take();
+    }
+    let failed = all.iter().position(|firing| firing.state != "succeeded" && !was_away(firing));
+    *body = bodies.swap_remove(failed.unwrap_or(0));
+    Ok(all)
+}
+
+/// Returns the firings that `deliver: every_worker` has created together with `first`, which alone is in the response.
+async fn firings_of_other_workers(client: &Client, first: &Firing) -> Result<Vec<Value>, CliError> {
+    let (Some(schedule), Some(_)) = (&first.schedule, &first.worker) else { return Ok(Vec::new()) };
+    let margin = Span::from_secs(1);
+    let request = ApiRequest::get(format!("/v1/schedules/{schedule}/firings"))
+        .query("after", &timestamp_text(first.scheduled_at.0 - margin))
+        .query("before", &timestamp_text(first.scheduled_at.0 + margin));
+    let (mut pages, mut others) = (client.pages(request, None), Vec::new());
+    while let Some(page) = pages.next().await? {
+        for body in page {
+            let firing: Firing = read_as(&body)?;
+            if firing.decided.index == first.decided.index && firing.id != first.id {
+                others.push(body);
+            }
+        }
+    }
+    // The list has the newest first.
+    others.reverse();
+    Ok(others)
+}
+
+/// Returns true if the firing only records that its worker was away, which the cluster does not count as a failure.
+fn was_away(firing: &Firing) -> bool {
+    firing.attempts.is_empty() && firing.reason.as_deref().is_some_and(|reason| reason.ends_with(" was away"))
 }
 
 /// Returns the id of a new firing. Reads nothing else, because the firing exists even if this release cannot parse the

@@ -237,7 +237,7 @@ pub(super) struct TriggerArgs {
     /// Run for this past scheduled time, even if it has already run. HH:MM means its most recent occurrence
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
     scheduled_at: Option<Timestamp>,
-    /// Wait for the result, up to --timeout; exit code 7 on timeout, 8 if the firing failed
+    /// Wait for the result, up to --timeout; exit code 7 on timeout, 8 if the run failed on any worker
     #[arg(long)]
     wait: bool,
     /// Idempotency key, which makes the command safe to retry: for 24 hours, the same key returns the same firing
