@@ -75,6 +75,24 @@ fn trigger_waits_for_every_worker() {
 }
 
 #[test]
+fn a_ping_url_that_names_one_of_several_nodes_has_a_warning() {
+    for (host, count, warns) in [("n1", 3, true), ("n1", 1, false), ("balancer", 3, false)] {
+        let nodes: Vec<Value> =
+            (1..=count).map(|id| json!({"api_address": format!("http://n{id}")})).collect();
+        let node = Node::start(move |request| match request.path.as_str() {
+            "/v1/cluster" => json_response(200, json!({"nodes": nodes})),
+            _ => json_response(
+                200,
+                json!({"path": "/ping/1", "uuid": "1", "url": format!("http://{host}/ping/1")}),
+            ),
+        });
+        let ran = node.cli(&["schedule", "ping-url", "a"]);
+        assert_eq!(ran.out, format!("http://{host}/ping/1\n"));
+        assert_eq!(ran.err.contains("api.public_url"), warns, "{host} of {count}: {}", ran.err);
+    }
+}
+
+#[test]
 fn firings_are_listed_and_shown_with_their_attempts() {
     let node = Node::start(|request| {
         let firing = firing(json!({

@@ -86,6 +86,7 @@ fn a_freeze_says_what_it_changes_and_warns_if_it_holds_nothing() {
         "{mended}"
     );
     assert!(said("freeze put a --times catch-up").ends_with("each of them would run once at its end\n"));
+    assert!(said("freeze put a --all").contains("dead man's switch"));
 }
 
 #[test]

@@ -186,6 +186,12 @@ async fn put_window(
         io.message(&format!("it was {}: {}", old.state, line(&old)));
     }
     print_effect(client, kind, read_as(&after)?, io).await;
+    if kind == MaintenanceKind::Freeze && args.all {
+        io.message(
+            "note: --all also holds any heartbeat to an external monitor (dead man's switch); pause that monitor, or \
+             select with --namespace or --label",
+        );
+    }
     Ok(())
 }
 

@@ -23,9 +23,10 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 
 use super::backfill::{self, CreateBackfillArgs};
+use super::cluster::stale_status;
 use super::firing::fire;
 use super::preview;
-use crate::connection::response::{Summary, read_as};
+use crate::connection::response::{Summary, list_in, read_as};
 use crate::connection::{connect, path_of, print_list, without_nulls};
 use crate::input::args::{RemoteArgs, Stale, as_of, name, pair, segment};
 use crate::input::files::payload;
@@ -334,6 +335,7 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
             let first = client.endpoints().first().map(ToString::to_string).unwrap_or_default();
             let PingUrl { url, path, .. } = read_as(&ping)?;
             let url = shown(&url.unwrap_or_else(|| format!("{}{path}", first.trim_end_matches('/'))));
+            warn_if_url_names_one_node(&client, &url, io).await;
             print_one(io, format, &ping, &url, |io, _| Ok(writeln!(io.out, "{url}")?))
         }
         ScheduleCommand::Next { name, count, from, after } => {
@@ -424,6 +426,19 @@ fn longer_pause(name: &ScheduleName, schedule: &Summary, requested: Option<Times
 /// Posts an action, and returns the schedule after it.
 async fn act(client: &Client, name: &ScheduleName, verb: &str, body: Value) -> Result<Value, CliError> {
     Ok(client.send(&ApiRequest::post(format!("{}/{verb}", path_of(name)), body)).await?.body)
+}
+
+/// Warns if a ping URL has the address of one of several nodes. A token that cannot read the cluster gets no warning.
+async fn warn_if_url_names_one_node(client: &Client, url: &str, io: &mut Io<'_>) {
+    let Ok(cluster) = client.send(&stale_status()).await else { return };
+    let nodes = list_in(&cluster.body, "nodes");
+    let addresses = nodes.iter().filter_map(|node| node["api_address"].as_str());
+    if nodes.len() > 1 && addresses.filter(|address| url.starts_with(&format!("{address}/"))).count() == 1 {
+        io.warn(
+            "this URL names one node, so pings fail while that node is down; set api.public_url to an address that \
+             reaches all nodes, such as a load balancer",
+        );
+    }
 }
 
 async fn trigger(
