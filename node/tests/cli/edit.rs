@@ -278,6 +278,26 @@ fn flags_keep_the_text_of_the_payload() {
 }
 
 #[test]
+fn a_risky_default_is_noted_once_with_its_remedy() {
+    let node = RealNode::start();
+    let file = node.folder.path().join("d.yaml");
+    std::fs::write(&file, "{name: d, specs: [{every: 1d}], target: {queue: {name: q}}}").unwrap();
+    let apply = format!("apply -f {}", file.display());
+    for (line, remedy) in [
+        ("create a --every 1d --command true", Some("--catch-up latest")),
+        ("create b --every 1d --command true --catch-up latest --expect-duration 1h", None),
+        ("create c --every 10m --command true --overlap skip --attempt-timeout 1m --retry 1", None),
+        ("edit a --attempt-timeout 1h", Some("--retry 1")),
+        ("edit a --attempt-timeout 2h", None),
+        (apply.as_str(), Some("window: 12h")),
+        (apply.as_str(), None),
+    ] {
+        let err = node.run(&["schedule"].into_iter().chain(line.split(' ')).collect::<Vec<_>>()).err;
+        assert_eq!(err.contains(remedy.unwrap_or("note:")), remedy.is_some(), "{line}: {err}");
+    }
+}
+
+#[test]
 fn an_edit_warns_of_kept_exit_codes_and_of_a_retry_beside_a_remote_job() {
     let node = RealNode::start();
     let create =

@@ -2,6 +2,7 @@
 
 pub(super) mod apply;
 mod create;
+mod defaults;
 mod edit;
 mod flags;
 mod put;

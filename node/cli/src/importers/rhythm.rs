@@ -43,7 +43,7 @@ fn window(spec: &Spec) -> Option<Span> {
 
 /// Returns the shortest time between two firings. It ignores the date and the time zone, so that each import of a
 /// line gives the same result.
-fn shortest_interval(spec: &Spec) -> Option<Span> {
+pub(crate) fn shortest_interval(spec: &Spec) -> Option<Span> {
     let pattern = match spec {
         Spec::Cron(fields) => &fields.cron,
         Spec::Every(fields) => return Some(fields.every.0),

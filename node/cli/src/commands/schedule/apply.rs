@@ -14,6 +14,7 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::defaults;
 use crate::connection::response::{Summary, list_in, read_as};
 use crate::input::args;
 use crate::input::files::confirm_or_fail;
@@ -156,7 +157,10 @@ pub(super) async fn apply(
         confirm_prune(client, &set, io).await?;
     }
     let applied = send(client, &set, false, io).await?;
-    print_applied(io, format, &applied)
+    print_applied(io, format, &applied)?;
+    let created: BTreeSet<&str> = list_in(&applied, "created").iter().filter_map(Value::as_str).collect();
+    defaults::print_for_files(io, set.documents.iter().filter(|it| created.contains(it.name.as_str())));
+    Ok(())
 }
 
 /// Applies schedules that another command has read, and prints the result.

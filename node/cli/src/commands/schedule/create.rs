@@ -8,6 +8,7 @@ use campanile_core::time::{Span, Timestamp};
 use clap::{ArgGroup, Args};
 use serde_json::Value;
 
+use super::defaults;
 use super::flags::{self, DefinitionFlags};
 use crate::commands::preview;
 use crate::connection::response::{Summary, list_in, read_as};
@@ -61,6 +62,7 @@ pub(super) async fn run(
     let response = client.send(&request).await.map_err(|error| explain_conflict(&args.name, error))?;
     print_stored(io, format, &response.body, "created", &args.name)?;
     flags::warn_of_unused_retry(&args.flags, args.name.as_str(), &response.body, io);
+    defaults::print_for_flags(io, &draft.to_json());
     Ok(())
 }
 

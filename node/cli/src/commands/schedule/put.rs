@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use campanile_api::diff::ScheduleDryRun;
 use campanile_client::{ApiRequest, ApiResponse, Client, Error, Precondition};
 
-use super::apply;
+use super::{apply, defaults};
 use crate::commands::changes;
 use crate::connection::path_of;
 use crate::connection::response::{Summary, read_as};
@@ -48,10 +48,14 @@ async fn put_each(
 ) -> Result<(), CliError> {
     let mut first_failure: Option<ExitStatus> = None;
     let mut warnings = Vec::new();
+    let mut created = Vec::new();
     for document in documents {
         match put_one(client, document, condition, mode, io).await {
             Ok(response) => {
                 print_result(document, &response, mode, format, io)?;
+                if response.status == 201 {
+                    created.push(document);
+                }
                 let found = match mode {
                     PutMode::Dry => read_as::<ScheduleDryRun>(&response.body)?.warnings,
                     PutMode::Real => read_as::<Summary>(&response.body)?.into_warnings(),
@@ -74,6 +78,7 @@ async fn put_each(
         }
     }
     print_warnings_of_set(io, warnings);
+    defaults::print_for_files(io, created);
     first_failure.map_or(Ok(()), |exit| Err(CliError::AlreadyReported(exit)))
 }
 

@@ -1,0 +1,148 @@
+//! Notes about defaults that can lose, repeat or hide a run.
+//!
+//! They are printed once, when a schedule is created, and only about fields that the user has left out. A node cannot
+//! give them as warnings, because a stored definition does not say which of its values were chosen.
+
+use std::collections::BTreeMap;
+
+use campanile_api::spec::Spec;
+use campanile_core::time::Span;
+use serde_json::Value;
+
+use crate::connection::response::{list_in, read_as};
+use crate::importers::rhythm::shortest_interval;
+use crate::input::manifest::ScheduleManifest;
+use crate::terminal::io::Io;
+
+/// The interval from which the next run is too far away to make up for a lost one, or to reveal a hung one.
+const RARE: Span = Span::from_secs(6 * 3600);
+/// The interval up to which an outage of the workers leaves a large backlog.
+const FREQUENT: Span = Span::from_secs(15 * 60);
+/// Maximum number of schedules of a set that are checked, because each check evaluates cron expressions.
+const MAX_CHECKED: usize = 200;
+
+/// What a default does, and how to choose something else with a flag or in a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Note {
+    effect: &'static str,
+    flag: &'static str,
+    field: &'static str,
+}
+
+const SKIPPED_RUN: Note = Note {
+    effect: "a run that an outage delays by over a minute is skipped; to run it late",
+    flag: "--catch-up latest",
+    field: "catch_up: {mode: latest, window: 12h}",
+};
+const SHORT_WINDOW: Note = Note {
+    effect: "catch_up without a window covers only one minute; for longer outages",
+    field: "window: 12h",
+    ..SKIPPED_RUN
+};
+const BACKLOG: Note = Note {
+    effect: "runs pile up while no worker is running, and all start later; to keep only one",
+    flag: "--overlap skip",
+    field: "catch_up: {mode: latest, window: 1h, in_queue: true}",
+};
+const RETRIED_TIMEOUT: Note = Note {
+    effect: "a command that times out is started up to 5 times; for a single attempt",
+    flag: "--retry 1",
+    field: "retry: {max_attempts: 1}",
+};
+const UNNOTICED_HANG: Note = Note {
+    effect: "a run that hangs raises no alert before the next one is due; to get one sooner",
+    flag: "--expect-duration 1h",
+    field: "expect_duration: 1h",
+};
+
+/// Prints the notes for a definition that was built from flags.
+pub(super) fn print_for_flags(io: &mut Io<'_>, definition: &Value) {
+    notes(definition).into_iter().for_each(|note| print_with_flag(io, note));
+}
+
+/// Prints the note for an edit that gives a command its first timeout, and keeps the default number of attempts.
+pub(super) fn print_for_edit(io: &mut Io<'_>, before: &Value, after: &Value) {
+    let keeps_default = [before, after].iter().all(|stored| stored["retry"]["max_attempts"] == 5);
+    if keeps_default && !has_timeout(before) && has_timeout(after) && after["delivery"] != "at_most_once" {
+        print_with_flag(io, RETRIED_TIMEOUT);
+    }
+}
+
+/// Prints each note once for the schedules that were created from files.
+pub(super) fn print_for_files<'a>(io: &mut Io<'_>, created: impl IntoIterator<Item = &'a ScheduleManifest>) {
+    let mut affected: BTreeMap<Note, Vec<&str>> = BTreeMap::new();
+    for document in created.into_iter().take(MAX_CHECKED) {
+        for note in notes(&document.body) {
+            affected.entry(note).or_default().push(document.name.as_str());
+        }
+    }
+    for (Note { effect, field, .. }, names) in affected {
+        let others = if names.len() > 1 { " and others" } else { "" };
+        io.message(&format!("note: {}{others}: {effect}, set `{field}`", names[0]));
+    }
+}
+
+fn print_with_flag(io: &mut Io<'_>, Note { effect, flag, .. }: Note) {
+    io.message(&format!("note: {effect}, use {flag}"));
+}
+
+fn has_timeout(definition: &Value) -> bool {
+    definition["target"]["command"]["timeout"].is_string()
+}
+
+/// Returns the notes for a definition as the user has written it.
+fn notes(definition: &Value) -> Vec<Note> {
+    let omits = |fields: &[&str]| fields.iter().all(|field| definition[*field].is_null());
+    let specs = list_in(definition, "specs").iter().filter_map(|spec| read_as::<Spec>(spec).ok());
+    let interval = specs.filter_map(|spec| shortest_interval(&spec)).min();
+    let is_rare = interval.is_some_and(|interval| interval >= RARE);
+    let is_frequent = interval.is_some_and(|interval| interval <= FREQUENT);
+
+    let (target, catch_up) = (&definition["target"], &definition["catch_up"]);
+    let omits_catch_up = omits(&["catch_up", "automatic_backfill"]);
+    let omits_window =
+        catch_up["mode"].is_string() && catch_up["mode"] != "none" && catch_up["window"].is_null();
+    // The firings for every worker expire by themselves.
+    let waits_in_queue = [&target["command"], &target["queue"]]
+        .iter()
+        .any(|it| it.is_object() && it["deliver"] != "every_worker");
+    let wants_all_runs = catch_up["mode"] == "all" || definition["automatic_backfill"] == true;
+    let can_pile_up = waits_in_queue && catch_up["in_queue"].is_null() && omits(&["overlap", "deadline"]);
+    let retries_by_default = definition["delivery"] != "at_most_once" && omits(&["retry", "deadline"]);
+    let is_unlimited =
+        !has_timeout(definition) && omits(&["deadline", "expect_duration", "expect_success_within"]);
+    [
+        (SKIPPED_RUN, is_rare && omits_catch_up && target["ping"].is_null()),
+        (SHORT_WINDOW, omits_window),
+        (BACKLOG, is_frequent && can_pile_up && !wants_all_runs),
+        (RETRIED_TIMEOUT, has_timeout(definition) && retries_by_default),
+        (UNNOTICED_HANG, is_rare && is_unlimited && target["command"].is_object()),
+    ]
+    .into_iter()
+    .filter_map(|(note, applies)| applies.then_some(note))
+    .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::input::manifest::read_text;
+
+    fn notes_of(fields: &str) -> Vec<Note> {
+        notes(&read_text("file", &format!("name: a\n{fields}")).expect("a schedule")[0].body)
+    }
+
+    #[test]
+    fn each_note_ends_when_its_field_is_set() {
+        for (fields, note) in [
+            ("specs: [{cron: '0 3 * * *'}]\ntarget: {queue: {name: q}}\n", SKIPPED_RUN),
+            ("catch_up:\n  mode: latest\n  ", SHORT_WINDOW),
+            ("specs: [{every: 1m}]\ntarget: {command: {run: x}}\n", BACKLOG),
+            ("target: {command: {run: x, timeout: 1h}}\n", RETRIED_TIMEOUT),
+            ("specs: [{every: 1d}]\ntarget: {command: {run: x}}\ncatch_up: {mode: none}\n", UNNOTICED_HANG),
+        ] {
+            assert_eq!(notes_of(fields), [note], "{fields}");
+            assert!(notes_of(&format!("{fields}{}", note.field)).is_empty(), "{fields}");
+        }
+    }
+}
