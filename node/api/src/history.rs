@@ -6,6 +6,7 @@ pub mod dead_letter;
 pub mod explain;
 pub mod lane;
 pub mod ledger;
+pub mod missed;
 pub mod outage;
 pub mod overview;
 pub mod revision;

@@ -10,6 +10,7 @@ mod error_line;
 pub mod event_filter;
 mod firing_builder;
 pub(crate) mod index_keys;
+mod missed;
 mod namespace_filter;
 pub(crate) mod occurrence;
 mod outages;

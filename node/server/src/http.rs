@@ -226,6 +226,7 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(reports: upcoming),
         routes!(reports: overview),
         routes!(reports: stats),
+        routes!(reports: missed),
         routes!(ledger: rows),
         routes!(audit: list),
         routes!(verify: verify),

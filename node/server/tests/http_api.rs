@@ -24,6 +24,7 @@ mod lanes;
 mod lease_batch;
 mod leases;
 mod metrics;
+mod missed;
 mod namespaces;
 mod one_offs;
 mod openapi;

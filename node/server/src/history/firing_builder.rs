@@ -26,7 +26,7 @@ use campanile_api::schedule::end_state_name;
 use campanile_api::time::Rfc3339;
 
 /// The user name that is recorded when Campanile itself cancels a firing.
-const SYSTEM_USER: &str = "campanile";
+pub(super) const SYSTEM_USER: &str = "campanile";
 
 /// What the rows have provided so far.
 #[derive(Debug, Default)]

@@ -5,6 +5,8 @@
 //! firings are found in it, and shrinks if it has more rows than one read returns. The total number of scanned rows is
 //! limited.
 
+use std::ops::ControlFlow;
+
 use campanile_api::firing::Firing;
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
 use campanile_api::problem::Problem;
@@ -14,7 +16,9 @@ use campanile_core::id::RerunNumber;
 use campanile_storage::ledger::{Position, Row};
 
 use super::firing_builder::FiringBuilder;
-use super::{FiringFilter, HistoryReader, MAX_SCANNED_ROWS, parse_position, read_row, unreadable_ledger};
+use super::{
+    FiringFilter, HistoryReader, HistoryStore, MAX_SCANNED_ROWS, parse_position, read_row, unreadable_ledger,
+};
 
 /// The number of entries in the first range.
 const FIRST_RANGE: u64 = 64;
@@ -24,26 +28,41 @@ const MAX_RANGE: u64 = 1 << 16;
 const READ_ROWS: usize = 16_384;
 
 pub(super) fn page(reader: &mut HistoryReader<'_>, filter: &FiringFilter) -> Result<Page<Firing>, Problem> {
-    let mut before = match &filter.page_token {
-        Some(given) => Some(read_token(given)?),
-        None => reader.store.ledger.head().position.map(|last| Position::new(last.index, last.n + 1)),
-    };
-    let oldest = reader.store.ledger.base().position.map_or(0, |position| position.index);
-    let (mut items, mut scanned, mut range) = (Vec::new(), 0, FIRST_RANGE);
+    let before = filter.page_token.as_deref().map(read_token).transpose()?;
+    let store = reader.store;
+    let mut page = Page { items: Vec::new(), next_page_token: None };
+    let mut scanned = 0;
+    for_each_row_before(store, before, |row| {
+        scanned += 1;
+        page.items.extend(firing_of_row(reader, row, filter)?);
+        if page.items.len() == filter.limit || scanned == MAX_SCANNED_ROWS {
+            page.next_page_token = Some(encode_page_token(&[&row.position.to_string()]));
+            return Ok(ControlFlow::Break(()));
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(page)
+}
+
+/// Calls `visit` for the rows before a position, or for all rows, newest first, until it breaks.
+pub(super) fn for_each_row_before(
+    store: &HistoryStore,
+    before: Option<Position>,
+    mut visit: impl FnMut(&Row) -> Result<ControlFlow<()>, Problem>,
+) -> Result<(), Problem> {
+    let mut before =
+        before.or_else(|| store.ledger.head().position.map(|last| Position::new(last.index, last.n + 1)));
+    let oldest = store.ledger.base().position.map_or(0, |position| position.index);
+    let mut range = FIRST_RANGE;
     while let Some(end) = before {
         let start = end.index.saturating_sub(range - 1);
-        let Some(rows) = read_chunk(reader, start, end)? else {
+        let Some(rows) = read_chunk(store, start, end)? else {
             range = (range / 4).max(1);
             continue;
         };
         for row in rows.iter().rev() {
-            scanned += 1;
-            items.extend(firing_of_row(reader, row, filter)?);
-            if items.len() == filter.limit || scanned == MAX_SCANNED_ROWS {
-                return Ok(Page {
-                    items,
-                    next_page_token: Some(encode_page_token(&[&row.position.to_string()])),
-                });
+            if visit(row)?.is_break() {
+                return Ok(());
             }
         }
         before = match rows.is_empty() {
@@ -51,22 +70,22 @@ pub(super) fn page(reader: &mut HistoryReader<'_>, filter: &FiringFilter) -> Res
             false => Some(Position::new(start, 0)),
             // The log of a restored cluster skips billions of indexes. Continue after the last row before that gap.
             true => {
-                let head = reader.store.ledger.head_before(start);
+                let head = store.ledger.head_before(start);
                 let last = head.map_err(|error| unreadable_ledger(&error))?.position;
                 last.map(|last| Position::new(last.index, last.n + 1))
             }
         };
         range = (range * 2).min(MAX_RANGE);
     }
-    Ok(Page { items, next_page_token: None })
+    Ok(())
 }
 
 /// Returns the rows from entry `start` up to `end`, exclusive; `None` if one read cannot return them all.
-fn read_chunk(reader: &HistoryReader<'_>, start: u64, end: Position) -> Result<Option<Vec<Row>>, Problem> {
+fn read_chunk(store: &HistoryStore, start: u64, end: Position) -> Result<Option<Vec<Row>>, Problem> {
     let after = start.checked_sub(1).map(Position::end_of);
-    let mut rows = reader.store.rows_after(after, READ_ROWS)?;
+    let mut rows = store.rows_after(after, READ_ROWS)?;
     let complete = rows.len() < READ_ROWS
-        && rows.last().is_none_or(|last| reader.store.ledger.head().position == Some(last.position))
+        && rows.last().is_none_or(|last| store.ledger.head().position == Some(last.position))
         || rows.last().is_some_and(|last| last.position >= end);
     if !complete && start < end.index {
         return Ok(None);

@@ -1,10 +1,11 @@
 //! Read-only reports over the state and the ledger: `/v1/overview`, `/v1/explain`, `/v1/upcoming`, `/v1/timeline`,
-//! `/v1/lanes`, `/v1/stats` and `/v1/outages`.
+//! `/v1/lanes`, `/v1/stats`, `/v1/missed` and `/v1/outages`.
 
 use axum::Extension;
 use axum::extract::{Path, State};
 use campanile_api::explain::Explanation;
 use campanile_api::lane::{Lanes, MAX_LANES};
+use campanile_api::missed::MissedRuns;
 use campanile_api::outage::Outage;
 use campanile_api::overview::Overview;
 use campanile_api::page::Page;
@@ -22,14 +23,16 @@ use super::extract::SchedulePath;
 use super::query::QueryParams;
 use super::response::{ApiResult, read_state, search_ledger};
 use crate::auth::Principal;
-use crate::history::NamespaceFilter;
+use crate::history::{FiringFilter, NamespaceFilter};
 use crate::reports::PlannedFreeze;
 use crate::reports::outages::OutageFilter;
-use crate::reports::schedule_lookup::has_labels;
+use crate::reports::schedule_lookup::{has_labels, schedule_not_found};
 use crate::reports::timeline::TimeRangeQuery;
 use crate::service::Consistency;
 
 const DAY: Span = Span::from_secs(86_400);
+/// The maximum number of missed runs that a response lists, and also of intended ones.
+const MAX_MISSED: usize = 5_000;
 
 /// Get the number of schedules by status, and the next scheduled time.
 #[utoipa::path(
@@ -215,6 +218,42 @@ pub(crate) async fn stats(State(app): State<App>, mut params: QueryParams) -> Ap
     let query = time_range_query(&mut params, None)?;
     let consistency = params.finish_read()?;
     search_ledger(&app, consistency, move |service, machine| service.reports().stats(machine, &query)).await
+}
+
+/// List the scheduled runs that never started, newest first.
+///
+/// A run is missed if it was due, never started, and was not held, skipped or cancelled on purpose. The times in a pause
+/// or in a freeze that catches up appear when it ends. The search reads the newest 200,000 events.
+#[utoipa::path(
+    get, path = "/v1/missed", operation_id = "list_missed_runs", tag = "firings",
+    params(
+        ("after" = Option<String>, Query, description = "Only scheduled times after this time."),
+        ("before" = Option<String>, Query, description = "Only scheduled times before this time."),
+        ("namespace" = Option<String>, Query, description = "Only schedules in this namespace."),
+        ("schedule" = Option<String>, Query, description = "Only this schedule, `namespace/name`."),
+        ("count_only" = Option<bool>, Query, description = "Leaves `items` empty."),
+        ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
+    ),
+    responses((status = 200, description = "The runs and their numbers.", body = MissedRuns)),
+)]
+pub(crate) async fn missed(State(app): State<App>, mut params: QueryParams) -> ApiResult {
+    let schedule = params.schedule()?;
+    let filter = FiringFilter {
+        namespaces: params.namespaces()?,
+        after: params.instant("after")?,
+        before: params.instant("before")?,
+        limit: if params.flag("count_only")? { 0 } else { MAX_MISSED },
+        ..FiringFilter::default()
+    };
+    let consistency = params.finish_read()?;
+    search_ledger(&app, consistency, move |service, machine| {
+        let uid = match &schedule {
+            Some(name) => Some(machine.named(name).ok_or_else(|| schedule_not_found(name))?.uid),
+            None => None,
+        };
+        service.reports().history.missed(machine, uid, &filter)
+    })
+    .await
 }
 
 /// List outages, newest first.
