@@ -46,6 +46,7 @@ use campanile_client::{ApiRequest, Client};
 use campanile_core::time::Span;
 use campanile_process::telemetry::{self, Log, LogFormat};
 use clap::{Args, Subcommand};
+use percent_encoding::percent_encode_byte;
 use rustix::process::geteuid;
 use serde_json::json;
 
@@ -327,7 +328,7 @@ async fn forget(client: &Client, list: ApiRequest, name: &str, io: &mut Io<'_>) 
         let hint = "`campanile worker ls` lists the workers; one is away a minute after it has stopped";
         return Err(CliError::failed(format!("no worker with the name {shown} is away"), hint));
     }
-    let encoded: String = name.bytes().map(|byte| format!("%{byte:02X}")).collect();
+    let encoded: String = name.bytes().map(percent_encode_byte).collect();
     for queue in queues {
         client
             .send(&ApiRequest::post(format!("/v1/queues/{queue}/workers/{encoded}/forget"), json!({})))

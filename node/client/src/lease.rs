@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -163,11 +164,8 @@ pub(super) fn watch_call(lease: &str, wait: Duration) -> Result<ApiRequest, Erro
 
 /// Returns the request that takes a worker off the list of a queue.
 pub(super) fn sign_off_call(queue: &str, worker: &str) -> Result<ApiRequest, Error> {
-    let encoded = worker.bytes().map(|byte| match byte {
-        b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'.' | b'_' | b'-' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    });
-    let encoded: String = encoded.collect();
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    let encoded = utf8_percent_encode(worker, ESCAPED);
     if matches!(worker, "." | "..") {
         return Err(Error::InvalidConfig(format!("{worker:?} cannot be part of a path")));
     }

@@ -1,12 +1,13 @@
 //! Tests secrets with a real node and worker: what a job gets, and what remains readable of what it prints.
-#![allow(clippy::print_stderr, reason = "the output of a test has its seed, and what it could not try")]
+#![allow(clippy::print_stderr, reason = "the output of a test says what it could not try")]
 
 use std::fs;
 use std::process::Command;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use campanile_cli::ExitStatus;
 use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Options};
+use campanile_testkit::seed::Seed;
 use serde_json::{Value, json};
 
 use crate::cli::real_node::{Process, RealNode};
@@ -160,15 +161,9 @@ fn a_short_value_gets_a_warning_and_no_mask_and_a_switch_is_not_imported_as_a_se
 
 /// Returns passwords with letters, signs and characters beyond ASCII. `SEED` repeats them.
 fn passwords(count: usize) -> Vec<String> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    let mut state = std::env::var("SEED").map_or(now, |seed| seed.parse().unwrap());
-    eprintln!("SEED={state}");
+    let mut rng = Seed::from_environment().rng("passwords");
     let chars: Vec<char> = "GHJKMQVWXYZ@/\"\\%&+$<'ü€😀".chars().collect();
-    let mut next = |below: usize| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (state >> 33) as usize % below
-    };
-    (0..count).map(|_| (0..8 + next(5)).map(|_| chars[next(chars.len())]).collect()).collect()
+    (0..count).map(|_| (0..8 + rng.below(5)).map(|_| rng.pick(&chars)).collect()).collect()
 }
 
 /// Returns a password as it is, in JSON, in JSON with only ASCII, and in a URL.

@@ -9,6 +9,7 @@ use campanile_core::cron::timestamp_text;
 use campanile_core::definition::ScheduleName;
 use campanile_core::time::{Span, Timestamp};
 use clap::{ArgGroup, Args, Subcommand};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 
 use super::explain::ExplainArgs;
@@ -280,9 +281,6 @@ fn overview(name: &str, timer: &Timer) -> [(&'static str, String); 4] {
 
 /// Returns the path of a timer below `base`, with the key percent-encoded.
 fn timer_path(base: &str, key: &str) -> String {
-    let encoded = key.bytes().map(|byte| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    });
-    format!("{base}/timers/{}", encoded.collect::<String>())
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    format!("{base}/timers/{}", utf8_percent_encode(key, ESCAPED))
 }

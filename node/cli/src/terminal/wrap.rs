@@ -1,5 +1,7 @@
 //! Wraps lines to the width of a terminal. A word is never split, so names and addresses can be copied.
 
+use unicode_width::UnicodeWidthStr;
+
 /// Wraps a line at spaces. Further lines are indented by `indent`. Text in backticks stays together if it fits a line.
 pub fn wrap(line: &str, columns: usize, indent: usize) -> String {
     lines(line, columns, indent, &['`']).join("\n")
@@ -18,12 +20,12 @@ pub(crate) fn indentation(line: &str) -> usize {
     line.len() - line.trim_start_matches(' ').len()
 }
 
-/// Returns the number of characters without those that set colours.
+/// Returns the number of terminal columns that a text takes. Codes that set colours take none.
 pub(crate) fn width(text: &str) -> usize {
     let mut parts = text.split('\x1b');
     let first = parts.next().unwrap_or_default();
     let rest = parts.map(|part| part.split_once('m').map_or(part, |(_, shown)| shown));
-    rest.chain([first]).map(|part| part.chars().count()).sum()
+    rest.chain([first]).map(UnicodeWidthStr::width).sum()
 }
 
 fn lines(line: &str, columns: usize, indent: usize, quotes: &[char]) -> Vec<String> {
@@ -53,4 +55,14 @@ fn units(line: &str, longest: usize, quotes: &[char]) -> Vec<String> {
         rest = after;
     }
     units
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wide_character_takes_two_columns_and_a_colour_none() {
+        assert_eq!(width("\x1b[1m日本\x1b[0m e\u{301}"), 6);
+    }
 }

@@ -1,7 +1,5 @@
 //! Builds the headers of a webhook. Receivers use them to ignore duplicates, keep the order, and find the run.
 
-use std::fmt::Write as _;
-
 use campanile_api::sign::{self, SigningKey};
 use campanile_core::cron::timestamp_text;
 use campanile_core::definition::Webhook;
@@ -16,6 +14,7 @@ use crate::dispatch::firing_request::traceparent;
 const SPARE_HEADERS: usize = 5;
 /// The ASCII characters that are percent-encoded in the key of a timer.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'+');
+const CLOUD_EVENTS_ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%');
 const CLOUD_EVENTS_VERSION: &str = "1.0";
 /// The CloudEvents type. Receivers filter by it, so it must never change.
 const CLOUD_EVENTS_TYPE: &str = "dev.campanile.firing";
@@ -128,16 +127,7 @@ fn cloud_event_headers(firing: &str, schedule: &str, scheduled_at: &str) -> [(&'
 /// signs. Every other byte of the UTF-8 text becomes `%XY`. Names of schedules have none of these today. The encoding
 /// prevents header injection if that changes.
 fn percent_encode(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_graphic() && !matches!(byte, b'"' | b'%') {
-            encoded.push(char::from(byte));
-        } else {
-            // Writing to a string does not fail.
-            let _ = write!(encoded, "%{byte:02X}");
-        }
-    }
-    encoded
+    utf8_percent_encode(text, CLOUD_EVENTS_ESCAPED).to_string()
 }
 
 #[cfg(test)]
