@@ -6,7 +6,7 @@
 
 The Go module in the source tree keeps the name example.com/campanile, because programs import it so with a `replace`.
 Its manual changes to the path under which tag-go-module.sh publishes it. The quick starts for Python and Node.js
-change from git URLs to the names of the published packages.
+change from git URLs to the names of the published packages, and the README gets the commands for the downloads.
 """
 
 import re
@@ -23,6 +23,20 @@ UNCHANGED = ["deploy/set-address.py", "deploy/tests/address.py", "cluster-tests/
 GO_MANUAL = ["deploy/sdk/go/README.md", "docs/guides/sdks.md"]
 # The pages that PyPI and npm show, where a relative link leads nowhere.
 PACKAGE_PAGES = ["deploy/sdk/python/README.md", "deploy/sdk/typescript/README.md"]
+# These commands cannot work without an address, so the README has only a marker for them.
+DOWNLOADS = """\
+Instead of building the binary, you can download it, which does not need root:
+
+```sh
+curl -fsSL https://HOST/REPO/releases/latest/download/install.sh | sh
+```
+
+Or start the node with Docker, which prints a link that signs you in to the dashboard. Run the next commands in the
+shell of `docker exec -it campanile sh`.
+
+```sh
+docker run --rm --name campanile --publish 127.0.0.1:7700:7700 registry.example/campanile:trial
+```"""
 
 
 def replacements(file: str, address: str, owner: str, email: str) -> list[tuple[str, str]]:
@@ -40,6 +54,7 @@ def replacements(file: str, address: str, owner: str, email: str) -> list[tuple[
     ]
     return [
         (r"(?m)^.*<!-- until published -->\n\n?", ""),
+        (r"<!-- downloads -->", DOWNLOADS),
         *(go if file in GO_MANUAL else []),
         *(package_page if file in PACKAGE_PAGES else []),
         (r" @ git\+https://HOST/REPO#subdirectory=deploy/sdk/python", ""),
@@ -52,7 +67,7 @@ def replacements(file: str, address: str, owner: str, email: str) -> list[tuple[
 
 def texts() -> dict[str, str]:
     """Returns the text files of the repository that can have a placeholder."""
-    words = r"HOST/REPO|example|campanile@localhost|until published"
+    words = r"HOST/REPO|example|campanile@localhost|until published|<!-- downloads"
     command = ["git", "grep", "-lzIE", words, "--", ".", *(f":!{path}" for path in UNCHANGED)]
     listed = subprocess.run(command, cwd=ROOT, text=True, stdout=subprocess.PIPE, check=False)
     if listed.returncode > 1:

@@ -14,7 +14,7 @@ from installs import test_sdk, with_go, with_npm, with_pip
 from lab import ROOT, Lab
 
 OLD_MODULE = "example.com/campanile"
-PLACEHOLDERS = r"HOST/REPO|registry\.example/(campanile|charts)|campanile@localhost|until published"
+PLACEHOLDERS = r"HOST/REPO|registry\.example/(campanile|charts)|campanile@localhost|until published|<!-- downloads"
 # It also imports campaniletest, which imports the module by its name.
 PROGRAM = (ROOT / "cluster-tests/compat/v6/programs/program.go").read_text()
 
@@ -46,17 +46,21 @@ def refuses(lab, message, *command):
 def set_address(lab):
     """Returns the address. A repository that is already published keeps its own."""
     script, email = "deploy/set-address.py", "team@example.org"
+    readme = lab.folder / "README.md"
     address = re.search(r"releases=https://(.*)/releases", (ROOT / "install.sh").read_text())[1]
     refuses(lab, "write github.com/OWNER/NAME", script, "github.com/only-an-owner", email)
     refuses(lab, "not an e-mail address", script, "github.com/a/b", "$(team)@example.org")
     if address == "HOST/REPO":
         address = "github.com/Example-Owner/scheduler"
+        assert not re.search(r"HOST/REPO|registry\.example", readme.read_text()), "the README has a placeholder"
         refuses(lab, "placeholders are left", script, "--check")
         lab.run(script, f"https://{address}.git", email)
         changed = lab.run("git", "diff", "--name-only")
         assert not re.search(r"compat/|tests/data/|go\.mod", changed), changed
         chart = (lab.folder / "deploy/helm/campanile/values.yaml").read_text()
         assert "repository: ghcr.io/example-owner/campanile\n" in chart
+        assert f"https://{address}/releases/latest/download/install.sh" in readme.read_text()
+        assert "ghcr.io/example-owner/campanile:trial" in readme.read_text()
         commit(lab)
     lab.run(script, "--check")
     left = lab.run("git", "grep", "-lE", PLACEHOLDERS).split()
