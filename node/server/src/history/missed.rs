@@ -11,7 +11,9 @@ use std::sync::Arc;
 use campanile_api::missed::{MissedRun, MissedRuns};
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
-use campanile_core::event::{AfterAttempt, BY_CATCH_UP, BY_EARLY_PING, Event, EventRow, SkipReason};
+use campanile_core::event::{
+    AfterAttempt, BY_CATCH_UP, BY_EARLY_PING, BY_RESTORE, Event, EventRow, SkipReason,
+};
 use campanile_core::firing::{FiringId, FiringKind, FiringResult};
 use campanile_core::id::{RerunNumber, ScheduleUid};
 use campanile_core::machine::Machine;
@@ -263,6 +265,8 @@ impl PastHolds {
         for freeze in machine.windows().iter().filter(|window| window.kind == MaintenanceKind::Freeze) {
             holds.freezes.push((freeze.clone(), freeze.from..freeze.until));
         }
+        // The hold after a restore reaches back to the backup, so it covers an outage that nobody planned.
+        holds.freezes.retain(|(freeze, _)| &*freeze.updated_by != BY_RESTORE);
         for (name, queue) in machine.queues() {
             if let Some(pause) = &queue.paused {
                 holds.pauses_of(name).push(pause.at..Timestamp::NEVER);
