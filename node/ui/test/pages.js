@@ -13,7 +13,7 @@ const PAGES = {
   schedule: ["schedules/billing/collect-payments", ["heading", "billing/collect-payments"], "Every 30 minutes", "*/30 * * * *", "team billing", ["heading", "Revisions"]],
   "schedule-paused": ["schedules/ops/rotate-logs", "The disk of log-2 is being replaced", ["button", "Resume"]],
   "schedule-waiting": ["schedules/ml/train-model", /^Waiting \d+ \w+, .*gpu/],
-  upcoming: ["upcoming", ["link", "billing/collect-payments"], /^usually \d/, /^First of 4\d runs/],
+  upcoming: ["upcoming", ["link", "billing/collect-payments"], /^usually \d/, ["heading", "Frequent jobs"], /^First of 4\d runs/],
   firings: ["firings", ["link", "Failed"], ["link", "Running"], ["link", "Succeeded"]],
   "firing-failed": [() => newest("schedule=etl/import-orders&state=failed").then((id) => `firings/${id}`), /^HTTP status 500: .*connection refused/, ["log", "Output"]],
   "firing-running": [() => newest("schedule=shop/resize-images").then((id) => `firings/${id}`), "Running, new lines appear here", "resized batch 3 of 120"],

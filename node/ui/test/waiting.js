@@ -49,12 +49,44 @@ test("the times in a pause count before it ends", LIMIT, async () => {
     assert.ok(shown >= 3 && shown <= elapsed(), `${shown} of ${elapsed()} times`);
   };
   await withPage({ path: "schedules?namespace=paused" }, async (page) => {
-    const link = find(page, "link", /^\d+ skipped while paused/);
+    const link = find(page, "link", /^\d+ skipped on purpose/);
     await check(link);
     await link.click();
     await find(page, "radio", /^Skipped on purpose [1-9]/, { checked: true }).waitFor();
     await check(find(page, "table", "Still paused").getByRole("cell").nth(1));
   });
+});
+
+test("a run that no worker took is missed, and can be run again", LIMIT, async () => {
+  const specs = [{ at: new Date(Math.ceil(Date.now() / 1_000) * 1_000 + 3_000).toISOString() }];
+  const target = { command: { run: "true", queue: "dead-host" } };
+  const catchUp = { mode: "latest", window: "1s", in_queue: true };
+  await cluster.api("PUT", "/v1/schedules/lost/dump", { specs, target, catch_up: catchUp });
+  await waitFor("the missed run", async () => (await cluster.get("/v1/missed?namespace=lost")).missed === 1, 90_000);
+  await withPage({ path: "schedules?namespace=lost" }, async (page) => {
+    await find(page, "link", "1 missed").click();
+    await page.getByText("No worker took the run in time").waitFor();
+    await page.getByLabel("Select all").check();
+    await press(page, "Run selected");
+    await confirm(page, "Start 1 run");
+    await page.getByText("Nothing was missed").waitFor();
+  });
+  await cluster.api("DELETE", "/v1/schedules/lost/dump");
+});
+
+test("a schedule shows its queue, its running firing and the attempts that it really gets", LIMIT, async () => {
+  const target = { command: { run: "true", queue: "db-7" } };
+  await cluster.api("PUT", "/v1/schedules/single/pay", { specs: [], target, delivery: "at_most_once" });
+  const { id } = await trigger("single/pay");
+  await cluster.api("POST", "/v1/queues/db-7/lease", { worker: "db-7", ttl: "10m" });
+  await withPage({ path: "schedules?namespace=single" }, async (page) => {
+    const table = page.getByRole("table", { name: "Schedules" });
+    await table.getByText("db-7").waitFor();
+    await table.getByText("Last results: 1 running").waitFor({ state: "attached" });
+    await find(table, "link", "single/pay").click();
+    await page.getByText("One attempt").waitFor({ state: "attached" });
+  });
+  await cluster.api("POST", `/v1/firings/${id}/cancel`, {});
 });
 
 test("a worker that is away is forgotten", LIMIT, async () => {

@@ -1,22 +1,31 @@
 /** Scheduled times that did not run: why, and what can be done. */
 
 import { useState } from "preact/hooks";
-import { type Api, get, getPages, send } from "../api/client";
+import { type Api, get, send } from "../api/client";
 import { loadOpenPauses } from "../api/open-pauses";
 import { clock, count, dateTime, day, duration, plural, zoneLabel } from "../format";
 import { useLoad } from "../load";
 import { firingHref, href, params, setParams } from "../router";
 import { Button, Choices } from "../ui/controls";
 import { Export } from "../ui/csv";
-import { type Firing, INTENDED_SKIPS, SKIP_REASONS } from "../ui/firing-table";
+import { SKIP_REASONS } from "../ui/firing-table";
 import { groupBy, Groups, selectedRanges } from "../ui/groups";
 import { Card, Empty, Page, Show } from "../ui/layout";
 import { Confirm } from "../ui/overlays";
+import { requestRerun } from "../ui/rerun";
 import { ScheduleFilter, scheduleQuery, TimeFilter, timeQuery } from "../ui/schedule-filter";
 import { toast } from "../ui/toasts";
 import { OpenPausesCard } from "./missed/open-pauses";
 import "../styles/firings.css";
 
+const REASONS: Record<string, string> = {
+  ...SKIP_REASONS,
+  not_taken: "No worker took the run in time",
+  timed_out: "No attempt started in time",
+  replaced: "A newer run replaced it before it started",
+  queue_paused: "The queue was paused",
+  cancelled: "The run was cancelled before it started",
+};
 /** Advice for each reason in the API. */
 const ADVICE: Record<string, string> = {
   paused_gap: "Run them now if the work is still needed.",
@@ -27,23 +36,20 @@ const ADVICE: Record<string, string> = {
   superseded: "Run them now if the work is still needed.",
   backlog: "Check the host of the webhook.",
   no_worker: "Start a worker for this queue.",
+  not_taken: "Check that a worker of this queue is running and has a free slot.",
   frozen: "Run them now if the work is still needed.",
   namespace_limit: "Raise the quota of the namespace in Settings, or find out why its firings are waiting.",
 };
 /** Reasons that an outage can have caused. */
 const BY_OUTAGE = ["too_late", "coalesced", "limit"];
-const MAX_PAGES = 10;
 /** What each view shows. */
 const VIEWS: Record<string, string> = {
   "": "Scheduled runs that did not start, although nobody had paused or skipped them.",
   intended: "Scheduled runs that were skipped during a pause or a freeze, or by a user.",
-  done: "Scheduled runs that were missed, and that a backfill has since run.",
+  done: "Scheduled runs that were missed, and that have since been started by a backfill or a re-run.",
 };
 
-interface Missed extends Firing {
-  schedule: string;
-  skipped: Api["SkippedRange"];
-}
+type Missed = Api["MissedRun"];
 interface Found {
   items: Missed[];
   isComplete: boolean;
@@ -53,39 +59,35 @@ interface Found {
 
 const EXPORTED: Record<string, (item: Missed) => string | number | null | undefined> = {
   schedule: ({ schedule }) => schedule,
-  first: ({ skipped }) => skipped.from,
-  last: ({ scheduled_at: at }) => at,
-  times: ({ skipped }) => skipped.count,
+  first: ({ from }) => from,
+  last: ({ to }) => to,
+  times: ({ count }) => count,
   reason: ({ reason }) => reason,
 };
 
 const keyOf = ({ id }: Missed) => id;
-const total = (items: Missed[]) => items.reduce((sum, { skipped }) => sum + skipped.count, 0);
+const total = (items: Missed[]) => items.reduce((sum, { count }) => sum + count, 0);
 const isWithin = (at: string, from: string, to: string) => Date.parse(at) >= Date.parse(from) && Date.parse(at) <= Date.parse(to);
 
 async function load(signal: AbortSignal): Promise<Found> {
   const { schedule, namespace } = scheduleQuery();
   const time = timeQuery("24h");
   const none = () => ({ items: [] });
-  // The search stops at the number of missed times. Most often there are none.
-  const stats = schedule || !time.after ? undefined : await get<Api["Stats"]>("/v1/stats", { ...time, namespace }, signal);
-  const expected = stats?.complete ? Object.values(stats.totals.skipped).reduce((sum, one) => sum + one, 0) : Infinity;
   const [found, outages, backfills] = await Promise.all([
-    expected === 0 ? none() : getPages<Missed>("/v1/firings", { ...time, schedule, namespace, state: "skipped" }, signal, MAX_PAGES, (items) => total(items) >= expected),
+    get<Api["MissedRuns"]>("/v1/missed", { ...time, schedule, namespace }, signal),
     get<Api["Page_Outage"]>("/v1/outages", { after: time.after }, signal).catch(none),
     get<Api["Page_Backfill"]>("/v1/backfills", { schedule, limit: 1_000 }, signal),
   ]);
-  const items = found.items.filter(({ schedule }) => schedule);
-  const isComplete = !("next_page_token" in found && found.next_page_token) || total(found.items) >= expected;
-  return { items, isComplete, outages: outages.items, backfills: backfills.items };
+  const isComplete = found.complete && total(found.items) === found.missed + found.intended;
+  return { items: found.items, isComplete, outages: outages.items, backfills: backfills.items };
 }
 
 /** Returns the backfill that has run these times since. */
-const backfillOf = ({ schedule, skipped, scheduled_at }: Missed, backfills: Api["Backfill"][]) =>
-  backfills.find((one) => one.schedule === schedule && one.state !== "failed" && isWithin(skipped.from, one.after, one.until) && isWithin(scheduled_at, one.after, one.state === "cancelled" ? one.position : one.until));
+const backfillOf = ({ schedule, from, to, fired }: Missed, backfills: Api["Backfill"][]) =>
+  !fired && backfills.find((one) => one.schedule === schedule && one.state !== "failed" && isWithin(from, one.after, one.until) && isWithin(to, one.after, one.state === "cancelled" ? one.position : one.until));
 
-const outageOf = ({ reason, skipped, scheduled_at }: Missed, outages: Api["Outage"][]) =>
-  BY_OUTAGE.includes(reason ?? "") ? outages.find(({ from, to }) => Date.parse(skipped.from) <= Date.parse(to) && Date.parse(scheduled_at) >= Date.parse(from)) : undefined;
+const outageOf = ({ reason, from, to }: Missed, outages: Api["Outage"][]) =>
+  BY_OUTAGE.includes(reason) ? outages.find((outage) => Date.parse(from) <= Date.parse(outage.to) && Date.parse(to) >= Date.parse(outage.from)) : undefined;
 
 export function MissedPage() {
   const view = params.value.get("show") ?? "";
@@ -97,16 +99,16 @@ export function MissedPage() {
   const [isRunning, setRunning] = useState(false);
 
   const all = list.data?.items ?? [];
-  const done = all.filter((item) => backfillOf(item, list.data!.backfills));
+  const done = all.filter((item) => item.rerun || backfillOf(item, list.data!.backfills));
   const isDone = new Set(done);
   const open = all.filter((item) => !isDone.has(item));
-  const intended = open.filter(({ reason }) => INTENDED_SKIPS.includes(reason ?? ""));
-  const views = { "": open.filter(({ reason }) => !INTENDED_SKIPS.includes(reason ?? "")), intended, done };
+  const intended = open.filter((item) => item.intended);
+  const views = { "": open.filter((item) => !item.intended), intended, done };
   const items = views[view as keyof typeof views] ?? [];
   const chosen = items.filter((item) => selected.has(item.id));
 
   const groups = groupBy(items, ({ schedule, reason }) => `${schedule} ${reason}`).map((items) => {
-    const { schedule, reason, scheduled_at } = items[0]!;
+    const { schedule, reason, to } = items[0]!;
     const outage = items.map((item) => outageOf(item, list.data!.outages)).find(Boolean);
     const backfill = view === "done" && backfillOf(items[0]!, list.data!.backfills);
     const hint = backfill ? (
@@ -120,10 +122,10 @@ export function MissedPage() {
             The cluster had <a href={href(["cluster"])}>no working leader for {duration(outage.length_ms)}</a> on {dateTime(outage.from)}.{" "}
           </>
         )}
-        {ADVICE[reason ?? ""]}
+        {view === "done" ? "Started by a re-run" : ADVICE[reason]}
       </>
     );
-    return { schedule, title: SKIP_REASONS[reason ?? ""] ?? reason ?? "Unknown reason", hint, status: backfill ? ("ok" as const) : ("missed" as const), items, count: total(items), latest: scheduled_at };
+    return { schedule, title: REASONS[reason] ?? reason, hint, status: view === "done" ? ("ok" as const) : ("missed" as const), items, count: total(items), latest: to };
   });
   return (
     <Page title="Missed" actions={<Export name="missed" load={async () => ({ items, next_page_token: list.data?.isComplete ? null : "more" })} columns={EXPORTED} />}>
@@ -166,7 +168,7 @@ export function MissedPage() {
                 />
               ) : (
                 <Empty title={showsPauses ? "No others" : view ? "None" : "Nothing was missed"}>
-                  <p>{view ? `No ${showsPauses ? "other " : ""}skipped run matches these filters.` : "Every scheduled run in this range has a firing, or was skipped on purpose."}</p>
+                  <p>{view ? `No ${showsPauses ? "other " : ""}skipped run matches these filters.` : "Every scheduled run in this range has started, is still waiting, or was skipped on purpose."}</p>
                 </Empty>
               )}
               {!isComplete && <p class="output-note muted">There are more. Select a schedule or a shorter time range to see them.</p>}
@@ -189,33 +191,42 @@ export function MissedPage() {
   );
 }
 
-function Times({ item: { id, skipped, scheduled_at, decided } }: { item: Missed }) {
-  const zone = zoneLabel(scheduled_at);
+function Times({ item: { id, from, to, count: times, fired, ended_at } }: { item: Missed }) {
+  const zone = zoneLabel(to);
   return (
     <span>
       <a href={firingHref(id)}>
-        {skipped.count > 1 ? `${plural(skipped.count, "run")}, ${dateTime(skipped.from)} – ` : ""}
-        {skipped.count > 1 && day(skipped.from) === day(scheduled_at) ? clock(scheduled_at, true) : dateTime(scheduled_at)} {zone}
+        {times > 1 ? `${plural(times, "run")}, ${dateTime(from)} – ` : ""}
+        {times > 1 && day(from) === day(to) ? clock(to, true) : dateTime(to)} {zone}
       </a>{" "}
-      <span class="muted">skipped {duration(Date.parse(decided.at) - Date.parse(scheduled_at))} later</span>
+      <span class="muted">
+        {fired ? "ended" : "skipped"} {duration(Date.parse(ended_at) - Date.parse(to))} later
+      </span>
     </span>
   );
 }
 
-/** Counts the runs first. Consecutive times of a schedule become one backfill. */
+/** Counts the runs first. Consecutive skipped times of a schedule become one backfill, and each firing gets a re-run. */
 function RunDialog({ all, chosen, onClose, onDone }: { all: Missed[]; chosen: Missed[]; onClose: () => void; onDone: () => Promise<void> }) {
-  const isChosen = (item: Missed) => chosen.includes(item);
+  const isChosen = (item: Missed) => !item.fired && chosen.includes(item);
+  const [firings] = useState(() => chosen.filter(({ fired, rerun }) => fired && !rerun).toReversed());
+  // If a request fails and the user confirms again, the earlier firings must not run twice.
+  const [requested] = useState(new Set<string>());
   const [orders] = useState(() =>
     [...new Set(chosen.map(({ schedule }) => schedule))].flatMap((schedule) => {
-      const own = all.filter((item) => item.schedule === schedule).sort((one, other) => Date.parse(one.scheduled_at) - Date.parse(other.scheduled_at));
-      return selectedRanges(own, isChosen).map((range) => ({ schedule, after: new Date(Date.parse(range[0]!.skipped.from) - 1).toISOString(), until: range.at(-1)!.scheduled_at }));
+      const own = all.filter((item) => item.schedule === schedule).sort((one, other) => Date.parse(one.to) - Date.parse(other.to));
+      return selectedRanges(own, isChosen).map((range) => ({ schedule, after: new Date(Date.parse(range[0]!.from) - 1).toISOString(), until: range.at(-1)!.to }));
     }),
   );
   const counted = useLoad("", (signal) => Promise.all(orders.map((order) => send<Api["BackfillDryRun"]>("POST", "/v1/backfills", { body: { ...order, dry_run: true }, signal }))));
-  const runs = counted.data?.reduce((sum, { would_fire }) => sum + would_fire, 0);
+  const runs = counted.data?.reduce((sum, { would_fire }) => sum + would_fire, firings.length);
   const start = async () => {
     for (const order of orders) await send("POST", "/v1/backfills", { body: order });
-    toast(`Started ${plural(orders.length, "backfill")}: ${plural(runs ?? 0, "firing")}`, "info", href(["backfills"]));
+    for (const { id } of firings.filter(({ id }) => !requested.has(id))) {
+      await requestRerun(id, { overlap: "queue_all" });
+      requested.add(id);
+    }
+    toast(`Started ${plural(runs ?? 0, "run")}`, "info", href([orders.length > 0 ? "backfills" : "firings"]));
     await onDone();
   };
   return (
@@ -224,18 +235,18 @@ function RunDialog({ all, chosen, onClose, onDone }: { all: Missed[]; chosen: Mi
         <p class="failed">{counted.error.message}</p>
       ) : (
         <ul class="run-counts">
-          {groupBy(orders, ({ schedule }) => schedule).map((own) => {
+          {groupBy([...orders, ...firings], ({ schedule }) => schedule).map((own) => {
             const counts = counted.data?.filter(({ schedule }) => schedule === own[0]!.schedule);
             return (
               <li key={own[0]!.schedule}>
                 {own[0]!.schedule}
-                <span class="muted">{counts ? count(counts.reduce((sum, { would_fire }) => sum + would_fire, 0)) : "…"}</span>
+                <span class="muted">{counts ? count(counts.reduce((sum, { would_fire }) => sum + would_fire, own.filter((one) => "id" in one).length)) : "…"}</span>
               </li>
             );
           })}
         </ul>
       )}
-      <p class="muted">They run with the current definition, one after another unless the schedule allows overlaps.</p>
+      <p class="muted">They run with the current definition, one after another. Skipped times run in parallel if the schedule allows overlaps.</p>
     </Confirm>
   );
 }

@@ -34,6 +34,14 @@ function queryOf(range: RangeName, at: number): { from?: string; to: string } {
   return { from: at < on(0, "18:00") ? text(on(0, "18:00")) : undefined, to: text(on(1, "08:00")) };
 }
 
+/** Groups runs by day. Frequent jobs come last, because they are always due next and would fill the first screen. */
+function sectionsOf(all: Upcoming["items"]) {
+  const frequent = all.filter((item) => item.count > 1);
+  const single = all.filter((item) => item.count <= 1);
+  const days = groupBy(single, ({ at }) => day(at)).map((items) => ({ title: day(items[0]?.at ?? 0), items }));
+  return frequent.length > 0 ? [...days, { title: "Frequent jobs", items: frequent }] : days;
+}
+
 export function UpcomingPage() {
   const chosen = params.value.get("range") ?? "";
   const range = (Object.hasOwn(RANGES, chosen) ? chosen : "24h") as RangeName;
@@ -74,18 +82,15 @@ export function UpcomingPage() {
               (freeze) =>
                 isRelevant(freeze, found) && <MaintenanceNotice key={freeze.name} kind="freeze" window={freeze} />,
             )}
-            {groupBy(found.items, ({ at }) => day(at)).map((items) => {
-              const title = day(items[0]?.at ?? found.from);
-              return (
-                <Card key={title} title={title} class="upcoming">
-                  <ul>
-                    {items.map((item) => (
-                      <Work key={`${item.schedule} ${item.at}`} {...item} />
-                    ))}
-                  </ul>
-                </Card>
-              );
-            })}
+            {sectionsOf(found.items).map(({ title, items }) => (
+              <Card key={title} title={title} class="upcoming">
+                <ul>
+                  {items.map((item) => (
+                    <Work key={`${item.schedule} ${item.at}`} {...item} />
+                  ))}
+                </ul>
+              </Card>
+            ))}
             {found.items.length === 0 && (
               <Card>
                 <Empty title="Nothing is scheduled in this range" />
@@ -113,7 +118,11 @@ function Work({ schedule, at, count: times, after, hold, usual_ms: usual }: Api[
             After <ScheduleLinks names={after} />
           </div>
         )}
-        {times > 1 && <div>First of {count(times)} runs</div>}
+        {times > 1 && (
+          <div>
+            First of {count(times)} runs, on {day(at)}
+          </div>
+        )}
         <HoldNote hold={hold} subject={subject} />
       </div>
       <span class="usual">{usual != null && `usually ${duration(usual)}`}</span>

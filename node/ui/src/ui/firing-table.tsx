@@ -27,9 +27,6 @@ export const SKIP_REASONS: Record<string, string> = {
   namespace_limit: "The namespace had reached its quota of firings",
 };
 
-/** Reasons for which a user wanted a scheduled time not to run. */
-export const INTENDED_SKIPS = ["paused_gap", "superseded", "frozen"];
-
 /** The kinds of firings, by their names in the API. */
 export const KINDS: Record<string, string> = {
   scheduled: "Scheduled",

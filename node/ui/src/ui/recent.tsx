@@ -1,4 +1,4 @@
-/** The last 20 results of a schedule as a strip, the newest at the right. A failure is taller, so it needs no colour. */
+/** The last 20 runs of a schedule as a strip, the newest at the right. A failure is taller, so it needs no colour. */
 
 import { useState } from "preact/hooks";
 import type { Api } from "../api/client";
@@ -12,7 +12,7 @@ const PLACES = 20;
 /** The width of a place and the height of the strip, in the units of the picture. */
 const [STEP, HEIGHT] = [8, 24];
 /** The lengths of the bars without their round ends. */
-const LENGTHS: Partial<Record<Status, number>> = { ok: 7, failed: 17 };
+const LENGTHS: Partial<Record<Status, number>> = { ok: 7, running: 12, failed: 17 };
 
 const bar = (place: number, length: number) => `M${place * STEP + 2.5} ${(HEIGHT - length) / 2}v${length}`;
 
@@ -22,11 +22,14 @@ const bar = (place: number, length: number) => `M${place * STEP + 2.5} ${(HEIGHT
  * A list has hundreds of bars. So those of one colour are one path, and one link leads to the firing at the pointer.
  */
 export function Recent({ schedule }: { schedule: Api["Schedule"] }) {
-  const results = (schedule.status.recent ?? []).toReversed();
-  const empty = PLACES - results.length;
+  // Running firings take at most half of the strip, so that the results stay visible.
+  const running = Math.min(schedule.status.running, PLACES / 2);
+  const results = (schedule.status.recent ?? []).slice(0, PLACES - running).toReversed();
+  const statuses = [...results.map(({ state }) => statusOf(state)), ...Array<Status>(running).fill("running")];
+  const empty = PLACES - statuses.length;
   const [chosen, choose] = useState<string>();
   const groups = STATUSES.flatMap((status) => {
-    const places = results.flatMap(({ state }, place) => (statusOf(state) === status ? empty + place : []));
+    const places = statuses.flatMap((own, place) => (own === status ? empty + place : []));
     return places.length > 0 ? { status, places } : [];
   });
   const counts = groups.map(({ status, places }) => `${places.length} ${LABELS[status].toLowerCase()}`);

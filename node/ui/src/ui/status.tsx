@@ -8,7 +8,7 @@ export type Status = (typeof STATUSES)[number];
 
 export const LABELS: Record<Status, string> = {
   failed: "Failed",
-  missed: "Missed",
+  missed: "Skipped",
   late: "Late",
   cancelled: "Cancelled",
   running: "Running",

@@ -18,6 +18,14 @@ export function targetText({ command, webhook, queue, backup }: Api["Target"]): 
     : "Heartbeat monitor for a job that runs elsewhere and sends a ping";
 }
 
+/** Returns where a target runs: the labels or the queue of its workers, or the host of its webhook. */
+export function targetLocation(target: Api["Target"]): string {
+  const { command, queue, webhook } = target;
+  const labels = Object.values((command ?? queue)?.worker_labels ?? {}).join(", ");
+  const host = webhook?.url.match(/^https?:\/\/(?:[^/?#]*@)?([^/?#]+)/i)?.[1];
+  return labels || command?.queue || queue?.name || host || TARGETS[kindOf(target)];
+}
+
 /** Returns the follow-ups of a result as a list. */
 export const actionsOf = (action: Api["Action"] | null | undefined): Api["Action"][] =>
   action ? (action.all ?? [action]) : [];

@@ -32,9 +32,11 @@ function catchUp({ catch_up: rule }: Schedule): string {
   return rule.window === "unlimited" ? which : `${which}, up to ${spoken(rule.window)} late`;
 }
 
-function retries({ retry, retry_on: codes, target }: Schedule): string {
-  if (!retry || retry.max_attempts === 1) return "One attempt";
-  const after = target.command && Array.isArray(codes) ? `, only on exit code ${codes.join(", ")}` : "";
+function retries({ retry, retry_on: codes, target, delivery }: Schedule): string {
+  const isAtMostOnce = delivery === "at_most_once";
+  if (!retry || retry.max_attempts === 1 || target.ping || (isAtMostOnce && !target.webhook)) return "One attempt";
+  const onCodes = target.command && Array.isArray(codes) ? `, only on exit code ${codes.join(", ")}` : "";
+  const after = isAtMostOnce ? ", only if the request could not be sent" : onCodes;
   return `Up to ${plural(retry.max_attempts, "attempt")}, with exponential backoff up to ${spoken(retry.max ?? "1m")}${after}`;
 }
 

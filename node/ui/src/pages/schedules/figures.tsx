@@ -5,9 +5,8 @@ import { loadOpenPauses } from "../../api/open-pauses";
 import { count, duration, plural } from "../../format";
 import { useLoad } from "../../load";
 import { href } from "../../router";
-import { INTENDED_SKIPS } from "../../ui/firing-table";
 
-const DAY = 86_400_000;
+const dayAgo = () => new Date(Date.now() - 86_400_000).toISOString();
 
 export function Figures({ overview, namespace }: { overview: Api["Overview"] | undefined; namespace: string | null }) {
   // The node searches a day of its ledger for this. It starts after the overview, so that the rows do not wait for it.
@@ -21,30 +20,36 @@ export function Figures({ overview, namespace }: { overview: Api["Overview"] | u
   const paused = overview?.schedules.paused;
   const { data: pauses } = useLoad(
     `pauses ${namespace} ${paused}`,
-    async (signal) =>
-      paused ? loadOpenPauses({ namespace, after: new Date(Date.now() - DAY).toISOString() }, signal) : undefined,
+    async (signal) => (paused ? loadOpenPauses({ namespace, after: dayAgo() }, signal) : undefined),
+    30_000,
+  );
+  const { data: unstarted } = useLoad(
+    `missed ${namespace} ${stats !== undefined}`,
+    async (signal) => {
+      const query = { namespace, after: dayAgo(), count_only: true, consistency: "stale" };
+      return stats && get<Api["MissedRuns"]>("/v1/missed", query, signal);
+    },
     30_000,
   );
   if (!stats) return null;
-  const { skipped, fired } = stats.totals;
-  const missed = Object.entries(skipped).reduce(
-    (sum, [reason, number]) => sum + (INTENDED_SKIPS.includes(reason) ? 0 : number),
-    0,
-  );
-  const inPauses = (skipped.paused_gap ?? 0) + (skipped.frozen ?? 0) + (pauses?.total ?? 0);
+  const { fired } = stats.totals;
+  const intended = (unstarted?.intended ?? 0) + (pauses?.total ?? 0);
   const isPartial = pauses?.isComplete === false;
   return (
     <p class="figures">
       <a href={href(["firings"], { namespace, range: "24h" })}>
         {stats.complete ? plural(fired, "firing") : `${count(fired)}+ firings`} in 24 h
       </a>
-      <a class={missed > 0 ? "missed" : ""} href={href(["missed"], { namespace })}>
-        {count(missed)} missed
-      </a>
-      {(inPauses > 0 || isPartial) && (
+      {unstarted && (
+        <a class={unstarted.missed > 0 ? "missed" : ""} href={href(["missed"], { namespace })}>
+          {count(unstarted.missed)}
+          {!unstarted.complete && "+"} missed
+        </a>
+      )}
+      {(intended > 0 || isPartial) && (
         <a href={href(["missed"], { namespace, show: "intended" })}>
-          {count(inPauses)}
-          {isPartial && "+"} skipped while paused{skipped.frozen ? " or frozen" : ""}
+          {count(intended)}
+          {isPartial && "+"} skipped on purpose
         </a>
       )}
       {stats.start_delay && (

@@ -32,7 +32,7 @@ import { Recent } from "../../ui/recent";
 import { pointed } from "../../ui/run-card";
 import { isStopped, type ScheduleActions } from "../../ui/schedule-actions";
 import { LABELS, type Status, StatusIcon, statusOf } from "../../ui/status";
-import { kindOf, TARGETS, targetText } from "../../ui/targets";
+import { kindOf, targetLocation, targetText } from "../../ui/targets";
 import { nextRunAt, shortWhenText } from "../../ui/timers";
 import { WithTimes } from "../schedule/explain";
 import type { Lanes } from "./lanes";
@@ -65,6 +65,7 @@ export function ScheduleRow({ row, axis, isGrouped, hasReason, isSelected, onSel
   const status = scheduleStatus(schedule);
   const own = ownZone(schedule);
   const kind = kindOf(schedule.target);
+  const location = targetLocation(schedule.target);
   return (
     <div
       class={`schedule-row ${isSelected ? "selected" : ""}`}
@@ -91,8 +92,8 @@ export function ScheduleRow({ row, axis, isGrouped, hasReason, isSelected, onSel
       </div>
       {!axis && (
         <>
-          <div role="cell" class="kind muted" title={targetText(schedule.target)}>
-            <Icon name={kind} /> <span>{TARGETS[kind]}</span>
+          <div role="cell" class="kind muted" title={`${location}\n${targetText(schedule.target)}`}>
+            <Icon name={kind} /> <span class="truncate">{location}</span>
           </div>
           <div role="cell" class="when">
             <span>
