@@ -26,6 +26,7 @@ mod guess;
 mod health;
 mod help;
 mod import;
+mod incident;
 mod init;
 mod ledger;
 mod login;
@@ -108,6 +109,8 @@ enum Command {
     /// Show whether jobs are running and what needs attention; exit code 6 if the cluster cannot run jobs, 9 if
     /// something needs attention
     Status(status::StatusArgs),
+    /// List and dismiss incidents: open problems, grouped by cause
+    Incident(RemoteArgs<incident::IncidentCommand>),
     /// Manage schedules: list, create, edit, pause, trigger
     Schedule(RemoteArgs<schedule::ScheduleCommand>),
     /// Manage timers: delayed one-off runs, each with a key
@@ -298,6 +301,7 @@ fn client_command(command: Command, matches: &ArgMatches, io: &mut Io<'_>) -> Re
         Command::Whoami(args) => runtime.block_on(login::whoami(args, io)),
         Command::Context { command } => runtime.block_on(context::run(command, io)),
         Command::Status(args) => runtime.block_on(status::run(args, io)),
+        Command::Incident(args) => runtime.block_on(incident::run(args, io)),
         Command::Schedule(args) => runtime.block_on(schedule::run(args, io)),
         Command::Timer(args) => runtime.block_on(timer::run(args, io)),
         Command::Agenda(args) => runtime.block_on(agenda::run(args, io)),

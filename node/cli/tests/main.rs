@@ -10,6 +10,7 @@ mod delivery;
 mod guesses;
 mod help;
 mod import;
+mod incidents;
 mod past_firings;
 mod remove;
 mod schedule;

@@ -11,7 +11,7 @@ use crate::terminal::wrap::{indentation, width, wrap, wrap_command};
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Get started", &["demo", "serve", "worker", "import"]),
     ("Define jobs", &["schedule", "timer", "calendar", "secret", "notify"]),
-    ("Monitor jobs", &["status", "agenda", "firing", "logs", "explain", "outage"]),
+    ("Monitor jobs", &["status", "incident", "agenda", "firing", "logs", "explain", "outage"]),
     ("Pause and rerun jobs", &["freeze", "silence", "queue", "dead-letter", "backfill"]),
     ("Access and teams", &["login", "logout", "whoami", "context", "token", "namespace", "audit"]),
     (
@@ -170,6 +170,8 @@ const MAIN_EXAMPLES: &[&str] = &[
 const EXAMPLES: &[&str] = &[
     "status",
     "status --namespace shop",
+    "incident ls",
+    "incident dismiss 3f9c01d27ab4",
     "schedule ls",
     "schedule ls --status unhealthy -o wide",
     "schedule create backup --cron '0 3 * * *' --tz Europe/Berlin --command /opt/backup.sh",

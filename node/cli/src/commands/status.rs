@@ -1,11 +1,12 @@
-//! `campanile status`: whether jobs run and what needs attention, on one screen. The nodes evaluate health; this
-//! command only groups and sorts their results.
+//! `campanile status`: whether jobs run and what needs attention, on one screen. The nodes group problems into
+//! incidents, which this command prints.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use campanile_api::cluster::{Cluster, ClusterProblem};
 use campanile_api::health::Health;
+use campanile_api::incident::{Incident, Incidents};
 use campanile_api::maintenance::Maintenance;
 use campanile_api::overview::{Overview, ScheduleCounts};
 use campanile_api::page::Page;
@@ -30,12 +31,13 @@ use crate::terminal::print::{Format, print_one};
 
 /// Maximum number of unhealthy schedules that are read.
 const MAX_READ: u64 = 1_000;
-/// Maximum number of problems in the table view. The other formats have all that were read.
+/// Maximum number of incidents in the table view. The other formats have all that were read.
 const MAX_SHOWN: usize = 6;
 /// Maximum number of schedules that a line names, and of freezes that are shown.
 const MAX_NAMED: usize = 3;
 /// The reason of the item for a cluster that is held after a restore.
 const RESTORED: &str = "restored";
+const DISMISSED: &str = "dismissed";
 
 /// Arguments of `campanile status`.
 #[derive(Debug, Args)]
@@ -59,7 +61,11 @@ struct Status {
     /// The active freezes. They are intended, so they change neither `jobs_run` nor the exit code.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     freezes: Vec<Maintenance>,
+    /// For scripts, and for the table view if the node has no incidents.
     attention: Vec<Item>,
+    incidents: Vec<Incident>,
+    #[serde(skip)]
+    more_incidents: u64,
 }
 
 impl Status {
@@ -87,13 +93,31 @@ struct Item {
     next: String,
 }
 
+impl Item {
+    /// Returns the item as an incident without an id.
+    fn to_incident(&self) -> Incident {
+        Incident {
+            subject: self.subject.clone(),
+            detail: self.detail.clone(),
+            error: self.error.clone(),
+            since: self.since,
+            schedules: self.holds_up.clone(),
+            schedule_count: self.holds_up.len() as u64,
+            next: vec![self.next.clone()],
+            ..Incident::default()
+        }
+    }
+}
+
 pub(super) async fn run(args: StatusArgs, io: &mut Io<'_>) -> Result<(), CliError> {
-    let status = read(&connect(&args.connect)?, args.namespace.as_deref(), io).await?;
+    let namespace = args.namespace.as_deref();
+    let status = read(&connect(&args.connect)?, namespace, io).await?;
     match args.output.format {
         Format::Name => status.attention.iter().try_for_each(|item| writeln!(io.out, "{}", item.subject))?,
-        format => print_one(io, format, &json!(status), "", |io, _| Ok(print(io, &status)?))?,
+        format => print_one(io, format, &json!(status), "", |io, _| Ok(print(io, &status, namespace)?))?,
     }
-    match (status.jobs_run != Some(false), status.attention.is_empty()) {
+    let is_well = status.attention.is_empty() && status.incidents.iter().all(|it| it.state == DISMISSED);
+    match (status.jobs_run != Some(false), is_well) {
         (true, true) => Ok(()),
         (true, false) => Err(CliError::AlreadyReported(ExitStatus::NeedsAttention)),
         (false, _) => Err(CliError::AlreadyReported(ExitStatus::Unreachable)),
@@ -136,7 +160,21 @@ async fn read(client: &Client, namespace: Option<&str>, io: &mut Io<'_>) -> Resu
         .collect();
     let freezes =
         if jobs_run == Some(false) { Vec::new() } else { active_freezes(client, namespace).await? };
-    Ok(Status { jobs_run, summary, schedules: overview.schedules, freezes, attention })
+    let open: Incidents = match client.send(&get("/v1/incidents").query_if("namespace", namespace)).await {
+        // A node of an older release has no incidents.
+        Err(error) if has_code(&error, Code::NotFound) => Incidents::default(),
+        response => read_as(&response?.body)?,
+    };
+    let Incidents { items: incidents, more: more_incidents } = open;
+    Ok(Status {
+        jobs_run,
+        summary,
+        schedules: overview.schedules,
+        freezes,
+        attention,
+        incidents,
+        more_incidents,
+    })
 }
 
 /// Returns the freezes that now apply to a namespace, or to any. The hold after a restore has its own item.
@@ -203,7 +241,7 @@ fn away_workers(waiting: &[Summary]) -> Vec<Item> {
         reason: Reason::WorkerAway.as_str().into(),
         detail: format!(
             "it is away, and would run {}; start it, or use `campanile worker forget`",
-            names(&schedules)
+            names(&schedules, schedules.len() as u64)
         ),
         next: "campanile worker ls".into(),
         ..Item::default()
@@ -242,40 +280,16 @@ fn by_cause(unhealthy: &BTreeMap<String, Health>) -> Vec<Item> {
     items
 }
 
-/// Groups the schedules that have the same error, or wait for the same thing. Groups are ordered by their newest item.
-fn grouped(items: &[Item]) -> Vec<Vec<&Item>> {
-    let cause = |item: &'_ Item| match (item.subject.contains('/'), &item.error) {
-        // An exit code alone says nothing about the cause.
-        (true, Some(error)) => Some(error.clone()).filter(|error| !error.starts_with("exit code ")),
-        (true, None) if item.next == "campanile worker ls" => Some(item.detail.clone()),
-        _ => None,
-    };
-    let (mut groups, mut positions) = (Vec::<Vec<&Item>>::new(), BTreeMap::new());
-    for item in items {
-        let position =
-            cause(item).map_or(groups.len(), |cause| *positions.entry(cause).or_insert(groups.len()));
-        groups.resize_with(groups.len().max(position + 1), Vec::new);
-        groups[position].push(item);
-    }
-    groups
-}
-
-/// Moves the largest group to the last line of the screen, if newer problems would push it off: it may be an outage.
-fn keep_largest_on_screen<T>(groups: &mut [Vec<T>]) {
-    let largest = (0..groups.len()).min_by_key(|index| Reverse(groups[*index].len()));
-    if let Some(index) = largest.filter(|index| *index >= MAX_SHOWN) {
-        groups[MAX_SHOWN - 1..=index].rotate_right(1);
+/// Returns `a, b, c and 4 more`, given the first of `total` names.
+fn names(first: &[String], total: u64) -> String {
+    let named = &first[..first.len().min(MAX_NAMED)];
+    match total.saturating_sub(named.len() as u64) {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
     }
 }
 
-/// Returns `a, b, c and 4 more`.
-fn names(all: &[String]) -> String {
-    let more =
-        all.len().checked_sub(MAX_NAMED).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
-    format!("{}{}", all[..all.len().min(MAX_NAMED)].join(", "), more.unwrap_or_default())
-}
-
-fn print(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
+fn print(io: &mut Io<'_>, status: &Status, namespace: Option<&str>) -> std::io::Result<()> {
     let verdict = match status.jobs_run {
         Some(true) if status.attention.iter().any(|item| item.reason == RESTORED) => "No jobs start.",
         Some(true) | None if status.is_frozen() => "Jobs are frozen.",
@@ -291,18 +305,23 @@ fn print(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
         writeln!(io.out, "Schedules: {healthy} healthy, {unhealthy} unhealthy, {held} held.")?;
         print_freezes(io, &status.freezes)?;
         writeln!(io.out)?;
-        if status.attention.is_empty() {
+        if status.attention.is_empty() && status.incidents.is_empty() {
             writeln!(io.out, "Nothing needs attention.")?;
         }
     } else {
         writeln!(io.out, "  $ campanile cluster status\n")?;
     }
-    let mut groups = grouped(&status.attention);
-    keep_largest_on_screen(&mut groups);
-    groups.iter().take(MAX_SHOWN).try_for_each(|group| print_group(io, group))?;
-    if groups.len() > MAX_SHOWN {
-        let more: usize = groups[MAX_SHOWN..].iter().map(Vec::len).sum();
-        writeln!(io.out, "and {more} more\n  $ campanile schedule ls --status unhealthy")?;
+    let (incidents, list) = if status.incidents.is_empty() {
+        (status.attention.iter().map(Item::to_incident).collect::<Vec<_>>(), "schedule ls --status unhealthy")
+    } else {
+        (status.incidents.clone(), "incident ls")
+    };
+    // A suggested command must not dismiss more than the user has seen.
+    let scope = namespace.map(|namespace| format!(" --namespace {namespace}")).unwrap_or_default();
+    incidents.iter().take(MAX_SHOWN).try_for_each(|incident| print_incident(io, incident, &scope))?;
+    let more = incidents.len().saturating_sub(MAX_SHOWN) as u64 + status.more_incidents;
+    if more > 0 {
+        writeln!(io.out, "and {more} more\n  $ campanile {list}{scope}")?;
     }
     Ok(())
 }
@@ -323,30 +342,26 @@ fn print_freezes(io: &mut Io<'_>, freezes: &[Maintenance]) -> std::io::Result<()
     Ok(())
 }
 
-fn print_group(io: &mut Io<'_>, group: &[&Item]) -> std::io::Result<()> {
-    let (first, since) = (group[0], group.iter().filter_map(|item| item.since).map(|since| since.0).min());
-    let since = since.map(|since| format!(", since {}", io.short_time(since))).unwrap_or_default();
-    let holds_up = match group.iter().flat_map(|item| &item.holds_up).collect::<Vec<_>>().as_slice() {
-        [] => String::new(),
-        [one] => format!(", blocks {one}"),
-        all => format!(", blocks {} schedules", all.len()),
+fn print_incident(io: &mut Io<'_>, incident: &Incident, scope: &str) -> std::io::Result<()> {
+    let Incident { id, state, subject, detail, error, schedule_count, .. } = incident;
+    let note =
+        if ["flapping", DISMISSED].contains(&state.as_str()) { format!(", {state}") } else { String::new() };
+    let since = incident.since.map(|since| format!(", since {}", io.short_time(since.0))).unwrap_or_default();
+    let problem = error.as_ref().map_or_else(|| detail.clone(), |error| format!("{detail}: {error}"));
+    let mut lines = vec![format!("{subject}{note}{since}"), io.local_times(&problem)];
+    let (verb, others, total) = match incident.schedules.as_slice() {
+        [first, blocked @ ..] if first == subject => ("blocks", blocked, schedule_count.saturating_sub(1)),
+        all => ("affects", all, *schedule_count),
     };
-    let (subject, lines) = match (group, &first.error) {
-        ([_], None) => (first.subject.clone(), vec![first.detail.clone()]),
-        ([_], Some(error)) => (first.subject.clone(), vec![format!("{}: {error}", first.detail)]),
-        (_, error) => {
-            let schedules: Vec<String> = group.iter().map(|item| item.subject.clone()).collect();
-            (
-                format!("{} schedules", group.len()),
-                vec![error.as_ref().unwrap_or(&first.detail).clone(), names(&schedules)],
-            )
-        }
-    };
-    let lines: Vec<String> = lines.iter().map(|line| io.local_times(&escape_control(line))).collect();
-    let text = io.wrapped(&format!("{subject}{since}{holds_up}\n  {}", lines.join("\n  ")));
-    writeln!(io.out, "{text}\n  $ {}", first.next)?;
-    if group.len() > 1 && first.reason == Reason::Failed.as_str() {
-        writeln!(io.out, "  $ campanile dead-letter rerun --failing")?;
+    if total > 0 {
+        lines.push(format!("{verb} {}", names(others, total)));
+    }
+    lines.extend(incident.description.as_deref().unwrap_or_default().lines().map(str::to_owned));
+    let text = io.wrapped(&lines.iter().map(|line| escape_control(line)).collect::<Vec<_>>().join("\n  "));
+    writeln!(io.out, "{text}")?;
+    incident.next.iter().try_for_each(|command| writeln!(io.out, "  $ {}", shown(command)))?;
+    if !id.is_empty() && state != DISMISSED {
+        writeln!(io.out, "  $ campanile incident dismiss {}{scope}", shown(id))?;
     }
     Ok(())
 }
@@ -376,30 +391,6 @@ mod tests {
                 "a/waits [] campanile schedule get a/paused",
                 "z/dump [a/load a/report] campanile schedule get z/dump",
             ]
-        );
-    }
-
-    #[test]
-    fn newer_problems_do_not_push_an_outage_off_the_screen() {
-        let mut groups: Vec<Vec<usize>> =
-            (0..9).map(|age| vec![age; if age == 7 { 71 } else { 1 }]).collect();
-        keep_largest_on_screen(&mut groups);
-        assert_eq!(groups.iter().map(|group| group[0]).collect::<Vec<_>>(), [0, 1, 2, 3, 4, 7, 5, 6, 8]);
-    }
-
-    #[test]
-    fn the_newest_problem_comes_first_with_those_that_have_the_same_error() {
-        let errors = ["disk full", "refused", "exit code 1", "exit code 1", "refused"];
-        let failed = |(second, error): (i64, &str)| {
-            let since = Some(Rfc3339(campanile_core::time::Timestamp::from_millis(second * 1_000)));
-            (format!("a/{second}"), Health { since, error: Some(error.into()), ..Health::of(None, None) })
-        };
-        let items = by_cause(&(0..).zip(errors).map(failed).collect());
-        let subjects =
-            |group: Vec<&Item>| group.iter().map(|item| &*item.subject).collect::<Vec<_>>().join(" ");
-        assert_eq!(
-            grouped(&items).into_iter().map(subjects).collect::<Vec<_>>(),
-            ["a/4 a/1", "a/3", "a/2", "a/0"]
         );
     }
 }
