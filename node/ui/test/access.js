@@ -95,7 +95,7 @@ test("the keyboard reaches every row and page", LIMIT, () =>
 test("the keyboard opens an output from Needs attention, and keeps its place on the next page", LIMIT, async () => {
   const paths = ["/v1/schedules/keys/one", "/v1/schedules/keys/two"];
   for (const path of paths) {
-    await cluster.api("PUT", path, { specs: [], target: { webhook: { url: `${receiver.url}/fails` } }, retry: { max_attempts: 1 } });
+    await cluster.api("PUT", path, { specs: [], target: { command: { run: `echo error in ${path}; exit 1` } }, retry: { max_attempts: 1 } });
     await cluster.api("POST", `${path}/trigger`, {});
   }
   await waitFor("both failures", async () => (await cluster.get("/v1/schedules?namespace=keys&status=unhealthy")).items.length === 2, 60_000);

@@ -148,6 +148,9 @@ describe("health", () => {
       const schedule = await cluster.get("/v1/schedules/well/idle");
       schedule.status.health = { state: "unhealthy", reason: "no_licence", detail: "it ended at 2026-01-05T10:00:00Z" };
       await page.route("**/v1/schedules?*", (route) => route.fulfill({ json: { items: [schedule] } }));
+      const about = { kind: "schedule", subject: "well/idle", schedules: ["well/idle"], schedule_count: 1 };
+      const items = [{ ...schedule.status.health, ...about, id: "1", state: "pending" }];
+      await page.route("**/v1/incidents*", (route) => route.fulfill({ json: { items, more: 0 } }));
       await find(page, "link", "Schedules").click();
       await attention(page)
         .getByText(/^It ended at Mon 5 Jan.* 11:00:00/)
@@ -182,6 +185,36 @@ describe("health", () => {
     });
   });
 
+  test("a shared error is one row that hides no other failure, and is dismissed as a whole", LIMIT, async () => {
+    const description = "Runbook: <b>restart</b> db2";
+    for (const name of ["other", "a", "b", "c", "d", "e", "f"]) {
+      await create(`outage/${name}`, { description });
+      await trigger(`outage/${name}`);
+      const output = name === "other" ? "error: no such file\n" : "error: db2 is down\n";
+      await settle(await lease(`outage/${name}`), { outcome: "failed", error: "exit code 1", output });
+    }
+    await open("schedules?namespace=outage", async (page) => {
+      const rows = attention(page).getByRole("listitem");
+      const shared = rows.filter({ hasText: "6 schedules" });
+      for (const text of ["db2 is down", "and 3 more", description]) await shared.getByText(text).waitFor();
+      await find(shared, "link", "Dead letters").waitFor();
+      assert.equal(await rows.count(), 2);
+      await inspect(page, "shared-error");
+
+      await page.setViewportSize({ width: 390, height: 844 });
+      await press(page, "Dismiss: 6 schedules");
+      await confirm(page, "Dismiss");
+      await shared.waitFor({ state: "detached" });
+      await rows.getByText("no such file").waitFor();
+
+      await page.setViewportSize({ width: 1440, height: 900 });
+      await page.goto("/#/audit");
+      await page.getByLabel("Change", { exact: true }).selectOption("Dismiss an incident");
+      const changes = find(page, "table", "Changes").getByRole("row");
+      await waitFor("the heading and one change", async () => (await changes.count()) === 2);
+    });
+  });
+
   test("a failure is dismissed with an audit entry, and the next one needs attention again", LIMIT, async () => {
     await create("manual/export");
     const run = async (result) => {
@@ -210,7 +243,7 @@ describe("health", () => {
       await page.goto("/#/audit?schedule=manual%2Fexport");
       await page.getByLabel("Change", { exact: true }).selectOption("Dismiss a failure");
       const rows = find(page, "table", "Changes").getByRole("row");
-      await waitFor("the heading and two changes", async () => (await rows.count()) === 3);
+      await waitFor("the heading and one change", async () => (await rows.count()) === 2);
       await rows.last().getByText("Dismissed the failure of manual/export").waitFor();
     });
   });

@@ -268,7 +268,7 @@ describe("holds", () => {
     ),
   );
 
-  test("problems of the cluster need attention, and a held restore is shown once", LIMIT, async () => {
+  test("problems of the cluster need attention, and a held restore is not shown as a freeze", LIMIT, async () => {
     await create("quiet/job");
     await open("schedules?namespace=quiet", async (page) => {
       const allWell = page.getByText("Nothing needs attention");
@@ -280,6 +280,15 @@ describe("holds", () => {
         { kind: "notification_failed", node: null, id: "a", detail: "<b>Slack</b> fails: run `campanile notify test`" },
       ];
       const json = { ...(await cluster.get("/v1/cluster")), problems };
+      const common = { state: "alerting", subject: "cluster", schedules: [], schedule_count: 0 };
+      const items = problems.map(({ kind: reason, id, detail }) => ({
+        ...common,
+        id: reason,
+        kind: id ? "channel" : "cluster",
+        reason,
+        detail,
+      }));
+      await page.route("**/v1/incidents*", (route) => route.fulfill({ json: { items, more: 0 } }));
       await page.route("**/v1/freezes?*", (route) => route.fulfill({ json: { items: [restore] } }));
       await page.route("**/v1/cluster?*", (route) => route.fulfill({ json }));
       await page.reload();
@@ -287,7 +296,9 @@ describe("holds", () => {
       await find(page, "link", "quiet/job").waitFor();
       await page.getByText("No running node has the key of 2 secrets").waitFor();
       await page.getByText("<b>Slack</b> fails: run campanile notify test").waitFor();
-      assert.deepEqual([await page.getByText(/restore/).count(), await allWell.count()], [1, 0]);
+      await find(find(page, "region", "Needs attention"), "link", "Alerts").waitFor();
+      // The banner and the incident.
+      assert.deepEqual([await page.getByText(/restore/).count(), await allWell.count()], [2, 0]);
     });
   });
 });

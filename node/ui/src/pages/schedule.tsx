@@ -238,7 +238,9 @@ function HealthNotice({ schedule, onDismiss }: { schedule: Schedule; onDismiss: 
   const { reason, firing, cause } = healthOf(schedule);
   // These have a notice with more details.
   if (!reason || ["paused", "errored", "frozen"].includes(reason)) return null;
-  const workers: [string, string] | undefined = isAboutWorkers(schedule) ? [href(["workers"]), "Workers"] : undefined;
+  const workers: [string, string] | undefined = isAboutWorkers(healthOf(schedule).reason)
+    ? [href(["workers"]), "Workers"]
+    : undefined;
   return (
     <Notice
       icon={isUnhealthy(schedule) ? "warning" : "pause"}

@@ -6,7 +6,7 @@ import { type Api, get, getPages } from "../api/client";
 import { capitalize, choicesOf } from "../format";
 import { useDebounced, useLoad } from "../load";
 import { params, parts, setParams } from "../router";
-import { isNarrow, problem, user } from "../state";
+import { problem, user } from "../state";
 import { Button, Choices, CopyButton, Search } from "../ui/controls";
 import { Export } from "../ui/csv";
 import { ScheduleEditor } from "../ui/editor";
@@ -17,7 +17,7 @@ import { useScheduleActions } from "../ui/schedule-actions";
 import { ParamSelect } from "../ui/schedule-filter";
 import { kindOf, targetText } from "../ui/targets";
 import { loadOverview } from "../vitals";
-import { Attention, ClusterProblems, loadProblems, type Problems } from "./schedules/attention";
+import { Attention, loadProblems, type Problems } from "./schedules/attention";
 import { Figures } from "./schedules/figures";
 import { RANGES, type RangeName } from "./schedules/lanes";
 import { type Query, type Schedule, ScheduleList } from "./schedules/list";
@@ -127,7 +127,7 @@ export function SchedulesPage() {
     3_000,
   );
   const counts = overview?.schedules;
-  useLoad(`${filters.value} ${overview?.at}`, async (signal) => {
+  const { reload: reloadProblems } = useLoad(`${filters.value} ${overview?.at}`, async (signal) => {
     if (!counts) return;
     problems.value = await loadProblems({ label, namespace }, signal, counts);
     schedules?.applyProblems(problems.value.schedules, problems.value.hasMore);
@@ -227,7 +227,6 @@ export function SchedulesPage() {
           </div>
         </div>
       )}
-      <ClusterProblems />
       {freezes.data?.map(
         (window) =>
           window.state === "active" &&
@@ -236,8 +235,14 @@ export function SchedulesPage() {
             <MaintenanceNotice key={window.name} kind="freeze" window={window} />
           ),
       )}
-      {problems.value && !isSelection(chosen) && Boolean(schedules?.rows.value.length) && (
-        <Attention {...problems.value} most={isNarrow.value ? 2 : 5} namespace={namespace} actions={actions} />
+      {problems.value && !isSelection(chosen) && schedules && (
+        <Attention
+          {...problems.value}
+          list={schedules}
+          namespace={namespace}
+          actions={actions}
+          reload={reloadProblems}
+        />
       )}
       {schedules?.error.value && schedules.rows.value.length === 0 ? (
         <Failure error={schedules.error.value} retry={async () => reload()} />

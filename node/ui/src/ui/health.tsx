@@ -24,16 +24,12 @@ export const isUnhealthy = (schedule: Schedule) => healthOf(schedule).state === 
 export const scheduleStatus = (schedule: Schedule): Status => STATUSES[healthOf(schedule).state] ?? "waiting";
 
 /** Returns the reason in a word or two, also one that a later release has added. */
-export function reasonLabel(schedule: Schedule): string {
-  const { reason, state } = healthOf(schedule);
-  return SHORT[reason ?? ""] ?? capitalize((reason ?? state).replaceAll("_", " "));
-}
+export const reasonText = (reason: string) => SHORT[reason] ?? capitalize(reason.replaceAll("_", " "));
+export const reasonLabel = (schedule: Schedule) => reasonText(healthOf(schedule).reason ?? healthOf(schedule).state);
 
 /** Returns true if the page Workers helps with the reason. */
-export const isAboutWorkers = (schedule: Schedule) =>
-  ["waiting", "worker_away", "no_worker", "unsent", "queue_limit", "queue_paused"].includes(
-    healthOf(schedule).reason ?? "",
-  );
+export const isAboutWorkers = (reason?: string | null) =>
+  ["waiting", "worker_away", "no_worker", "unsent", "queue_limit", "queue_paused"].includes(reason ?? "");
 
 /** Returns the id of the firing whose failure is the reason. */
 export function failureOf(schedule: Schedule): string | undefined {

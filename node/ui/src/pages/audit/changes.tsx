@@ -64,6 +64,7 @@ export const OPERATIONS: Record<string, string> = {
   pause_schedule: "Pause a schedule",
   resume_schedule: "Resume a schedule",
   dismiss_failure: "Dismiss a failure",
+  dismiss_incident: "Dismiss an incident",
   set_watermark: "Skip or repeat runs",
   trigger: "Run now",
   rerun: "Run again",

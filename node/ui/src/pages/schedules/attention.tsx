@@ -1,22 +1,23 @@
-/** The schedules that need a person: each with its reason, and the action that helps. */
+/** The open incidents, as the node has grouped and sorted them: each with its cause, and the action that helps. */
 
+import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { type Api, get } from "../../api/client";
+import { type Api, get, send } from "../../api/client";
 import { nameOf } from "../../api/names";
-import { count, roughly } from "../../format";
+import { capitalize, count, roughly } from "../../format";
 import { firingHref, href, scheduleHref } from "../../router";
-import { cluster, now } from "../../state";
+import { isNarrow, now } from "../../state";
 import { Button } from "../../ui/controls";
 import { ScheduleName } from "../../ui/firing-table";
-import { canDismiss, failureOf, healthOf, isAboutWorkers, Reason, reasonLabel } from "../../ui/health";
-import { Notice } from "../../ui/layout";
+import { failureOf, healthOf, isAboutWorkers, Reason, reasonText } from "../../ui/health";
+import { Confirm } from "../../ui/overlays";
 import { Recent } from "../../ui/recent";
 import { isBlocked, RerunButton, usePlan } from "../../ui/rerun";
 import type { ScheduleActions } from "../../ui/schedule-actions";
 import { StatusIcon, StatusText } from "../../ui/status";
 import { alarm, FRESH_MS } from "../../vitals";
-import { sentence } from "../cluster";
-import type { Query, Schedule } from "./list";
+import { WithTimes } from "../schedule/explain";
+import type { Query, Schedule, ScheduleList } from "./list";
 
 import "../../styles/attention.css";
 
@@ -25,119 +26,78 @@ const LOADED = 100;
 /** The most other schedules that a row names. */
 const NAMED = 3;
 
+type Incident = Api["Incident"];
+
 export interface Problems {
+  incidents: Incident[];
+  /** The number of incidents that the node or the label filter has left out. */
+  omitted: number;
+  /** The unhealthy schedules. */
   schedules: Schedule[];
   hasMore: boolean;
   loadedAt: number;
 }
 
-/** Loads the unhealthy schedules. The request searches all schedules, so it is left out if `counts` has none. */
+/** Loads the incidents, and the unhealthy schedules unless `counts` has none. */
 export async function loadProblems(
   query: Query,
   signal?: AbortSignal,
   counts?: Api["ScheduleCounts"],
 ): Promise<Problems> {
-  if (counts?.unhealthy === 0) return { schedules: [], hasMore: false, loadedAt: Date.now() };
-  const page = await get<Api["Page_Schedule"]>(
-    "/v1/schedules",
-    { ...query, status: "unhealthy", recent: true, limit: LOADED },
-    signal,
+  const unhealthy = { ...query, status: "unhealthy", recent: true, limit: LOADED };
+  const [{ items, more }, page] = await Promise.all([
+    get<Api["Incidents"]>("/v1/incidents", { namespace: query.namespace }, signal),
+    counts?.unhealthy === 0 ? undefined : get<Api["Page_Schedule"]>("/v1/schedules", unhealthy, signal),
+  ]);
+  const schedules = page?.items ?? [];
+  const names = new Set(schedules.map(nameOf));
+  const incidents = items.filter(
+    (it) => !query.label || it.kind !== "schedule" || it.schedules.some((name) => names.has(name)),
   );
-  return { schedules: page.items, hasMore: Boolean(page.next_page_token), loadedAt: Date.now() };
+  const omitted = more + items.length - incidents.length;
+  return { incidents, omitted, schedules, hasMore: Boolean(page?.next_page_token), loadedAt: Date.now() };
 }
 
-/** The schedules with one cause. */
-interface Group {
-  schedule: Schedule;
-  others: Schedule[];
-  /** False if the cause is not among the schedules, such as a paused one. */
-  isCause: boolean;
-}
-
-/** Returns a group for each first cause, the largest one first. */
-function groupsOf(schedules: Schedule[]): Group[] {
-  const causes = new Map(schedules.map((schedule) => [nameOf(schedule), healthOf(schedule).cause]));
-  const firstCause = (name: string, seen: string[]): string => {
-    const cause = causes.get(name);
-    return cause && !seen.includes(name) ? firstCause(cause, [...seen, name]) : name;
-  };
-  const members = new Map<string, [Schedule, ...Schedule[]]>();
-  for (const schedule of schedules) {
-    const cause = firstCause(nameOf(schedule), []);
-    const found = members.get(cause);
-    if (!found) members.set(cause, [schedule]);
-    else if (cause === nameOf(schedule)) found.unshift(schedule);
-    else found.push(schedule);
-  }
-  return [...members]
-    .map(([cause, [schedule, ...others]]) => ({ schedule, others, isCause: causes.has(cause) }))
-    .sort((one, other) => other.others.length - one.others.length);
-}
-
-/** Returns `most` of the groups. Each reason gets a row before any gets a second one. */
-function sample(groups: Group[], most: number): Group[] {
-  const reason = ({ schedule }: Group) => healthOf(schedule).reason;
-  const turn = (group: Group) => groups.filter((one) => reason(one) === reason(group)).indexOf(group);
-  const chosen = groups.toSorted((one, other) => turn(one) - turn(other)).slice(0, most);
-  return groups.filter((group) => chosen.includes(group));
-}
-
-interface AttentionProps extends Problems {
-  /** The number of rows before the user asks for all. */
-  most: number;
+interface Context {
   namespace: string | null;
   actions: ScheduleActions;
+  reload: () => Promise<void>;
 }
 
-export function Attention({ schedules, hasMore, loadedAt, most, namespace, actions }: AttentionProps) {
+export function Attention(props: Problems & Context & { list: ScheduleList }) {
+  const { incidents, omitted, schedules, loadedAt, list } = props;
   const [isOpen, setOpen] = useState(false);
-  if (schedules.length === 0 && !hasMore) return <AllWell loadedAt={loadedAt} />;
-  const groups = groupsOf(schedules);
-  const total = `${count(schedules.length)}${hasMore ? "+" : ""}`;
+  const rows = list.rows.value;
+  if (incidents.length === 0) return omitted === 0 && rows.length > 0 ? <AllWell loadedAt={loadedAt} /> : null;
+  const most = isNarrow.value ? 2 : 5;
+  const named = (name: string) =>
+    schedules.find((schedule) => nameOf(schedule) === name) ?? rows.find((row) => row.name === name)?.schedule.value;
   return (
     <section class="card attention" aria-label="Needs attention">
       <header>
         <h2>
-          Needs attention <span class="failed">{total}</span>
+          Needs attention <span class="failed">{count(incidents.length)}</span>
+          {omitted > 0 && ` of ${count(incidents.length + omitted)}`}
         </h2>
         <div class="actions">
-          {hasMore && <a href={href(["schedules"], { status: "unhealthy", namespace })}>All unhealthy</a>}
-          {groups.length > most && (
+          {incidents.length > most && (
             <Button kind="quiet" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
-              {isOpen ? "Show fewer" : `Show all ${total}`}
+              {isOpen ? "Show fewer" : `Show all ${count(incidents.length)}`}
             </Button>
           )}
         </div>
       </header>
       <ul>
-        {(isOpen ? groups : sample(groups, most)).map((group) => (
-          <Item key={group.schedule.uid} {...group} actions={actions} />
+        {(isOpen ? incidents : incidents.slice(0, most)).map((incident) => (
+          <Item key={incident.id} {...props} incident={incident} schedule={named(incident.subject)} />
         ))}
       </ul>
     </section>
   );
 }
 
-/** Returns the problems of the cluster as a whole. Those of one node are on the page Cluster. */
-const clusterProblems = () => cluster.value?.problems?.filter(({ node }) => node == null) ?? [];
-/** The kinds that have a banner on every page. */
-const IN_BANNER = ["jobs_stopped", "restore_held"];
-
-export function ClusterProblems() {
-  const problems = clusterProblems().filter(({ kind }) => !IN_BANNER.includes(kind));
-  return (
-    <>
-      {problems.map(({ kind, id, detail }) => (
-        <Notice key={`${kind} ${id}`} icon="warning" status="failed">
-          {sentence(detail)}
-        </Notice>
-      ))}
-    </>
-  );
-}
-
 function AllWell({ loadedAt }: { loadedAt: number }) {
-  if (alarm.value || clusterProblems().length > 0) return null;
+  if (alarm.value) return null;
   const age = now.value - loadedAt;
   return (
     <p class="all-well">
@@ -153,65 +113,126 @@ function AllWell({ loadedAt }: { loadedAt: number }) {
 /** Only this text is drawn again each second. */
 const Since = ({ at }: { at: string }) => <> for {roughly(now.value - Date.parse(at))}</>;
 
-function Item({ schedule, others, isCause, actions }: Group & { actions: ScheduleActions }) {
-  const { consecutive_failures: failures, silence } = schedule.status;
-  const { reason, since, firing } = healthOf(schedule);
-  const [name, failure] = [nameOf(schedule), failureOf(schedule)];
-  const notes = [failure && failures > 1 && `${count(failures)} in a row`, silence && "silenced"];
-  const link = firing ? firingHref(firing) : scheduleHref(name);
+/** Returns the address and the name of the page that helps with an incident. */
+function pageOf({ kind, reason, subject, schedules }: Incident, namespace: string | null): [string, string] {
+  if (kind === "cluster") return [href(["cluster"]), "Cluster"];
+  if (kind === "channel") return [href(["settings", "recipients"]), "Alerts"];
+  if (kind === "worker" || isAboutWorkers(reason)) return [href(["workers"]), "Workers"];
+  if (schedules[0] === subject) return [scheduleHref(subject), "Open"];
+  if (reason === "failed") return [href(["dead-letters"], { namespace }), "Dead letters"];
+  return [href(["schedules"], { status: "unhealthy", namespace }), "Schedules"];
+}
+
+/** Returns what is wrong, with commands as code. The name of a schedule keeps its case. */
+const sentence = (text: string) =>
+  (/^\S+\//.test(text) ? text : capitalize(text))
+    .split("`")
+    .map((part, place) => (place % 2 ? <code key={part}>{part}</code> : <WithTimes key={part} text={part} />));
+
+function Item({
+  incident,
+  schedule,
+  namespace,
+  actions,
+  reload,
+}: Context & { incident: Incident; schedule?: Schedule }) {
+  const { id, state, subject, reason, detail, error, firing, description, since, schedules } = incident;
+  const [isDismissing, setDismissing] = useState(false);
+  const isSchedule = schedules[0] === subject;
+  const named = schedules.filter((name) => name !== subject).slice(0, NAMED);
+  const others = incident.schedule_count - Number(isSchedule);
+  const hasFailed = Boolean(firing) && ["failed", "paused_by_rule"].includes(reason);
+  const failures = schedule?.status.consecutive_failures ?? 0;
+  const notes = [
+    hasFailed && failures > 1 && `${count(failures)} in a row`,
+    schedule?.status.silence && "silenced",
+    ["flapping", "dismissed"].includes(state) && state,
+  ];
+  // A schedule that flaps or is paused can have an incident without being unhealthy.
+  const isCurrent = schedule && healthOf(schedule).reason === reason;
+  const [page, pageName] = pageOf(incident, namespace);
+  const link = firing ? firingHref(firing) : page;
+  const open = (
+    <a class="button" href={page}>
+      {pageName}
+    </a>
+  );
+  const dismiss = async () => {
+    const path = `/v1/incidents/${id}/dismiss`;
+    let remaining = 1;
+    while (remaining > 0)
+      ({ remaining } = await send<Api["IncidentDismissal"]>("POST", path, { query: { namespace } }));
+    await reload();
+  };
   return (
     <li>
-      <StatusIcon status="failed" label="Unhealthy" />
+      <StatusIcon status={state === "dismissed" ? "paused" : "failed"} label="Incident" />
       <div class="who">
-        <a href={scheduleHref(name)}>
-          <ScheduleName name={name} />
+        <a href={isSchedule ? scheduleHref(subject) : page}>
+          {isSchedule ? <ScheduleName name={subject} /> : <strong>{capitalize(subject)}</strong>}
         </a>
-        {isCause && others.length > 0 && ` ${failure ? "failed, and " : ""}blocks\u00a0${count(others.length)}`}
+        {isSchedule && others > 0 && ` ${hasFailed ? "failed, and " : ""}blocks\u00a0${count(others)}`}
         <small>
-          {reason === "failed" ? "Failing" : reasonLabel(schedule)}
+          {reason === "failed" ? "Failing" : reasonText(reason)}
           {since && <Since at={since} />}
           {notes.map((note) => note && ` · ${note}`)}
         </small>
       </div>
       <div class="why">
         <a data-row href={link}>
-          <Reason schedule={schedule} />
+          {isCurrent ? <Reason schedule={schedule} /> : error ? <WithTimes text={error} /> : sentence(detail)}
         </a>
-        {others.length > 0 && (
+        {isSchedule && !isCurrent && error && <small>{sentence(detail)}</small>}
+        {others > 0 && (
           <small>
-            {isCause ? "Blocked: " : "With the same cause: "}
-            {others
-              .slice(0, NAMED)
-              .map(nameOf)
-              .map((other, place) => [
-                place > 0 && ", ",
-                <a key={other} href={scheduleHref(other)}>
-                  {other}
-                </a>,
-              ])}
-            {others.length > NAMED && ` and ${count(others.length - NAMED)} more`}
+            {isSchedule ? "Blocked: " : "Affected: "}
+            {named.map((name, place) => [
+              place > 0 && ", ",
+              <a key={name} href={scheduleHref(name)}>
+                {name}
+              </a>,
+            ])}
+            {others > NAMED && ` and ${count(others - NAMED)} more`}
+          </small>
+        )}
+        {description && (
+          <small class="runbook" title={description}>
+            {description}
           </small>
         )}
       </div>
-      <Recent schedule={schedule} />
+      {schedule && <Recent schedule={schedule} />}
       <div class="remedy">
-        {failure && (
-          <a class="button quiet" href={link} aria-label={`Output: ${name}`}>
+        {hasFailed && (
+          <a class="button quiet" href={link} aria-label={`Output: ${subject}`}>
             Output
           </a>
         )}
-        {canDismiss(schedule) && (
-          <Button kind="quiet" needs="operate" label={`Dismiss: ${name}`} onClick={() => actions.dismiss(schedule)}>
+        {state !== "dismissed" && (
+          <Button kind="quiet" needs="operate" label={`Dismiss: ${subject}`} onClick={() => setDismissing(true)}>
             Dismiss
           </Button>
         )}
-        <Remedy schedule={schedule} actions={actions} />
+        {isCurrent ? <Remedy schedule={schedule} actions={actions} fallback={open} /> : open}
       </div>
+      {isDismissing && (
+        <Confirm
+          title={`Dismiss this incident (${subject})?`}
+          confirm="Dismiss"
+          action={dismiss}
+          onClose={() => setDismissing(false)}
+        >
+          <p>
+            This resolves its alerts. Nothing runs, the dead letters stay, and the next failure alerts again. A problem
+            that lasts stays listed as dismissed until it ends.
+          </p>
+        </Confirm>
+      )}
     </li>
   );
 }
 
-function Remedy({ schedule, actions }: { schedule: Schedule; actions: ScheduleActions }) {
+function Remedy({ schedule, actions, fallback }: { schedule: Schedule; actions: ScheduleActions; fallback: VNode }) {
   const [{ reason }, failure] = [healthOf(schedule), failureOf(schedule)];
   const button = (label: string, needs: "write" | "operate", action: () => unknown) => (
     <Button needs={needs} label={`${label}: ${nameOf(schedule)}`} action={async () => void (await action())}>
@@ -228,12 +249,5 @@ function Remedy({ schedule, actions }: { schedule: Schedule; actions: ScheduleAc
     return <RerunButton id={failed} plan={plan} of={nameOf(schedule)} />;
   if (!schedule.target.ping && !schedule.after?.length && ["no_success", "too_late", "dropped"].includes(reason ?? ""))
     return button("Run now", "operate", () => actions.run(schedule));
-  const [link, text] = isAboutWorkers(schedule)
-    ? [href(["workers"]), "Workers"]
-    : [scheduleHref(nameOf(schedule)), "Open"];
-  return (
-    <a class="button" href={link}>
-      {text}
-    </a>
-  );
+  return fallback;
 }
