@@ -40,7 +40,7 @@ pub use self::{
     query::{health, hold, repair},
     recurrence::{calendar, cron, ical, occurrences, period, rrule, spec},
     state::{
-        capacity, dead_letter, deployment, due, intern, join, notice, ping, problem, recovery_window as gap,
-        roster, staged_sets as staged,
+        capacity, dead_letter, deployment, due, incident, intern, join, notice, ping, problem,
+        recovery_window as gap, roster, staged_sets as staged,
     },
 };

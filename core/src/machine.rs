@@ -58,6 +58,7 @@ mod dismiss;
 mod dropped;
 mod finish;
 mod follow_up;
+mod incident;
 #[allow(clippy::wildcard_enum_match_arm, reason = "it has no rules of `apply`")]
 pub mod invariant;
 mod join;

@@ -12,6 +12,7 @@ mod deferred;
 pub mod deployment;
 pub mod due;
 mod firings;
+pub mod incident;
 pub mod intern;
 pub mod join;
 pub mod late_reports;
@@ -67,7 +68,7 @@ use notice::Notices;
 use ping::PingLog;
 use problem::Problems;
 use recovery_window::Gap;
-use roster::Roster;
+use roster::{Roster, WorkerProfile};
 use staged_sets::StagedSets;
 
 pub use calendars::{CalendarEntry, CalendarState, KEPT_VERSIONS, RecomputeProgress};
@@ -364,6 +365,21 @@ impl MachineState {
     /// Returns the permanent workers, and the schedules that wait for a worker.
     pub fn roster(&self) -> &Roster {
         &self.roster
+    }
+
+    /// Returns the schedules of a queue that need a worker, and that a worker with this profile can run.
+    pub fn served_by<'a>(
+        &'a self,
+        queue: &str,
+        profile: &'a WorkerProfile,
+    ) -> impl Iterator<Item = &'a Arc<Schedule>> + use<'a> {
+        let of_queue = self.by_queue.get(queue).into_iter().flatten().filter_map(|uid| self.schedule(*uid));
+        of_queue.filter(|schedule| schedule.needs_workers() && profile.serves(schedule))
+    }
+
+    /// Returns the recovery window of the last restore.
+    pub const fn last_restore(&self) -> Option<&Gap> {
+        self.gap.as_ref()
     }
 
     /// Returns the progress of the schedules that run after others.

@@ -150,6 +150,7 @@ impl Client {
                 let request = match operation {
                     Operation::Send(request) => Some(request),
                     Operation::CancelLatest => self.known.cancel_latest(),
+                    Operation::DismissIncident => Some(self.known.dismiss_incident(&mut self.client.rng)),
                 };
                 if let Some(request) = request {
                     self.do_one(request).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyContext, lease, problem};
+use super::{ApplyContext, incident, lease, problem};
 use crate::model::event::{Event, LedgerDigest, MIN_OUTAGE};
 use crate::model::idempotency::{IdempotencyCache, RequestMeta};
 use crate::model::identities::RandomId;
@@ -121,6 +121,9 @@ pub(super) fn set_format_version(cx: &mut ApplyContext<'_>, level: &FormatVersio
     }
     if from.0 < 6 && level.0 >= 6 {
         problem::adopt_reported(cx);
+    }
+    if from.0 < 8 && level.0 >= 8 {
+        incident::adopt_alerts(cx);
     }
     cx.state.format_level = level;
     cx.emit(Event::FormatVersionSet { from, level });

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
 use super::{
-    ApplyContext, backfill, bulk, calendar, cluster, deployment, dismiss, lease, maintenance, manual,
-    namespace, notice, ping, problem, queue, restore, retention, schedule, tick, token, workers,
+    ApplyContext, backfill, bulk, calendar, cluster, deployment, dismiss, incident, lease, maintenance,
+    manual, namespace, notice, ping, problem, queue, restore, retention, schedule, tick, token, workers,
 };
 use crate::model::event::LedgerDigest;
 use crate::model::reply::Reply;
@@ -25,9 +25,10 @@ pub use super::calendar::{DeleteCalendar, NextChange, PutCalendar, RecomputeNext
 pub use super::cluster::{AdmitNode, LeaderEpoch, RecordIdentities};
 pub use super::decide::{Decision, Fire};
 pub use super::deployment::{ClaimDeployment, RenameTask};
-pub use super::dismiss::DismissFailure;
+pub use super::dismiss::{DismissFailure, DismissIncident};
 pub use super::dropped::Skip;
 pub use super::follow_up::FireFollowUp;
+pub use super::incident::{IncidentChange, UpdateIncidents};
 pub use super::lease::{BeginAttempt, BeginAttempts, ExtendLease, LeaseFromQueue, LeaseOps};
 pub use super::maintenance::{DeleteMaintenance, PutMaintenance};
 pub use super::manual::{CancelFiring, Rerun, Trigger};
@@ -220,6 +221,10 @@ operations! {
     RenameTask(RenameTask) by user => deployment::rename_task;
     /// Forgets the failures and the lost work of a schedule.
     DismissFailure(DismissFailure) by user => dismiss::dismiss;
+    /// Records which problems form an incident, and what was sent about them.
+    UpdateIncidents(UpdateIncidents) by leader => incident::update;
+    /// Closes an incident.
+    DismissIncident(DismissIncident) by user => dismiss::dismiss_incident;
 }
 
 #[cfg(test)]

@@ -116,7 +116,7 @@ fn firings_are_valid(machine: &Machine) -> Result<(), String> {
             Phase::Ready if firing.attempt.0 != 0 => {
                 return Err(format!("{id:?} is ready after an attempt"));
             }
-            _ => {}
+            Phase::Ready | Phase::Waiting { .. } | Phase::Running(_) | Phase::Blocked => {}
         }
     }
     Ok(())

@@ -90,6 +90,11 @@ fn check(cx: &ApplyContext<'_>, new: &Maintenance) -> Result<(), Rejection> {
         let why = "the end must be in the future, after the start, and at most 366 days after it";
         return Err(Rejection::Invalid(why.into()));
     }
+    if new.selector.schedule.0.is_some()
+        && (new.kind == MaintenanceKind::Freeze || new.selector.namespace.is_none())
+    {
+        return Err(Rejection::Invalid("only a silence with a namespace can name a schedule".into()));
+    }
     let is_other = |window: &&Arc<Maintenance>| (window.kind, &window.name) != (new.kind, &new.name);
     let open = || cx.state.windows.iter().filter(is_other).filter(|window| window.until > cx.commit.at);
     let (quota, tenant) = (cx.quota(|sizes| sizes.windows), tenant_of(&new.name));

@@ -104,8 +104,12 @@ pub(super) fn resumed(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
 }
 
 /// Records that an alert about a late or skipped run is open, so that the next success resolves it.
-pub(super) fn alert_opened(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
-    change(cx, uid, |arrears| arrears.has_lapse = true);
+pub(super) fn alert_opened(cx: &mut ApplyContext<'_>, uid: ScheduleUid, is_late: bool) {
+    let is_late = is_late && cx.since(8);
+    change(cx, uid, |arrears| {
+        arrears.has_lapse = true;
+        arrears.was_late.0 |= is_late;
+    });
 }
 
 /// Clears the missed work of a schedule. `took` is the duration of the attempt. Returns true if an alert about a late

@@ -233,7 +233,7 @@ pub(super) fn add(
     let Some(notice) = problem::notice_of(cx, uid, kind) else { return };
     problem::add(cx, Notice { firing, workers: problem::workers(cx, worker), count, ..notice });
     if matches!(kind, NoticeKind::Late | NoticeKind::Skipped) {
-        missed_work::alert_opened(cx, uid);
+        missed_work::alert_opened(cx, uid, kind == NoticeKind::Late);
     }
 }
 

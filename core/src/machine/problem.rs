@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ApplyContext;
 use crate::collections::fair_share::Room;
-use crate::model::definition::{NoticeKind, ScheduleName};
+use crate::model::definition::NoticeKind;
 use crate::model::event::Event;
 use crate::model::firing::{FiringId, FiringResult};
 use crate::model::maintenance::MaintenanceKind;
@@ -19,6 +19,7 @@ use crate::model::reply::Reply;
 use crate::primitives::format::{Needs, Since};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
+use crate::state::incident::{MemberStatus, Subject};
 use crate::state::notice::{About, Notice};
 use crate::state::problem::{ClusterProblem, Problem, Reason};
 
@@ -56,6 +57,11 @@ pub struct OpenProblem {
 
 pub(super) fn update(cx: &mut ApplyContext<'_>, command: &UpdateProblems) -> Reply {
     for OpenProblem { uid, reason, since, firing, text } in &command.opened {
+        // A user can have dismissed the problem since the leader looked.
+        let member = cx.state.problems.incidents().members.get(&Subject::Schedule(*uid));
+        if member.is_some_and(|it| it.status == MemberStatus::Dismissed && it.reasons.contains(reason)) {
+            continue;
+        }
         let Some(notice) = notice_of(cx, *uid, reason.event()) else { continue };
         let failures = cx.state.schedule(*uid).map_or(0, |schedule| schedule.consecutive_failures);
         let in_a_row = if *reason == Reason::Failed { failures } else { 0 };
@@ -92,25 +98,11 @@ pub(super) fn notice_of(cx: &ApplyContext<'_>, uid: ScheduleUid, kind: NoticeKin
     let schedule = cx.state.schedule(uid)?;
     let is_silenced = cx.state.windows.of(MaintenanceKind::Silence, schedule, cx.commit.at).is_some();
     let notify = schedule.definition.policy.notify.clone();
-    Some(Notice { notify, is_silenced: Since(is_silenced), ..blank(cx, uid, schedule.name.clone(), kind) })
-}
-
-fn blank(cx: &ApplyContext<'_>, uid: ScheduleUid, schedule: ScheduleName, kind: NoticeKind) -> Notice {
-    Notice {
-        uid,
-        kind,
-        schedule,
-        notify: None,
-        since: cx.commit.index,
-        first_at: cx.commit.at,
-        last_at: cx.commit.at,
-        count: 1,
-        firing: None,
-        workers: Since::default(),
-        in_a_row: Since(0),
-        is_silenced: Since(false),
-        about: Since::default(),
-    }
+    Some(Notice {
+        notify,
+        is_silenced: Since(is_silenced),
+        ..Notice::new(uid, schedule.name.clone(), kind, cx.commit.index, cx.commit.at)
+    })
 }
 
 /// Adds a notice unless the settings of its schedule exclude it. Which recipients want it is not known here.
@@ -121,7 +113,7 @@ pub(super) fn add(cx: &mut ApplyContext<'_>, notice: Notice) {
         // The end of a problem is always kept, because it also resolves incidents. Settings that list no events inherit
         // them, so they cannot be filtered here.
         Some(own) if cx.since(6) => {
-            !own.is_off() && (is_end || !own.names_events() || own.selects(notice.kind))
+            !own.is_off() && (is_end || own.inherit.0 || !own.names_events() || own.selects(notice.kind))
         }
         own => own.is_none_or(|own| own.includes(notice.kind)),
     };
@@ -218,11 +210,12 @@ fn update_cluster(cx: &mut ApplyContext<'_>, problems: &[ClusterProblem]) {
     for (kind, these, those) in changes {
         for problem in these.iter().filter(|problem| those.iter().all(|other| other.key != problem.key)) {
             add_for_cluster(cx, kind, &problem.text);
+            cx.state.problems.incidents.0.members.remove(&Subject::Cluster(problem.key.clone()));
         }
     }
 }
 
-/// Records that the cluster has had no working leader since `from`. Nobody could report that at the time, so a long
+/// Records that the cluster has had no working leader since `from`. Nobody could commit that at the time, so a long
 /// outage gets the notices of its start and of its end at once.
 pub(super) fn outage_ended(cx: &mut ApplyContext<'_>, from: Timestamp) {
     let to = cx.commit.at;
@@ -235,11 +228,9 @@ pub(super) fn outage_ended(cx: &mut ApplyContext<'_>, from: Timestamp) {
     }
 }
 
-fn add_for_cluster(cx: &mut ApplyContext<'_>, kind: NoticeKind, text: &str) {
-    let name = ScheduleName::parse("campanile/cluster").expect("a valid name");
-    let about = Since(About { texts: vec![text.into()], ..About::default() });
+pub(super) fn add_for_cluster(cx: &mut ApplyContext<'_>, kind: NoticeKind, text: &str) {
     // The notices of the cluster are stored even if the table is full.
-    cx.state.notices.add(Notice { about, ..blank(cx, Notice::CLUSTER, name, kind) }, Room::UNLIMITED);
+    cx.state.notices.add(Notice::about_cluster(kind, text, cx.commit.index, cx.commit.at), Room::UNLIMITED);
 }
 
 /// Returns the names of workers for a notice.

@@ -217,10 +217,7 @@ fn forget_worker(cx: &mut ApplyContext<'_>, key: &WorkerKey) -> bool {
 
 /// Adds a notice about a worker to each schedule that needs it.
 fn notify(cx: &mut ApplyContext<'_>, (queue, name): &WorkerKey, profile: &WorkerProfile, kind: NoticeKind) {
-    let of_queue =
-        cx.state.by_queue.get(queue).into_iter().flatten().filter_map(|uid| cx.state.schedule(*uid));
-    let served = of_queue.filter(|schedule| schedule.needs_workers() && profile.serves(schedule));
-    for uid in served.map(|schedule| schedule.uid).collect::<Vec<_>>() {
+    for uid in cx.state.served_by(queue, profile).map(|schedule| schedule.uid).collect::<Vec<_>>() {
         notice::add(cx, uid, kind, None, Some(name), 1);
     }
 }

@@ -38,6 +38,9 @@ pub const BY_EARLY_PING: &str = "campanile (early ping)";
 
 /// The `action` of a user who dismisses the failure of a schedule. Its `target` is the name of the schedule.
 pub const DISMISS_FAILURE: &str = "dismiss_failure";
+/// The `action` of a user who dismisses an incident. Each affected namespace has a row with the `target`
+/// `namespace/id`. An incident of the cluster has only its id.
+pub const DISMISS_INCIDENT: &str = "dismiss_incident";
 
 /// One row of the ledger. Its key (log index, n) is stored separately.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

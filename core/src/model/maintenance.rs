@@ -49,15 +49,18 @@ pub struct Selector {
     pub namespace: Option<Box<str>>,
     /// A schedule must have all of these labels.
     pub labels: BTreeMap<Box<str>, Box<str>>,
+    /// The name of the only schedule, without its namespace. Only a silence can have it.
+    pub schedule: Since<8, Option<Box<str>>>,
 }
 
 impl Selector {
     /// Returns true if it selects the schedule.
     pub fn selects(&self, schedule: &Schedule) -> bool {
         self.matches(schedule.name.namespace(), &schedule.definition)
+            && self.schedule.0.as_deref().is_none_or(|name| name == schedule.name.name())
     }
 
-    /// Returns true if it selects a schedule of a namespace with this definition.
+    /// Returns true if it selects a schedule of a namespace with this definition, whatever its name is.
     pub fn matches(&self, namespace: &str, definition: &Definition) -> bool {
         let labels = &definition.about.labels;
         self.namespace.as_deref().is_none_or(|own| own == namespace)

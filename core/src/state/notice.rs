@@ -4,12 +4,14 @@
 //! The state machine adds notices, and the leader sends and removes them, so a new leader finds everything that was not
 //! sent. There is one notice for each schedule and kind: 500 failures of a schedule are one notice with a counter.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::MachineState;
+use super::incident::ChannelId;
 use super::problem::{Problems, Reason};
 use crate::collections::fair_share::{Room, Shares};
 use crate::model::definition::{NoticeKind, NotifySettings, ScheduleName};
@@ -74,11 +76,45 @@ pub struct About {
     pub news_from: u32,
     /// The firings that have printed something, the newest last.
     pub outputs: Since<7, Vec<FiringId>>,
+    /// How many of the events each channel has accepted, so that a new leader does not send them again.
+    pub delivered: Since<8, BTreeMap<ChannelId, u64>>,
 }
 
 impl Notice {
     /// The schedule of the notices about the cluster. No schedule has this uid.
     pub const CLUSTER: ScheduleUid = ScheduleUid(0);
+
+    /// Returns a notice with one event, and without details.
+    pub fn new(
+        uid: ScheduleUid,
+        schedule: ScheduleName,
+        kind: NoticeKind,
+        since: LogIndex,
+        at: Timestamp,
+    ) -> Self {
+        Self {
+            uid,
+            kind,
+            schedule,
+            notify: None,
+            since,
+            first_at: at,
+            last_at: at,
+            count: 1,
+            firing: None,
+            workers: Since::default(),
+            in_a_row: Since(0),
+            is_silenced: Since(false),
+            about: Since::default(),
+        }
+    }
+
+    /// Returns a notice about the problem of the cluster that has this text.
+    pub fn about_cluster(kind: NoticeKind, text: &str, since: LogIndex, at: Timestamp) -> Self {
+        let name = ScheduleName::parse("campanile/cluster").expect("a valid name");
+        let about = Since(About { texts: vec![text.into()], ..About::default() });
+        Self { about, ..Self::new(Self::CLUSTER, name, kind, since, at) }
+    }
 }
 
 impl About {
@@ -99,6 +135,7 @@ impl About {
             ended,
             news_from: self.news_from.min(later.news_from),
             outputs: Since(outputs),
+            delivered: if later.reason.is_some() { Since::default() } else { self.delivered },
         }
     }
 }
@@ -207,6 +244,17 @@ impl Notices {
         self.entries.insert(key, notice);
     }
 
+    /// Records that a channel has accepted events of a notice.
+    pub(crate) fn record_delivery(&mut self, channel: ChannelId, reported: &ReportedNotice) {
+        if let Some(notice) = self.entries.get_mut(&(reported.uid, reported.kind))
+            && notice.since == reported.since
+            && reported.count <= notice.count
+        {
+            let delivered = Arc::make_mut(notice).about.0.delivered.0.entry(channel).or_default();
+            *delivered = reported.count.max(*delivered);
+        }
+    }
+
     /// Removes a notice if all its events were reported.
     pub(crate) fn remove(&mut self, reported: &ReportedNotice) -> bool {
         let key = (reported.uid, reported.kind);
@@ -264,21 +312,8 @@ mod tests {
 
     fn notice(uid: u64, index: u64) -> Notice {
         let at = Timestamp::from_millis(index as i64);
-        Notice {
-            uid: ScheduleUid(uid),
-            kind: NoticeKind::Failed,
-            schedule: ScheduleName::parse("a").expect("a name"),
-            notify: None,
-            since: LogIndex(index),
-            first_at: at,
-            last_at: at,
-            count: 1,
-            firing: None,
-            workers: Since::default(),
-            in_a_row: Since(0),
-            is_silenced: Since(false),
-            about: Since::default(),
-        }
+        let name = ScheduleName::parse("a").expect("a name");
+        Notice::new(ScheduleUid(uid), name, NoticeKind::Failed, LogIndex(index), at)
     }
 
     #[test]

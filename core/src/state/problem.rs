@@ -7,6 +7,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
+use super::incident::Incidents;
 use crate::model::definition::{NoticeKind, ScheduleName};
 use crate::primitives::format::{Needs, Since};
 use crate::primitives::id::{LogIndex, ScheduleUid};
@@ -111,6 +112,8 @@ pub struct Arrears {
     pub resumed_at: Option<Timestamp>,
     /// Whether an alert about a late start or a skipped time is open. The next success resolves it.
     pub has_lapse: bool,
+    /// Whether that alert includes a late start.
+    pub was_late: Since<8, bool>,
 }
 
 /// Work that was lost.
@@ -156,6 +159,7 @@ pub struct Problems {
     pub(crate) of_cluster: Vec<ClusterProblem>,
     /// See [`Problems::incident_name`].
     pub(crate) incident_names: Since<7, OrdMap<ScheduleUid, ScheduleName>>,
+    pub(crate) incidents: Since<8, Incidents>,
 }
 
 impl Problems {
@@ -183,6 +187,11 @@ impl Problems {
     /// Returns the reported problems of the cluster.
     pub fn of_cluster(&self) -> &[ClusterProblem] {
         &self.of_cluster
+    }
+
+    /// Returns how the problems are grouped, and what was sent about them.
+    pub const fn incidents(&self) -> &Incidents {
+        &self.incidents.0
     }
 
     /// Returns every schedule that has an entry.

@@ -97,16 +97,19 @@ impl MachineState {
         }
     }
 
-    /// Forgets the [incident name](crate::state::problem::Problems::incident_name) of a schedule once no alert needs
-    /// it.
+    /// Forgets the [incident name](crate::state::problem::Problems::incident_name) of a schedule, and that its pages are
+    /// [unrecorded](crate::state::incident::Incidents::unrecorded), once it has no open alert.
     pub(crate) fn release_incident_name(&mut self, uid: ScheduleUid) {
-        if self.problems.incident_name(uid).is_some() && !self.has_open_alert(uid) {
+        let is_known =
+            self.problems.incident_name(uid).is_some() || self.problems.incidents().unrecorded.contains(&uid);
+        if is_known && !self.has_open_alert(uid) {
             self.problems.incident_names.0.remove(&uid);
+            self.problems.incidents.0.unrecorded.remove(&uid);
         }
     }
 
     /// Returns true if an alert about a schedule is still to be sent, or still to be resolved.
-    fn has_open_alert(&self, uid: ScheduleUid) -> bool {
+    pub(crate) fn has_open_alert(&self, uid: ScheduleUid) -> bool {
         self.notices.has_any(uid)
             || self.problems.of(uid).is_some()
             || self.problems.arrears_of(uid).is_some_and(|arrears| arrears.has_lapse)

@@ -28,8 +28,8 @@ pub use firings::{backfill, firing, lease, lease_batch, lease_id, mask, output, 
 // Whole schedules: their definition and status, the requests that change them, and their holds and alerts.
 mod schedules;
 pub use schedules::{
-    apply, calendar, definition, deployment, diff, health, hold, maintenance, notify, parse_definition,
-    preview, schedule, schedule_commands, watermark,
+    apply, calendar, definition, deployment, diff, health, hold, incident, maintenance, notify,
+    parse_definition, preview, schedule, schedule_commands, watermark,
 };
 
 // The cluster and its administration: nodes, namespaces, tokens, sign-in and restores.

@@ -7,6 +7,7 @@ pub mod deployment;
 pub mod diff;
 pub mod health;
 pub mod hold;
+pub mod incident;
 pub mod maintenance;
 pub mod notify;
 pub mod parse_definition;

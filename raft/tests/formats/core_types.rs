@@ -39,16 +39,16 @@ impl Samples {
             5 => (version_5::commands(), version_5::rows()),
             6 => (version_6::commands(), version_6::rows()),
             7 => (version_7::commands(), Vec::new()),
-            8 => (version_8::commands(), Vec::new()),
+            8 => (version_8::commands(), version_8::rows()),
             _ => panic!("version {version} has no samples: add a module for them"),
         };
         Self { commands, rows, machine: None }
     }
 
-    /// Returns everything that a released version has. The open one has only what it adds.
+    /// Returns everything that a released version has. The open one has only what it adds, and a snapshot.
     fn for_version(version: FormatVersion) -> Self {
         if !RELEASED.contains(&version) {
-            return Self::added_by(version);
+            return Self { machine: Some(machine::machine(version)), ..Self::added_by(version) };
         }
         let mut all = Self { machine: Some(machine::machine(version)), ..Self::default() };
         for added in versions().filter(|older| *older <= version).map(Self::added_by) {

@@ -19,6 +19,8 @@ pub(super) enum Operation {
     Send(Request),
     /// Cancels the latest firing that the client knows.
     CancelLatest,
+    /// Dismisses one of the incidents that the client has listed last.
+    DismissIncident,
 }
 
 /// What a client has learned from responses.
@@ -27,10 +29,13 @@ pub(super) struct Known {
     tags: BTreeMap<String, String>,
     firings: VecDeque<String>,
     backfills: VecDeque<String>,
+    incidents: VecDeque<String>,
     /// The secret paths for pings.
     pings: VecDeque<String>,
 }
 
+/// Leaves out the sentinels, whose alerts must stay open.
+const INCIDENTS: &str = "/v1/incidents?namespace=sim";
 /// Maximum number of ids that a client remembers.
 const REMEMBERED: usize = 24;
 /// How far backfills and rewinds go back, in milliseconds. This limits the number of firings.
@@ -46,6 +51,10 @@ impl Known {
         if let Some(secret) = response["path"].as_str().filter(|_| path.ends_with("/ping_url")) {
             self.pings.push_front(secret.to_owned());
             self.pings.truncate(names::WATCHED.len());
+        }
+        if path == INCIDENTS {
+            let items = response["items"].as_array().into_iter().flatten();
+            self.incidents = items.filter_map(|it| it["id"].as_str()).map(str::to_owned).collect();
         }
         for one in std::iter::once(response).chain(response["items"].as_array().into_iter().flatten()) {
             self.remember(&one["id"]);
@@ -77,6 +86,12 @@ impl Known {
         Some(Request::with("POST", path, json!({})))
     }
 
+    /// Returns a request that dismisses a known incident, or one that does not exist.
+    pub(super) fn dismiss_incident(&self, rng: &mut Rng) -> Request {
+        let id = pick(&self.incidents, rng).unwrap_or_else(|| "000000000000".into());
+        Request::bare("POST", format!("/v1/incidents/{id}/dismiss?namespace=sim"))
+    }
+
     /// Returns the secret path of a watched job, which may have been deleted since.
     pub(super) fn ping_path(&self, rng: &mut Rng) -> Option<String> {
         pick(&self.pings, rng)
@@ -104,6 +119,9 @@ fn pick(among: &VecDeque<String>, rng: &mut Rng) -> Option<String> {
 pub(super) fn draw(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Operation> {
     if rng.percent(4) {
         return cancel(rng);
+    }
+    if rng.percent(1) {
+        return vec![Operation::Send(Request::bare("GET", INCIDENTS.into())), Operation::DismissIncident];
     }
     if rng.percent(12) {
         return vec![Operation::Send(timers(rng, now))];

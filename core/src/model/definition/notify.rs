@@ -34,7 +34,7 @@ pub enum NoticeKind {
     /// An attempt has run for longer than `expect_duration`.
     Slow(Needs<5>),
     /// The cause of [`NoticeKind::Late`], [`NoticeKind::Skipped`] or [`NoticeKind::WorkerAway`] is gone, and no other
-    /// notice says so. It only resolves incidents, and is not sent to people.
+    /// notice says so, or a problem of the cluster was dismissed. It only resolves incidents, and is not sent to people.
     CaughtUp(Needs<6>),
     /// The cluster itself has a problem.
     ClusterProblem(Needs<6>),
@@ -112,6 +112,8 @@ pub struct NotifySettings {
     pub secrets: Since<5, BTreeMap<Channel, Arc<str>>>,
     /// Failures are reported from this number in a row on. `None` reports the first.
     pub after_failures: Since<5, Option<u32>>,
+    /// Whether the channels of the namespace or the cluster get their alerts too, instead of being replaced.
+    pub inherit: Since<8, bool>,
 }
 
 impl Default for NotifySettings {
@@ -125,6 +127,7 @@ impl Default for NotifySettings {
             webhook: None,
             secrets: Since::default(),
             after_failures: Since(None),
+            inherit: Since(false),
         }
     }
 }
@@ -146,7 +149,7 @@ impl NotifySettings {
 
     /// Returns true if it sets nothing, like `notify: {}`, which turns alerts off.
     pub fn is_off(&self) -> bool {
-        self.is_silent() && !self.names_events() && self.after_failures.0.is_none()
+        self.is_silent() && !self.names_events() && self.after_failures.0.is_none() && !self.inherit.0
     }
 
     /// Returns true if it lists other events than the default ones. If not, it inherits the events.

@@ -144,12 +144,23 @@ const LINES: &[(u64, &str)] = &[
     (1, "recipients (a|b|c)[ notify=failed[ notify-secret=s]]<condition><request>"),
     (2, "reported"),
     (4, "problems[ cluster=(|lost|lost,full)][ outage=<earlier>]"),
+    (
+        1,
+        "(silence|silence|freeze) (f|<owned>)( namespace=a| namespace=b|) schedule=(x|y) until=<later><request>",
+    ),
+    // Incidents
+    (1, "member <subject> (pending|alerting|alerting|recovering|resolved|none)"),
+    (1, "dismiss-incident (<subject>[,<subject>]|cluster:(lost|full)|channel:(a|b))<request>"),
+    (2, "page (trigger|triggered|resolve|resolved)[ channel=2]"),
+    (1, "delivered[ channel=2]"),
+    (1, "refusal (a|b)[ count=(2|21)][ ended]"),
 ];
 
 /// Templates that several lines use.
 const PARTS: &[(&str, &str)] = &[
     ("name", "(a/x|a/x|a/y|a/y|a/z|b/x|b/y|c/x)"),
     ("known", "(<schedule>|<schedule>|<schedule>|<schedule>|<schedule>|<name>)"),
+    ("subject", "(<known>|<known>|late:<known>|worker:(w|v))"),
     ("owned", "(a|a|b|c).(x|y|z)"),
     ("queue", "(q|q|q|p|r)"),
     ("overlap", "(allow|skip|queue_one|queue_all|replace|terminate)"),
@@ -188,7 +199,7 @@ const PARTS: &[(&str, &str)] = &[
         "policy",
         "[ overlap=<overlap>][ lane=(k|l)][ queue-limit=(1|2)][ catch-up=(all|latest|none)][ window=(unlimited|8s)]\
         [ in-queue][ at-most-once][ attempts=(1|2)][ until-next][ pause-after=(1|2)][ deadline=(2s|10s|unlimited)]\
-        [ expect=(3s|30s)][ takes=1s][ delete-when-done][ paused=yes][ label=app][ notify=(failed|late,skipped|failed,output)[ notify-secret=s]]",
+        [ expect=(3s|30s)][ takes=1s][ delete-when-done][ paused=yes][ label=app][ notify=(failed|late,skipped|failed,output)[ notify-secret=s][ inherit]]",
     ),
     (
         "actions",

@@ -24,8 +24,8 @@ use super::attempt_input::AttemptInput;
 use super::latest::Latest;
 use super::recovery::Recovery;
 use super::rules::Rules;
-use super::shares;
 use super::tasks::FollowUpTargets;
+use super::{incidents, shares};
 
 /// One applied log entry.
 pub struct Entry<'a> {
@@ -133,6 +133,7 @@ impl Audit {
         self.attempt_input.check(entry);
         self.latest.check(entry);
         shares::check(entry);
+        incidents::check(entry);
         self.note_cases(entry);
     }
 

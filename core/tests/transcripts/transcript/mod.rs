@@ -5,6 +5,7 @@ mod attempt_input;
 pub mod audit;
 mod drain;
 pub mod health;
+mod incidents;
 mod latest;
 mod notices;
 mod orders;
@@ -146,6 +147,7 @@ impl Runner {
             "dead_letters" => queues::letters(&self.machine),
             "chains" => queues::chains(&self.machine),
             "health" => health::all(self),
+            "incidents" => incidents::all(&self.machine),
             "notices" => notices::all(&self.machine),
             "periods" => teams::periods(&self.machine, &words),
             "cause" => queues::cause(self, &words),

@@ -17,7 +17,7 @@ pub fn reported(machine: &Machine) -> Operation {
     Operation::RemoveNotices(RemoveNotices { reported })
 }
 
-/// `notify=failed,late [notify-secret=N]`: reports these kinds to a webhook.
+/// `notify=failed,late [notify-secret=N] [inherit]`: reports these kinds to a webhook.
 pub fn settings(words: &Words) -> Option<Arc<NotifySettings>> {
     let kinds = words.value("notify")?.split(',').map(|word| {
         let known =
@@ -27,7 +27,14 @@ pub fn settings(words: &Words) -> Option<Arc<NotifySettings>> {
     let webhook = Some("http://people".into());
     let secrets =
         Since(words.value("notify-secret").map(|name| (Channel::Slack, name.into())).into_iter().collect());
-    Some(Arc::new(NotifySettings { on: kinds.collect(), webhook, secrets, ..NotifySettings::default() }))
+    let inherit = Since(words.flag("inherit"));
+    Some(Arc::new(NotifySettings {
+        on: kinds.collect(),
+        webhook,
+        secrets,
+        inherit,
+        ..NotifySettings::default()
+    }))
 }
 
 /// `notices`: the events that were not reported yet.
@@ -40,8 +47,11 @@ fn line(notice: &Notice) -> String {
     let workers: String = notice.workers.0.iter().map(|name| format!(" worker={name}")).collect();
     let silenced = if notice.is_silenced.0 { " silenced" } else { "" };
     let outputs: String = notice.about.0.outputs.0.iter().map(|it| format!(" output={}", id(*it))).collect();
+    let delivered = notice.about.0.delivered.0.iter();
+    let delivered: String =
+        delivered.map(|(channel, count)| format!(" delivered[{}]={count}", channel.0)).collect();
     format!(
-        "{} {} count={} since={} {}..{} last={}{workers}{silenced}{outputs}",
+        "{} {} count={} since={} {}..{} last={}{workers}{silenced}{outputs}{delivered}",
         notice.kind.as_str(),
         notice.schedule,
         notice.count,

@@ -22,13 +22,14 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
     let kind =
         if words.verb().ends_with("freeze") { MaintenanceKind::Freeze } else { MaintenanceKind::Silence };
     Some(match words.verb() {
-        // `freeze NAME [namespace=N] [label=L] [from=…] until=… [catch-up|run-once]`
+        // `freeze NAME [namespace=N] [schedule=S] [label=L] [from=…] until=… [catch-up|run-once]`
         "freeze" | "silence" => Operation::PutMaintenance(PutMaintenance {
             kind,
             name: words.word(1).into(),
             selector: Selector {
                 namespace: words.value("namespace").map(Into::into),
                 labels: words.value("label").map(label).into_iter().collect(),
+                schedule: Since(words.value("schedule").map(Into::into)),
             },
             note: "".into(),
             from: words.value("from").map(instant),

@@ -107,6 +107,7 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
             .or_else(|| timers::plan(words))
             .or_else(|| super::tasks::plan(runner, words))
             .or_else(|| teams::plan(runner, words))
+            .or_else(|| super::incidents::plan(runner, words))
             .or_else(|| restore::plan(words))
             .or_else(|| orders::plan(runner, words)),
     }

@@ -511,7 +511,8 @@ facts! {
     }
     /// A user did something that changes no schedule, queue or other object.
     ActionRecorded { action, target, by } => {
-        /// `remove_node`, `transfer_leadership`, `accept_clock`, `take_backup`, `restore` or `dismiss_failure`.
+        /// `remove_node`, `transfer_leadership`, `accept_clock`, `take_backup`, `restore`, `dismiss_failure` or
+        /// `dismiss_incident`.
         action: String = action.to_string(),
         /// The object of the action, such as the id of a node. Can be empty.
         target: String = target.to_string(),

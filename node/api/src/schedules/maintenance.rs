@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use campanile_core::definition::{MAX_LABELS, check_segment};
+use campanile_core::format::Since;
 use campanile_core::maintenance::{Deferral, Maintenance as CoreMaintenance, Selector};
 use campanile_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,9 @@ pub struct MaintenanceRequest {
     /// Selects only schedules of this namespace.
     #[serde(default)]
     pub namespace: Option<String>,
+    /// Selects only the schedule with this name in `namespace`. Only a silence can have it, and not together with `labels`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<String>,
     /// Selects only schedules that have all of these labels.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
@@ -73,9 +77,10 @@ impl Maintenance {
 
 impl From<&CoreMaintenance> for MaintenanceRequest {
     fn from(window: &CoreMaintenance) -> Self {
-        let Selector { namespace, labels } = &window.selector;
+        let Selector { namespace, labels, schedule } = &window.selector;
         Self {
             namespace: namespace.as_deref().map(str::to_owned),
+            schedule: schedule.0.as_deref().map(str::to_owned),
             labels: labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
             note: window.note.to_string(),
             from: Some(Rfc3339(window.from)),
@@ -91,7 +96,11 @@ impl MaintenanceRequest {
     #[must_use]
     pub fn selector(&self) -> Selector {
         let labels = self.labels.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into()));
-        Selector { namespace: self.namespace.as_deref().map(Into::into), labels: labels.collect() }
+        Selector {
+            namespace: self.namespace.as_deref().map(Into::into),
+            labels: labels.collect(),
+            schedule: Since(self.schedule.as_deref().map(Into::into)),
+        }
     }
 
     /// Returns the time in which it defers decisions, if it is a freeze that catches up.
@@ -112,6 +121,16 @@ impl FromJson for MaintenanceRequest {
             if let Some(Err(why)) = namespace.as_deref().map(check_segment) {
                 fields.add_error("namespace", format!("the namespace {why}"), "such as \"billing\"");
             }
+            let schedule: Option<String> = fields.read("schedule");
+            if let Some(Err(why)) = schedule.as_deref().map(check_segment) {
+                fields.add_error("schedule", format!("the name {why}"), "the name without its namespace");
+            }
+            if schedule.is_some() && namespace.is_none() {
+                fields.add_error("namespace", "is missing", "the namespace of the schedule");
+            }
+            if schedule.is_some() && !labels.is_empty() {
+                fields.add_error("labels", "a schedule is given too", "keep one of them");
+            }
             if labels.len() > MAX_LABELS {
                 fields.add_error(
                     "labels",
@@ -130,7 +149,7 @@ impl FromJson for MaintenanceRequest {
             let catch_up = catch_up.unwrap_or(run_once);
             let until =
                 fields.required("until", "is missing", "the end, such as \"2027-01-09T06:00:00Z\"")?;
-            Some(Self { namespace, labels, note, from, until, catch_up, run_once })
+            Some(Self { namespace, schedule, labels, note, from, until, catch_up, run_once })
         })
     }
 }

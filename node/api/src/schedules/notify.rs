@@ -48,6 +48,10 @@ pub struct Notify {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1000)]
     pub after_failures: Option<u32>,
+    /// Adds the channels of a schedule to those of its namespace or the cluster, instead of replacing them. The inherited
+    /// channels keep their own events, and `after_failures` applies to all. Only a schedule can set it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub inherit: bool,
 }
 
 /// The notification channels of a namespace or the cluster.
@@ -128,6 +132,12 @@ pub struct NotifyEvent {
     /// Whether the problem has come back soon after its end. It then stays open until it has been gone for a while.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub flapping: bool,
+    /// The id of the incident. Events with the same cause have the same one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incident: Option<String>,
+    /// The description of the schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
     /// Identifies a problem of the cluster. The event of its end has the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
@@ -202,6 +212,7 @@ impl From<&NotifySettings> for Notify {
             webhook: text(&settings.webhook),
             secrets: secrets.map(|(channel, name)| (channel.as_str().to_owned(), name.to_string())).collect(),
             after_failures: settings.after_failures.0,
+            inherit: settings.inherit.0,
         }
     }
 }
@@ -251,6 +262,7 @@ fn read_settings(fields: &mut ObjectReader<'_>) -> NotifySettings {
         webhook,
         secrets: Since(secrets),
         after_failures: Since(fields.read_in_range("after_failures", 1..=1000)),
+        inherit: Since(fields.read("inherit").unwrap_or(false)),
     };
     for (field, detail, hint) in check_recipients(&settings) {
         fields.add_error(field, detail, hint);
@@ -277,6 +289,9 @@ impl FromJson for RecipientsRequest {
         }
         if settings.selects(NoticeKind::Output(Needs)) {
             json.add_error_inside("/on", "cannot have \"output\" here", "name it in `notify` of a schedule");
+        }
+        if settings.inherit.0 {
+            json.add_error_inside("/inherit", "cannot be set here", "set it in `notify` of a schedule");
         }
         Some(Self(settings))
     }
@@ -345,6 +360,13 @@ mod tests {
         let written = serde_json::to_string(&Notify::from(&one)).unwrap();
         assert_eq!(written, r#"{"on":["failed","recovered","missing"],"email":["ops@example.com"]}"#);
         assert_eq!(settings(&written), Ok(one));
+    }
+
+    #[test]
+    fn inherit_is_written_back_and_does_not_turn_alerts_off() {
+        let added = settings(r#"{"inherit": true}"#).unwrap();
+        assert!(added.inherit.0 && !added.is_off());
+        assert_eq!(settings(&serde_json::to_string(&Notify::from(&added)).unwrap()), Ok(added));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Selects schedules by namespace.
 
 use campanile_core::definition::ScheduleName;
-use campanile_core::event::Event;
+use campanile_core::event::{DISMISS_INCIDENT, Event};
 use campanile_core::machine::Machine;
 use campanile_core::queue::Namespaces;
 use campanile_core::token::{Access, Scope, Token};
@@ -59,7 +59,7 @@ impl NamespaceFilter {
         })
     }
 
-    /// Returns true if an event is about a setting of a selected namespace, such as its freeze or its secret.
+    /// Returns true if an event is about a setting or an incident of a selected namespace, such as its freeze.
     pub fn owns_setting(&self, machine: &Machine, event: &Event) -> bool {
         match event {
             Event::MaintenancePut { window, .. } | Event::MaintenanceDeleted { window, .. } => {
@@ -67,6 +67,9 @@ impl NamespaceFilter {
             }
             Event::LimitsSet { namespace, .. } | Event::RecipientsSet { namespace: Some(namespace), .. } => {
                 self.has(namespace)
+            }
+            Event::ActionRecorded { action, target, .. } if &**action == DISMISS_INCIDENT => {
+                target.split_once('/').is_some_and(|(namespace, _)| self.has(namespace))
             }
             Event::CalendarPut { name, .. } | Event::CalendarDeleted { name, .. } => self.owns(machine, name),
             Event::SecretPut { name, .. }

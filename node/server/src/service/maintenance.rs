@@ -50,6 +50,15 @@ impl Service {
                 FieldError { pointer, detail, hint: "leave it out, or use a freeze".into(), column: None };
             return Err(Problem::validation(Code::InvalidSchedule, vec![error]).into());
         }
+        if request.schedule.is_some() && kind == MaintenanceKind::Freeze {
+            let error = FieldError {
+                pointer: "/schedule".into(),
+                detail: "a freeze cannot name one schedule".into(),
+                hint: "pause it with `campanile schedule pause NAME --until TIME`".into(),
+                column: None,
+            };
+            return Err(Problem::validation(Code::InvalidSchedule, vec![error]).into());
+        }
         // An edit could let jobs start before anybody has decided about the work that is in doubt.
         let is_held = || self.cluster.state().held_gap_at(self.now()).is_some();
         if (kind, name) == (MaintenanceKind::Freeze, recovery_window::FREEZE) && is_held() {
@@ -93,8 +102,7 @@ impl Service {
     }
 }
 
-/// Points an invalid window at `/until`. The end is the only field that the state machine checks, with the time of the
-/// log.
+/// Points an invalid window at `/until`. All other fields were checked before, but the end needs the time of the log.
 fn point_at_until(error: WriteError) -> WriteError {
     match error {
         WriteError::Problem(problem) if problem.code == Code::InvalidSchedule => {

@@ -303,6 +303,10 @@ async fn bad_input_names_its_field_and_changes_nothing() {
         ("/v1/silences/s", json!({"from": "2026-12-03T00:00:00Z", "until": until}), "/until"),
         ("/v1/silences/s", json!({"label": {"a": "b"}, "until": until}), "/label"),
         ("/v1/silences/s", json!({"namespace": "a b", "until": until}), "/namespace"),
+        ("/v1/silences/s", json!({"schedule": "b", "until": until}), "/namespace"),
+        ("/v1/silences/s", json!({"namespace": "a", "schedule": "a/b", "until": until}), "/schedule"),
+        ("/v1/freezes/f", json!({"namespace": "a", "schedule": "b", "until": until}), "/schedule"),
+        ("/v1/recipients/a", json!({"inherit": true}), "/inherit"),
         ("/v1/namespaces/a/limits", json!({"timers": -1}), "/timers"),
         ("/v1/recipients/a", json!({"email": ["nobody"]}), "/email"),
         ("/v1/recipients", json!({"webhook": "http://169.254.0.1/"}), "/webhook"),
@@ -391,4 +395,34 @@ async fn the_key_of_ping_urls_stays_while_a_schedule_of_its_namespace_expects_pi
     assert_eq!(bare(&format!("GET {}/", url["path"].as_str().unwrap())).await.text, "OK");
     bare("DELETE /v1/schedules/a/job").await;
     assert_eq!(bare("DELETE /v1/secrets/a.ping-key").await.status, 204);
+}
+
+#[tokio::test]
+async fn a_team_silences_one_of_its_schedules() {
+    let api = audited(Api::with_authenticator(authenticator()));
+    let body = json!({"namespace": "a", "schedule": "one", "until": "2026-12-02T00:00:00Z"});
+    assert_eq!(send(&api, "write@z", "PUT /v1/silences/z.x", &body).await.status, 403);
+    assert_eq!(send(&api, "write@a", "PUT /v1/silences/a.x", &body).await.status, 201);
+    for (name, is_silenced) in [("a/one", true), ("a/two", false), ("z/one", false)] {
+        send(&api, "admin", &format!("PUT /v1/schedules/{name}"), &minutely()).await;
+        let schedule = send(&api, "admin", &format!("GET /v1/schedules/{name}"), &Value::Null).await.body;
+        assert_eq!(schedule["status"]["silence"].is_object(), is_silenced, "{name}");
+    }
+    let audit = send(&api, "read@a", "GET /v1/audit?operation=put_maintenance", &Value::Null).await.body;
+    assert_eq!(audit["items"][0]["changes"][0]["window"]["schedule"], "one");
+}
+
+#[tokio::test]
+async fn only_its_team_sees_the_dismissal_of_an_incident_in_the_audit_log() {
+    let api = audited(Api::with_authenticator(authenticator()));
+    send(&api, "write@a", "PUT /v1/schedules/a/b", &minutely()).await;
+    api.next_minute();
+    api.log.work(AttemptResult::Refused);
+    let incidents = send(&api, "read@a", "GET /v1/incidents", &Value::Null).await.body;
+    let dismiss = format!("POST /v1/incidents/{}/dismiss", incidents["items"][0]["id"].as_str().unwrap());
+    assert_eq!(send(&api, "operate@a", &dismiss, &Value::Null).await.status, 200);
+    for (user, count) in [("read@a", 1), ("read@z", 0)] {
+        let audit = send(&api, user, "GET /v1/audit?operation=dismiss_incident", &Value::Null).await.body;
+        assert_eq!(audit["items"].as_array().unwrap().len(), count, "{user}");
+    }
 }

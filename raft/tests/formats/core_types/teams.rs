@@ -124,7 +124,11 @@ fn window(kind: MaintenanceKind) -> Maintenance {
     Maintenance {
         kind,
         name: "w".into(),
-        selector: Selector { namespace: Some("a".into()), labels: [("k".into(), "v".into())].into() },
+        selector: Selector {
+            namespace: Some("a".into()),
+            labels: [("k".into(), "v".into())].into(),
+            schedule: Since(None),
+        },
         note: "n".into(),
         from: at(2),
         until: at(3),

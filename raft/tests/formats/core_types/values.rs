@@ -139,6 +139,7 @@ pub(super) fn definition() -> Arc<Definition> {
                 pagerduty: Some("key".into()),
                 webhook: Some("https://people.example".into()),
                 after_failures: Since::default(),
+                inherit: Since::default(),
                 secrets: Since::default(),
             })),
             expect_success_within: Some(Span::from_secs(7_200)),

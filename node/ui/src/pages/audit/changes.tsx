@@ -53,7 +53,7 @@ const SENTENCES: { [Type in Row["type"]]?: (row: Extract<Row, { type: Type }>, n
   period_assigned: ({ firing: id, period }) => ["Set the period of", firing(id, "a firing"), `${dateTime(period.from)} ${until(period.until)}`],
   restored: ({ from, held }) => ["Restored the backup of", dateTime(from), held && "held until a user releases it"],
   restore_released: ({ skipped }) => ["Released the restored cluster", undefined, skipped && "the work since the backup is skipped"],
-  action_recorded: ({ action, target }) => (action === "dismiss_failure" ? ["Dismissed the failure of", <a href={scheduleHref(target)}>{target}</a>] : [operationText(action), target]),
+  action_recorded: ({ action, target }) => (action === "dismiss_failure" ? ["Dismissed the failure of", <a href={scheduleHref(target)}>{target}</a>] : [action === "dismiss_incident" ? "Dismissed the incident" : operationText(action), target]),
 };
 
 /** The operations that a user can filter by, with their names in the API. */
@@ -64,6 +64,7 @@ export const OPERATIONS: Record<string, string> = {
   pause_schedule: "Pause a schedule",
   resume_schedule: "Resume a schedule",
   dismiss_failure: "Dismiss a failure",
+  dismiss_incident: "Dismiss an incident",
   dismiss_incident: "Dismiss an incident",
   set_watermark: "Skip or repeat runs",
   trigger: "Run now",
