@@ -44,8 +44,16 @@ pub(crate) struct Summary<Status = ScheduleStatus> {
     pub(crate) labels: BTreeMap<String, String>,
     #[serde(default)]
     pub(crate) paused: bool,
+    pub(crate) notify: Option<Notify>,
     pub(crate) target: Target,
     pub(crate) status: Status,
+}
+
+/// The part of the notification settings that an import keeps.
+#[derive(Deserialize)]
+pub(crate) struct Notify {
+    #[serde(default)]
+    pub(crate) inherit: bool,
 }
 
 /// The part of a target that selects workers.

@@ -36,7 +36,7 @@ use line::{Entry, FieldCount, Line, TimeFields};
 
 /// The difference between the mails of cron and Campanile.
 const MAIL: &str = "MAILTO gets the output of commands, and a mail if a job fails, recovers or does not start; \
-    the cluster's notification channels get no alerts for these jobs";
+    the cluster's notification channels get their alerts too";
 /// The events that `MAILTO` gets, besides the output of commands.
 const EVENTS: [&str; 3] = ["failed", "recovered", "missing"];
 /// The effect of an empty `MAILTO`.
@@ -297,7 +297,8 @@ impl Reader<'_> {
             self.report(Severity::Warning, None, detail, hint);
         }
         if !addresses.is_empty() {
-            let hint = "the nodes need a mail server in [smtp]; remove MAILTO to use the cluster's notification channels";
+            let hint =
+                "the nodes need a mail server in [smtp]; to alert only MAILTO, remove `notify.inherit`";
             self.note_once(MAIL, hint);
         } else if users.is_empty() {
             self.note_once(NO_MAIL, "to disable all alerts, set `notify: {}` in the schedules");
@@ -305,6 +306,7 @@ impl Reader<'_> {
         self.notify = (!addresses.is_empty()).then(|| Notify {
             on: Some(EVENTS.map(str::to_owned).to_vec()),
             email: addresses.into_iter().map(str::to_owned).collect(),
+            inherit: true,
             ..Notify::default()
         });
     }

@@ -24,6 +24,7 @@ pub(crate) const RESPONSE_ONLY_FIELDS: [&str; 8] =
     ["uid", "revision", "created_at", "updated_at", "updated_by", "status", "as_of", "exists_now"];
 
 /// A definition from a file.
+#[derive(Clone)]
 pub(crate) struct ScheduleManifest {
     /// File and position of the definition, for messages.
     pub(crate) source: String,

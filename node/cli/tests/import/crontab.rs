@@ -9,7 +9,7 @@ use campanile_core::cron::parse_timestamp;
 use serde_json::{Value, json};
 
 use super::{applied, empty_node};
-use crate::cli_support::cli_reading;
+use crate::cli_support::{Node, cli_reading, complete, json_response};
 
 const CRONTAB: &str = include_str!("../data/crontab");
 const SYSTEM: &str = include_str!("../data/crontab.system");
@@ -390,12 +390,45 @@ fn mailto_receives_output_and_failures_and_an_empty_one_keeps_the_recipients_of_
     let applied = applied(&node);
     let notify: Vec<Value> =
         applied.as_array().unwrap().iter().map(|schedule| schedule["notify"].clone()).collect();
-    let notifying =
-        |email: Value| json!({ "on": ["failed", "recovered", "missing", "output"], "email": email });
+    let notifying = |email: Value| json!({ "on": ["failed", "recovered", "missing", "output"], "email": email, "inherit": true });
     let both = json!(["ops@example.com", "dba@example.com"]);
     assert_eq!(notify, [Value::Null, notifying(both), notifying(json!(["a@example.com"])), Value::Null]);
-    for note in ["the cluster's notification channels get no alerts", "nobody gets the output"] {
+    for note in ["the cluster's notification channels get their alerts too", "nobody gets the output"] {
         assert_eq!(ran.err.matches(note).count(), 1, "{}", ran.err);
+    }
+}
+
+/// Imports the job `one` with a `MAILTO`, and asserts that it is stored without `inherit`. Returns the messages.
+fn import_without_inherit(node: &Node) -> String {
+    let args = ["import", "crontab", "-", "--tz", "UTC", "--apply", "--replace", "--endpoint", &node.url()];
+    let ran = cli_reading(&args, "MAILTO=a@example.com\n# name: one\n0 1 * * * one\n");
+    assert_eq!(ran.exit, ExitStatus::Done, "{}", ran.err);
+    let notify = applied(node)[0]["notify"].clone();
+    assert!(notify["email"][0] == "a@example.com" && notify.get("inherit").is_none(), "{notify}");
+    ran.err
+}
+
+#[test]
+fn a_second_import_does_not_add_the_inherited_channels() {
+    let stored = json!({"namespace": "default", "name": "one", "notify": {"email": ["a@example.com"]}});
+    let body = complete("ApplyResponse", json!({"items": [complete("Schedule", stored)]}));
+    let node = Node::start(move |_| json_response(200, body.clone()));
+    assert!(import_without_inherit(&node).contains("still alerts only MAILTO"));
+}
+
+#[test]
+fn mailto_is_imported_into_a_cluster_that_cannot_inherit() {
+    let unknown = json!([{"pointer": "/schedules/0/notify/inherit", "detail": "unknown field", "hint": ""}]);
+    for (status, code, errors) in
+        [(409_u16, "upgrade_required", json!([])), (422, "invalid_schedule", unknown)]
+    {
+        let problem =
+            json!({"type": "", "title": "", "status": status, "code": code, "detail": "", "errors": errors});
+        let node = Node::start(move |request| match request.body.pointer("/schedules/0/notify/inherit") {
+            Some(_) => json_response(status, problem.clone()),
+            None => json_response(200, complete("ApplyResponse", json!({"items": []}))),
+        });
+        assert!(import_without_inherit(&node).contains("too old to add MAILTO"), "{code}");
     }
 }
 

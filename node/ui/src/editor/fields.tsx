@@ -4,7 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useRef, useState } from "preact/hooks";
 import type { Api } from "../api/client";
 import { qualified } from "../api/names";
-import { More, Row, Text } from "../form/fields";
+import { Check, More, Row, Text } from "../form/fields";
 import { useForm, useUnfold } from "../form/form";
 import { Pairs } from "../form/pairs";
 import { Payload } from "../form/payload";
@@ -107,7 +107,7 @@ function Alerts() {
   const { get, set } = useForm();
   const notify = get<Api["Notify"]>("/notify");
   const [audience, setAudience] = useState<keyof typeof AUDIENCES>(
-    notify ? (recipientsOf(notify).length > 0 ? "own" : "none") : "inherited",
+    notify ? (recipientsOf(notify).length > 0 || notify.inherit ? "own" : "none") : "inherited",
   );
   useUnfold(audience !== "inherited");
   const own = useRef<Api["Notify"]>(undefined);
@@ -121,6 +121,7 @@ function Alerts() {
     <>
       <Choices label="Notification channels" value={audience} choices={choicesOf(AUDIENCES)} onChange={change} />
       {audience === "own" && <RecipientFields at="/notify" events={SCHEDULE_EVENTS} />}
+      {audience === "own" && <Check at="/notify/inherit" label="Also send alerts to the inherited channels" />}
       {audience !== "none" && <TestMessage request={{ namespace, notify }} />}
       <Row>
         <Text at="/expect_success_within" label="Alert if no run succeeds within" placeholder="such as 26h" />

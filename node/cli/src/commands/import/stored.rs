@@ -6,6 +6,7 @@ use std::time::Duration;
 use campanile_api::apply::ApplyResponse;
 use campanile_api::cluster::Cluster;
 use campanile_api::diff::FieldChange;
+use campanile_api::problem::{Code, Problem};
 use campanile_client::{ApiRequest, Client, Error};
 use serde_json::{Value, json};
 
@@ -21,6 +22,9 @@ use crate::terminal::io::Io;
 const MAX_NAMED: usize = 3;
 /// Each schedule extends the time limit of a dry run by this.
 const TIME_PER_SCHEDULE: Duration = Duration::from_millis(5);
+/// What an import into a cluster below format version 8 leaves out.
+const NO_INHERIT: &str = "the cluster is too old to add MAILTO to its own notification channels, so only MAILTO gets \
+    the alerts of these jobs: upgrade all nodes, and set `notify.inherit` in the schedules";
 
 /// Returns the schedules that match a query parameter, by `namespace/name`.
 pub(super) async fn list(
@@ -83,6 +87,12 @@ impl Stored {
                 (true, false) => lines.push(format!("{name}: stays paused")),
                 _ => {}
             }
+            // A second import must not start to page people who have had no alerts about this job.
+            if old.notify.as_ref().is_some_and(|notify| !notify.inherit) && remove_inherit(body) {
+                lines.push(format!(
+                    "{name}: still alerts only MAILTO; `notify.inherit` adds the other channels"
+                ));
+            }
             // Keep `paused` only if the definition has it: a pause by `schedule pause` continues without the field.
             match old.is_paused() && old.paused {
                 true => body["paused"] = true.into(),
@@ -90,13 +100,47 @@ impl Stored {
             }
         }
         lines.extend(downgrade_for_old_cluster(client, &mut documents).await);
-        if !self.0.is_empty() {
-            lines.extend(changes(client, &documents).await?);
+        let mut result = self.apply(client, documents.clone(), prune.clone(), io).await;
+        // Only the refusal shows that the cluster is too old, because a token of a team cannot read its format version.
+        if matches!(&result, Err(CliError::Api(Error::Problem(problem))) if refuses_inherit(problem)) {
+            let mut was_used = false;
+            for document in &mut documents {
+                was_used |= remove_inherit(&mut document.body);
+            }
+            if was_used {
+                lines.push(NO_INHERIT.to_owned());
+                result = self.apply(client, documents, prune, io).await;
+            }
         }
-        apply_all(client, documents, prune, io).await?;
+        lines.extend(result?);
         lines.iter().for_each(|line| io.message(&escape_control(line)));
         Ok(())
     }
+
+    /// Stores the documents as they are. Returns a line for each changed field.
+    async fn apply(
+        &self,
+        client: &Client,
+        documents: Vec<ScheduleManifest>,
+        prune: Option<(String, String)>,
+        io: &mut Io<'_>,
+    ) -> Result<Vec<String>, CliError> {
+        let lines = if self.0.is_empty() { Vec::new() } else { changes(client, &documents).await? };
+        apply_all(client, documents, prune, io).await?;
+        Ok(lines)
+    }
+}
+
+/// Removes `notify.inherit` from a schedule. Returns true if it had the field.
+fn remove_inherit(body: &mut Value) -> bool {
+    let notify = body.get_mut("notify").and_then(Value::as_object_mut);
+    notify.and_then(|fields| fields.shift_remove("inherit")).is_some()
+}
+
+/// Returns true if the cause can be that a node does not know `notify.inherit`, or cannot store it yet.
+fn refuses_inherit(problem: &Problem) -> bool {
+    problem.code == Code::UpgradeRequired
+        || problem.errors.iter().any(|error| error.pointer.contains("notify/inherit"))
 }
 
 /// Leaves out the fields of format version 7 if the cluster would refuse them. Returns a line that says so.

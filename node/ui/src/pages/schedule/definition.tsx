@@ -72,7 +72,9 @@ function followUps(action: Api["Action"] | null | undefined, namespace: string):
 function alerts({ notify }: Schedule): string {
   if (!notify) return "To the channels of the namespace";
   const recipients = recipientsOf(notify);
-  return recipients.length > 0 ? `To ${recipients.join(", ")} ${occasionsOf(notify)}` : "None";
+  if (recipients.length === 0) return notify.inherit ? "To the channels of the namespace" : "None";
+  const own = `${recipients.join(", ")} ${occasionsOf(notify)}`;
+  return notify.inherit ? `To the channels of the namespace, and to ${own}` : `To ${own}`;
 }
 
 const excluded = (exclusion: Api["Exclusion"]) =>
