@@ -4,10 +4,12 @@ use std::path::PathBuf;
 
 use campanile_api::maintenance::Maintenance;
 use campanile_api::page::Page;
+use campanile_api::problem::Code;
 use campanile_api::time::Rfc3339;
 use campanile_api::upcoming::Upcoming;
-use campanile_client::{ApiRequest, Client};
+use campanile_client::{ApiRequest, Client, Error};
 use campanile_core::cron::parse_timestamp;
+use campanile_core::definition::ScheduleName;
 use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::time::{Span, Timestamp};
 use clap::{Arg, ArgGroup, Args, Command, Subcommand};
@@ -44,8 +46,12 @@ pub(super) enum MaintenanceCommand {
 /// Adapts the help of a subcommand, which is written for freezes, to silences.
 pub(super) fn describe_for_silences(command: Command) -> Command {
     let about = command.get_about().map(|about| about.to_string().replace("freeze", "silence"));
-    let hide_times = |arg: Arg| if arg.get_id() == "times" { arg.hide(true) } else { arg };
-    command.about(about.unwrap_or_default()).mut_args(hide_times)
+    let adapt = |arg: Arg| match arg.get_id().as_str() {
+        "times" => arg.hide(true),
+        "schedule" => arg.hide(false),
+        _ => arg,
+    };
+    command.about(about.unwrap_or_default()).mut_args(adapt)
 }
 
 const COLUMNS: &[Column<Maintenance>] = &[
@@ -78,6 +84,10 @@ pub(super) struct MaintenancePutArgs {
     /// Select the schedules with this label (repeatable; all must match)
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = args::pair)]
     label: Vec<(String, String)>,
+    /// Select only this schedule, given as NAMESPACE/NAME
+    #[arg(long, hide = true, value_name = "NAME", value_parser = args::name)]
+    #[arg(conflicts_with_all = ["namespace", "label", "all", "file"])]
+    schedule: Option<ScheduleName>,
     /// Select all schedules
     #[arg(long, conflicts_with_all = ["namespace", "label"])]
     all: bool,
@@ -155,7 +165,10 @@ pub(super) fn selected(Maintenance { window, .. }: &Maintenance) -> String {
     match (&window.namespace, key_values(&window.labels).as_str()) {
         (None, "") => "all".to_owned(),
         (None, labels) => labels.to_owned(),
-        (Some(namespace), labels) => format!("{}/* {labels}", shown(namespace)).trim_end().to_owned(),
+        (Some(namespace), labels) => {
+            let name = window.schedule.as_ref().map_or_else(|| "*".to_owned(), shown);
+            format!("{}/{name} {labels}", shown(namespace)).trim_end().to_owned()
+        }
     }
 }
 
@@ -217,6 +230,10 @@ fn body_from_flags(args: &MaintenancePutArgs, old: Option<&Maintenance>, now: Ti
     if args.namespace.is_some() || !args.label.is_empty() {
         (body["namespace"], body["labels"]) = (json!(args.namespace), args.label.iter().cloned().collect());
     }
+    if let Some(schedule) = &args.schedule {
+        body["namespace"] = schedule.namespace().into();
+        body["schedule"] = schedule.name().into();
+    }
     body
 }
 
@@ -243,7 +260,9 @@ fn complete(
         ));
     }
     if let Some(old) = old.map(|old| json!(old.window)) {
-        let selection = ["namespace", "labels"].into_iter().filter(|_| !names_selection);
+        let selection = ["namespace", "schedule", "labels"]
+            .into_iter()
+            .filter(|field| !names_selection && old.get(field).is_some());
         let names_rule = body.get("catch_up").or(body.get("run_once")).is_some();
         let rule =
             ["catch_up", "run_once"].into_iter().filter(|field| !names_rule && old.get(field).is_some());
@@ -267,6 +286,16 @@ fn is_active(window: Option<&Maintenance>) -> bool {
 /// warning.
 async fn print_effect(client: &Client, kind: MaintenanceKind, new: Maintenance, io: &mut Io<'_>) {
     let (Maintenance { state, window, .. }, is_freeze) = (new, kind == MaintenanceKind::Freeze);
+    if let (Some(namespace), Some(name)) = (&window.namespace, &window.schedule) {
+        let name = format!("{namespace}/{name}");
+        return match client.send(&ApiRequest::get(format!("/v1/schedules/{name}"))).await {
+            Ok(_) => io.message(&format!("it is {state}, and mutes 1 schedule")),
+            Err(Error::Problem(problem)) if problem.code == Code::NotFound => {
+                io.warn(&format!("it is {state}, but there is no schedule {}; check the name", shown(&name)))
+            }
+            Err(_) => io.warn(&format!("it is {state}, but its schedule cannot be read")),
+        };
+    }
     let rule = match (window.catch_up, window.run_once) {
         (false, _) => "skip",
         (true, false) => "catch_up",
@@ -373,6 +402,26 @@ mod tests {
         ] {
             let found = put(old, flags, None);
             assert!(found.contains(expected), "{old:?} {flags}: {found}");
+        }
+    }
+
+    #[test]
+    fn a_silence_keeps_its_schedule_until_another_selection_is_named() {
+        let old = json!({
+            "name": "a", "state": "active", "updated_by": "", "namespace": "db", "schedule": "dump",
+            "until": "2027-01-10T02:00:00Z",
+        });
+        let old: Maintenance = read_as(&old).expect("a window");
+        assert_eq!(selected(&old), "db/dump");
+        for (flags, expected) in [
+            ("--note new", json!(["db", "dump"])),
+            ("--schedule shop/mail", json!(["shop", "mail"])),
+            ("-n db", json!(["db", null])),
+        ] {
+            let Line { args } = Line::parse_from(format!("put a {flags}").split_whitespace());
+            let named = body_from_flags(&args, Some(&old), Timestamp::EPOCH);
+            let body = complete(named, &args, Some(&old), Timestamp::EPOCH).expect("a window");
+            assert_eq!(json!([body["namespace"], body["schedule"]]), expected, "{flags}");
         }
     }
 

@@ -1,10 +1,11 @@
 /** Freezes and silences: their dialog, and the notice on the pages that they concern. */
 
 import { type Api, ApiError, get, send } from "../api/client";
+import { pathOf, qualified } from "../api/names";
 import { Group, Row, Text, Time } from "../form/fields";
 import { FormDialog, invalid, ONLY_NEW, segment, useForm } from "../form/form";
 import { Pairs } from "../form/pairs";
-import { NamespacePicker } from "../form/pickers";
+import { NamespacePicker, SchedulePicker } from "../form/pickers";
 import { choicesOf, firstOf, moment, plural, toInput, zoneLabel } from "../format";
 import { useDebounced, useLoad } from "../load";
 import { href } from "../router";
@@ -36,8 +37,9 @@ export type MaintenanceKind = keyof typeof MAINTENANCE;
 
 const FIRST_LENGTH = 2 * 3_600_000;
 
-/** `namespace shop with tier=1`, or `all schedules`. */
-export function selectionOf({ namespace, labels }: Api["MaintenanceRequest"]): string {
+/** `schedule shop/mail`, `namespace shop with tier=1`, or `all schedules`. */
+export function selectionOf({ namespace, schedule, labels }: Api["MaintenanceRequest"]): string {
+  if (schedule) return `schedule ${namespace}/${schedule}`;
   const pairs = Object.entries(labels ?? {}).map((pair) => pair.join("="));
   return `${namespace ? `namespace ${namespace}` : "all schedules"}${pairs.length > 0 ? ` with ${pairs.join(", ")}` : ""}`;
 }
@@ -77,7 +79,8 @@ export function RestoreBanner() {
 }
 
 const SCOPES = { namespace: "A namespace", labels: "Labels", all: "All schedules" };
-type Scope = keyof typeof SCOPES;
+const SILENCE_SCOPES = { schedule: "One schedule", ...SCOPES };
+type Scope = keyof typeof SILENCE_SCOPES;
 
 /** What a freeze does with its scheduled times, by the values of the parameter `freeze` of the preview. */
 const RULES = { run_once: "Run once at the end", catch_up: "Use catch-up rule", skip: "Skip them" };
@@ -94,7 +97,8 @@ const RULE_HINTS: Record<Rule, string> = {
 type Draft = Partial<Window> & { scope?: Scope; rule?: Rule };
 
 const hasLabels = ({ labels }: Draft) => Object.keys(labels ?? {}).length > 0;
-const scopeOf = (item: Window): Scope => (item.namespace ? "namespace" : hasLabels(item) ? "labels" : "all");
+const scopeOf = (item: Window): Scope =>
+  item.schedule ? "schedule" : item.namespace ? "namespace" : hasLabels(item) ? "labels" : "all";
 const ruleOf = (item: Window): Rule => (item.run_once ? "run_once" : item.catch_up ? "catch_up" : "skip");
 
 /** Returns the selection and the time of a draft, or the error that says what is missing. */
@@ -105,18 +109,36 @@ function windowOf(draft: Draft): Api["MaintenanceRequest"] | ApiError {
   if (scope === "namespace" && !namespace) return invalid("/namespace", "the namespace is missing");
   if (scope === "labels" && !hasLabels(draft)) return invalid("/labels", "add a label");
   if (!until) return invalid("/until", "the end is missing");
+  if (scope === "schedule") {
+    const name = draft.schedule?.trim();
+    if (!name) return invalid("/schedule", "the schedule is missing");
+    const [owner, ...rest] = qualified(name, draft.namespace || undefined).split("/");
+    return { namespace: owner, schedule: rest.join("/"), from, until };
+  }
   return { namespace, labels: scope === "all" ? undefined : draft.labels, from, until };
 }
 
+type Preview = Pick<Api["Upcoming"], "schedules" | "complete"> & Partial<Pick<Api["Upcoming"], "frozen">>;
+
 /** Loads the selected schedules, and what becomes of their times in the part of the window that is still to come. */
-function loadEffect({ namespace, labels, from, until }: Api["MaintenanceRequest"], rule?: Rule, signal?: AbortSignal) {
+function loadEffect(window: Api["MaintenanceRequest"], rule?: Rule, signal?: AbortSignal): Promise<Preview> {
+  const { namespace, schedule, labels, from, until } = window;
+  if (schedule) {
+    return get(pathOf(`${namespace}/${schedule}`), {}, signal).then(
+      () => ({ schedules: 1, complete: true }),
+      (error) => {
+        if (error.code !== "not_found") throw error;
+        return { schedules: 0, complete: true };
+      },
+    );
+  }
   const label = Object.entries(labels ?? {}).map((pair) => pair.join("="));
   const start = from && Date.parse(from) > Date.now() ? from : undefined;
   return get<Api["Upcoming"]>("/v1/upcoming", { namespace, label, from: start, to: until, freeze: rule }, signal);
 }
 
-function effectText(kind: MaintenanceKind, { schedules, frozen }: Api["Upcoming"]) {
-  if (schedules === 0) return "No schedule matches. Check the namespace and the labels.";
+function effectText(kind: MaintenanceKind, { schedules, frozen }: Preview) {
+  if (schedules === 0) return "No schedule matches. Check what it applies to.";
   if (kind === "silence") return `Mutes ${plural(schedules, "schedule")}.`;
   const sum = (outcome: "late" | "skipped") => (frozen ?? []).reduce((all, times) => all + times[outcome], 0);
   const outcomes = [
@@ -169,7 +191,12 @@ export function MaintenanceDialog({ kind, item, namespace, onSaved, onClose }: M
       title={item ? `Edit ${item.name}` : `New ${kind}`}
       initial={
         item
-          ? { ...item, scope: scopeOf(item), rule: kind === "freeze" ? ruleOf(item) : undefined }
+          ? {
+              ...item,
+              schedule: item.schedule && `${item.namespace}/${item.schedule}`,
+              scope: scopeOf(item),
+              rule: kind === "freeze" ? ruleOf(item) : undefined,
+            }
           : firstDraft(kind, namespace)
       }
       confirm="Save"
@@ -179,7 +206,7 @@ export function MaintenanceDialog({ kind, item, namespace, onSaved, onClose }: M
       <p class="muted">{about}</p>
       {!item && <Text at="/name" label="Name" />}
       <Text at="/note" label="Reason" />
-      <Selection />
+      <Selection kind={kind} />
       <Row>
         <Time at="/from" label="From" hint="Leave empty to start now." />
         <Time at="/until" label="Until" />
@@ -190,7 +217,7 @@ export function MaintenanceDialog({ kind, item, namespace, onSaved, onClose }: M
   );
 }
 
-function Selection() {
+function Selection({ kind }: { kind: MaintenanceKind }) {
   const { get, set } = useForm();
   const scope = get<Scope>("/scope");
   return (
@@ -199,12 +226,15 @@ function Selection() {
         <Choices<string>
           label="Applies to"
           value={scope ?? ""}
-          choices={choicesOf(SCOPES)}
+          choices={kind === "silence" ? choicesOf(SILENCE_SCOPES) : choicesOf(SCOPES)}
           onChange={(to) => set("/scope", to)}
         />
       </Group>
       {scope === "namespace" && <NamespacePicker at="/namespace" label="Namespace" />}
-      {scope && scope !== "all" && <Pairs at="/labels" label="Only schedules with these labels" unit="label" />}
+      {scope === "schedule" && <SchedulePicker at="/schedule" label="Schedule" />}
+      {(scope === "namespace" || scope === "labels") && (
+        <Pairs at="/labels" label="Only schedules with these labels" unit="label" />
+      )}
     </>
   );
 }
@@ -247,7 +277,7 @@ function Effect({ kind, isActive }: { kind: MaintenanceKind; isActive: boolean }
 }
 
 /** Names the schedules that run late, and those that lose runs. */
-function Outcomes({ of: { frozen, complete }, isActive }: { of: Api["Upcoming"]; isActive: boolean }) {
+function Outcomes({ of: { frozen, complete }, isActive }: { of: Preview; isActive: boolean }) {
   // A schedule that does not run at all matters more than one that loses some of many runs.
   const sorted = (frozen ?? []).toSorted((one, other) => one.late - other.late || one.skipped - other.skipped);
   const line = (title: string, outcome: "late" | "skipped") => {
