@@ -85,11 +85,33 @@ pub(super) fn run(args: &RestoreArgs, io: &mut Io<'_>) -> Result<(), CliError> {
             escape_control(&contents.tokens.join(", "))
         ));
     }
+    let origin = contents.note.as_ref().map(|note| {
+        // A node that was cut off has not seen the pages since then.
+        (note.cluster.as_str(), note.stale_since.as_ref().unwrap_or(&note.made_at).as_str())
+    });
+    io.message(&escape_control(&incidents_to_close(origin, args.definitions_only)));
+    if !args.definitions_only {
+        io.message(
+            "`campanile status` lists the incidents that were open at the backup; they page again only after a \
+             recovery or `campanile incident dismiss`",
+        );
+    }
     io.message(&format!(
         "start the node with data_dir {} first: it creates the cluster; start the others with empty directories",
         data.display()
     ));
     Ok(())
+}
+
+/// Says which incidents the restored cluster does not know, and so cannot resolve. `origin` is the name of the cluster
+/// and the time of the backup.
+fn incidents_to_close(origin: Option<(&str, &str)>, definitions_only: bool) -> String {
+    let (cluster, time) = origin.unwrap_or(("NAME", "the backup"));
+    let which =
+        if definitions_only { "all open ones".to_owned() } else { format!("those opened after {time}") };
+    format!(
+        "you may have to close PagerDuty incidents by hand: {which} with the source \"Campanile cluster {cluster}\""
+    )
 }
 
 /// Draws a progress bar for reading a file.
@@ -143,5 +165,18 @@ fn explain_error(file: &Path, error: RestoreError) -> CliError {
         error => {
             CliError::failed(format!("{}: {error}", file.display()), "use another backup of the cluster")
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_incidents_to_close_are_those_that_the_restored_cluster_does_not_know() {
+        let origin = Some(("prod", "2027-01-09T06:00:00Z"));
+        let expected = "after 2027-01-09T06:00:00Z with the source \"Campanile cluster prod\"";
+        assert!(incidents_to_close(origin, false).ends_with(expected));
+        assert!(incidents_to_close(origin, true).contains("all open ones"));
     }
 }
