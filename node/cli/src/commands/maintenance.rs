@@ -290,7 +290,7 @@ async fn print_effect(client: &Client, kind: MaintenanceKind, new: Maintenance, 
         let name = format!("{namespace}/{name}");
         return match client.send(&ApiRequest::get(format!("/v1/schedules/{name}"))).await {
             Ok(_) => io.message(&format!("it is {state}, and mutes 1 schedule")),
-            Err(Error::Problem(problem)) if problem.code == Code::NotFound => {
+            Err(Error::Problem(problem)) if problem.code == Code::NotFound.as_str() => {
                 io.warn(&format!("it is {state}, but there is no schedule {}; check the name", shown(&name)))
             }
             Err(_) => io.warn(&format!("it is {state}, but its schedule cannot be read")),
