@@ -217,7 +217,7 @@ fn start_peer_server(
     let service = Arc::clone(&peer_service);
     let handler: Handler = Arc::new(move |request| {
         let peer_service = Arc::clone(&service);
-        Box::pin(async move { peer_service.handle(request).await })
+        Box::pin(async move { Box::pin(peer_service.handle(request)).await })
     });
     let known = Arc::clone(&peer_service);
     let credentials = credentials.known_at(Arc::new(move || known.addresses()));

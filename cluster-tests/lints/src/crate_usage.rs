@@ -101,7 +101,7 @@ const RESTRICTED_CRATES: &[CrateUsage] = &[
     },
     CrateUsage { krate: "rusty_s3", inside: &["node/client/src/s3"] },
     CrateUsage { krate: "ipnet", inside: &["node/server/src/egress"] },
-    CrateUsage { krate: "lettre", inside: &["node/server/src/notify/email.rs"] },
+    CrateUsage { krate: "lettre", inside: &["node/server/src/alerting/email.rs"] },
     CrateUsage { krate: "mimalloc", inside: &["node/src/allocator.rs"] },
     CrateUsage { krate: "libmimalloc_sys", inside: &["node/src/allocator.rs"] },
     CrateUsage {

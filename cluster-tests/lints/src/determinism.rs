@@ -8,7 +8,7 @@ const FOLDERS: &[&str] = &[
     "core/src/",
     "raft/src/",
     "node/server/src/disk/backup.rs",
-    "node/server/src/notify",
+    "node/server/src/alerting",
     "node/server/src/clock",
     "node/server/src/leader",
     "node/server/src/dispatch",

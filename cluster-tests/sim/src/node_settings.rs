@@ -5,8 +5,8 @@ use std::time::Duration;
 use campanile_core::capacity::Capacities;
 use campanile_core::time::Span;
 use campanile_raft::Limits;
+use campanile_server::alerting::Pace;
 use campanile_server::leader::Retention;
-use campanile_server::notify::Pace;
 use campanile_storage::{ledger, log};
 use campanile_testkit::seed::Rng;
 

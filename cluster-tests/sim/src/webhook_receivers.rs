@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use campanile_server::alerting::PostJson;
 use campanile_server::dispatch::response_verdict::RequestFailure;
 use campanile_server::dispatch::transport::{
     OutgoingRequest, TransportError, WebhookResponse, WebhookTransport,
 };
-use campanile_server::notify::PostJson;
 use campanile_testkit::seed::Rng;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;

@@ -24,6 +24,7 @@ mod firings;
 mod forward_server;
 mod forward_to_leader;
 mod health;
+mod incidents;
 mod leases;
 mod ledger;
 mod maintenance;
@@ -277,6 +278,8 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(backup: gap),
         routes!(backup: release),
         routes!(cluster: list_hosts),
+        routes!(incidents: list),
+        routes!(incidents: dismiss),
         routes!(notify: test),
         routes!(notify: list, put_for_cluster, delete_for_cluster),
         routes!(notify: put, delete),

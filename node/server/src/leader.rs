@@ -10,21 +10,13 @@
 
 mod backfills;
 mod callers;
-mod cluster_problems;
-mod flapping;
 mod format_upgrade;
-pub mod handle;
 mod ledger_maintenance;
-mod notifier;
-mod problems;
 mod refresh;
 mod secrets;
 mod ticker;
-#[cfg(test)]
-mod week;
 mod workers;
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,28 +26,23 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::alerting::{self, Notifier, OutputReader, Pace, ProblemFinder, Sender};
 use crate::auth::secret_cipher::SecretCipher;
 use crate::clock::Clock;
+use crate::cluster::leadership::LeaderHandle;
 use crate::disk::guard::{DiskGuard, DiskLevel};
 use crate::fitness::FitnessSource;
 use crate::history::HistoryStore;
 use crate::metrics::Metrics;
-use crate::notify::{Notifier, Pace};
 use callers::CallerUpdater;
-use cluster_problems::ClusterProblemTask;
-use flapping::Flapping;
 use format_upgrade::FormatUpgrader;
-use handle::LeaderHandle;
-use notifier::{NotificationTask, Sender};
-use problems::ProblemTask;
 use refresh::NextRunRefresher;
 use secrets::SecretReencryption;
-use workers::WorkersTask;
+pub(crate) use workers::WorkersTask;
 
+pub use crate::cluster::leadership::LeaderTask;
 pub use backfills::BackfillTask;
-pub use cluster_problems::ProblemFinder;
 pub use ledger_maintenance::{LedgerMaintenance, Retention};
-pub use notifier::OutputReader;
 pub use ticker::Ticker;
 pub use workers::WorkerFinder;
 
@@ -157,25 +144,19 @@ impl LeaderTasks {
         let upgrader = FormatUpgrader::new(leader_handle.clone(), context.clock);
         let pace = context.notifier.as_ref().map_or_else(Pace::default, |notifier| notifier.pace);
         if let Some(notifier) = &context.notifier {
-            let flapping = Flapping::new(pace, &leader_handle.state());
-            let task = ProblemTask::new(
-                leader_handle.clone(),
-                context.clock,
-                Arc::clone(notifier),
-                flapping.clone(),
-            );
-            runtime::spawn_on(&tasks, guarded("the reports of health", task.run(end.clone())));
             let sender = Sender {
                 notifier: Arc::clone(notifier),
                 records: context.records.clone(),
                 outputs: context.outputs.clone(),
             };
+            let task = alerting::ProblemTask::new(leader_handle.clone(), context.clock, sender.clone());
+            runtime::spawn_on(&tasks, guarded("the reports of health", task.run(end.clone())));
             let metrics = Arc::clone(&context.metrics);
-            let task = NotificationTask::new(leader_handle.clone(), context.clock, sender, flapping, metrics);
+            let task = alerting::NotificationTask::new(leader_handle.clone(), context.clock, sender, metrics);
             runtime::spawn_on(&tasks, guarded("the notifications", task.run(end.clone())));
         }
         if let Some(finder) = &context.problems {
-            let task = ClusterProblemTask::new(
+            let task = alerting::ClusterProblemTask::new(
                 leader_handle.clone(),
                 context.clock,
                 finder.clone(),
@@ -211,26 +192,6 @@ impl LeaderTasks {
         self.tasks.close();
         self.tasks.wait().await;
         tracing::debug!("leader tasks ended");
-    }
-}
-
-/// A task that runs while this node leads.
-pub trait LeaderTask: Sized + Send {
-    /// Checks for work once and does it. The future may be dropped at any await. Whether a proposal was committed is
-    /// then visible in the state machine.
-    fn step(&mut self) -> impl Future<Output = ()> + Send;
-
-    /// Repeats `step` until `stop`.
-    fn run(mut self, stop: CancellationToken) -> impl Future<Output = ()> + Send {
-        async move {
-            loop {
-                tokio::select! {
-                    biased;
-                    () = stop.cancelled() => return,
-                    () = self.step() => {}
-                }
-            }
-        }
     }
 }
 

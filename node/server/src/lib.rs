@@ -17,7 +17,7 @@
 //! | [`history`] | reads the ledger |
 //! | [`reports`] | explains the past, the health and the planned future of schedules |
 //! | [`dispatch`] | sends webhooks, and writes scheduled backups |
-//! | [`notify`] | chooses the notification channels of an alert, and formats it |
+//! | [`alerting`] | groups problems into incidents, and sends alerts |
 //! | [`leader`] | the tasks that run only on the leader, such as the ticker |
 //! | [`service`] | turns requests into commands and reads |
 //! | [`http`] | serves the API and the dashboard |
@@ -40,6 +40,7 @@
 //! A write runs on the leader, unless `http/forward_to_leader.rs` exempts it. CONTRIBUTING.md says how to generate the
 //! OpenAPI document, the reference and the types of the dashboard again.
 
+pub mod alerting;
 pub mod auth;
 pub mod clock;
 pub mod cluster;
@@ -53,7 +54,6 @@ pub mod http;
 pub mod leader;
 pub mod lease_commands;
 pub mod metrics;
-pub mod notify;
 mod platform;
 pub mod reports;
 pub mod run;

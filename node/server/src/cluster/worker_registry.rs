@@ -14,6 +14,8 @@ use campanile_core::roster::{WorkerKey, WorkerProfile};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+/// A worker is live if it has sent any request within this time.
+pub(crate) const LIVE_FOR: Duration = Duration::from_secs(120);
 /// Maximum number of workers in the queues of one namespace. If there are more, new ones are not listed.
 const MAX_PER_NAMESPACE: usize = 10_000;
 /// Maximum number of all workers.

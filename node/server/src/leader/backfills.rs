@@ -22,8 +22,8 @@ use campanile_raft::runtime;
 use futures_util::future::join_all;
 
 use super::LeaderTask;
-use super::handle::LeaderHandle;
 use crate::clock::Clock;
+use crate::cluster::leadership::LeaderHandle;
 use crate::history::HistoryStore;
 use crate::metrics::Metrics;
 

@@ -17,8 +17,8 @@ use campanile_raft::runtime::run_blocking_if;
 use tokio::time::{Instant, sleep};
 
 use super::LeaderTask;
-use super::handle::LeaderHandle;
 use crate::clock::Clock;
+use crate::cluster::leadership::LeaderHandle;
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);

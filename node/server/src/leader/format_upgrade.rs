@@ -12,8 +12,8 @@ use campanile_core::machine::Machine;
 use campanile_raft::runtime;
 
 use super::LeaderTask;
-use super::handle::LeaderHandle;
 use crate::clock::Clock;
+use crate::cluster::leadership::LeaderHandle;
 
 /// Time between two checks. It is short because a new cluster starts with the oldest version too.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);

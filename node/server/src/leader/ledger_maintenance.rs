@@ -23,8 +23,8 @@ use campanile_storage::ledger::LedgerReader;
 use tokio::time::Instant;
 
 use super::LeaderTask;
-use super::handle::LeaderHandle;
 use crate::clock::Clock;
+use crate::cluster::leadership::LeaderHandle;
 use crate::history::read_row;
 
 /// Checkpoints per retention period. Rows can stay up to an eighth longer than the retention.

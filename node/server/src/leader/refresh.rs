@@ -10,9 +10,9 @@ use campanile_core::machine::Machine;
 use campanile_core::plan::{Planner, PlannerOptions};
 use campanile_core::reply::Reply;
 
-use super::handle::LeaderHandle;
 use super::{LeaderTask, run_blocking_if};
 use crate::clock::Clock;
+use crate::cluster::leadership::LeaderHandle;
 
 /// Pause after a failed proposal, and between two checks for work.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -14,9 +14,9 @@ use campanile_raft::runtime;
 use tokio::time::sleep;
 
 use super::LeaderTask;
-use super::handle::LeaderHandle;
 use crate::auth::secret_cipher::SecretCipher;
 use crate::clock::Clock;
+use crate::cluster::leadership::LeaderHandle;
 use crate::fitness::FitnessSource;
 
 /// Time between two checks. It can be long, because keys change about once a year.

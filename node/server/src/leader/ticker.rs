@@ -28,9 +28,9 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, MaybeDone, maybe_done};
 use tokio::time::Instant;
 
-use super::handle::LeaderHandle;
 use super::{LeaderTask, run_blocking_if};
 use crate::clock::Clock;
+use crate::cluster::leadership::LeaderHandle;
 use crate::metrics::{InFlightGauge, Metrics};
 
 /// Maximum sleep. A change of the wall clock is noticed within this time.

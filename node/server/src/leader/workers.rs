@@ -28,9 +28,9 @@ use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::LeaderTask;
-use super::handle::LeaderHandle;
 use crate::clock::Clock;
-use crate::cluster::worker_registry::{Announcement, SeenWorker, WorkerQuery};
+use crate::cluster::leadership::LeaderHandle;
+use crate::cluster::worker_registry::{Announcement, LIVE_FOR, SeenWorker, WorkerQuery};
 
 /// Longest time between two updates of the lists. A new worker waits this long for its first firing.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -42,8 +42,6 @@ const PAUSE: Duration = Duration::from_secs(1);
 const PAGE: usize = 1_000;
 /// Number of schedules that are read directly on an async worker. More take milliseconds.
 const INLINE: usize = 5_000;
-/// A worker is live if it has sent any request within this time.
-pub(super) const LIVE_FOR: Duration = Duration::from_secs(120);
 /// Maximum size of the names in one log entry, in bytes. An entry can have 100 KiB.
 const MAX_LIST_BYTES: usize = 80_000;
 /// A worker that is away for this long is forgotten.
@@ -106,7 +104,7 @@ impl Tables {
 
 /// Updates the lists and the roster while this node leads.
 #[derive(Debug)]
-pub(super) struct WorkersTask<O> {
+pub(crate) struct WorkersTask<O> {
     leader_handle: O,
     clock: Clock,
     finder: WorkerFinder,
@@ -142,7 +140,7 @@ impl<O: LeaderHandle> LeaderTask for WorkersTask<O> {
 
 impl<O: LeaderHandle> WorkersTask<O> {
     /// Creates the task for one term as leader.
-    pub(super) fn new(leader_handle: O, clock: Clock, finder: WorkerFinder, grace_period: Span) -> Self {
+    pub(crate) fn new(leader_handle: O, clock: Clock, finder: WorkerFinder, grace_period: Span) -> Self {
         let view = View::new(Duration::from_millis(grace_period.as_millis()));
         Self { leader_handle, clock, finder, grace_period, view }
     }

@@ -18,6 +18,7 @@ use super::open_files::OpenFiles;
 use super::ports::PeerPort;
 use super::services::{NodeDependencies, NodeServices};
 use super::{ServeError, oidc, ports, services, systemd, test_segment_size};
+use crate::alerting::{Notifier, PostJson};
 use crate::auth::secret_cipher::SecretCipher;
 use crate::auth::{self, AuthOptions};
 use crate::clock::Clock;
@@ -32,7 +33,6 @@ use crate::egress::{EgressPolicy, MemberAddresses};
 use crate::history::{HISTORY_KEYS, HistoryStore};
 use crate::http::{self, ApiServer, ApiTls, BackupServices};
 use crate::leader::Retention;
-use crate::notify::{Notifier, PostJson};
 use crate::platform;
 use crate::service::restore::RestoreService;
 

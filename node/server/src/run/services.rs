@@ -25,6 +25,7 @@ use tokio_util::task::TaskTracker;
 use super::clock_skew::ClockSkewMonitor;
 use super::metrics_snapshot::MetricsSource;
 use super::raft_cluster::RaftCluster;
+use crate::alerting::{self, Notifier, OutputReader, ProblemFinder};
 use crate::auth::Authenticator;
 use crate::auth::oidc::SignIn;
 use crate::auth::secret_cipher::SecretCipher;
@@ -38,9 +39,8 @@ use crate::egress::EgressPolicy;
 use crate::fitness::{FitnessSource, SharedSettings, Statement};
 use crate::history::HistoryStore;
 use crate::http::{self, App, AppState, BackupServices, ReadyFor};
-use crate::leader::{self, LeaderContext, OutputReader, ProblemFinder, Retention, Shutdown, WorkerFinder};
+use crate::leader::{self, LeaderContext, Retention, Shutdown, WorkerFinder};
 use crate::metrics::Metrics;
-use crate::notify::Notifier;
 use crate::service::output::OutputQuery;
 use crate::service::{Service, ServiceOptions, ServiceParts};
 
@@ -206,6 +206,14 @@ impl NodeServices {
             let cluster = Arc::clone(&cluster);
             move || cluster.fitness()
         });
+        if let Some(notifier) = dependencies.notifier.clone() {
+            let cluster = Arc::clone(&cluster);
+            let watch = alerting::watch_leader(notifier, clock, cluster.node(), move || {
+                (cluster.state(), cluster.has_majority())
+            });
+            let watch = stop.stop.clone().run_until_cancelled_owned(watch);
+            runtime::spawn(essential("the alert about a missing leader", &stop.stop, watch));
+        }
         let (notifier, workers, disk) = (dependencies.notifier, Some(workers), dependencies.disk);
         let leader_context = LeaderContext {
             clock,

@@ -22,6 +22,7 @@ use self::summary::Progress;
 use super::Service;
 use super::audit::{ACCEPT_CLOCK, REMOVE_NODE, TRANSFER_LEADERSHIP};
 use super::write::{Caller, WriteError, rejection_error};
+use crate::alerting::cluster_refusals;
 use crate::cluster::handle::{ClusterStatus, MembershipChangeError, detached};
 use crate::cluster::peer::node_report::{self, FitnessReport, LeaderReport, NodeReport};
 use crate::fitness::{self, Fitness};
@@ -56,7 +57,7 @@ impl Service {
             || self.disk.own_free().zip(self.disk.limit()).is_none_or(|(free, limit)| free >= limit);
         // Only the leader sends notifications.
         let notifier = self.notifier.as_ref().filter(|_| status.leader == Some(status.node));
-        let refusals = notifier.map(|notifier| notifier.refusals(&cluster.state()));
+        let refusals = notifier.map(|notifier| cluster_refusals(notifier, &cluster.state()));
         NodeReport {
             version: Some(env!("CARGO_PKG_VERSION").into()),
             free_disk: self.disk.own_free(),

@@ -46,14 +46,13 @@ impl Service {
             (None, None) => ("the whole cluster".to_owned(), None, None),
         };
         let given = request.notify.as_ref().map(|given| ("request", vec![given.clone()]));
-        Ok(notifier
-            .test(
-                &machine,
-                given.or_else(|| notifier.settings(&machine, namespace, own)),
-                &subject,
-                self.now(),
-            )
-            .await)
+        let settings = given.or_else(|| notifier.settings(&machine, namespace, own));
+        let (response, commands) = notifier.test(&machine, settings, &subject, self.now()).await;
+        for body in commands {
+            // If this fails, the next alert that the channel accepts ends its refusal.
+            let _ = self.cluster_handle().propose(self.now(), Box::new(|_, _| Some(body))).await;
+        }
+        Ok(response)
     }
 
     /// Returns a page of the recipients of the namespaces that a user can see, and those of the cluster if the user can

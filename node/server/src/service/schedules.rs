@@ -301,7 +301,7 @@ fn merge(current: &Schedule, change: &JsonBody) -> JsonBody {
     merge_patch::merge_definition(value, &Payload(current.definition.payload.clone()), change)
 }
 
-fn propose(body: Operation) -> PlanOutcome {
+pub(super) fn propose(body: Operation) -> PlanOutcome {
     PlanOutcome::Propose(Box::new(body))
 }
 

@@ -10,7 +10,7 @@ use campanile_core::machine::Machine;
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 use campanile_raft::{COMMAND_LIMIT, ProposeError, versioned};
-use campanile_server::leader::handle::LeaderHandle;
+use campanile_server::cluster::leadership::LeaderHandle;
 use campanile_storage::{CodecError, Kind};
 
 use super::log::Log;

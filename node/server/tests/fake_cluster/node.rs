@@ -16,8 +16,8 @@ use campanile_server::clock::skew::ClockSkewPolicy;
 use campanile_server::cluster::handle::{
     ClusterHandle, ClusterStatus, Leader, MembershipChangeError, NotCommitted, Plan,
 };
+use campanile_server::cluster::leadership::LeaderHandle;
 use campanile_server::http::ForwardHandler;
-use campanile_server::leader::handle::LeaderHandle;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 

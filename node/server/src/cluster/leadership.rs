@@ -14,6 +14,27 @@ use campanile_core::machine::Machine;
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
 use campanile_raft::ProposeError;
+use tokio_util::sync::CancellationToken;
+
+/// A task that runs while this node leads.
+pub trait LeaderTask: Sized + Send {
+    /// Checks for work once and does it. The future may be dropped at any await. Whether a proposal was committed is
+    /// then visible in the state machine.
+    fn step(&mut self) -> impl Future<Output = ()> + Send;
+
+    /// Repeats `step` until `stop`.
+    fn run(mut self, stop: CancellationToken) -> impl Future<Output = ()> + Send {
+        async move {
+            loop {
+                tokio::select! {
+                    biased;
+                    () = stop.cancelled() => return,
+                    () = self.step() => {}
+                }
+            }
+        }
+    }
+}
 
 /// The right to propose during one term as leader. Clones share the same term.
 pub trait LeaderHandle: Clone + Send + Sync + 'static {

@@ -7,8 +7,12 @@ use super::layout::{self, DETAILED, Section};
 
 /// Maximum length of a text block. Slack rejects messages with longer ones.
 const MAX_BLOCK: usize = 3_000;
-/// Maximum length of the output in a block, in bytes before escaping.
+/// Maximum length of the output in a block, in bytes after escaping.
 const MAX_OUTPUT: usize = 1_500;
+/// Maximum number of sections with output.
+const WITH_OUTPUT: usize = 3;
+/// Further sections have only their headline once a message has this many bytes. Slack refuses about 13,000.
+const DETAILED_BYTES: usize = 7_000;
 /// Maximum number of blocks before the footer. A message can have 50.
 const MAX_BLOCKS: usize = 48;
 
@@ -22,10 +26,16 @@ pub(super) fn body(url: &str, message: &NotifyMessage) -> Value {
         // A test message. Its footer is added below.
         sections.push(escape(message.text.trim_end_matches(&layout::footer(message)).trim_end()));
     }
-    for part in parts.iter().take(DETAILED) {
-        sections.extend(blocks(details(part)));
+    let mut detailed = 0;
+    while detailed < DETAILED.min(parts.len()) && sections.concat().len() < DETAILED_BYTES {
+        // A message of the event `output` has no next steps, and exists only for its output.
+        sections.extend(blocks(details(
+            &parts[detailed],
+            detailed < WITH_OUTPUT || parts[detailed].next.is_empty(),
+        )));
+        detailed += 1;
     }
-    sections.extend(blocks(parts.iter().skip(DETAILED).map(headline)));
+    sections.extend(blocks(parts[detailed..].iter().map(headline)));
     sections.truncate(MAX_BLOCKS);
     let mut footer = format!("Campanile cluster {}", escape(&message.cluster));
     if message.more > 0 {
@@ -67,14 +77,14 @@ fn headline(section: &Section) -> String {
     escape(&layout::headline(section, |cause| code(&cause)))
 }
 
-fn details(section: &Section) -> Vec<String> {
+fn details(section: &Section, with_output: bool) -> Vec<String> {
     let mut lines = vec![headline(section)];
     lines.extend(section.facts.iter().map(|(label, value)| escape(&format!("{label}: {}", code(value)))));
     lines.extend(section.members.iter().map(|member| escape(&format!("• {}", code(member)))));
-    if let Some(output) = &section.output {
-        let output = campanile_core::attempt::tail(output, MAX_OUTPUT);
+    if with_output && let Some(output) = &section.output {
         // Three backticks would end the block.
-        lines.push(format!("```\n{}\n```", escape(&output.replace("```", "'''"))));
+        let output = escape(&output.replace("```", "'''"));
+        lines.push(format!("```\n{}\n```", campanile_core::attempt::tail(&output, MAX_OUTPUT)));
     }
     lines.extend(section.next.iter().map(|command| code(command)));
     lines
@@ -103,9 +113,9 @@ fn shortened(text: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::notify::ClusterInfo;
-    use crate::notify::message::test_message;
-    use crate::notify::message::tests::sample;
+    use crate::alerting::ClusterInfo;
+    use crate::alerting::message::test_message;
+    use crate::alerting::message::tests::sample;
 
     #[test]
     fn a_test_message_has_one_footer() {
@@ -131,6 +141,17 @@ mod tests {
         assert_eq!(body["blocks"][0]["text"]["verbatim"], true);
         let text = body["blocks"][1]["text"]["text"].as_str().unwrap_or_default();
         assert!((2_990..=3_000).contains(&text.len()), "{}", text.len());
+    }
+
+    #[test]
+    fn output_that_grows_by_escaping_keeps_its_end_and_the_message_stays_short() {
+        let mut message = sample((0..12).map(|n| (format!("a/{n}"), "failed", 1)));
+        for event in &mut message.events {
+            event.output = Some("<td></td>\n".repeat(200) + "the end");
+        }
+        let blocks = body("https://hooks.slack.com/services/x", &message)["blocks"].to_string();
+        assert_eq!((blocks.matches("the end\\n```").count(), blocks.matches("```").count()), (3, 6));
+        assert!(blocks.len() < 13_000, "{}", blocks.len());
     }
 
     #[test]

@@ -1,52 +1,46 @@
-//! Sends alerts while this node leads. A notice is a pending alert in the replicated state; a message groups the
-//! notices for one recipient (a notification channel).
+//! Sends the notices and the pages of the replicated state while this node leads. A message has the notices for one
+//! recipient (a notification channel), or one page.
 //!
 //! ```text
 //!   notices in the state ──> group by route ──> send when due ──> remove when all have accepted
 //! ```
-//! A new problem is due after the group wait, whatever was sent before. Repetitions and recoveries wait for the repeat
-//! interval ([`Pace::gap`](crate::notify::Pace::gap)) after the last message, or go along with the next new problem.
+//! The start and the end of a problem are due after the group wait, whatever was sent before. Repetitions wait for the
+//! repeat interval ([`Pace::gap`](super::Pace::gap)) after the last message, or go along with the next one.
 //!
-//! A notice is removed only after all its recipients have accepted it. What each of them has accepted is kept
-//! in memory. So a new leader can repeat a message, but none is lost.
+//! What a recipient has accepted is committed immediately. So a new leader repeats at most a message that was in flight,
+//! and loses none.
 //!
 //! Messages are sent concurrently, with permits that the namespaces share fairly ([`FairSemaphore`]). So a slow recipient
 //! delays no other.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_api::notify::NotifyEvent;
-use campanile_api::output::is_cut;
 use campanile_core::collections::fair_semaphore::FairSemaphore;
 use campanile_core::collections::fair_share::ADMIN;
-use campanile_core::command::{Operation, RemoveNotices};
+use campanile_core::command::{IncidentChange, Operation, RemoveNotices};
 use campanile_core::definition::NoticeKind;
-use campanile_core::firing::FiringId;
 use campanile_core::format::Needs;
 use campanile_core::id::ScheduleUid;
+use campanile_core::incident::{MemberStatus, Page, PageKey, PageStatus, Subject};
 use campanile_core::machine::Machine;
 use campanile_core::notice::{Notice, ReportedNotice};
 use campanile_core::time::Timestamp;
-use campanile_raft::runtime;
+use campanile_raft::runtime::{self, run_blocking_if};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::flapping::Flapping;
-use super::handle::LeaderHandle;
-use super::{LeaderTask, run_blocking_if};
+use super::audience::{self, Interest};
+use super::message::{self, UnsentNotice, is_end};
+use super::problems::CHECKS;
+use super::{Notifier, Recipient, SendError, Sender, commands, paging, refusals, stores_incidents};
 use crate::clock::Clock;
+use crate::cluster::leadership::{LeaderHandle, LeaderTask};
 use crate::dispatch::response_verdict::not_before;
-use crate::history::HistoryStore;
 use crate::metrics::{Metrics, NotificationResult};
-use crate::notify::audience::{self, Interest};
-use crate::notify::message::{self, UnsentNotice, is_end};
-use crate::notify::refusals::Origin;
-use crate::notify::{Notifier, Recipient, SendError};
 
 /// Maximum number of messages that are sent at once.
 const MAX_CONCURRENT: usize = 32;
@@ -58,18 +52,15 @@ const MIN_RETRIES: u32 = 5;
 const MAX_REMOVED_PER_ENTRY: usize = 1_000;
 /// Number of notices that are grouped directly on an async worker. More take milliseconds.
 const INLINE: usize = 200;
-/// Maximum time for one message.
-const SEND_TIMEOUT: Duration = Duration::from_secs(30);
-/// When the outputs in a message have this many bytes, further ones have only their last lines.
-const OUTPUT_BYTES: usize = 256 * 1024;
+/// Maximum number of ends in a message to PagerDuty. Each is a request, and a retry repeats all of them.
+const MAX_RESOLVES: usize = 20;
 
 /// Sends messages while this node leads.
-pub(super) struct NotificationTask<O> {
+pub(crate) struct NotificationTask<O> {
     leader_handle: O,
     clock: Clock,
     notifier: Arc<Notifier>,
     sender: Sender,
-    flapping: Flapping,
     metrics: Arc<Metrics>,
     routes: BTreeMap<Route, RouteState>,
     permits: FairSemaphore,
@@ -88,6 +79,7 @@ struct Route {
 /// What a route has accepted, and when it can get the next message.
 #[derive(Default)]
 struct RouteState {
+    /// Covers the time until the state knows it too, and format versions that cannot store it.
     accepted: BTreeMap<(ScheduleUid, NoticeKind), ReportedNotice>,
     /// For each notice that was sent, the end of its repeat interval. Until then, another one of its kind is a
     /// repetition.
@@ -102,12 +94,13 @@ struct RouteState {
     is_sending: bool,
 }
 
-/// The notices for one route.
+/// The notices for one route, or else a page.
 struct Message {
-    /// The namespace that its permit is charged to: that of its first notice.
+    /// The namespace that its permit is charged to: that of its first schedule.
     namespace: Arc<str>,
     route: Route,
     unsent: Vec<UnsentNotice>,
+    page: Option<(PageKey, Page)>,
 }
 
 /// Notices by what happens to them next.
@@ -120,19 +113,12 @@ struct Outbox {
 
 impl<O: LeaderHandle> NotificationTask<O> {
     /// Creates the task for one term as leader.
-    pub(super) fn new(
-        leader_handle: O,
-        clock: Clock,
-        sender: Sender,
-        flapping: Flapping,
-        metrics: Arc<Metrics>,
-    ) -> Self {
+    pub(crate) fn new(leader_handle: O, clock: Clock, sender: Sender, metrics: Arc<Metrics>) -> Self {
         let (state, notifier) = (leader_handle.state(), Arc::clone(&sender.notifier));
-        notifier.resume_refusals(&state);
         let dropped = state.notices().dropped();
         let (routes, permits, sending) =
             (BTreeMap::new(), FairSemaphore::new(MAX_CONCURRENT), FuturesUnordered::new());
-        Self { leader_handle, clock, notifier, sender, flapping, metrics, routes, permits, sending, dropped }
+        Self { leader_handle, clock, notifier, sender, metrics, routes, permits, sending, dropped }
     }
 }
 
@@ -148,12 +134,21 @@ impl<O: LeaderHandle> LeaderTask for NotificationTask<O> {
                 self.send(&view, message);
             }
         }
+        let has_pages = self.send_pages(&view);
         let next_check = Instant::now() + runtime::poll_interval(self.notifier.pace.poll);
         while let Ok(Some((message, result))) = timeout_at(next_check, self.sending.next()).await {
-            self.record(&message, result, self.clock.now().max(view.clock()));
+            let changes = self.record(&message, result, self.clock.now().max(view.clock()));
+            let mut is_recorded = true;
+            for body in commands(&view, &changes) {
+                is_recorded &=
+                    self.leader_handle.propose(self.clock.now(), move |_, _| Some(body)).await.is_ok();
+            }
+            if is_recorded && message.page.is_some() && Instant::now() < next_check {
+                self.send_pages(&self.leader_handle.state());
+            }
         }
         sleep_until(next_check).await;
-        if view.notices().is_empty() && self.sending.is_empty() {
+        if view.notices().is_empty() && !has_pages && self.sending.is_empty() {
             self.leader_handle.wait_applied(view.applied()).await;
         }
     }
@@ -195,13 +190,13 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 }
                 match self.absence_after_unsent_return(view, &route, notice) {
                     Some(false) => {}
-                    Some(true) if now.since(notice.last_at) < self.flapping.lasting_absence() => {
+                    Some(true) if notice.workers.0.iter().all(|name| is_flapping(view, name)) => {
                         is_done = false
                     }
                     Some(true) | None => {
                         is_done = false;
-                        let (count, is_flapping) = (notice.count - accepted, self.is_relapse(notice));
-                        let unsent = UnsentNotice { notice: Arc::clone(notice), count, is_flapping };
+                        let unsent =
+                            UnsentNotice { notice: Arc::clone(notice), count: notice.count - accepted };
                         outbox.unsent.entry(route).or_default().push(unsent);
                     }
                 }
@@ -218,12 +213,15 @@ impl<O: LeaderHandle> NotificationTask<O> {
     fn must_wait(&self, view: &Machine, notice: &Notice, now: Timestamp) -> bool {
         let is_overtaken = !notice.about.0.ended.is_empty() && view.problems().of(notice.uid).is_some();
         let is_unstable = notice.kind == NoticeKind::Served(Needs)
-            && notice
-                .workers
-                .0
-                .iter()
-                .any(|name| self.flapping.is_worker_flapping(name) || is_away(view, notice, name));
-        is_overtaken || is_unstable || audience::is_muted(view, notice, now)
+            && notice.workers.0.iter().any(|name| is_flapping(view, name) || is_away(view, notice, name));
+        // The next check adds a new problem to its incident, unless a wrong clock has stopped the checks.
+        let two_checks = 2 * self.notifier.pace.grace_period.as_millis() / CHECKS;
+        let is_ungrouped = stores_incidents(view)
+            && notice.about.0.reason.is_some()
+            && view.problems().of(notice.uid).is_some()
+            && message::member(view, notice).is_none_or(|member| member.status == MemberStatus::Resolved)
+            && now.since(notice.first_at.min(self.clock.now())).as_millis() < two_checks;
+        is_overtaken || is_unstable || is_ungrouped || audience::is_muted(view, notice, now)
     }
 
     /// Handles the absence of machines whose previous return has not been sent to this route, so that the recipient
@@ -238,15 +236,12 @@ impl<O: LeaderHandle> NotificationTask<O> {
         is_known.then(|| notice.workers.0.iter().any(|name| is_away(view, notice, name)))
     }
 
-    fn is_relapse(&self, notice: &Notice) -> bool {
-        notice.about.0.reason.is_some() && self.flapping.has_relapsed(notice.uid)
-    }
-
     /// Returns how many events of a notice a route has accepted.
     fn accepted_of(&self, route: &Route, notice: &Notice) -> u64 {
         let accepted =
             self.routes.get(route).and_then(|state| state.accepted.get(&(notice.uid, notice.kind)));
-        accepted.map_or(0, |reported| reported.count)
+        let stored = || notice.about.0.delivered.0.get(&route.recipient.id()).copied();
+        accepted.map(|reported| reported.count).or_else(stored).unwrap_or(0)
     }
 
     fn recipients_of(&self, view: &Machine, notice: &Notice) -> BTreeMap<Recipient, Interest> {
@@ -266,16 +261,10 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 }
             }
         }
+        if paging::has_pages(view, notice.uid) {
+            all.retain(|recipient, _| !matches!(recipient, Recipient::PagerDuty(_)));
+        }
         all
-    }
-
-    /// Returns true if no schedule of a recipient has an open problem.
-    fn is_all_clear(&self, view: &Machine, recipient: &Recipient) -> bool {
-        view.problems().schedules().filter_map(|uid| view.schedule(uid)).all(|schedule| {
-            let own = schedule.definition.policy.notify.as_deref();
-            let settings = self.notifier.settings(view, Some(schedule.name.namespace()), own);
-            settings.is_none_or(|(_, all)| !self.notifier.recipients(view, &all).contains(recipient))
-        })
     }
 
     /// Returns the messages to send now: round robin across namespaces, and first attempts before retries.
@@ -286,49 +275,102 @@ impl<O: LeaderHandle> NotificationTask<O> {
         // end.
         let stands_still = now.since(self.clock.now()) >= pace.group_wait;
         let has_waited = |it: &UnsentNotice| stands_still || now.since(it.notice.first_at) >= pace.group_wait;
-        let is_due = |state: &RouteState, unsent: &[UnsentNotice]| {
+        let is_due = |route: &Route, unsent: &[UnsentNotice]| {
+            let state = state_of(route);
+            let is_resolve = |it: &UnsentNotice| {
+                matches!(route.recipient, Recipient::PagerDuty(_)) && is_end(it.notice.kind)
+            };
             let can_send = |it: &UnsentNotice| has_passed(state.repeat_at) || state.is_new(&it.notice);
-            state.is_ready() && unsent.iter().any(|it| has_waited(it) && can_send(it))
+            state.is_ready() && unsent.iter().any(|it| is_resolve(it) || has_waited(it) && can_send(it))
         };
-        let mut due: Vec<_> =
-            unsent.into_iter().filter(|(route, unsent)| is_due(state_of(route), unsent)).collect();
+        let mut due: Vec<_> = unsent.into_iter().filter(|(route, unsent)| is_due(route, unsent)).collect();
         due.sort_by_key(|(route, unsent)| (state_of(route).failures, oldest(unsent)));
         let by_namespace = due.into_iter().map(|(route, unsent)| {
-            (Arc::<str>::from(origin(&unsent).namespace.as_deref().unwrap_or(ADMIN)), (route, unsent))
+            let first = &unsent[0].notice;
+            let namespace = if first.uid == Notice::CLUSTER { ADMIN } else { first.schedule.namespace() };
+            (Arc::<str>::from(namespace), (route, unsent))
         });
         let round_robin = self.permits.round_robin(by_namespace).into_iter();
-        round_robin.map(|(namespace, (route, unsent))| Message { namespace, route, unsent }).collect()
+        round_robin
+            .map(|(namespace, (route, unsent))| Message { namespace, route, unsent, page: None })
+            .collect()
+    }
+
+    /// Starts to send the next page of each service that is ready. Returns false if none waits.
+    fn send_pages(&mut self, view: &Arc<Machine>) -> bool {
+        let mut next = BTreeMap::<_, (PageKey, &Page)>::new();
+        for (key, page) in
+            view.problems().incidents().pages.iter().filter(|(_, it)| it.status != PageStatus::Open)
+        {
+            let first = next.entry(key.1).or_insert((*key, page));
+            // Resolves go first, because a new incident can have the `dedup_key` of one that has ended.
+            if matches!(page.status, PageStatus::Resolving(_)) {
+                *first = (*key, page);
+            }
+        }
+        for (key, page) in next.values() {
+            let Some(recipient) = paging::service(&self.notifier, view, *key, page) else { continue };
+            let route = Route { recipient, output_of: None };
+            if self.routes.get(&route).is_none_or(RouteState::is_ready) {
+                let namespace = view.schedule(page.schedule).map_or(ADMIN, |it| it.name.namespace()).into();
+                self.send(
+                    view,
+                    Message { namespace, route, unsent: Vec::new(), page: Some((*key, (*page).clone())) },
+                );
+            }
+        }
+        !next.is_empty()
     }
 
     /// Starts to send a message, if its namespace can get a permit.
-    fn send(&mut self, view: &Arc<Machine>, message: Message) {
+    fn send(&mut self, view: &Arc<Machine>, mut message: Message) {
         if self.permits.available(&message.namespace) == 0 {
             return;
         }
         self.permits.acquire(&message.namespace);
         self.routes.entry(message.route.clone()).or_default().is_sending = true;
-        let recipient = &message.route.recipient;
-        let is_all_clear = matches!(recipient, Recipient::PagerDuty(_)) && self.is_all_clear(view, recipient);
+        if matches!(message.route.recipient, Recipient::PagerDuty(_)) {
+            let mut ends = 0..MAX_RESOLVES;
+            message.unsent.retain(|it| !is_end(it.notice.kind) || ends.next().is_some());
+        }
         let (sender, view) = (self.sender.clone(), Arc::clone(view));
         let sent = async move {
-            let result = sender.send(view, &message.route.recipient, &message.unsent, is_all_clear).await;
+            let result = match &message.page {
+                Some((_, page)) => sender.send_page(&message.route.recipient, page).await,
+                None => sender.send(view, &message.route.recipient, &message.unsent).await,
+            };
             (message, result)
         };
         self.sending.push(sent.boxed());
     }
 
-    /// Records the result of a message. After a failure, the next attempt waits longer.
-    fn record(&mut self, message: &Message, result: Result<(), SendError>, now: Timestamp) {
-        let (Message { namespace, route, unsent }, pace) = (message, self.notifier.pace);
+    /// Records the result of a message. After a failure, the next attempt waits longer. Returns what the state must
+    /// remember of it.
+    fn record(
+        &mut self,
+        message: &Message,
+        result: Result<(), SendError>,
+        now: Timestamp,
+    ) -> Vec<IncidentChange> {
+        let (Message { namespace, route, unsent, page }, pace) = (message, self.notifier.pace);
+        let view = self.leader_handle.state();
+        let mut changes = Vec::new();
         self.permits.release(namespace);
         let (state, recipient) = (self.routes.entry(route.clone()).or_default(), &route.recipient);
         state.is_sending = false;
         let outcome = match result {
-            Ok(()) => NotificationResult::Sent,
+            Ok(()) => {
+                changes.extend(refusals::ended(&view, recipient));
+                NotificationResult::Sent
+            }
             Err(SendError { why: error, is_permanent, retry_after }) => {
                 // Age alone is not enough to give up: after a long silence, a notice is already old at its first
                 // attempt.
-                let is_old = oldest(unsent).is_some_and(|first| now.since(first) >= pace.give_up);
+                let due_since = match page {
+                    Some((_, Page { status: PageStatus::Resolving(since), .. })) => Some(*since),
+                    _ => oldest(unsent),
+                };
+                let is_old = due_since.is_some_and(|first| now.since(first) >= pace.give_up);
                 let is_over = is_permanent || (is_old && state.failures >= MIN_RETRIES);
                 if is_over {
                     tracing::error!(%recipient, error, notices = unsent.len(), "giving up on a notification");
@@ -337,12 +379,8 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 }
                 // Do not report the first failure, which may only be a restart of the receiver.
                 if is_over || state.failures > 0 {
-                    self.notifier.record_refusal(
-                        &self.leader_handle.state(),
-                        recipient,
-                        origin(unsent),
-                        &error,
-                    );
+                    let about = page.as_ref().map_or_else(|| unsent[0].notice.uid, |(_, page)| page.schedule);
+                    changes.extend(refusals::begun(&self.notifier, &view, recipient, about, &error, now));
                 }
                 let wait = pace.retry.saturating_mul(2_u32.saturating_pow(state.failures)).min(pace.gap);
                 let asked = retry_after
@@ -361,9 +399,15 @@ impl<O: LeaderHandle> NotificationTask<O> {
             for reported in unsent.iter().map(|unsent| unsent.notice.reported()) {
                 state.accepted.insert((reported.uid, reported.kind), reported);
                 state.recent.insert((reported.uid, reported.kind), repeat_at);
+                changes.push(IncidentChange::Delivered(recipient.id(), reported));
             }
+            changes.extend(page.iter().map(|(key, page)| match page.status {
+                PageStatus::Resolving(_) => IncidentChange::Resolved(*key),
+                PageStatus::Triggering(_) | PageStatus::Open => IncidentChange::Triggered(*key),
+            }));
         }
         self.metrics.record_notification(outcome);
+        changes
     }
 
     /// Removes notices from the state. A notice with new events stays.
@@ -391,12 +435,12 @@ impl RouteState {
         !self.is_sending && has_passed(self.retry_at)
     }
 
-    /// Returns true if a notice is neither a recovery nor a repetition.
+    /// Returns true if a notice is not a repetition.
     fn is_new(&self, notice: &Notice) -> bool {
         let key = (notice.uid, notice.kind);
         match notice.kind {
             NoticeKind::ClusterProblem(_) | NoticeKind::WorkerAway(_) | NoticeKind::Output(_) => true,
-            kind if is_end(kind) => false,
+            kind if is_end(kind) => true,
             _ => {
                 !self.recent.contains_key(&key)
                     || notice.about.0.reason.is_some() && !self.accepted.contains_key(&key)
@@ -426,71 +470,14 @@ fn is_of_forgotten_workers(view: &Machine, notice: &Notice) -> bool {
         })
 }
 
-/// Returns where the recipient of a message is set, by its first notice.
-fn origin(unsent: &[UnsentNotice]) -> Origin {
-    let first = unsent.first().map(|unsent| &unsent.notice).filter(|notice| notice.uid != Notice::CLUSTER);
-    Origin { namespace: first.map(|it| it.schedule.namespace().into()), schedule: first.map(|it| it.uid) }
+fn is_flapping(view: &Machine, worker: &Arc<str>) -> bool {
+    view.problems()
+        .incidents()
+        .members
+        .get(&Subject::Worker(Arc::clone(worker)))
+        .is_some_and(|it| it.is_flapping)
 }
 
 fn oldest(unsent: &[UnsentNotice]) -> Option<Timestamp> {
     unsent.iter().map(|unsent| unsent.notice.first_at).min()
-}
-
-/// Reads the output of a firing from the node that stores it.
-#[derive(Clone)]
-pub struct OutputReader(
-    pub(crate) Arc<dyn Fn(FiringId) -> BoxFuture<'static, Option<Vec<u8>>> + Send + Sync>,
-);
-
-impl fmt::Debug for OutputReader {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("OutputReader")
-    }
-}
-
-/// Composes one message and sends it. It has the channels, and the sources of the details in messages.
-#[derive(Clone)]
-pub(super) struct Sender {
-    pub(super) notifier: Arc<Notifier>,
-    pub(super) records: HistoryStore,
-    pub(super) outputs: Option<OutputReader>,
-}
-
-impl Sender {
-    async fn send(
-        &self,
-        view: Arc<Machine>,
-        recipient: &Recipient,
-        unsent: &[UnsentNotice],
-        is_all_clear: bool,
-    ) -> Result<(), SendError> {
-        let (records, notices) = (self.records.clone(), unsent.to_vec());
-        let events = runtime::blocking(move || message::events(&notices, &records, &view));
-        let mut events = events.await.map_err(|error| error.to_string())?;
-        if events.is_empty() {
-            return Ok(());
-        }
-        // If the node with the output hangs, send the message with only the last lines.
-        let _ = timeout(SEND_TIMEOUT, self.complete_outputs(&mut events)).await;
-        let (cluster, notices, max_events) =
-            (self.notifier.cluster.clone(), unsent.to_vec(), recipient.max_events());
-        let composed = runtime::blocking(move || message::compose(&cluster, &notices, events, max_events));
-        let composed = composed.await.map_err(|error| error.to_string())?;
-        let sent = timeout(SEND_TIMEOUT, self.notifier.send(recipient, &composed, is_all_clear)).await;
-        sent.unwrap_or_else(|_| Err(format!("no response within {} s", SEND_TIMEOUT.as_secs()).into()))
-    }
-
-    /// Replaces the last lines, which are all that the ledger has, with the complete outputs.
-    async fn complete_outputs(&self, events: &mut [NotifyEvent]) {
-        let (Some(OutputReader(read)), mut bytes) = (&self.outputs, 0) else { return };
-        for event in events.iter_mut().filter(|event| event.output.as_deref().is_some_and(is_cut)) {
-            let id = event.firing.as_ref().and_then(|firing| firing.id.parse().ok());
-            if let Some(id) = id.filter(|_| bytes < OUTPUT_BYTES)
-                && let Some(whole) = read(id).await
-            {
-                bytes += whole.len();
-                event.output = Some(String::from_utf8_lossy(&whole).into_owned());
-            }
-        }
-    }
 }

@@ -14,8 +14,8 @@ const VARIABLE: &str = "CAMPANILE_TEST_NOTIFY_SPEEDUP";
 pub struct Pace {
     /// A message collects events for this long after its first one.
     pub group_wait: Span,
-    /// The repeat interval: the minimum time between two messages to the same recipient, unless the second has a new
-    /// problem.
+    /// The repeat interval: the minimum time between two messages to the same recipient, unless the second begins
+    /// or ends a problem.
     pub gap: Duration,
     /// The initial backoff after a failed message. It doubles with each failure in a row, up to `gap`.
     pub retry: Duration,

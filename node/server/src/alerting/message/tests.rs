@@ -15,24 +15,11 @@ fn unsent(schedule: &str, kind: NoticeKind, count: u64) -> UnsentNotice {
 }
 
 fn with(schedule: &str, kind: NoticeKind, count: u64, change: impl FnOnce(&mut Notice)) -> UnsentNotice {
-    let at = Timestamp::from_millis(0);
-    let mut notice = Notice {
-        uid: ScheduleUid(1),
-        kind,
-        schedule: ScheduleName::parse(schedule).unwrap(),
-        notify: None,
-        since: LogIndex(7),
-        first_at: at,
-        last_at: at,
-        count,
-        firing: None,
-        workers: Since::default(),
-        in_a_row: Since::default(),
-        is_silenced: Since::default(),
-        about: Since::default(),
-    };
+    let name = ScheduleName::parse(schedule).unwrap();
+    let mut notice =
+        Notice { count, ..Notice::new(ScheduleUid(1), name, kind, LogIndex(7), Timestamp::EPOCH) };
     change(&mut notice);
-    UnsentNotice { notice: Arc::new(notice), count, is_flapping: false }
+    UnsentNotice { notice: Arc::new(notice), count }
 }
 
 fn to_events(unsent: &UnsentNotice) -> Vec<NotifyEvent> {
@@ -41,11 +28,11 @@ fn to_events(unsent: &UnsentNotice) -> Vec<NotifyEvent> {
 
 fn message(events: impl IntoIterator<Item = Vec<NotifyEvent>>) -> NotifyMessage {
     let cluster = ClusterInfo { name: "c".into(), url: Some("https://jobs.example".into()) };
-    compose(&cluster, &[], layout::by_cause(events.into_iter().flatten().collect()), 100)
+    compose(&cluster, &[], layout::by_incident(events.into_iter().flatten().collect()), 100)
 }
 
 /// Returns a message with events: the schedule, the kind and the time of each.
-pub(in crate::notify) fn sample(
+pub(in crate::alerting) fn sample(
     events: impl IntoIterator<Item = (impl Into<String>, &'static str, i64)>,
 ) -> NotifyMessage {
     let template = event(&unsent("a/x", NoticeKind::Failed, 1), &Machine::default());
@@ -75,15 +62,21 @@ fn failure(schedule: &str, count: u64, error: &str) -> Vec<NotifyEvent> {
     });
     let event =
         event(&with(schedule, NoticeKind::Failed, count, |it| it.firing = Some(RUN)), &Machine::default());
-    let event =
-        NotifyEvent { time_zone: "Europe/Berlin".into(), command: Some("/srv/run --all".into()), ..event };
+    let event = NotifyEvent {
+        time_zone: "Europe/Berlin".into(),
+        command: Some("/srv/run --all".into()),
+        incident: Some(error.into()),
+        ..event
+    };
     vec![with_firing(event, serde_json::from_value(firing).unwrap())]
 }
 
 fn of_cluster(kind: NoticeKind, texts: &[&str]) -> Vec<NotifyEvent> {
     let about =
         Since(About { texts: texts.iter().map(|text| Box::from(*text)).collect(), ..About::default() });
-    to_events(&with("campanile/cluster", kind, texts.len() as u64, |it| it.about = about))
+    to_events(&with("campanile/cluster", kind, texts.len() as u64, |it| {
+        (it.uid, it.about) = (Notice::CLUSTER, about)
+    }))
 }
 
 #[test]
@@ -191,4 +184,14 @@ fn a_later_failure_has_another_id_while_its_notice_waits_for_another_recipient()
     let one_of = |total| id("c", &[UnsentNotice { count: 1, ..unsent("a/x", NoticeKind::Failed, total) }]);
     assert_eq!(one_of(1), one_of(1));
     assert_ne!(one_of(1), one_of(2));
+}
+
+#[test]
+fn an_alert_has_the_description_of_its_schedule() {
+    let mut events = [failure("a/x", 1, "refused"), failure("a/y", 1, "refused")];
+    events[1][0].description = Some("Runbook:\nhttps://wiki.example/y".into());
+    for shown in [&events[1..], &events] {
+        let text = message(shown.to_vec()).text;
+        assert!(text.contains("Description: Runbook: https://wiki.example/y\n"), "{text}");
+    }
 }

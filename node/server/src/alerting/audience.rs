@@ -4,7 +4,7 @@
 //! In a silence, a notice waits until the end, and is then sent only if it still matters. Health problems do not open
 //! in a silence, so this concerns single events, absent machines, and format version 5.
 
-use campanile_core::definition::{NoticeKind, NotifySettings};
+use campanile_core::definition::{Channel, NoticeKind, NotifySettings};
 use campanile_core::format::{Needs, Since};
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
@@ -27,14 +27,36 @@ pub(super) fn inherit(own: &[&NotifySettings], outer: Vec<NotifySettings>) -> Ve
     let inherit_one = |own: &&NotifySettings| match outer.first() {
         None => vec![(*own).clone()],
         Some(_) if own.is_silent() => outer.iter().map(|outer| with_events(outer, own, outer)).collect(),
+        Some(first) if own.inherit.0 => {
+            let threshold =
+                NotifySettings { after_failures: own.after_failures, ..NotifySettings::default() };
+            let inherited = outer.iter().map(|outer| with_events(outer, &threshold, outer));
+            inherited.chain([with_events(own, own, first)]).collect()
+        }
         Some(first) => vec![with_events(own, own, first)],
     };
     own.iter().filter(|own| !own.is_off()).flat_map(inherit_one).collect()
 }
 
-/// Returns true if these settings report a number of failures in a row.
-pub(crate) fn reports_failures(settings: &NotifySettings, in_a_row: u32) -> bool {
-    settings.selects(NoticeKind::Failed) && in_a_row >= settings.after_failures.0.unwrap_or(1)
+/// Returns true if these settings report an event of a schedule that has this number of failures in a row.
+pub(super) fn reports(settings: &NotifySettings, kind: NoticeKind, in_a_row: u32) -> bool {
+    settings.selects(kind)
+        && (kind != NoticeKind::Failed || in_a_row >= settings.after_failures.0.unwrap_or(1))
+}
+
+/// Returns settings with only the PagerDuty service of these.
+pub(super) fn pager(settings: &NotifySettings) -> Option<NotifySettings> {
+    let mut secrets = settings.secrets.clone();
+    secrets.0.retain(|channel, _| *channel == Channel::PagerDuty);
+    let pager =
+        NotifySettings { pagerduty: settings.pagerduty.clone(), secrets, ..NotifySettings::default() };
+    (!pager.is_silent()).then_some(pager)
+}
+
+/// Returns true if these settings have a channel besides PagerDuty.
+pub(super) fn has_messages(settings: &NotifySettings) -> bool {
+    let has = |channel| settings.address(channel).is_some() || settings.secrets.0.contains_key(&channel);
+    !settings.email.is_empty() || has(Channel::Slack) || has(Channel::Webhook)
 }
 
 /// How much of a notice a recipient gets.
@@ -73,6 +95,7 @@ pub(crate) fn interest(
         NoticeKind::Recovered => has_enough_failures && (has_incidents || settings.selects(notice.kind)),
         NoticeKind::Served(_) => ends(&[NoticeKind::WorkerAway(Needs)]),
         NoticeKind::ClusterRecovered(_) => ends(&[NoticeKind::ClusterProblem(Needs)]),
+        NoticeKind::CaughtUp(_) if notice.uid == Notice::CLUSTER => has_incidents,
         NoticeKind::CaughtUp(_) => {
             let is_about_absence = !notice.workers.0.is_empty() && ends(&[NoticeKind::WorkerAway(Needs)]);
             has_incidents && (settings.selects(notice.kind) || is_about_absence)
@@ -160,5 +183,17 @@ mod tests {
             assert_eq!(inherit(&[&own], outer()), expected, "{own:?}");
         }
         assert_eq!(inherit(&[], outer()), outer());
+    }
+
+    #[test]
+    fn added_channels_leave_the_events_of_the_inherited_ones_alone() {
+        let own = NotifySettings {
+            inherit: Since(true),
+            ..settings(&["dba"], &[NoticeKind::Output(Needs)], Some(2))
+        };
+        assert_eq!(
+            inherit(&[&own], vec![settings(&["ops"], &[], None)]),
+            [settings(&["ops"], &[], Some(2)), own]
+        );
     }
 }

@@ -15,10 +15,9 @@ use campanile_core::time::{Span, Timestamp};
 use futures_util::future::BoxFuture;
 use tokio::time::sleep;
 
-use super::LeaderTask;
-use super::handle::LeaderHandle;
 use super::problems::CHECKS;
 use crate::clock::Clock;
+use crate::cluster::leadership::{LeaderHandle, LeaderTask};
 
 /// A problem has ended when this many checks in a row have not found it. One is not enough, because a node that has
 /// just started may not have detected it again.
@@ -36,7 +35,7 @@ impl fmt::Debug for ProblemFinder {
 
 /// Watches the cluster while this node leads.
 #[derive(Debug)]
-pub(super) struct ClusterProblemTask<O> {
+pub(crate) struct ClusterProblemTask<O> {
     leader_handle: O,
     clock: Clock,
     finder: ProblemFinder,
@@ -46,7 +45,7 @@ pub(super) struct ClusterProblemTask<O> {
 
 impl<O: LeaderHandle> ClusterProblemTask<O> {
     /// Creates the task for one term as leader.
-    pub(super) fn new(leader_handle: O, clock: Clock, finder: ProblemFinder, grace_period: Span) -> Self {
+    pub(crate) fn new(leader_handle: O, clock: Clock, finder: ProblemFinder, grace_period: Span) -> Self {
         let tracker = ProblemTracker::resume(leader_handle.state().problems().of_cluster());
         Self { leader_handle, clock, finder, grace_period, tracker }
     }
@@ -108,9 +107,8 @@ impl ProblemTracker {
         for (key, tracked) in &mut self.0 {
             tracked.misses += u64::from(!unknown.iter().any(|node| key.ends_with(node)));
         }
-        for Found { kind, node, id, detail } in found {
-            let key = key(kind, node.map(|node| node.to_string()).or_else(|| id.clone()));
-            let problem = ClusterProblem { key: key.into(), since: now, text: detail.as_str().into() };
+        for one @ Found { detail, .. } in found {
+            let problem = ClusterProblem { key: key_of(one), since: now, text: detail.as_str().into() };
             let tracked =
                 self.0.entry(problem.key.clone()).or_insert(TrackedProblem { problem, hits: 0, misses: 0 });
             if tracked.hits < CHECKS {
@@ -133,6 +131,11 @@ impl ProblemTracker {
             .map(|tracked| tracked.problem.clone())
             .collect()
     }
+}
+
+/// Returns the key under which the state has a problem.
+pub(super) fn key_of(found: &Found) -> Box<str> {
+    key(&found.kind, found.node.map(|node| node.to_string()).or_else(|| found.id.clone())).into()
 }
 
 fn key(kind: &str, subject: Option<impl fmt::Display>) -> String {

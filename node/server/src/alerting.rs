@@ -1,21 +1,38 @@
-//! Sends alerts: about failed, missing, late and skipped runs, recovered schedules, and the output of jobs.
+//! Groups what is wrong into incidents, and sends alerts about them.
 //!
 //! ```text
-//!   notices in the state ─> leader task: to whom and when ─> message: the events ─> layout: the text ─> a channel
+//!                                                   ┌─> view ─> `status` and the dashboard
+//!   health ─> problems ─> observation ─> incidents ─┴─> paging ─> pages ─┬─> outbox ─> a channel
+//!                └────────────────────────────────────────────> notices ─┘
 //! ```
-//! A notice is a pending alert in the replicated state, and a recipient is a notification channel. The most specific
-//! settings apply, separately for recipients and for events: those of the schedule, else of its namespace, else of the
-//! cluster. HTTP requests pass the egress policy, because users choose the URLs. The mail server comes from the
-//! configuration.
+//! A notice is an unsent event of one schedule, for mail, Slack and webhooks. A page is an incident at PagerDuty. Both
+//! are in the replicated state, as are the incidents, so a new leader continues where the last one stopped.
+//!
+//! A recipient is a notification channel. The most specific settings apply, separately for recipients and for events:
+//! those of the schedule, else of its namespace, else of the cluster. HTTP requests pass the egress policy, because users
+//! choose the URLs. The mail server comes from the configuration.
 
-pub(crate) mod audience;
+mod audience;
+mod cause;
+mod cluster_problems;
 mod email;
+mod flapping;
+mod incidents;
 mod layout;
-pub(crate) mod message;
+mod message;
+mod no_leader;
+mod observation;
+mod outbox;
 mod pace;
 mod pagerduty;
-pub(crate) mod refusals;
+mod paging;
+mod problems;
+mod refusals;
+mod sender;
 mod slack;
+#[cfg(test)]
+mod tests;
+pub(crate) mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -24,27 +41,42 @@ use std::time::Duration;
 
 use campanile_api::mask::Mask;
 use campanile_api::notify::{Notify, NotifyMessage, NotifyTestResponse, NotifyTestResult, Recipients};
+use campanile_core::command::{IncidentChange, Operation, UpdateIncidents};
 use campanile_core::definition::{Channel, NotifySettings};
+use campanile_core::format::Needs;
+use campanile_core::incident::ChannelId;
 use campanile_core::machine::Machine;
+use campanile_core::schedule::Schedule;
 use campanile_core::time::Timestamp;
 use futures_util::future::{BoxFuture, join_all};
 use rustls::pki_types::CertificateDer;
 use serde::Serialize;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 use url::{Host, Position, Url};
 
 use crate::auth::secret_cipher::SecretCipher;
 use crate::config::Config;
 use email::Mailer;
-use pagerduty::PagerDuty;
-use refusals::Refusals;
 
+pub(crate) use cluster_problems::ClusterProblemTask;
+pub use cluster_problems::ProblemFinder;
+pub(crate) use no_leader::watch_leader;
+pub(crate) use observation::Observer;
+pub(crate) use outbox::NotificationTask;
 pub use pace::Pace;
+pub(crate) use problems::ProblemTask;
+pub(crate) use refusals::cluster_refusals;
+pub use sender::OutputReader;
+pub(crate) use sender::Sender;
 
 /// Maximum time for a test message. A write of the API takes at most 10 seconds.
 const TEST_TIMEOUT: Duration = Duration::from_secs(7);
 /// A URL path of at least this length may contain a key, and is masked in errors.
 const SECRET_PATH: usize = 12;
+/// Maximum number of changes of incidents in one log entry. A page with its payload has an entry of its own.
+const MAX_CHANGES_PER_ENTRY: usize = 200;
 
 /// Sends a POST request with a JSON body. Returns the status, `Retry-After` and the start of the response.
 pub type PostJson = Arc<
@@ -67,10 +99,8 @@ pub struct Notifier {
     configured: BTreeMap<Option<Arc<str>>, NotifySettings>,
     secrets: SecretCipher,
     mailer: Option<Mailer>,
-    pagerduty: PagerDuty,
     pagerduty_url: String,
     post_json: PostJson,
-    refusals: Refusals,
 }
 
 /// A notification channel with its address.
@@ -117,10 +147,8 @@ impl Notifier {
             configured,
             secrets: SecretCipher::new(&config.secrets.keys),
             mailer: Mailer::new(&config.smtp, authorities)?,
-            pagerduty: PagerDuty::default(),
             pagerduty_url: config.pagerduty.url.clone(),
             post_json,
-            refusals: Refusals::default(),
         })
     }
 
@@ -154,6 +182,12 @@ impl Notifier {
         let names_recipients = |all: &[&NotifySettings]| all.iter().any(|it| !it.is_silent() || it.is_off());
         let (source, _) = levels.iter().rfind(|(_, all)| names_recipients(all))?;
         Some((source, levels.iter().fold(Vec::new(), |outer, (_, own)| audience::inherit(own, outer))))
+    }
+
+    /// Returns the settings that apply to a schedule.
+    fn settings_of(&self, machine: &Machine, schedule: &Schedule) -> Vec<NotifySettings> {
+        let own = schedule.definition.policy.notify.as_deref();
+        self.settings(machine, Some(schedule.name.namespace()), own).map(|(_, all)| all).unwrap_or_default()
     }
 
     /// Returns the recipients of the configuration, without their secret parts.
@@ -191,34 +225,9 @@ impl Notifier {
         recipients
     }
 
-    /// Sends a message. The error says why the recipient has not accepted it, without its URL or key. `is_all_clear`
-    /// says that the recipient has no open problem.
-    pub(crate) async fn send(
-        &self,
-        recipient: &Recipient,
-        message: &NotifyMessage,
-        is_all_clear: bool,
-    ) -> Result<(), SendError> {
-        let sent = self.send_to(recipient, message, is_all_clear).await;
-        sent.inspect(|()| self.refusals.remove(recipient)).map_err(|error| match recipient {
-            Recipient::Slack(address) | Recipient::PagerDuty(address) | Recipient::Webhook(address) => {
-                let url = Url::parse(address).ok();
-                // Replace the texts directly, because a `Mask` would also hide the host in our own errors.
-                let secrets = [&**address].into_iter().chain(url.as_ref().and_then(secret_path));
-                let why = secrets.fold(error.why, |why, text| why.replace(text, &"*".repeat(text.len())));
-                SendError { why, ..error }
-            }
-            Recipient::Email(_) | Recipient::Unreadable(..) => error,
-        })
-    }
-
-    async fn send_to(
-        &self,
-        recipient: &Recipient,
-        message: &NotifyMessage,
-        is_all_clear: bool,
-    ) -> Result<(), SendError> {
-        match recipient {
+    /// Sends a message. The error says why the recipient has not accepted it, without its URL or key.
+    async fn send(&self, recipient: &Recipient, message: &NotifyMessage) -> Result<(), SendError> {
+        let sent = match recipient {
             Recipient::Email(address) => match &self.mailer {
                 Some(mailer) => mailer.send(address, message).await,
                 None => Err("no mail server is configured: set host and from in [smtp]".to_owned().into()),
@@ -227,26 +236,42 @@ impl Notifier {
             Recipient::Unreadable(_, why) => Err(why.to_string().into()),
             // 404 is not permanent, because a receiver can return it during a deployment.
             Recipient::Webhook(url) => self.post(url, message, &[410]).await,
-            Recipient::PagerDuty(key) => {
-                let post = |event| async move { self.post(&self.pagerduty_url, &event, &[400]).await };
-                self.pagerduty.send(key, message, is_all_clear, post).await
+            Recipient::PagerDuty(_) => {
+                self.page(recipient, pagerduty::requests(&self.cluster, message)).await
             }
-        }
+        };
+        sent.map_err(|error| recipient.mask(error))
     }
 
-    /// Sends a test message to all recipients of these settings. `subject` says whose they are.
+    /// Sends requests to a PagerDuty service, in order.
+    async fn page(&self, service: &Recipient, requests: Vec<Value>) -> Result<(), SendError> {
+        let mut result = Ok(());
+        for mut request in requests {
+            request["routing_key"] = service.address().into();
+            match self.post(&self.pagerduty_url, &request, &[400]).await.map_err(|error| service.mask(error))
+            {
+                Err(error) if !error.is_permanent => return Err(error),
+                // Continue after a permanent error, so that one rejected request does not block the others.
+                sent => result = result.and(sent),
+            }
+        }
+        result
+    }
+
+    /// Sends a test message to all recipients of these settings. `subject` says whose they are. Also returns
+    /// the commands that end the refusals of those that have accepted it.
     pub(crate) async fn test(
         &self,
         machine: &Machine,
         settings: Option<(&'static str, Vec<NotifySettings>)>,
         subject: &str,
         now: Timestamp,
-    ) -> NotifyTestResponse {
+    ) -> (NotifyTestResponse, Vec<Operation>) {
         let message = &message::test_message(&self.cluster, subject, now);
         let (source, settings) = settings.unzip();
         let recipients = self.recipients(machine, settings.iter().flatten());
         let sends = recipients.iter().map(|recipient| async move {
-            let sent = timeout(TEST_TIMEOUT, self.send(recipient, message, false)).await;
+            let sent = timeout(TEST_TIMEOUT, self.send(recipient, message)).await;
             let sent = sent
                 .unwrap_or_else(|_| Err(format!("no response within {} s", TEST_TIMEOUT.as_secs()).into()));
             NotifyTestResult {
@@ -255,7 +280,11 @@ impl Notifier {
                 error: sent.err().map(|error| error.why),
             }
         });
-        NotifyTestResponse { source: source.map(str::to_owned), items: join_all(sends).await }
+        let items = join_all(sends).await;
+        let accepted = recipients.iter().zip(&items).filter(|(_, result)| result.error.is_none());
+        let changes: Vec<_> =
+            accepted.flat_map(|(recipient, _)| refusals::ended(machine, recipient)).collect();
+        (NotifyTestResponse { source: source.map(str::to_owned), items }, commands(machine, &changes))
     }
 
     /// Sends JSON. A response with one of the `permanent` statuses is not worth another try.
@@ -297,6 +326,32 @@ impl Recipient {
         }
     }
 
+    fn address(&self) -> &str {
+        let (Self::Email(address)
+        | Self::Slack(address)
+        | Self::PagerDuty(address)
+        | Self::Webhook(address)
+        | Self::Unreadable(_, address)) = self;
+        address
+    }
+
+    /// Returns a hash that is too short to reveal a secret address.
+    fn id(&self) -> ChannelId {
+        ChannelId(short_hash(&format!("{} {}", self.channel(), self.address())))
+    }
+
+    /// Removes the URL or the key from an error.
+    fn mask(&self, error: SendError) -> SendError {
+        let (Self::Slack(address) | Self::PagerDuty(address) | Self::Webhook(address)) = self else {
+            return error;
+        };
+        let url = Url::parse(address).ok();
+        // Replace the texts directly, because a `Mask` would also hide the host in our own errors.
+        let secrets = [&**address].into_iter().chain(url.as_ref().and_then(secret_path));
+        let why = secrets.fold(error.why, |why, text| why.replace(text, &"*".repeat(text.len())));
+        SendError { why, ..error }
+    }
+
     const fn channel(&self) -> &'static str {
         match self {
             Self::Email(_) => "email",
@@ -331,6 +386,30 @@ impl From<String> for SendError {
     fn from(why: String) -> Self {
         Self { why, is_permanent: false, retry_after: None }
     }
+}
+
+/// Returns true if the format version of the cluster stores incidents. Until then, nothing flaps or shares a page.
+fn stores_incidents(machine: &Machine) -> bool {
+    machine.format_level().0 >= 8
+}
+
+/// Splits changes into log entries.
+fn commands(machine: &Machine, changes: &[IncidentChange]) -> Vec<Operation> {
+    if !stores_incidents(machine) {
+        return Vec::new();
+    }
+    let is_small = |change: &IncidentChange| !matches!(change, IncidentChange::Trigger(..));
+    let parts = changes
+        .chunk_by(|one, next| is_small(one) && is_small(next))
+        .flat_map(|it| it.chunks(MAX_CHANGES_PER_ENTRY));
+    parts
+        .map(|part| Operation::UpdateIncidents(UpdateIncidents { changes: part.to_vec(), needs: Needs }))
+        .collect()
+}
+
+/// Returns the first 48 bits of the SHA-256 of a text.
+fn short_hash(text: &str) -> u64 {
+    Sha256::digest(text)[..6].iter().fold(0, |hash, byte| hash << 8 | u64::from(*byte))
 }
 
 /// Returns the path and the query of a URL, if they can be a key.

@@ -1,4 +1,4 @@
-//! Writes the subject and the text of a message, for a narrow screen. Events with the same cause share a section.
+//! Writes the subject and the text of a message, for a narrow screen. The events of an incident share a section.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +14,8 @@ use crate::history::text::{printable, printable_lines, shortened};
 pub(super) const DETAILED: usize = 10;
 /// Maximum length of a cause in a subject, and of a command, in characters.
 const MAX_LINE: usize = 200;
+/// Maximum length of a description, in characters.
+const MAX_DESCRIPTION: usize = 500;
 /// Maximum number of lines of output in an alert.
 const OUTPUT_LINES: usize = 20;
 /// Maximum number of schedules or machines that one line names.
@@ -65,11 +67,11 @@ pub(super) fn rank(event: &NotifyEvent) -> (usize, bool) {
     (RANKS.iter().position(|kind| *kind == class(event)).unwrap_or(RANKS.len()), !stops_all)
 }
 
-/// Puts events with the same cause side by side. Within a rank, the cause with the most events comes first.
-pub(super) fn by_cause(events: Vec<NotifyEvent>) -> Vec<NotifyEvent> {
+/// Puts the events of a section side by side. Within a rank, the section with the most events comes first.
+pub(super) fn by_incident(events: Vec<NotifyEvent>) -> Vec<NotifyEvent> {
     let mut groups: BTreeMap<_, (usize, Vec<NotifyEvent>)> = BTreeMap::new();
     for (position, event) in events.into_iter().enumerate() {
-        let cause = shared_cause(&event).ok_or(position);
+        let cause = section_key(&event).ok_or(position);
         groups.entry((rank(&event), cause)).or_insert((position, Vec::new())).1.push(event);
     }
     let mut groups: Vec<_> = groups.into_values().collect();
@@ -82,7 +84,7 @@ pub(super) fn subject(events: &[NotifyEvent]) -> String {
     let events = shown(events);
     let mut classes = events.chunk_by(|one, other| class(one) == class(other));
     let Some(worst @ [first, ..]) = classes.next() else { return String::new() };
-    let same_cause = worst.chunk_by(|one, other| has_same_cause(one, other)).next().unwrap_or(worst);
+    let same_cause = worst.chunk_by(|one, other| share_section(one, other)).next().unwrap_or(worst);
     let brief =
         |cause: String| if first.problem.is_some() { without_remedy(&cause).to_owned() } else { cause };
     let lead = match (first.kind.as_str(), worst.len() - same_cause.len()) {
@@ -118,7 +120,7 @@ pub(super) fn sections(message: &NotifyMessage) -> Vec<Section> {
         true => Section { facts: vec![("State", "resolved".into())], next: Vec::new(), ..section(same) },
         false => section(same),
     };
-    shown(&message.events).chunk_by(|one, other| has_same_cause(one, other)).map(of_group).collect()
+    shown(&message.events).chunk_by(|one, other| share_section(one, other)).map(of_group).collect()
 }
 
 /// Returns the section of events with the same cause, at least one.
@@ -155,6 +157,12 @@ pub(super) fn section(same: &[&NotifyEvent]) -> Section {
         ];
         section.facts = facts.into_iter().flatten().collect();
         section.output = output(first);
+    }
+    if !first.next.is_empty() {
+        let descriptions: BTreeSet<&String> =
+            same.iter().filter_map(|event| event.description.as_ref()).collect();
+        let line = |text: &String| shortened(&printable_lines(text).join(" "), MAX_DESCRIPTION);
+        section.facts.extend(descriptions.into_iter().take(NAMED).map(|text| ("Description", line(text))));
     }
     section
 }
@@ -233,20 +241,19 @@ fn is_about_workers(event: &NotifyEvent) -> bool {
     matches!(event.kind.as_str(), "worker_away" | "served") && !event.workers.is_empty()
 }
 
-/// Returns what an event can have in common with others.
-fn shared_cause(event: &NotifyEvent) -> Option<(String, String)> {
+/// Returns what the events of a section have in common: their incident, or else their whole text.
+fn section_key(event: &NotifyEvent) -> Option<(String, String)> {
     let cause = match event.kind.as_str() {
         "cluster_problem" | "cluster_recovered" | "output" => None,
         _ if is_about_workers(event) => Some(event.workers.join(" ")),
         "recovered" | "served" | "caught_up" | "late" => Some(cause(event).unwrap_or_default()),
-        // An exit code alone says nothing about the cause.
-        _ => cause(event).filter(|cause| !cause.starts_with("exit code ")),
+        _ => event.incident.clone(),
     };
     Some((event.kind.clone(), cause?))
 }
 
-fn has_same_cause(one: &NotifyEvent, other: &NotifyEvent) -> bool {
-    class(one) == class(other) && shared_cause(one).is_some_and(|cause| shared_cause(other) == Some(cause))
+fn share_section(one: &NotifyEvent, other: &NotifyEvent) -> bool {
+    class(one) == class(other) && section_key(one).is_some_and(|cause| section_key(other) == Some(cause))
 }
 
 fn cause(event: &NotifyEvent) -> Option<String> {

@@ -13,6 +13,7 @@ use campanile_core::definition::{NoticeKind, Target};
 use campanile_core::firing::FiringId;
 use campanile_core::format::Needs;
 use campanile_core::health::Reason;
+use campanile_core::incident::{Member, Subject};
 use campanile_core::machine::Machine;
 use campanile_core::notice::{MAX_NAMED_WORKERS, Notice};
 use campanile_core::schedule::ScheduleState;
@@ -21,8 +22,8 @@ use campanile_core::time::Timestamp;
 use sha2::{Digest, Sha256};
 use url::{Position, Url};
 
-use super::ClusterInfo;
 use super::layout::{self, DETAILED};
+use super::{ClusterInfo, incidents};
 use crate::history::{HistoryStore, pending};
 use crate::reports::health;
 
@@ -34,7 +35,6 @@ const MAX_RUNS_READ: usize = 100;
 pub(crate) struct UnsentNotice {
     pub(crate) notice: Arc<Notice>,
     pub(crate) count: u64,
-    pub(crate) is_flapping: bool,
 }
 
 /// Returns the events of some notices. Reads the runs from the ledger, so it belongs on a blocking thread.
@@ -53,7 +53,7 @@ pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &
             None => event,
         }
     };
-    layout::by_cause(events.into_iter().enumerate().map(with_run).collect())
+    layout::by_incident(events.into_iter().enumerate().map(with_run).collect())
 }
 
 /// Composes the message with the first `max_events` of the events of some notices.
@@ -98,7 +98,7 @@ fn events_of(unsent: &UnsentNotice, machine: &Machine) -> Vec<(NotifyEvent, Opti
     let newest = |all: usize| all.saturating_sub(usize::try_from(unsent.count).unwrap_or(all));
     let (texts, outputs) = (&notice.about.0.texts, &notice.about.0.outputs.0);
     match notice.kind {
-        NoticeKind::ClusterProblem(_) | NoticeKind::ClusterRecovered(_) => {
+        _ if notice.uid == Notice::CLUSTER => {
             let is_back = |text: &str| {
                 notice.kind == NoticeKind::ClusterRecovered(Needs)
                     && machine.problems().of_cluster().iter().any(|problem| *problem.text == *text)
@@ -107,6 +107,10 @@ fn events_of(unsent: &UnsentNotice, machine: &Machine) -> Vec<(NotifyEvent, Opti
             let text_event = |text: &str| {
                 // The text of a problem does not change once it is reported.
                 let problem = Some(hex(&Sha256::digest(text)[..6]));
+                // To a restored cluster, the time since its backup looks like an outage, although jobs may have run.
+                let is_restore = text.starts_with("no jobs ran")
+                    && machine.last_restore().is_some_and(|it| notice.since <= it.index);
+                let text = if is_restore { "the cluster was restored from a backup" } else { text };
                 (NotifyEvent { reason: Some(text.into()), problem, count: 1, ..event.clone() }, None)
             };
             texts.map(|text| text_event(text)).collect()
@@ -126,12 +130,13 @@ fn events_of(unsent: &UnsentNotice, machine: &Machine) -> Vec<(NotifyEvent, Opti
 }
 
 /// Returns the event of a notice, as far as the state knows it.
-fn event(unsent: &UnsentNotice, machine: &Machine) -> NotifyEvent {
+pub(super) fn event(unsent: &UnsentNotice, machine: &Machine) -> NotifyEvent {
     let (notice, about) = (&unsent.notice, &unsent.notice.about.0);
     let definition = machine.schedule(notice.uid).map(|schedule| &schedule.definition);
     let time_zone = definition.and_then(|definition| definition.specs.first()).map_or("UTC", Spec::time_zone);
     let target = definition.map(|definition| &definition.target);
     let reported_as = machine.problems().incident_name(notice.uid).filter(|name| **name != notice.schedule);
+    let member = member(machine, notice);
     NotifyEvent {
         schedule: notice.schedule.to_string(),
         reported_as: reported_as.map(ToString::to_string),
@@ -148,7 +153,9 @@ fn event(unsent: &UnsentNotice, machine: &Machine) -> NotifyEvent {
         url: target.and_then(public_url),
         machine: None,
         next: next_steps(notice, target),
-        flapping: unsent.is_flapping,
+        flapping: about.reason.is_some() && member.is_some_and(|member| member.is_flapping),
+        incident: member.map(|member| incidents::id_text(member.incident)),
+        description: definition.map(|it| it.about.description.to_string()).filter(|it| !it.is_empty()),
         problem: None,
         output: None,
         first_at: Rfc3339(notice.first_at),
@@ -156,6 +163,17 @@ fn event(unsent: &UnsentNotice, machine: &Machine) -> NotifyEvent {
         time_zone: time_zone.to_owned(),
         firing: None,
     }
+}
+
+/// Returns the member of an incident that a notice is about.
+pub(super) fn member<'a>(machine: &'a Machine, notice: &Notice) -> Option<&'a Member> {
+    let subject = match (notice.kind, notice.workers.0.first()) {
+        (NoticeKind::WorkerAway(_) | NoticeKind::Served(_), Some(name)) => Subject::Worker(Arc::clone(name)),
+        (NoticeKind::Late | NoticeKind::Skipped, _) => Subject::LateRuns(notice.uid),
+        (NoticeKind::Output(_), _) => return None,
+        _ => Subject::Schedule(notice.uid),
+    };
+    machine.problems().incidents().members.get(&subject)
 }
 
 /// Adds what only the ledger knows.

@@ -1,30 +1,29 @@
-//! Compares the health of all schedules with the problems that were reported, and commits the differences.
+//! Compares the health of all schedules with the problems that were reported, and commits the differences,
+//! together with the incidents and the pages that follow from them.
 //!
 //! The state machine turns each difference into one notice. So a problem is reported once, also across a failover.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::command::{OpenProblem, Operation, UpdateProblems, UpdateRoster};
+use campanile_core::command::{IncidentChange, OpenProblem, Operation, UpdateProblems, UpdateRoster};
 use campanile_core::definition::NoticeKind;
 use campanile_core::format::Needs;
-use campanile_core::health::{self, HealthContext, Reason, Trouble};
+use campanile_core::health::{HealthContext, Reason, Trouble};
 use campanile_core::id::ScheduleUid;
+use campanile_core::incident::{Member, MemberStatus, Subject};
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::problem::Problem;
 use campanile_core::schedule::Schedule;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::time::Span;
 use campanile_raft::runtime::run_blocking_if;
 use tokio::time::sleep;
 
-use super::LeaderTask;
-use super::flapping::{Flapping, Verdict};
-use super::handle::LeaderHandle;
-use super::workers::LIVE_FOR;
+use super::observation::{Observation, Observer};
+use super::{Sender, audience, incidents, paging, refusals};
 use crate::clock::Clock;
-use crate::notify::{Notifier, audience};
+use crate::cluster::leadership::{LeaderHandle, LeaderTask};
+use crate::cluster::worker_registry::LIVE_FOR;
 use crate::reports::health::detail;
 
 /// The number of checks per grace period.
@@ -37,12 +36,10 @@ const MAX_CLOSED_PER_ENTRY: usize = 1_000;
 const INLINE: usize = 5_000;
 
 /// Opens and closes problems while this node leads.
-#[derive(Debug)]
-pub(super) struct ProblemTask<O> {
+pub(crate) struct ProblemTask<O> {
     leader_handle: O,
     clock: Clock,
-    notifier: Arc<Notifier>,
-    flapping: Flapping,
+    sender: Sender,
     /// The schedules that the last check found unhealthy and that are not reported yet. A problem opens only if two
     /// checks in a row find it, because a single one can fall between two steps of normal work, such as a report and
     /// the next lease.
@@ -51,81 +48,100 @@ pub(super) struct ProblemTask<O> {
 
 impl<O: LeaderHandle> LeaderTask for ProblemTask<O> {
     async fn step(&mut self) {
-        sleep(Duration::from_millis(self.notifier.pace.grace_period.as_millis() / CHECKS)).await;
-        let (state, now) = (self.leader_handle.state(), self.clock.now());
+        sleep(Duration::from_millis(self.sender.notifier.pace.grace_period.as_millis() / CHECKS)).await;
         // With a clock that is ahead, all work would look overdue. The cluster reports that clock instead.
-        if !self.leader_handle.clock_is_trusted(now) {
+        if !self.leader_handle.clock_is_trusted(self.clock.now()) {
             return self.suspects.clear();
         }
-        let update = run_blocking_if(state.schedule_count() > INLINE, || self.plan(&state, now));
-        for body in commands(&state, update) {
-            if let Err(why) = self.leader_handle.propose(self.clock.now(), move |_, _| Some(body)).await {
-                return tracing::debug!(%why, "cannot record changes of health; retrying");
-            }
-        }
+        self.commit(Self::plan).await;
+        // Pages follow the incidents as they were committed, because a dismissal can have come first.
+        self.commit(|task, observer| {
+            let mut changes = paging::plan(observer, &task.sender.notifier);
+            changes.extend(refusals::unset(&task.sender.notifier, observer.machine));
+            super::commands(observer.machine, &changes)
+        })
+        .await;
     }
 }
 
 impl<O: LeaderHandle> ProblemTask<O> {
     /// Creates the task for one term as leader.
-    pub(super) const fn new(
-        leader_handle: O,
-        clock: Clock,
-        notifier: Arc<Notifier>,
-        flapping: Flapping,
-    ) -> Self {
-        Self { leader_handle, clock, notifier, flapping, suspects: BTreeSet::new() }
+    pub(crate) const fn new(leader_handle: O, clock: Clock, sender: Sender) -> Self {
+        Self { leader_handle, clock, sender, suspects: BTreeSet::new() }
     }
 
-    fn plan(&mut self, state: &Machine, now: Timestamp) -> UpdateProblems {
-        let context = HealthContext {
-            state,
-            now: now.max(state.clock()),
-            grace_period: self.notifier.pace.grace_period,
-        };
-        // A new leader waits for one grace period, because workers and catch-up need time after an outage.
-        let has_settled = context.now.since(state.current_leader().since) >= context.grace_period;
-        let (mut update, earlier) = (UpdateProblems::default(), std::mem::take(&mut self.suspects));
-        self.flapping.advance(state, context.now);
-        for schedule in state.schedules_after(None) {
-            let (uid, condition) = (schedule.uid, health::evaluate(context, schedule));
-            let problem = state.problems().of(uid);
-            let verdict = problem.map(|problem| {
-                let has_ended = health::is_resolved(problem, schedule, condition.as_ref());
-                self.flapping.evaluate((schedule, problem), condition.as_ref(), has_ended, context.now)
-            });
-            let is_silenced =
-                || state.windows().of(MaintenanceKind::Silence, schedule, context.now).is_some();
-            match condition {
-                _ if verdict == Some(Verdict::Close) => {
-                    update.closed.extend(problem.map(|it| (uid, it.confirmed)))
-                }
-                None => {}
-                Some(_) if is_silenced() => {
-                    update.muted.extend(problem.filter(|it| !it.is_muted).map(|_| uid))
-                }
-                Some(condition) if condition.reason.is_intended() => {}
+    async fn commit(&mut self, plan: fn(&mut Self, Observer<'_>) -> Vec<Operation>) {
+        let Sender { notifier, records, .. } = self.sender.clone();
+        let machine = self.leader_handle.state();
+        let now = self.clock.now().max(machine.clock());
+        let observer = Observer { machine: &machine, records: &records, notifier: Some(&notifier), now };
+        let reads_ledger = machine.problems().schedules().next().is_some();
+        for body in
+            run_blocking_if(reads_ledger || machine.schedule_count() > INLINE, || plan(self, observer))
+        {
+            if let Err(why) = self.leader_handle.propose(self.clock.now(), move |_, _| Some(body)).await {
+                return tracing::debug!(%why, "cannot record changes of health; retrying");
+            }
+        }
+    }
+
+    fn plan(&mut self, observer: Observer<'_>) -> Vec<Operation> {
+        let earlier = std::mem::take(&mut self.suspects);
+        let mut update = UpdateProblems::default();
+        let mut changes = Vec::new();
+        for (seen, member) in incidents::group(observer) {
+            self.plan_problem(observer, &seen, &member, &earlier, &mut update);
+            let is_needed = member.status != MemberStatus::Resolved || observer.now < member.stable_at;
+            let to = is_needed.then_some(member);
+            if to.as_ref() != observer.stored().members.get(&seen.subject) {
+                let from = observer.stored().status_of(&seen.subject);
+                changes.push(IncidentChange::Member { subject: seen.subject, from, to });
+            }
+        }
+        [commands(observer.machine, update), super::commands(observer.machine, &changes)].concat()
+    }
+
+    fn plan_problem(
+        &mut self,
+        observer: Observer<'_>,
+        seen: &Observation<'_>,
+        member: &Member,
+        earlier: &BTreeSet<ScheduleUid>,
+        update: &mut UpdateProblems,
+    ) {
+        let (&Subject::Schedule(uid), [schedule]) = (&seen.subject, &*seen.schedules) else { return };
+        let was_flapping = observer.stored().members.get(&seen.subject).is_some_and(|it| it.is_flapping);
+        match &seen.condition {
+            _ if seen.is_over && member.is_flapping => {}
+            _ if seen.is_over => update.closed.extend(seen.problem.map(|it| (uid, it.confirmed))),
+            _ if observer.is_silenced(schedule) => {
+                update.muted.extend(seen.problem.filter(|it| !it.is_muted).map(|_| uid))
+            }
+            None => {}
+            Some(_) if member.status == MemberStatus::Dismissed => {}
+            Some(condition) if self.is_reported(observer.machine, schedule, condition) => {
                 // Muting a problem makes a later check report it again.
-                Some(condition) if self.is_reported(state, schedule, &condition) => {
-                    update.muted.extend((verdict == Some(Verdict::ReportAgain)).then_some(uid));
-                }
-                Some(condition) => {
-                    self.suspects.insert(uid);
-                    if earlier.contains(&uid) && is_due(context, &condition, has_settled) {
-                        let (Trouble { reason, since, firing, .. }, text) =
-                            (&condition, detail(state, context, schedule, &condition));
-                        update.opened.push(OpenProblem {
-                            uid,
-                            reason: *reason,
-                            since: *since,
-                            firing: *firing,
-                            text: text.into(),
-                        });
-                    }
+                let has_notice = observer
+                    .machine
+                    .notices()
+                    .get(uid, condition.reason.event())
+                    .is_some_and(|it| it.about.0.reason.is_some());
+                update.muted.extend((was_flapping && !member.is_flapping && !has_notice).then_some(uid));
+            }
+            Some(condition @ Trouble { reason, since, firing, .. }) => {
+                self.suspects.insert(uid);
+                if earlier.contains(&uid) && is_due(observer.health(), condition) {
+                    let text = detail(observer.machine, observer.health(), schedule, condition).into();
+                    update.opened.push(OpenProblem {
+                        uid,
+                        reason: *reason,
+                        since: *since,
+                        firing: *firing,
+                        text,
+                    });
                 }
             }
         }
-        update
     }
 
     fn is_reported(&self, state: &Machine, schedule: &Schedule, condition: &Trouble) -> bool {
@@ -135,13 +151,9 @@ impl<O: LeaderHandle> ProblemTask<O> {
         // The alert about a failed firing already covers an `after` schedule that waits, and retries that continue to
         // fail. But it counts as known only if the filters of all recipients have let that alert pass.
         let knows_of_failure = |problem: &Problem| {
-            let own = schedule.definition.policy.notify.as_deref();
-            let settings = self.notifier.settings(state, Some(schedule.name.namespace()), own);
+            let settings = self.sender.notifier.settings_of(state, schedule);
             problem.events.contains(&NoticeKind::Failed)
-                && settings
-                    .iter()
-                    .flat_map(|(_, all)| all)
-                    .all(|it| audience::reports_failures(it, problem.in_a_row))
+                && settings.iter().all(|it| audience::reports(it, NoticeKind::Failed, problem.in_a_row))
         };
         match state.problems().of(schedule.uid) {
             _ if condition.reason == Reason::WorkerAway && knows_of_absence() => true,
@@ -158,7 +170,9 @@ impl<O: LeaderHandle> ProblemTask<O> {
 
 /// Returns true if a condition has lasted long enough for an alert. Some reasons need no grace period; they are still
 /// unreported only if they arose in a silence or while a table was full.
-fn is_due(context: HealthContext<'_>, condition: &Trouble, has_settled: bool) -> bool {
+fn is_due(context: HealthContext<'_>, condition: &Trouble) -> bool {
+    // A new leader waits for one grace period, because workers and catch-up need time after an outage.
+    let has_settled = context.now.since(context.state.current_leader().since) >= context.grace_period;
     let is_certain = matches!(
         condition.reason,
         Reason::Failed

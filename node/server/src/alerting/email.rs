@@ -130,8 +130,8 @@ mod tests {
     use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
     use super::*;
+    use crate::alerting::{ClusterInfo, message};
     use crate::config::Secret;
-    use crate::notify::{ClusterInfo, message};
 
     const GREETING: &str = "220 ready\r\n";
 

@@ -1,0 +1,77 @@
+//! Says what a problem can have in common with others. Problems with the same cause are one incident.
+
+use std::sync::Arc;
+
+use campanile_api::firing::{Attempt, Firing, LeaseHolder};
+use campanile_core::definition::{NoticeKind, Target};
+use campanile_core::health::Reason;
+use campanile_core::incident::{Cause, Subject};
+use url::{Position, Url};
+
+use super::observation::{Observation, Observer};
+
+/// The starts of error lines that many unrelated jobs can have.
+const UNSPECIFIC: [&str; 2] = ["exit code ", "killed by signal "];
+
+/// Returns the cause of a problem, or `None` if nothing says that another could share it. Reads the ledger.
+pub(super) fn find(observer: Observer<'_>, seen: &Observation<'_>) -> Option<Cause> {
+    let machine = observer.machine;
+    let schedule = seen.schedules.first()?;
+    let target = &schedule.definition.target;
+    match seen.subject {
+        Subject::Worker(_) => return Some(Cause::Subject(seen.subject.clone())),
+        Subject::LateRuns(_) if seen.events == [NoticeKind::Late] => return Some(Cause::Text("late".into())),
+        _ => {}
+    }
+    if let Some(id) = seen.failure() {
+        return failure_cause(&observer.records.firing(machine, id).ok()??, target);
+    }
+    let condition = seen.condition.as_ref()?;
+    let resource = match condition.reason {
+        Reason::Upstream | Reason::KeyHeld => {
+            return Some(Cause::Subject(Subject::Schedule(machine.named(condition.cause.as_ref()?)?.uid)));
+        }
+        Reason::WorkerAway | Reason::Waiting | Reason::NoWorker => {
+            match machine.roster().away_for(schedule).next() {
+                Some(name) if condition.reason != Reason::Waiting => {
+                    return Some(Cause::Subject(Subject::Worker(Arc::clone(name))));
+                }
+                _ => target.queue()?.to_string(),
+            }
+        }
+        Reason::QueueLimit => target.queue()?.to_string(),
+        Reason::UpstreamMissing | Reason::FollowUpMissing => condition.cause.as_ref()?.to_string(),
+        Reason::NamespaceLimit => schedule.name.namespace().to_owned(),
+        Reason::Unsent => host(target)?,
+        // The cluster was down or frozen.
+        Reason::TooLate | Reason::Dropped | Reason::Undecided => String::new(),
+        _ => return None,
+    };
+    Some(Cause::Text(format!("{} {resource}", condition.reason.as_str()).into()))
+}
+
+fn failure_cause(firing: &Firing, target: &Target) -> Option<Cause> {
+    let last = firing.attempts.iter().rfind(|attempt| attempt.outcome.is_some());
+    let outcome = last.and_then(|last| last.outcome.as_deref());
+    if let (Some(Attempt { holder: LeaseHolder::Worker(name), .. }), Some("lease_ended"), Some(_)) =
+        (last, outcome, target.queue())
+    {
+        return Some(Cause::Subject(Subject::Worker(name.as_str().into())));
+    }
+    let error = firing.error.as_deref()?;
+    if let Some(host) = host(target) {
+        return Some(Cause::Text(format!("{host} {error}").into()));
+    }
+    let is_silent = last.is_none_or(|last| last.output.is_none());
+    let is_unspecific = UNSPECIFIC.iter().any(|start| error.starts_with(start))
+        || is_silent
+            && (firing.state == "timed_out" || outcome == Some("timed_out") || target.ping().is_some());
+    // Two programs can pass on the same error with different exit codes.
+    let line = error.rsplit_once(" (exit code ").map_or(error, |(line, _)| line);
+    (!is_unspecific).then(|| Cause::Text(line.into()))
+}
+
+fn host(target: &Target) -> Option<String> {
+    let Target::Webhook(webhook) = target else { return None };
+    Some(Url::parse(&webhook.url).ok()?[Position::BeforeHost..Position::AfterPort].to_owned())
+}

@@ -1,0 +1,223 @@
+//! Groups problems into incidents, and moves each through the states of [`MemberStatus`].
+//!
+//! [`group`] is the only function that does so. The leader commits its result, and reads call it too, so that they show a
+//! problem before the leader's next check.
+
+use std::collections::BTreeMap;
+
+use campanile_core::definition::NoticeKind;
+use campanile_core::health::Reason;
+use campanile_core::incident::MemberStatus::{
+    self, Alerting, Dismissed, Pending, Recovering, Relapsed, Resolved,
+};
+use campanile_core::incident::{Cause, IncidentId, Member, Subject};
+use campanile_core::time::Timestamp;
+
+use super::observation::{Observation, Observer};
+use super::{audience, cause, flapping, pagerduty, short_hash};
+
+/// Maximum number of problems of a namespace that one call adds to incidents, because each needs a read of the ledger.
+const MAX_NEW: usize = 500;
+/// Maximum number of members that are checked for whether they still have their cause.
+const MAX_WITNESSES: usize = 10;
+
+/// Returns everything that has or lately had a problem, each with its place in an incident.
+pub(super) fn group(observer: Observer<'_>) -> Vec<(Observation<'_>, Member)> {
+    let mut grouping = Grouping { observer, open: BTreeMap::new(), by_cause: BTreeMap::new() };
+    for (subject, member) in &observer.stored().members {
+        grouping.record(subject, member);
+    }
+    let mut new = BTreeMap::<Option<&str>, usize>::new();
+    let mut all = Vec::new();
+    for seen in observer.observe_all() {
+        let mut member = observer.stored().members.get(&seen.subject).cloned().unwrap_or_default();
+        let count = new.entry(seen.schedules.first().map(|schedule| schedule.name.namespace())).or_default();
+        let was_open = member.status != Resolved;
+        if was_open || *count < MAX_NEW {
+            grouping.begin(&seen, &mut member);
+            *count += usize::from(!was_open && member.status != Resolved);
+            grouping.end(&seen, &mut member);
+            grouping.record(&seen.subject, &member);
+        }
+        all.push((seen, member));
+    }
+    all
+}
+
+/// Returns the id of an incident that a subject opens.
+pub(super) fn new_id(subject: &Subject, since: Timestamp) -> IncidentId {
+    IncidentId(short_hash(&serde_json::json!([subject, since]).to_string()))
+}
+
+/// Returns an id as the API writes it.
+pub(super) fn id_text(id: IncidentId) -> String {
+    format!("{:012x}", id.0)
+}
+
+struct Grouping<'a> {
+    observer: Observer<'a>,
+    /// The members that others can join.
+    open: BTreeMap<Subject, (IncidentId, MemberStatus)>,
+    by_cause: BTreeMap<Cause, Vec<Subject>>,
+}
+
+impl Grouping<'_> {
+    fn record(&mut self, subject: &Subject, member: &Member) {
+        if !member.status.is_open() {
+            self.open.remove(subject);
+            return;
+        }
+        self.open.insert(subject.clone(), (member.incident, member.status));
+        if let Some(cause) = &member.cause {
+            self.by_cause.entry(cause.clone()).or_default().push(subject.clone());
+        }
+    }
+
+    /// Handles a problem that is new, is back, or has become worse.
+    fn begin(&self, seen: &Observation<'_>, member: &mut Member) {
+        let observer = self.observer;
+        let new_reason = seen.reason().filter(|reason| !member.reasons.contains(reason));
+        let since = seen.since().unwrap_or(observer.now);
+        match member.status {
+            Dismissed if new_reason.is_none() && seen.problem.is_none() => {}
+            Resolved | Pending | Dismissed if self.starts_alert(seen) => {
+                member.is_flapping = observer.now < member.stable_at;
+                self.join(seen, member, Alerting, since);
+            }
+            Resolved | Dismissed if seen.condition.is_some() => self.join(seen, member, Pending, since),
+            Pending if new_reason.is_some() => self.join(seen, member, Pending, since),
+            Recovering if self.is_active(seen) => self.enter(seen, member, Relapsed),
+            Recovering if self.has_failed_unseen(seen, member) => self.enter(seen, member, Recovering),
+            Alerting | Relapsed if member.is_flapping => {
+                if self.is_active(seen)
+                    && (new_reason.is_some() || flapping::is_steady(observer, seen, member))
+                {
+                    member.is_flapping = false;
+                    // An incident that was opened for this very streak is not opened again.
+                    if member.status == Relapsed {
+                        self.join(seen, member, Alerting, observer.now);
+                    }
+                }
+            }
+            Alerting if new_reason.is_some() && self.is_active(seen) => {
+                let class = |reason: &Reason| pagerduty::key_suffix(reason.event().as_str());
+                let earlier = std::mem::take(&mut member.reasons);
+                if !earlier.iter().any(|reason| Some(class(reason)) == new_reason.as_ref().map(class)) {
+                    self.join(seen, member, Alerting, observer.now);
+                }
+                member.reasons = earlier.into_iter().chain(new_reason).collect();
+            }
+            Resolved | Pending | Alerting | Recovering | Relapsed | Dismissed => {}
+        }
+        // The root can get its problem later, move to a new incident, or be dismissed.
+        let (Pending, Some(Cause::Subject(root))) = (member.status, &member.cause) else { return };
+        if let Some((incident, _)) = self.open.get(root) {
+            member.incident = *incident;
+        } else if let Some(root @ Member { status: Dismissed, .. }) = observer.stored().members.get(root)
+            && seen.reason() == Some(Reason::WorkerAway)
+        {
+            member.incident = root.incident;
+            member.status = Dismissed;
+        }
+    }
+
+    /// Handles a problem that is gone, for the moment or permanently.
+    fn end(&self, seen: &Observation<'_>, member: &mut Member) {
+        let now = self.observer.now;
+        if member.is_flapping && member.status != Recovering && !self.is_active(seen) {
+            member.longest = member.longest.max(now.since(member.since));
+            self.enter(seen, member, Recovering);
+        }
+        let period = || flapping::stability_period(self.observer, seen);
+        let can_return = seen.schedules.iter().any(|schedule| schedule.is_active());
+        let has_ended = match member.status {
+            Resolved => false,
+            Pending => seen.condition.is_none(),
+            Recovering if can_return && now.since(member.since) < period() => false,
+            Alerting | Recovering | Relapsed | Dismissed => seen.is_over,
+        };
+        if has_ended {
+            if self.was_sent(seen, member) {
+                member.stable_at = now + period();
+            }
+            member.is_flapping = false;
+            self.enter(seen, member, Resolved);
+        }
+    }
+
+    /// Moves a member to the incident of its present cause, or to a new one that began at `since`.
+    fn join(&self, seen: &Observation<'_>, member: &mut Member, status: MemberStatus, since: Timestamp) {
+        let cause = cause::find(self.observer, seen);
+        let shared = cause.as_ref().and_then(|cause| self.incident_of(cause, &seen.subject, member));
+        // An unrelated earlier failure must not keep the incident of others open.
+        member.is_flapping &= shared.is_none() || cause == member.cause;
+        member.incident = shared.unwrap_or_else(|| new_id(&seen.subject, since));
+        member.cause = cause;
+        let reason = seen.reason().or(seen.failure().map(|_| Reason::Failed));
+        member.reasons = reason.into_iter().collect();
+        self.enter(seen, member, status);
+    }
+
+    fn enter(&self, seen: &Observation<'_>, member: &mut Member, status: MemberStatus) {
+        member.status = status;
+        member.since = self.observer.now;
+        member.confirmed = seen.problem.map(|problem| problem.confirmed).unwrap_or_default();
+    }
+
+    /// Returns an open incident in which some member still has this cause. One that merely flaps takes no new problem,
+    /// because nobody would be paged for that.
+    fn incident_of(&self, cause: &Cause, subject: &Subject, member: &Member) -> Option<IncidentId> {
+        if let Cause::Subject(root) = cause
+            && root != subject
+            && let Some((incident, _)) = self.open.get(root)
+        {
+            return Some(*incident);
+        }
+        let candidates = self.by_cause.get(cause)?.iter().rev().filter_map(|other| {
+            let (incident, status) = *self.open.get(other)?;
+            let is_left = member.status.is_alerted() && incident == member.incident;
+            let is_quiet = matches!(status, Recovering | Relapsed) && !member.is_flapping;
+            (!is_left && !is_quiet).then_some((other, incident))
+        });
+        candidates.take(MAX_WITNESSES).find_map(|(other, incident)| {
+            let seen = self.observer.observe(other.clone())?;
+            (cause::find(self.observer, &seen)? == *cause).then_some(incident)
+        })
+    }
+
+    /// Returns true if some channel gets an alert. A problem that is over has one too, until the leader closes it.
+    fn starts_alert(&self, seen: &Observation<'_>) -> bool {
+        let mut audible = seen.schedules.iter().filter(|schedule| !self.observer.is_silenced(schedule));
+        (seen.problem.is_some() || !seen.is_over)
+            && audible.any(|it| self.observer.channels(seen, it).next().is_some())
+    }
+
+    /// Returns true if what is wrong at the moment would be worth an alert by itself.
+    fn is_active(&self, seen: &Observation<'_>) -> bool {
+        let (Subject::Schedule(_), [schedule]) = (&seen.subject, &*seen.schedules) else {
+            return !seen.is_over;
+        };
+        let event = seen.reason().map(Reason::event).filter(|event| seen.events.contains(event));
+        event.is_some_and(|event| {
+            self.observer
+                .settings(schedule)
+                .any(|it| audience::reports(&it, event, schedule.consecutive_failures))
+        })
+    }
+
+    /// Returns true if a failure and a success came between two checks, and a single failure is worth an alert.
+    fn has_failed_unseen(&self, seen: &Observation<'_>, member: &Member) -> bool {
+        let mut settings = seen.schedules.iter().flat_map(|schedule| self.observer.settings(schedule));
+        seen.problem.is_some_and(|problem| problem.confirmed != member.confirmed)
+            && settings.any(|it| audience::reports(&it, NoticeKind::Failed, 1))
+    }
+
+    /// Returns true if somebody was told. Only a pager gets no alert about a problem that ends within the group wait.
+    fn was_sent(&self, seen: &Observation<'_>, member: &Member) -> bool {
+        let mut channels = seen.schedules.iter().flat_map(|schedule| self.observer.channels(seen, schedule));
+        let is_paged = self.observer.stored().pages_of(member.incident).next().is_some();
+        member.status.is_alerted()
+            && !matches!(seen.subject, Subject::LateRuns(_))
+            && (is_paged || channels.any(|settings| audience::has_messages(&settings)))
+    }
+}

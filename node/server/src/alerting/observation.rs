@@ -1,0 +1,193 @@
+//! Reads what is wrong with a schedule or a worker into one form, so that the same rules group and alert both.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use campanile_core::definition::{NoticeKind, NotifySettings};
+use campanile_core::firing::FiringId;
+use campanile_core::format::Needs;
+use campanile_core::health::{self, HealthContext, Reason, Trouble};
+use campanile_core::incident::{Incidents, Subject};
+use campanile_core::machine::Machine;
+use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::problem::Problem;
+use campanile_core::schedule::Schedule;
+use campanile_core::time::Timestamp;
+
+use super::{Notifier, Pace, audience};
+use crate::history::HistoryStore;
+
+/// The state at one moment, with the ledger and the notification channels.
+#[derive(Clone, Copy)]
+pub(crate) struct Observer<'a> {
+    pub(crate) machine: &'a Machine,
+    pub(crate) records: &'a HistoryStore,
+    pub(crate) notifier: Option<&'a Notifier>,
+    pub(crate) now: Timestamp,
+}
+
+/// What the state says about one subject.
+pub(super) struct Observation<'a> {
+    pub(super) subject: Subject,
+    /// The affected schedules. A worker has all that it could run.
+    pub(super) schedules: Vec<&'a Arc<Schedule>>,
+    /// What is wrong at the moment, unless a user has asked for it.
+    pub(super) condition: Option<Trouble>,
+    pub(super) problem: Option<&'a Problem>,
+    /// The events that report it.
+    pub(super) events: Vec<NoticeKind>,
+    pub(super) is_over: bool,
+}
+
+impl<'a> Observer<'a> {
+    pub(super) fn pace(self) -> Pace {
+        self.notifier.map_or_else(Pace::default, |notifier| notifier.pace)
+    }
+
+    pub(super) fn health(self) -> HealthContext<'a> {
+        HealthContext { state: self.machine, now: self.now, grace_period: self.pace().grace_period }
+    }
+
+    pub(super) fn stored(self) -> &'a Incidents {
+        self.machine.problems().incidents()
+    }
+
+    /// Observes everything that has a problem or belongs to an incident. A subject comes after any that can be its cause.
+    /// Reads all schedules.
+    pub(super) fn observe_all(self) -> Vec<Observation<'a>> {
+        let problems = self.machine.problems();
+        let mut subjects: BTreeSet<Subject> = self.stored().members.keys().cloned().collect();
+        subjects.extend(problems.schedules().map(Subject::Schedule));
+        subjects.extend(self.machine.roster().away().map(|(_, name)| Subject::Worker(Arc::clone(name))));
+        for schedule in self.machine.schedules_after(None) {
+            if health::evaluate(self.health(), schedule).is_some_and(|it| !it.reason.is_intended()) {
+                subjects.insert(Subject::Schedule(schedule.uid));
+            }
+            if problems.arrears_of(schedule.uid).is_some_and(|arrears| arrears.has_lapse) {
+                subjects.insert(Subject::LateRuns(schedule.uid));
+            }
+        }
+        let mut all: Vec<_> = subjects.into_iter().filter_map(|subject| self.observe(subject)).collect();
+        all.sort_by_key(|seen| seen.condition.as_ref().filter(|it| it.cause.is_some()).map(|it| it.reason));
+        all
+    }
+
+    /// Returns `None` for the cluster and for channels, whose problems are never grouped.
+    pub(super) fn observe(self, subject: Subject) -> Option<Observation<'a>> {
+        let mut seen = Observation {
+            subject,
+            schedules: Vec::new(),
+            condition: None,
+            problem: None,
+            events: Vec::new(),
+            is_over: true,
+        };
+        match seen.subject.clone() {
+            Subject::Cluster(_) | Subject::Channel(_) => return None,
+            Subject::Worker(name) => self.observe_worker(&name, &mut seen),
+            Subject::Schedule(uid) => {
+                let Some(schedule) = self.machine.schedule(uid) else { return Some(seen) };
+                let condition = health::evaluate(self.health(), schedule);
+                seen.schedules.push(schedule);
+                seen.problem = self.machine.problems().of(uid);
+                seen.events.extend(seen.problem.iter().flat_map(|problem| &problem.events));
+                let is_resolved =
+                    seen.problem.map(|it| health::is_resolved(it, schedule, condition.as_ref()));
+                seen.condition = condition.filter(|it| !it.reason.is_intended());
+                seen.is_over = is_resolved.unwrap_or(seen.condition.is_none());
+            }
+            Subject::LateRuns(uid) => {
+                let arrears = self.machine.problems().arrears_of(uid).filter(|arrears| arrears.has_lapse);
+                let (Some(arrears), Some(schedule)) = (arrears, self.machine.schedule(uid)) else {
+                    return Some(seen);
+                };
+                seen.schedules.push(schedule);
+                seen.events.extend(arrears.was_late.0.then_some(NoticeKind::Late));
+                seen.events
+                    .extend((arrears.loss.is_some() || !arrears.was_late.0).then_some(NoticeKind::Skipped));
+                // For other channels these are single events, which need no end.
+                let is_paged =
+                    self.channels(&seen, schedule).any(|settings| audience::pager(&settings).is_some());
+                seen.is_over = !is_paged;
+            }
+        }
+        Some(seen)
+    }
+
+    fn observe_worker(self, name: &str, seen: &mut Observation<'a>) {
+        for ((queue, _), worker) in
+            self.machine.roster().workers().iter().filter(|((_, it), _)| **it == *name)
+        {
+            let served: Vec<_> = self.machine.served_by(queue, &worker.profile).collect();
+            // Once it is away from one queue, those in which it still works do not count.
+            if worker.is_away && seen.is_over && !served.is_empty() {
+                seen.schedules.clear();
+                seen.is_over = false;
+                seen.condition = Some(Trouble {
+                    reason: Reason::WorkerAway,
+                    since: worker.since,
+                    firing: None,
+                    cause: None,
+                });
+            }
+            if worker.is_away || seen.is_over {
+                seen.schedules.extend(served);
+            }
+        }
+        seen.events.push(NoticeKind::WorkerAway(Needs));
+    }
+
+    /// Returns the settings of a schedule that name a channel.
+    pub(super) fn settings(self, schedule: &Schedule) -> impl Iterator<Item = NotifySettings> + use<> {
+        let all = self.notifier.map(|notifier| notifier.settings_of(self.machine, schedule));
+        all.into_iter().flatten().filter(|settings| !settings.is_silent())
+    }
+
+    /// Returns the settings of an affected schedule that ask for an alert about what was observed.
+    pub(super) fn channels(
+        self,
+        seen: &Observation<'_>,
+        schedule: &Schedule,
+    ) -> impl Iterator<Item = NotifySettings> {
+        self.settings(schedule).filter(|settings| seen.event_for(settings).is_some())
+    }
+
+    pub(super) fn is_silenced(self, schedule: &Schedule) -> bool {
+        self.machine.windows().of(MaintenanceKind::Silence, schedule, self.now).is_some()
+    }
+}
+
+impl Observation<'_> {
+    pub(super) fn reason(&self) -> Option<Reason> {
+        self.condition.as_ref().map(|condition| condition.reason)
+    }
+
+    pub(super) fn since(&self) -> Option<Timestamp> {
+        self.problem.map(|problem| problem.since).or(self.condition.as_ref().map(|condition| condition.since))
+    }
+
+    /// Returns the newest of its events that some settings ask for.
+    pub(super) fn event_for(&self, settings: &NotifySettings) -> Option<NoticeKind> {
+        let in_a_row = self.problem.map_or(0, |problem| problem.in_a_row);
+        self.events.iter().copied().rfind(|kind| audience::reports(settings, *kind, in_a_row))
+    }
+
+    /// Returns the firing whose failure is the problem, also if a success has followed it.
+    pub(super) fn failure(&self) -> Option<FiringId> {
+        match &self.condition {
+            Some(Trouble {
+                reason: Reason::Failed | Reason::PausedByRule | Reason::Retrying,
+                firing,
+                ..
+            }) => *firing,
+            None if self.events.contains(&NoticeKind::Failed) => {
+                let schedule = self.schedules.first()?;
+                schedule
+                    .newest_outcomes()
+                    .find(|past| past.state.is_failure())
+                    .map(|past| past.id(schedule.uid))
+            }
+            _ => None,
+        }
+    }
+}

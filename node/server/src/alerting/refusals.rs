@@ -1,0 +1,88 @@
+//! Records the channels that do not accept their alerts. Each is a problem of whoever has set it: the cluster, or a team.
+
+use campanile_api::cluster::ClusterProblem;
+use campanile_api::ledger::hex;
+use campanile_core::command::IncidentChange;
+use campanile_core::id::ScheduleUid;
+use campanile_core::incident::{OwnedChannel, RefusingChannel};
+use campanile_core::machine::Machine;
+use campanile_core::time::Timestamp;
+use sha2::{Digest, Sha256};
+
+use super::{Notifier, Recipient};
+use crate::history::text::{printable, shortened};
+
+/// The start of the text of such a problem, by which a message ranks it.
+pub(super) const PREFIX: &str = "notifications by";
+/// Maximum number of characters of an error.
+const MAX_ERROR: usize = 200;
+
+/// Returns the change for a recipient that has refused an alert about a schedule, or about the cluster.
+pub(super) fn begun(
+    notifier: &Notifier,
+    machine: &Machine,
+    recipient: &Recipient,
+    about: ScheduleUid,
+    error: &str,
+    now: Timestamp,
+) -> Option<IncidentChange> {
+    let mut levels = vec![(None, None, String::new())];
+    if let Some(schedule) = machine.schedule(about) {
+        let namespace = schedule.name.namespace();
+        levels.push((Some(namespace.into()), None, format!(" --namespace {namespace}")));
+        levels.push((Some(namespace.into()), Some(about), format!(" {}", schedule.name)));
+    }
+    levels.into_iter().find_map(|(namespace, schedule, argument)| {
+        let channel = (namespace, recipient.id());
+        find(notifier, machine, &channel, schedule)?;
+        let text = format!(
+            "{PREFIX} {} to {recipient} fail ({}): correct that, and run `campanile notify test{argument}`",
+            recipient.channel(),
+            shortened(&printable(error), MAX_ERROR),
+        );
+        Some(IncidentChange::Refusal(
+            channel,
+            Some(RefusingChannel { schedule, since: now, text: text.into() }),
+        ))
+    })
+}
+
+/// Returns the changes for a recipient that has accepted a message, even a test message.
+pub(super) fn ended(machine: &Machine, recipient: &Recipient) -> impl Iterator<Item = IncidentChange> {
+    let id = recipient.id();
+    let own = machine.problems().incidents().refusals.keys().filter(move |(_, channel)| *channel == id);
+    own.map(|channel| IncidentChange::Refusal(channel.clone(), None))
+}
+
+/// Returns the changes for refusing channels that are no longer set.
+pub(super) fn unset(notifier: &Notifier, machine: &Machine) -> impl Iterator<Item = IncidentChange> {
+    let all = machine.problems().incidents().refusals.iter();
+    let unset = all.filter(|(channel, refusal)| find(notifier, machine, channel, refusal.schedule).is_none());
+    unset.map(|(channel, _)| IncidentChange::Refusal(channel.clone(), None))
+}
+
+/// Returns a problem for each refusing channel of the cluster itself.
+pub(crate) fn cluster_refusals(notifier: &Notifier, machine: &Machine) -> Vec<ClusterProblem> {
+    let own =
+        machine.problems().incidents().refusals.iter().filter(|((namespace, _), _)| namespace.is_none());
+    let problems = own.filter_map(|(channel, refusal)| {
+        let recipient = find(notifier, machine, channel, None)?;
+        Some(ClusterProblem {
+            id: Some(format!("{}-{}", recipient.channel(), hex(&Sha256::digest(recipient.address())[..4]))),
+            ..ClusterProblem::of_cluster(ClusterProblem::NOTIFICATION_FAILED, refusal.text.to_string())
+        })
+    });
+    problems.collect()
+}
+
+/// Returns a channel if it applies to its namespace, or to a schedule in it.
+fn find(
+    notifier: &Notifier,
+    machine: &Machine,
+    (namespace, id): &OwnedChannel,
+    schedule: Option<ScheduleUid>,
+) -> Option<Recipient> {
+    let own = schedule.and_then(|uid| machine.schedule(uid)?.definition.policy.notify.as_deref());
+    let (_, settings) = notifier.settings(machine, namespace.as_deref(), own)?;
+    notifier.recipients(machine, &settings).into_iter().find(|recipient| recipient.id() == *id)
+}

@@ -1,0 +1,133 @@
+//! Tests the rules of incidents, one by one and in a whole [`week`].
+#![allow(clippy::unwrap_used, clippy::print_stderr)]
+
+mod pager;
+mod site;
+mod week;
+
+use std::sync::Arc;
+
+use campanile_core::command::{Operation, Precondition, SetRecipients};
+use campanile_core::definition::NotifySettings;
+use campanile_core::format::{FormatVersion, Needs};
+
+use crate::history::NamespaceFilter;
+use site::{Fault, MINUTE, Site, request};
+
+const FAILS: Fault = Fault::Fails("db/export");
+
+/// Returns a site with faults from one minute to another.
+fn site(faults: &[(Fault, u64, u64)]) -> Site {
+    let mut site = Site::new(1, FormatVersion::NEWEST);
+    site.faults = faults.iter().map(|(fault, from, to)| (*fault, from * MINUTE..to * MINUTE)).collect();
+    site
+}
+
+impl Site {
+    /// Returns how many incidents the pager has opened by a minute, and how many of them are still open.
+    async fn pages_at(&mut self, minute: u64) -> (usize, usize) {
+        self.run_until(minute * MINUTE).await;
+        let pager = &self.inbox.lock().unwrap().pager;
+        (pager.incidents.len(), pager.open().count())
+    }
+
+    fn states(&self) -> Vec<String> {
+        self.status(&NamespaceFilter::default()).into_iter().map(|incident| incident.state).collect()
+    }
+
+    fn event_kinds(&self) -> Vec<String> {
+        let messages = &self.inbox.lock().unwrap().messages;
+        messages.iter().flat_map(|(_, it)| &it.events).map(|event| event.kind.clone()).collect()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flapping_job_that_breaks_pages_again_under_its_own_key() {
+    let mut site =
+        site(&[(FAILS, 2, 3), (FAILS, 5, 6), (FAILS, 8, 9), (Fault::Crashes("db/export"), 12, 20)]);
+    site.failovers = vec![4 * MINUTE, 7 * MINUTE, 13 * MINUTE];
+    assert_eq!(site.pages_at(11).await, (2, 1));
+    assert_eq!(site.states(), ["flapping"]);
+    assert_eq!(site.pages_at(15).await, (3, 1));
+    assert_eq!(site.pages_at(21).await, (3, 0));
+    assert_eq!(site.event_kinds(), ["failed", "recovered", "failed", "failed", "recovered"]);
+    assert!(site.inbox.lock().unwrap().pager.incidents.iter().all(|it| it.key.ends_with("/db/export")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn failures_that_nobody_was_told_of_do_not_flap() {
+    let fails = Fault::Fails("web/tolerant");
+    let mut site = site(&[(fails, 2, 4), (fails, 6, 10), (fails, 12, 13)]);
+    assert_eq!(site.pages_at(4).await, (0, 0));
+    assert_eq!(site.states(), ["pending"]);
+    assert_eq!(site.pages_at(11).await, (1, 0));
+    assert_eq!(site.pages_at(15).await, (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_is_over_within_the_group_wait_pages_nobody() {
+    let mut site = site(&[]);
+    site.faults.push((FAILS, 120..130));
+    assert_eq!(site.pages_at(4).await, (0, 0));
+    assert_eq!(site.event_kinds(), ["failed", "recovered"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_incident_can_be_dismissed() {
+    let mut site = site(&[(FAILS, 2, 3), (FAILS, 5, 6), (Fault::Hang, 0, 30), (Fault::DeadWorker, 2, 30)]);
+    assert_eq!(site.pages_at(25).await, (4, 3));
+    for incident in site.status(&NamespaceFilter::default()) {
+        site.dismiss(&incident.id);
+    }
+    assert_eq!(site.pages_at(30).await, (4, 0));
+    assert_eq!(site.states(), ["dismissed", "dismissed"]);
+    assert_eq!(site.pages_at(32).await, (4, 0));
+    assert_eq!(site.states(), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failover_repeats_nothing_while_another_channel_is_down() {
+    // The notice of an outage stays until PagerDuty has it too.
+    let mut site = site(&[(Fault::NoQuorum, 1, 3), (Fault::PagerDown, 3, 8), (FAILS, 4, 20)]);
+    site.failovers = vec![6 * MINUTE, 7 * MINUTE];
+    assert_eq!(site.pages_at(5).await, (1, 1));
+    let sent = site.event_kinds();
+    assert_eq!(site.pages_at(12).await, (2, 1));
+    assert_eq!(site.event_kinds(), sent);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_team_sees_only_its_part_of_an_incident_and_its_own_refusing_channel() {
+    let mut site = site(&[(Fault::Database, 1, 30)]);
+    let settings = Some(Arc::new(NotifySettings {
+        webhook: Some("http://gone.example".into()),
+        ..NotifySettings::default()
+    }));
+    let namespace = Some("db".into());
+    site.commit(Operation::SetRecipients(SetRecipients {
+        namespace,
+        settings,
+        condition: Precondition::None,
+        request: request(),
+        needs: Needs,
+    }));
+    assert_eq!(site.pages_at(20).await, (1, 1));
+    for (team, expected) in [("db", &["channel", "schedule"][..]), ("web", &["schedule"]), ("batch", &[])] {
+        let status = site.status(&NamespaceFilter::only(team));
+        assert_eq!(status.iter().map(|it| it.kind.as_str()).collect::<Vec<_>>(), expected);
+        assert!(status.iter().flat_map(|it| &it.schedules).all(|name| name.starts_with(team)));
+    }
+    assert!(!site.inbox.lock().unwrap().pager.incidents[0].payload.to_string().contains("db/"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_incidents_of_format_7_are_resolved_after_the_upgrade() {
+    let mut site = Site::new(1, FormatVersion(7));
+    site.faults = [FAILS, Fault::DeadWorker].map(|fault| (fault, MINUTE..10 * MINUTE)).into();
+    site.faults.push((Fault::DeadWorker, 15 * MINUTE..20 * MINUTE));
+    assert_eq!(site.pages_at(5).await, (12, 12));
+    site.commit(Operation::SetFormatVersion(FormatVersion::NEWEST));
+    assert_eq!(site.pages_at(9).await, (12, 12));
+    assert_eq!(site.pages_at(11).await, (12, 0));
+    assert_eq!(site.pages_at(19).await, (13, 1));
+}

@@ -1,0 +1,472 @@
+//! A cluster with 100 jobs in paused time. It has the leader's real tasks for health, workers and alerts, and plays the
+//! machines and their jobs.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use campanile_api::incident::Incident;
+use campanile_api::notify::NotifyMessage;
+use campanile_core::attempt::{AttemptReport, AttemptResult};
+use campanile_core::command::{
+    Command, DismissIncident, LeaderEpoch, LeaseFromQueue, LeaseOps, Operation, Precondition, RequestMeta,
+    SettleAttempt,
+};
+use campanile_core::definition::{
+    self, CatchUp, CatchUpMode, Definition, DeliverTo, NotifySettings, Overlap, Policy, ScheduleName, Target,
+    WorkerSelection,
+};
+use campanile_core::format::{FormatVersion, Needs, Since};
+use campanile_core::id::{LogIndex, NodeId, Term};
+use campanile_core::incident::IncidentId;
+use campanile_core::machine::Machine;
+use campanile_core::plan::FiringOverrides;
+use campanile_core::plan::{Planner, PlannerOptions, WriteTarget};
+use campanile_core::reply::{LeasedFiring, Reply};
+use campanile_core::spec::Spec;
+use campanile_core::time::{Span, Timestamp};
+use campanile_raft::runtime::{self, watch};
+use campanile_raft::{ProposeError, versioned};
+use campanile_storage::ledger::{self, Ledger};
+use futures_util::FutureExt;
+use proptest::prelude::Rng;
+use proptest::test_runner::{RngAlgorithm, TestRng};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::pager::Pager;
+use crate::alerting::{
+    NotificationTask, Notifier, Observer, PostJson, ProblemTask, Sender, view, watch_leader,
+};
+use crate::clock::{Clock, WallClock};
+use crate::cluster::leadership::{LeaderHandle, LeaderTask};
+use crate::cluster::worker_registry::{Announcement, WorkerRegistry};
+use crate::config::{NotifyRule, ServeArgs, load_from};
+use crate::history::{HISTORY_KEYS, HistoryStore, NamespaceFilter};
+use crate::leader::{WorkerFinder, WorkersTask};
+use crate::metrics::Metrics;
+
+/// A Monday at midnight.
+const START: Timestamp = Timestamp::from_millis(1_799_020_800_000);
+pub(super) const MINUTE: u64 = 60;
+pub(super) const HOUR: u64 = 60 * MINUTE;
+pub(super) const DAY: u64 = 24 * HOUR;
+/// The seconds between two steps of the machines.
+const STEP: u64 = 5;
+
+/// The machines, each with its queue. The laptop is ephemeral.
+const MACHINES: [(&str, &str); 5] =
+    [("web-1", "web"), ("web-2", "web"), ("laptop", "web"), ("db-1", "db"), ("batch-1", "batch")];
+
+/// What goes wrong for a while.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fault {
+    /// This job fails, and prints nothing.
+    Fails(&'static str),
+    /// This job fails with an error of its own.
+    Crashes(&'static str),
+    /// `web/sync` hangs.
+    Hang,
+    /// `batch-1` is dead.
+    DeadWorker,
+    /// `web-2` is down for three minutes out of ten.
+    Reboots,
+    /// The ordinary jobs of `web` and `db` print the same error.
+    Database,
+    NoQuorum,
+    /// PagerDuty responds with 503.
+    PagerDown,
+}
+
+/// What the channels have accepted, each with the second of its arrival.
+#[derive(Default)]
+pub(super) struct Inbox {
+    pub(super) messages: Vec<(u64, NotifyMessage)>,
+    pub(super) pager: Pager,
+    is_pager_down: bool,
+}
+
+/// A log without replicas: the state, and the ledger.
+#[derive(Clone)]
+struct Log(Arc<Mutex<(Arc<Machine>, Ledger)>>, watch::Sender<LogIndex>);
+
+impl Log {
+    fn commit(&self, now: Timestamp, body: Operation) -> Reply {
+        let (machine, ledger) = &mut *self.0.lock().unwrap();
+        let (index, epoch) = (LogIndex(machine.applied().0 + 1), machine.epoch());
+        let format = machine.format_level();
+        let (reply, rows) = Arc::make_mut(machine).apply(index, &Command { at: now, epoch, body });
+        let rows: Vec<_> = rows.iter().map(|row| versioned::encode_row(format, row).unwrap()).collect();
+        ledger.append(index.0, &rows).unwrap();
+        self.1.send_replace(index);
+        reply
+    }
+}
+
+impl LeaderHandle for Log {
+    fn node(&self) -> NodeId {
+        self.state().current_leader().node
+    }
+
+    fn state(&self) -> Arc<Machine> {
+        Arc::clone(&self.0.lock().unwrap().0)
+    }
+
+    async fn wait_applied(&self, index: LogIndex) {
+        let _ = self.1.subscribe().wait_for(|applied| *applied > index).await;
+    }
+
+    fn clock_is_trusted(&self, _: Timestamp) -> bool {
+        true
+    }
+
+    async fn propose(
+        &self,
+        now: Timestamp,
+        plan: impl FnOnce(Timestamp, &Machine) -> Option<Operation> + Send,
+    ) -> Result<Option<Reply>, ProposeError> {
+        Ok(plan(now, &self.state()).map(|body| self.commit(now, body)))
+    }
+}
+
+struct PausedTime(Instant);
+
+impl WallClock for PausedTime {
+    fn micros(&self) -> i128 {
+        i128::from(START.as_millis()) * 1_000 + self.0.elapsed().as_micros() as i128
+    }
+}
+
+/// The cluster, its machines, and what happens to them. Times are seconds since [`START`].
+pub(super) struct Site {
+    pub(super) second: u64,
+    pub(super) faults: Vec<(Fault, Range<u64>)>,
+    pub(super) failovers: Vec<u64>,
+    /// Whether `web/flaky`, `web/tolerant` and `db/sometimes-long` have bad runs now and then.
+    pub(super) has_noise: bool,
+    /// When a run first met each fault.
+    pub(super) first_hits: BTreeMap<Fault, u64>,
+    pub(super) inbox: Arc<Mutex<Inbox>>,
+    log: Log,
+    clock: Clock,
+    planner: Planner,
+    random: TestRng,
+    sender: Sender,
+    registry: Arc<WorkerRegistry>,
+    /// Ends the tasks of the present leader.
+    term: CancellationToken,
+    /// The attempts that run, by their end, each with its output.
+    running: BTreeMap<(u64, u64), (LeasedFiring, AttemptResult, &'static str)>,
+    _dir: tempfile::TempDir,
+}
+
+impl Site {
+    pub(super) fn new(seed: u8, format: FormatVersion) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let options = ledger::Options { keys: HISTORY_KEYS, ..ledger::Options::default() };
+        let ledger = Ledger::open(&dir.path().join("ledger"), options).unwrap();
+        let clock = Clock::from_source(Box::leak(Box::new(PausedTime(Instant::now()))));
+        let inbox = Arc::default();
+        let notifier = notifier(clock, Arc::clone(&inbox));
+        let mut site = Self {
+            second: 0,
+            faults: Vec::new(),
+            failovers: Vec::new(),
+            has_noise: false,
+            first_hits: BTreeMap::new(),
+            inbox,
+            sender: Sender { notifier, records: HistoryStore::new(ledger.reader()), outputs: None },
+            log: Log(
+                Arc::new(Mutex::new((Arc::new(Machine::at_version(format)), ledger))),
+                watch::Sender::new(LogIndex(0)),
+            ),
+            clock,
+            planner: Planner::new(PlannerOptions::default()),
+            random: TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]),
+            registry: Arc::default(),
+            term: CancellationToken::new(),
+            running: BTreeMap::new(),
+            _dir: dir,
+        };
+        site.elect(START);
+        site.define_jobs();
+        site
+    }
+
+    /// Returns a time at which the machines take a step.
+    pub(super) fn random_time(&mut self, range: Range<u64>) -> u64 {
+        range.start + self.random.next_u64() % (range.end - range.start) / STEP * STEP
+    }
+
+    pub(super) async fn run_until(&mut self, second: u64) {
+        while self.second < second {
+            self.step(self.second);
+            sleep(Duration::from_secs(STEP)).await;
+            self.second += STEP;
+        }
+    }
+
+    /// Returns what `campanile status` shows.
+    pub(super) fn status(&self, user: &NamespaceFilter) -> Vec<Incident> {
+        view::list(self.observer(&self.log.state()), user, &[]).items
+    }
+
+    pub(super) fn dismiss(&self, id: &str) {
+        let incident = IncidentId(u64::from_str_radix(id, 16).unwrap());
+        let members =
+            view::members(self.observer(&self.log.state()), &NamespaceFilter::default(), &[], incident)
+                .unwrap();
+        self.commit(Operation::DismissIncident(DismissIncident {
+            incident,
+            members,
+            request: request(),
+            needs: Needs,
+        }));
+    }
+
+    pub(super) fn commit(&self, body: Operation) {
+        self.log.commit(self.clock.now(), body);
+    }
+
+    pub(super) fn has(&self, fault: Fault) -> bool {
+        self.time_of(fault).is_some()
+    }
+
+    fn time_of(&self, fault: Fault) -> Option<Range<u64>> {
+        self.faults
+            .iter()
+            .find(|(it, time)| *it == fault && time.contains(&self.second))
+            .map(|it| it.1.clone())
+    }
+
+    fn observer<'a>(&'a self, machine: &'a Machine) -> Observer<'a> {
+        Observer {
+            machine,
+            records: &self.sender.records,
+            notifier: Some(&self.sender.notifier),
+            now: self.clock.now(),
+        }
+    }
+
+    /// Starts a new leader, which knows only the state.
+    fn elect(&mut self, leaderless_since: Timestamp) {
+        std::mem::take(&mut self.term).cancel();
+        let (log, clock, term) = (&self.log, self.clock, self.log.state().current_leader().term.0 + 1);
+        let (node, leaderless_since) = (NodeId(term % 3 + 1), Some(leaderless_since));
+        self.commit(Operation::LeaderEpoch(LeaderEpoch {
+            node,
+            incarnation: term,
+            term: Term(term),
+            ledger: None,
+            leaderless_since,
+        }));
+
+        let registry = Arc::clone(&self.registry);
+        let finder = WorkerFinder::new(move |query| std::future::ready(registry.find(&query)).boxed());
+        let grace_period = self.sender.notifier.pace.grace_period;
+        runtime::spawn(ProblemTask::new(log.clone(), clock, self.sender.clone()).run(self.term.clone()));
+        runtime::spawn(
+            NotificationTask::new(log.clone(), clock, self.sender.clone(), Metrics::new())
+                .run(self.term.clone()),
+        );
+        runtime::spawn(WorkersTask::new(log.clone(), clock, finder, grace_period).run(self.term.clone()));
+    }
+
+    /// Ends the leader's tasks. Two nodes survive, and are restarted before the next election.
+    fn lose_quorum(&mut self) {
+        std::mem::take(&mut self.term).cancel();
+        for node in [NodeId(1), NodeId(2)] {
+            let state = self.log.state();
+            let watch = watch_leader(Arc::clone(&self.sender.notifier), self.clock, node, move || {
+                (Arc::clone(&state), false)
+            });
+            runtime::spawn(self.term.clone().run_until_cancelled_owned(watch));
+        }
+    }
+
+    /// Runs each failing job once, as an operator does after a repair.
+    fn rerun_failing(&mut self) {
+        for schedule in self.log.state().schedules_after(None).filter(|it| it.consecutive_failures > 0) {
+            let wanted = WriteTarget {
+                name: schedule.name.clone(),
+                condition: Precondition::None,
+                request: request(),
+            };
+            // There is none if the job is due in this millisecond.
+            if let Some(body) =
+                self.planner.trigger(&self.log.state(), self.clock.now(), wanted, FiringOverrides::default())
+            {
+                self.commit(body);
+            }
+        }
+    }
+
+    fn define_jobs(&mut self) {
+        let special = [
+            ("web/flaky", MINUTE),
+            ("db/sometimes-long", MINUTE),
+            ("web/everywhere", 10 * MINUTE),
+            ("web/sync", 5 * MINUTE),
+            ("db/payroll", HOUR),
+            ("db/export", MINUTE),
+            ("web/tolerant", MINUTE),
+        ];
+        let ordinary = (0..93).map(|number| {
+            let every = [15 * MINUTE, HOUR, HOUR, 6 * HOUR, DAY][number % 5];
+            (format!("{}/job-{number}", ["web", "db", "batch"][number % 3]), every)
+        });
+        for (name, every) in special.map(|(name, every)| (name.to_owned(), every)).into_iter().chain(ordinary)
+        {
+            let name = ScheduleName::parse(&name).unwrap();
+            let mut command = definition::Command::new("job", name.namespace());
+            if name.name() == "everywhere" {
+                command.queue.workers = WorkerSelection::of(BTreeMap::new(), DeliverTo::EveryWorker, None);
+            }
+            let anchor = START + Span::from_secs(self.random.next_u64() % (every / MINUTE) * MINUTE);
+            let specs = vec![Spec::Every { every: Span::from_secs(every), anchor }];
+            let tolerant = NotifySettings { after_failures: Since(Some(3)), ..NotifySettings::default() };
+            let notify = (name.name() == "tolerant").then(|| Arc::new(tolerant));
+            let catch_up = CatchUp::new(CatchUpMode::Latest, None);
+            let policy = Arc::new(Policy { overlap: Overlap::Skip, notify, catch_up, ..Policy::default() });
+            let definition =
+                Definition { policy, ..Definition::new(specs, Target::Command(Box::new(command))) };
+            let wanted = WriteTarget { name, condition: Precondition::None, request: request() };
+            let put = self.planner.put(&self.log.state(), START, wanted, Arc::new(definition)).unwrap();
+            self.log.commit(START, put);
+        }
+    }
+
+    fn step(&mut self, second: u64) {
+        self.inbox.lock().unwrap().is_pager_down = self.has(Fault::PagerDown);
+        let now = self.clock.now();
+        let outage = self.faults.iter().find(|(fault, _)| *fault == Fault::NoQuorum).map(|it| it.1.clone());
+        match outage {
+            Some(time) if time.start == second => return self.lose_quorum(),
+            Some(time) if time.contains(&second) => return,
+            Some(time) if time.end == second => self.elect(START + Span::from_secs(time.start)),
+            _ if self.failovers.contains(&second) => self.elect(now),
+            _ => {}
+        }
+        let later = self.running.split_off(&(second + 1, 0));
+        let settles =
+            std::mem::replace(&mut self.running, later).into_values().map(|(leased, result, output)| {
+                let error = if result == AttemptResult::Succeeded { "" } else { "exit code 1" };
+                let report = AttemptReport {
+                    result,
+                    sent_at: now,
+                    status: None,
+                    error: error.into(),
+                    output: output.into(),
+                };
+                SettleAttempt { firing: leased.firing, attempt: leased.lease.attempt, report }
+            });
+        let work = LeaseOps { settles: settles.collect(), ..LeaseOps::default() };
+        if !work.settles.is_empty() {
+            self.log.commit(now, Operation::LeaseOps(work));
+        }
+        while let Some(tick) = self.planner.tick(&self.log.state(), now) {
+            self.log.commit(now, Operation::Tick(tick));
+        }
+        if self.faults.iter().any(|(_, time)| time.end == second) {
+            self.rerun_failing();
+        }
+        for (name, queue) in MACHINES {
+            if self.is_up(name, second) {
+                let said = Announcement { is_permanent: name != "laptop", ..Announcement::default() };
+                self.registry.record((queue.into(), name.into()), said);
+                self.take(name, queue, second);
+            }
+        }
+    }
+
+    fn is_up(&self, machine: &str, second: u64) -> bool {
+        match machine {
+            "laptop" => [9..12, 13..18].iter().any(|hours| hours.contains(&(second % DAY / HOUR))),
+            "web-2" => match self.time_of(Fault::Reboots) {
+                Some(time) => (second - time.start) % (10 * MINUTE) >= 3 * MINUTE,
+                // Its daily reboot is short.
+                None => !(23 * HOUR..23 * HOUR + 40).contains(&(second % DAY)),
+            },
+            "batch-1" => !self.has(Fault::DeadWorker),
+            _ => true,
+        }
+    }
+
+    fn take(&mut self, worker: &str, queue: &str, second: u64) {
+        if self.log.state().due().queued().counts(queue).waiting == 0 {
+            return;
+        }
+        let take = LeaseFromQueue {
+            queue: queue.into(),
+            worker: worker.into(),
+            labels: BTreeMap::new(),
+            namespaces: Since::default(),
+            handlers: Since::default(),
+            most: 100,
+            ttl: Span::from_secs(2 * HOUR),
+            request: request(),
+            owners: Since::default(),
+        };
+        let work = LeaseOps { takes: vec![take], ..LeaseOps::default() };
+        let Reply::LeaseOpsResult(result) = self.log.commit(self.clock.now(), Operation::LeaseOps(work))
+        else {
+            panic!("a worker was refused")
+        };
+        for leased in result.taken.into_iter().flatten().flatten() {
+            let name = self.log.state().schedule(leased.firing.uid).unwrap().name.clone();
+            let (end, result, output) = self.play(&name, second);
+            self.running.insert((end, leased.lease.fencing_token.0), (leased, result, output));
+        }
+    }
+
+    /// Returns the end, the result and the output of a run.
+    fn play(&mut self, name: &ScheduleName, second: u64) -> (u64, AttemptResult, &'static str) {
+        let fails = |output| (second + STEP, AttemptResult::Refused, output);
+        for (fault, time) in self.faults.iter().filter(|(_, time)| time.contains(&second)) {
+            let run = match fault {
+                Fault::Fails(job) if *job == name.as_str() => fails(""),
+                Fault::Crashes(job) if *job == name.as_str() => fails("ImportError: no module named shop"),
+                Fault::Hang if name.name() == "sync" => (time.end, AttemptResult::Succeeded, ""),
+                Fault::Database if name.name().starts_with("job") && name.namespace() != "batch" => {
+                    fails("psql: error: connection refused")
+                }
+                _ => continue,
+            };
+            self.first_hits.entry(*fault).or_insert(second);
+            return run;
+        }
+        let luck = self.random.next_u64();
+        match name.name() {
+            "flaky" if self.has_noise && luck % 5 == 0 => fails(""),
+            "tolerant" if self.has_noise && second / MINUTE % 20 == 0 => fails(""),
+            "sometimes-long" if self.has_noise && luck % 8 == 0 => {
+                (second + 230, AttemptResult::Succeeded, "")
+            }
+            _ => (second + STEP, AttemptResult::Succeeded, ""),
+        }
+    }
+}
+
+fn notifier(clock: Clock, inbox: Arc<Mutex<Inbox>>) -> Arc<Notifier> {
+    let mut config = load_from(Vec::new(), &ServeArgs { dev: true, ..ServeArgs::default() }).unwrap().config;
+    let webhook = Some("http://chat.example".into());
+    config.notify = vec![NotifyRule { webhook, pagerduty: Some("key".into()), ..NotifyRule::default() }];
+    let receive: PostJson = Arc::new(move |url, body| {
+        let second = clock.now().since(START).as_millis() / 1_000;
+        let mut inbox = inbox.lock().unwrap();
+        let mut status = 200;
+        match url.host_str() {
+            Some("chat.example") => inbox.messages.push((second, serde_json::from_slice(&body).unwrap())),
+            Some("gone.example") => status = 410,
+            _ if inbox.is_pager_down => status = 503,
+            _ => inbox.pager.receive(second, &serde_json::from_slice(&body).unwrap()),
+        }
+        std::future::ready(Ok((status, None, String::new()))).boxed()
+    });
+    Arc::new(Notifier::new(&config, &[], receive).unwrap())
+}
+
+pub(super) fn request() -> RequestMeta {
+    RequestMeta { by: "test".into(), origin: None, key: None }
+}

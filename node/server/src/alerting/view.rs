@@ -1,0 +1,195 @@
+//! Describes the open incidents to one user, for `campanile status` and the dashboard.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use campanile_api::cluster::ClusterProblem;
+use campanile_api::health::Health;
+use campanile_api::incident::{Incident, Incidents};
+use campanile_api::time::Rfc3339;
+use campanile_core::definition::NoticeKind;
+use campanile_core::health::Reason;
+use campanile_core::incident::{Cause, IncidentId, Member, MemberStatus, Subject};
+
+use super::incidents::{self, id_text};
+use super::observation::{Observation, Observer};
+use super::{cluster_problems, short_hash};
+use crate::history::NamespaceFilter;
+use crate::reports::health::detail;
+
+const MAX_INCIDENTS: usize = 1_000;
+/// Maximum number of schedules that an incident names.
+const MAX_NAMED: usize = 100;
+
+/// The members of an incident that a user can see, the root cause first.
+type Members<'a> = Vec<(Observation<'a>, Member)>;
+
+/// Returns the incidents of some namespaces, after the problems of the cluster that were `found`. Reads all schedules.
+pub(crate) fn list(observer: Observer<'_>, visible: &NamespaceFilter, found: &[ClusterProblem]) -> Incidents {
+    let mut groups: Vec<Members<'_>> = groups(observer, visible).into_values().collect();
+    let largest = groups.iter().map(Vec::len).max();
+    groups.sort_by_cached_key(|members| {
+        let (first, member) = &members[0];
+        let is_worker = matches!(first.subject, Subject::Worker(_));
+        (
+            member.status == MemberStatus::Dismissed,
+            !is_worker,
+            Some(members.len()) != largest,
+            Reverse(first.since()),
+        )
+    });
+    let mut items: Vec<Incident> =
+        ungrouped(observer, visible, found).into_iter().map(|(_, it)| it).collect();
+    let total = items.len() + groups.len();
+    items.extend(groups.iter().take(MAX_INCIDENTS).map(|members| describe(observer, members)));
+    items.truncate(MAX_INCIDENTS);
+    Incidents { more: (total - items.len()) as u64, items }
+}
+
+/// Returns the members of an incident that a user can see and that are not dismissed, each with its present reason.
+pub(crate) fn members(
+    observer: Observer<'_>,
+    visible: &NamespaceFilter,
+    found: &[ClusterProblem],
+    id: IncidentId,
+) -> Option<Vec<(Subject, Option<Reason>)>> {
+    if let Some((subject, _)) =
+        ungrouped(observer, visible, found).into_iter().find(|(_, it)| it.id == id_text(id))
+    {
+        return Some(vec![(subject, None)]);
+    }
+    let open =
+        groups(observer, visible).remove(&id)?.into_iter().filter(|(_, member)| member.status.is_open());
+    Some(open.map(|(seen, _)| (seen.subject.clone(), seen.reason())).collect())
+}
+
+/// Returns true if a user can see every schedule that a subject affects.
+pub(crate) fn is_own(observer: Observer<'_>, visible: &NamespaceFilter, subject: &Subject) -> bool {
+    observer
+        .observe(subject.clone())
+        .is_none_or(|seen| seen.schedules.iter().all(|it| visible.includes(&it.name)))
+}
+
+fn groups<'a>(observer: Observer<'a>, visible: &NamespaceFilter) -> BTreeMap<IncidentId, Members<'a>> {
+    let mut groups = BTreeMap::<_, Members<'a>>::new();
+    for (mut seen, member) in incidents::group(observer) {
+        seen.schedules.retain(|schedule| visible.includes(&schedule.name));
+        if member.status != MemberStatus::Resolved && !seen.schedules.is_empty() {
+            groups.entry(member.incident).or_default().push((seen, member));
+        }
+    }
+    groups
+}
+
+/// Returns the problems of the cluster and the refusing channels, each as an incident of its own.
+fn ungrouped(
+    observer: Observer<'_>,
+    visible: &NamespaceFilter,
+    found: &[ClusterProblem],
+) -> Vec<(Subject, Incident)> {
+    let reported = observer.machine.problems().of_cluster();
+    let of_cluster = found.iter().map(|problem| {
+        let key = cluster_problems::key_of(problem);
+        let since = reported.iter().find(|it| it.key == key).map(|it| Rfc3339(it.since));
+        let id = id_text(IncidentId(short_hash(&key)));
+        let subject = Subject::Cluster(key);
+        let state = match (observer.stored().status_of(&subject), since) {
+            (MemberStatus::Dismissed, _) => "dismissed",
+            (_, Some(_)) => "alerting",
+            (_, None) => "pending",
+        };
+        let (kind, next) = match problem.kind.as_str() {
+            ClusterProblem::NOTIFICATION_FAILED => ("channel", "notify ls"),
+            ClusterProblem::RESTORE_HELD => ("cluster", "cluster release"),
+            _ => ("cluster", "cluster status"),
+        };
+        let incident = Incident {
+            id,
+            state: state.into(),
+            kind: kind.into(),
+            subject: "cluster".into(),
+            reason: problem.kind.clone(),
+            detail: problem.detail.clone(),
+            since,
+            next: vec![format!("campanile {next}")],
+            ..Incident::default()
+        };
+        (subject, incident)
+    });
+    let of_teams = observer.stored().refusals.iter().filter_map(|(channel, refusal)| {
+        let namespace = channel.0.as_deref().filter(|namespace| visible.has(namespace))?;
+        let subject = Subject::Channel(channel.clone());
+        let incident = Incident {
+            id: id_text(incidents::new_id(&subject, refusal.since)),
+            state: "pending".into(),
+            kind: "channel".into(),
+            subject: format!("namespace {namespace}"),
+            reason: ClusterProblem::NOTIFICATION_FAILED.into(),
+            detail: refusal.text.to_string(),
+            since: Some(Rfc3339(refusal.since)),
+            next: vec!["campanile notify ls".into()],
+            ..Incident::default()
+        };
+        Some((subject, incident))
+    });
+    of_cluster.chain(of_teams).collect()
+}
+
+fn describe(observer: Observer<'_>, members: &Members<'_>) -> Incident {
+    let (seen, member) = &members[0];
+    let schedule = seen.schedules[0];
+    let mut uids = BTreeSet::new();
+    let affected: Vec<_> =
+        members.iter().flat_map(|(seen, _)| &seen.schedules).filter(|it| uids.insert(it.uid)).collect();
+    let is_root = members[1..].iter().all(|(other, it)| {
+        matches!(it.cause, Some(Cause::Subject(Subject::Schedule(_)))) && other.reason() != seen.reason()
+    });
+    let health = Health::of(seen.condition.as_ref(), None);
+    let failure = seen.failure();
+    let reason = seen.reason().or(member.reasons.last().copied()).map(Reason::as_str);
+    let mut incident = Incident {
+        id: id_text(member.incident),
+        state: state(members).into(),
+        kind: "schedule".into(),
+        subject: if is_root { schedule.name.to_string() } else { format!("{} schedules", affected.len()) },
+        reason: reason.or(seen.events.last().copied().map(NoticeKind::as_str)).unwrap_or_default().into(),
+        detail: match (&seen.subject, &seen.condition) {
+            (Subject::Worker(_), Some(_)) => "it is away; start it, or use `campanile worker forget`".into(),
+            (Subject::LateRuns(_), _) => "a run was late or skipped, and none has succeeded since".into(),
+            (_, Some(condition)) => detail(observer.machine, observer.health(), schedule, condition),
+            (_, None) if seen.is_over => "it works at the moment, but is not stable yet".into(),
+            (_, None) => "it is held, and has not recovered".into(),
+        },
+        error: failure.and_then(|id| observer.records.firing(observer.machine, id).ok()??.error),
+        firing: health.firing.clone().or(failure.map(|id| id.to_string())),
+        description: Some(schedule.definition.about.description.to_string()).filter(|it| !it.is_empty()),
+        since: members.iter().map(|(seen, member)| seen.since().unwrap_or(member.since)).min().map(Rfc3339),
+        schedules: affected.iter().take(MAX_NAMED).map(|it| it.name.to_string()).collect(),
+        schedule_count: affected.len() as u64,
+        next: vec![health.next_command(schedule.name.as_str())],
+    };
+    if let Subject::Worker(name) = &seen.subject {
+        let next = vec!["campanile worker ls".into()];
+        return Incident {
+            kind: "worker".into(),
+            subject: format!("worker {name}"),
+            description: None,
+            next,
+            ..incident
+        };
+    }
+    if !is_root && seen.reason() == Some(Reason::Failed) {
+        incident.next.push("campanile dead-letter rerun --failing".into());
+    }
+    incident
+}
+
+fn state(members: &Members<'_>) -> &'static str {
+    let states = members.iter().map(|(_, member)| match member.status {
+        _ if member.is_flapping => (1, "flapping"),
+        MemberStatus::Pending => (2, "pending"),
+        MemberStatus::Dismissed => (3, "dismissed"),
+        _ => (0, "alerting"),
+    });
+    states.min().unwrap_or_default().1
+}

@@ -1,0 +1,79 @@
+//! Lists and dismisses incidents.
+
+use std::sync::Arc;
+
+use campanile_api::cluster::ClusterProblem;
+use campanile_api::incident::IncidentDismissal;
+use campanile_api::problem::{Code, Problem};
+use campanile_core::command::{DismissIncident, Operation};
+use campanile_core::format::Needs;
+use campanile_core::incident::{IncidentId, Subject};
+use campanile_core::machine::Machine;
+
+use super::Service;
+use super::schedules::propose;
+use super::write::{Caller, PlanWrite, WriteError};
+use crate::alerting::{Observer, view};
+use crate::history::NamespaceFilter;
+
+/// Maximum number of members that one request dismisses.
+const MAX_DISMISSED: usize = 1_000;
+
+impl Service {
+    pub(crate) fn observer<'a>(&'a self, machine: &'a Machine) -> Observer<'a> {
+        let now = self.now().max(machine.clock());
+        Observer { machine, records: self.history_store(), notifier: self.notifier.as_deref(), now }
+    }
+
+    /// Returns the problems of the cluster, if the user can see them.
+    pub(crate) async fn cluster_problems_for(&self, user: &NamespaceFilter) -> Vec<ClusterProblem> {
+        if user.is_all() { self.cluster_problems().await } else { Vec::new() }
+    }
+
+    /// Dismisses the part of an incident that is in the selected namespaces.
+    pub(crate) async fn dismiss_incident(
+        self: &Arc<Self>,
+        caller: &Caller,
+        id: &str,
+        user: NamespaceFilter,
+        selected: NamespaceFilter,
+    ) -> Result<IncidentDismissal, WriteError> {
+        let not_found =
+            Problem::not_found(format!("there is no open incident {id}: `campanile incident ls` lists them"));
+        let Ok(incident) = u64::from_str_radix(id, 16).map(IncidentId) else { return Err(not_found.into()) };
+        let found = self.cluster_problems_for(&user).await;
+        let machine = self.cluster_handle().state();
+        // An earlier try of this request may have ended the incident, although its response was lost.
+        let is_repeated = matches!(machine.requests().lookup(&caller.request()), Ok(Some(_)));
+        let members = self.run_blocking_for_write(move |service| {
+            let observer = service.observer(&machine);
+            let members = view::members(observer, &selected, &found, incident);
+            let members = members.or(is_repeated.then(Vec::new)).ok_or(not_found)?;
+            members.iter().try_for_each(|(subject, _)| check_dismissal(observer, &user, subject))?;
+            Ok(members)
+        });
+        let mut members = members.await?;
+        let remaining = members.len().saturating_sub(if is_repeated { 0 } else { MAX_DISMISSED }) as u64;
+        members.truncate(MAX_DISMISSED);
+        let command = DismissIncident { incident, members, request: caller.request(), needs: Needs };
+        let plan: PlanWrite = Arc::new(move |_, _, _| propose(Operation::DismissIncident(command.clone())));
+        self.write(caller, plan).await?;
+        Ok(IncidentDismissal { remaining })
+    }
+}
+
+fn check_dismissal(observer: Observer<'_>, user: &NamespaceFilter, subject: &Subject) -> Result<(), Problem> {
+    match subject {
+        Subject::Cluster(key) if observer.machine.problems().of_cluster().iter().all(|it| it.key != *key) => {
+            Err(Problem::new(
+                Code::Conflict,
+                "no alert about this problem has been sent yet: try again in a minute",
+            ))
+        }
+        Subject::Worker(_) if !view::is_own(observer, user, subject) => Err(Problem::new(
+            Code::Forbidden,
+            "other namespaces need this worker too: ask an operator of the cluster",
+        )),
+        _ => Ok(()),
+    }
+}
