@@ -94,7 +94,7 @@ mod workers;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
-use crate::collections::fair_share::Room;
+use crate::collections::fair_share::TableQuota;
 use crate::model::event::{Event, EventRow};
 use crate::model::firing::CommitPoint;
 use crate::model::idempotency::RequestMeta;
@@ -264,8 +264,8 @@ impl ApplyContext<'_> {
     }
 
     /// Returns the quota rule for a table that namespaces share.
-    fn quota(&self, size: impl FnOnce(&Capacities) -> usize) -> Room {
-        self.state.room(size(self.capacities()))
+    fn quota(&self, size: impl FnOnce(&Capacities) -> usize) -> TableQuota {
+        self.state.table_quota(size(self.capacities()))
     }
 
     /// Returns true if this log entry can grant another lease.

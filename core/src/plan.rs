@@ -32,7 +32,7 @@ use crate::recurrence::cron::unknown_zone;
 use crate::recurrence::occurrences::{Occurrences, ParseCache, SpecError, SpecList};
 use crate::recurrence::spec::Exclusion;
 use crate::state::MachineState;
-use crate::state::recovery_window::{Gap, Origin};
+use crate::state::recovery_window::{Gap, WorkOrigin};
 
 pub use backfill::{BackfillPreview, FiringHistory};
 pub use catch_up::first_run_after;
@@ -243,7 +243,7 @@ impl Planner {
                 (planner.options.for_schedule(state, schedule), Freezes::of(state, schedule));
             let is_skipped = |gap: &&Gap| {
                 gap.skipped_by.is_some()
-                    && gap.classify(state, schedule, Origin::ScheduledTime(from.next_millis()))
+                    && gap.classify(state, schedule, WorkOrigin::ScheduledTime(from.next_millis()))
                         == MayHaveRun::Likely
             };
             Ok(match state.gap.as_ref().filter(is_skipped) {

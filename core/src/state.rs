@@ -36,7 +36,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
-use crate::collections::fair_share::{Named, Recent, Room};
+use crate::collections::fair_share::{Named, Recent, TableQuota};
 use crate::model::backfill::Backfill;
 use crate::model::definition::{Definition, ScheduleName, Target};
 use crate::model::firing::{Firing, FiringId};
@@ -435,8 +435,13 @@ impl MachineState {
     }
 
     /// Returns the quota rule for a table of this size that namespaces share.
-    pub const fn room(&self, size: usize) -> Room {
-        Room { size, has_shares: self.format_level.0 >= 6 }
+    pub const fn table_quota(&self, size: usize) -> TableQuota {
+        TableQuota { size, has_shares: self.format_level.0 >= 6 }
+    }
+
+    /// The released name of [`MachineState::table_quota`].
+    pub const fn room(&self, size: usize) -> TableQuota {
+        self.table_quota(size)
     }
 
     pub(crate) fn set_capacities(&mut self, capacities: Capacities) {

@@ -25,14 +25,14 @@ const IDS_FIRST_LINE: &str = "campanile ids 1";
 pub struct Identity {
     pub cluster: String,
     pub node: u64,
-    pub origin: Origin,
+    pub origin: NodeOrigin,
     /// How often the node has started.
     pub incarnation: u64,
 }
 
 /// How a node got its id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Origin {
+pub enum NodeOrigin {
     /// From its position in the configuration, when the cluster was created.
     Founder,
     /// From the leader, when it joined.
@@ -41,7 +41,7 @@ pub enum Origin {
 
 impl Identity {
     /// Returns the identity of a node that has never started.
-    pub fn new(cluster: &str, node: u64, origin: Origin) -> Self {
+    pub fn new(cluster: &str, node: u64, origin: NodeOrigin) -> Self {
         Self { cluster: cluster.into(), node, origin, incarnation: 0 }
     }
 
@@ -78,8 +78,8 @@ impl Identity {
             cluster: field("cluster")?.into(),
             node: field("node")?.parse().map_err(|_| damaged())?,
             origin: match field("origin")? {
-                "founder" => Origin::Founder,
-                "joined" => Origin::Joined,
+                "founder" => NodeOrigin::Founder,
+                "joined" => NodeOrigin::Joined,
                 _ => return Err(damaged()),
             },
             incarnation: field("incarnation")?.parse().map_err(|_| damaged())?,
@@ -90,8 +90,8 @@ impl Identity {
 impl std::fmt::Display for Identity {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let origin = match self.origin {
-            Origin::Founder => "founder",
-            Origin::Joined => "joined",
+            NodeOrigin::Founder => "founder",
+            NodeOrigin::Joined => "joined",
         };
         writeln!(out, "{FIRST_LINE}")?;
         writeln!(out, "cluster = {}", self.cluster)?;
@@ -159,7 +159,7 @@ mod tests {
     fn an_identity_reads_back_and_its_file_format_does_not_change() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Identity::read(dir.path()).unwrap(), None);
-        let identity = Identity { incarnation: 7, ..Identity::new("alpha", 1003, Origin::Joined) };
+        let identity = Identity { incarnation: 7, ..Identity::new("alpha", 1003, NodeOrigin::Joined) };
         identity.write(dir.path()).unwrap();
         assert_eq!(Identity::read(dir.path()).unwrap(), Some(identity));
         let text = fs::read_to_string(dir.path().join(FILE)).unwrap();

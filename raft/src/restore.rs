@@ -32,7 +32,7 @@ use campanile_storage::ledger::{Head, Install, Ledger, Row};
 use campanile_storage::snapshot::SnapshotDir;
 use campanile_storage::{StorageError, files};
 
-use crate::identity::{self, Identity, Origin};
+use crate::identity::{self, Identity, NodeOrigin};
 use crate::prerelease::{self, MIGRATION_HINT, WRITTEN_BEFORE_RELEASE};
 use crate::settings::Options;
 use crate::snapshot::{self, SnapshotError, SnapshotHeader};
@@ -358,7 +358,7 @@ fn build(options: &Options, staged: &Path, build_dir: &Path) -> Result<Restored,
     };
     snapshot::save_machine(&SnapshotDir::open(&snapshots)?, &header, &machine)?;
     create_log(options, &log, last, node)?;
-    Identity::new(&options.cluster, node.0, Origin::Founder).write(build_dir)?;
+    Identity::new(&options.cluster, node.0, NodeOrigin::Founder).write(build_dir)?;
     Ok(Restored { backup: backup.index(), index: LogIndex(last.index), node })
 }
 

@@ -37,7 +37,7 @@ use tokio_util::task::TaskTracker;
 use crate::consensus::{Consensus, Inner, identities, membership, monitor};
 use crate::consistency::ConsistencyChecker;
 use crate::fatal::Fatal;
-use crate::identity::{DiskIds, Identity, Origin, random_id};
+use crate::identity::{DiskIds, Identity, NodeOrigin, random_id};
 use crate::leader_contact::LeaderContact;
 use crate::leadership::LeadershipTask;
 use crate::ledger_check::LedgerChecker;
@@ -244,14 +244,14 @@ async fn load_or_join(startup: &Startup, index: usize) -> Result<(Identity, Node
     }
     startup.peer_service.set_no_identity();
     let (node, origin) = match bootstrap::discover_cluster(&startup.client, &startup.options, index).await {
-        bootstrap::Discovery::Nothing(node) => (node, Origin::Founder),
+        bootstrap::Discovery::Nothing(node) => (node, NodeOrigin::Founder),
         bootstrap::Discovery::Cluster => {
             versioned::check_readable_by(startup.options.max_format, startup.peers.cluster_format_version())?;
-            (join::request_id(&startup.client, &startup.options).await, Origin::Joined)
+            (join::request_id(&startup.client, &startup.options).await, NodeOrigin::Joined)
         }
     };
     let identity = Identity::new(&startup.options.cluster, node, origin);
-    let cluster = startup.auth.ids().heard().into_keys().next().filter(|_| origin == Origin::Joined);
+    let cluster = startup.auth.ids().heard().into_keys().next().filter(|_| origin == NodeOrigin::Joined);
     DiskIds { node, disk: random_id(), cluster }.write(&startup.options.data)?;
     identity.write(&startup.options.data)?;
     tracing::info!(node, ?origin, "this node has an id");
@@ -382,7 +382,7 @@ async fn run(
         stop: stop.clone(),
         tasks: tasks.clone(),
     });
-    if identity.origin == Origin::Founder && node == bootstrap::FIRST {
+    if identity.origin == NodeOrigin::Founder && node == bootstrap::FIRST {
         let (client, options) = (Arc::clone(&inner.client), inner.options.clone());
         let (fatal, stop) = (fatal.clone(), stop.clone());
         let founding =

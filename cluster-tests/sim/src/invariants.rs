@@ -32,6 +32,7 @@ mod no_missed_time;
 mod no_unscheduled_firing;
 mod overlap_policy;
 mod paused_schedules;
+mod problems_are_reported;
 mod queue_limits;
 mod rejections_change_nothing;
 mod replies_by_key;
@@ -42,7 +43,6 @@ mod size_limits;
 mod state_machine;
 mod success_is_final;
 mod timers_fire_once;
-mod trouble_is_reported;
 mod undone_work;
 mod unique_firing;
 mod verify_agrees;
@@ -183,7 +183,7 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
         Box::new(freezes_hold::FreezesHold::default()),
         Box::new(namespace_limits::NamespaceLimits::default()),
         Box::new(worker_selection::WorkerSelection),
-        Box::new(trouble_is_reported::TroubleIsReported::new(bounds)),
+        Box::new(problems_are_reported::ProblemsAreReported::new(bounds)),
         Box::new(no_false_alarm::NoFalseAlarm::new(bounds)),
         Box::new(effect_once::EffectOnce::default()),
         Box::new(idempotency_keys::IdempotencyKeys::default()),

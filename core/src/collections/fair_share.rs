@@ -5,7 +5,7 @@
 //! | a full table | rule |
 //! |---|---|
 //! | of history evicts an entry | the oldest one of the largest tenant |
-//! | of settings or of work rejects one | from a tenant that has as many entries as are free: see [`Room`] |
+//! | of settings or of work rejects one | from a tenant that has as many entries as are free: see [`TableQuota`] |
 //!
 //! Format versions 4 and 5 have no fair sharing. They evict the oldest entry of all, and reject every tenant alike.
 
@@ -32,14 +32,17 @@ pub fn tenant_of(name: &str) -> &str {
 /// are free. So a single tenant gets the whole size, and always leaves as much to the others as it uses. This is the
 /// dynamic threshold of Choudhury and Hahne (1998). The admin can always have a tenth of the size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Room {
+pub struct TableQuota {
     /// The maximum number of entries of one tenant, or of all tenants without fair sharing.
     pub size: usize,
     /// Whether fair sharing applies. It does not in format versions 4 and 5.
     pub has_shares: bool,
 }
 
-impl Room {
+/// The released name of [`TableQuota`].
+pub type Room = TableQuota;
+
+impl TableQuota {
     /// Rejects and evicts nothing.
     pub(crate) const UNLIMITED: Self = Self { size: usize::MAX, has_shares: false };
 
@@ -81,7 +84,7 @@ pub(crate) struct Named<T> {
 
 impl<T> Named<T> {
     /// Checks that the tenant of a new name is within its quota.
-    pub(crate) fn check_capacity(&self, name: &str, quota: Room, what: &str) -> Result<(), Box<str>> {
+    pub(crate) fn check_capacity(&self, name: &str, quota: TableQuota, what: &str) -> Result<(), Box<str>> {
         let tenant = tenant_of(name);
         match self.shares.admits(tenant, quota) {
             true => Ok(()),
@@ -153,7 +156,7 @@ impl<K: Ord + Clone> Shares<K> {
     }
 
     /// Returns true if a tenant can add an entry.
-    pub(crate) fn admits(&self, tenant: &str, quota: Room) -> bool {
+    pub(crate) fn admits(&self, tenant: &str, quota: TableQuota) -> bool {
         quota.admits(tenant, self.held_by(tenant), self.len)
     }
 
@@ -238,7 +241,7 @@ impl<T: Keyed + Clone> Recent<T> {
         Some(&self.entries[&self.number_of(key)?].0)
     }
 
-    pub(crate) fn insert(&mut self, entry: T, tenant: &str, quota: Room) {
+    pub(crate) fn insert(&mut self, entry: T, tenant: &str, quota: TableQuota) {
         if let Some(oldest) = self.shares.next_to_evict().copied().filter(|_| self.len() >= quota.size) {
             self.take(oldest);
             self.dropped += u64::from(quota.has_shares);
@@ -288,7 +291,7 @@ mod tests {
     use super::*;
 
     /// Lets each tenant fill its quota, one after the other.
-    fn greedy(holders: &[&str], quota: Room) -> Vec<usize> {
+    fn greedy(holders: &[&str], quota: TableQuota) -> Vec<usize> {
         let mut shares = Shares::default();
         for tenant in holders {
             while shares.admits(tenant, quota) {
@@ -301,16 +304,16 @@ mod tests {
 
     #[test]
     fn a_holder_alone_gets_the_whole_size_and_leaves_room_to_others() {
-        let quota = Room { size: 100, has_shares: true };
+        let quota = TableQuota { size: 100, has_shares: true };
         assert_eq!(greedy(&[ADMIN], quota), [100]);
         assert_eq!(greedy(&["a", "b", "c"], quota), [100, 50, 25]);
-        assert_eq!(greedy(&["a", "b", ADMIN], Room { has_shares: false, ..quota }), [100, 0, 0]);
+        assert_eq!(greedy(&["a", "b", ADMIN], TableQuota { has_shares: false, ..quota }), [100, 0, 0]);
     }
 
     #[test]
     fn the_admin_has_room_after_any_number_of_holders() {
         let holders = ["a", "b", "c", "d", "e", "f", "g", ADMIN];
-        assert_eq!(greedy(&holders, Room { size: 20, has_shares: true }), [20, 10, 5, 3, 1, 1, 0, 2]);
+        assert_eq!(greedy(&holders, TableQuota { size: 20, has_shares: true }), [20, 10, 5, 3, 1, 1, 0, 2]);
     }
 
     impl Keyed for &'static str {
@@ -324,7 +327,7 @@ mod tests {
     fn after_a_flood(has_shares: bool) -> Recent<&'static str> {
         let mut table = Recent::default();
         for entry in ["a1", "b1", "b2", "b3", "b4"] {
-            table.insert(entry, &entry[..1], Room { size: 3, has_shares });
+            table.insert(entry, &entry[..1], TableQuota { size: 3, has_shares });
         }
         table
     }

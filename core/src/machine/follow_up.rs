@@ -16,7 +16,7 @@ use crate::primitives::id::RerunNumber;
 use crate::primitives::time::Timestamp;
 use crate::recurrence::period::Period;
 use crate::state::join::JoinState;
-use crate::state::recovery_window::Origin;
+use crate::state::recovery_window::WorkOrigin;
 
 /// Decides a pending follow-up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,11 +107,11 @@ fn new_firing(
     };
     let runs_for = RunsFor { chain_at: None, period };
     let origin = Some(match (&follow_up.next, period) {
-        (FollowUpAction::Join { .. }, Some(period)) => Origin::Period(period, cause_of(cx, follow_up)),
+        (FollowUpAction::Join { .. }, Some(period)) => WorkOrigin::Period(period, cause_of(cx, follow_up)),
         (FollowUpAction::Join { .. } | FollowUpAction::Trigger(_), _) => {
-            Origin::FollowUp(cause_of(cx, follow_up))
+            WorkOrigin::FollowUp(cause_of(cx, follow_up))
         }
-        (FollowUpAction::Notify { .. }, _) => Origin::Notification,
+        (FollowUpAction::Notify { .. }, _) => WorkOrigin::Notification,
     });
     Some(NewFiring { cause: Some(follow_up.cause.clone()), runs_for, origin, ..NewFiring::new(id, kind) })
 }
@@ -183,7 +183,7 @@ fn decide_join(
         JoinState::Reported if !was_reported && schedule.is_active() => {
             let new = new_firing(cx, schedule, follow_up, item).filter(|_| cx.can_grant());
             let Some(new) = new else { return false };
-            let (id, origin) = (new.id, Some(Origin::MissedPeriod(join.period, cause_of(cx, follow_up))));
+            let (id, origin) = (new.id, Some(WorkOrigin::MissedPeriod(join.period, cause_of(cx, follow_up))));
             start::start(cx, NewFiring { origin, ..new }, Admission::Start);
             take_time(cx, id);
             if let Some(firing) = cx.state.firing(id).cloned() {

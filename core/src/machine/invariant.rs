@@ -144,7 +144,7 @@ fn backfills_are_valid(machine: &Machine) -> Result<(), String> {
         backfill_is_valid(machine, backfill).map_err(|why| format!("backfill {id} {why}"))?;
     }
     let ended = machine.backfills().count() - running.len();
-    if running.len() > machine.room(machine.capacities.running_backfills).most()
+    if running.len() > machine.table_quota(machine.capacities.running_backfills).most()
         || ended > machine.capacities.ended_backfills
     {
         return Err(format!("too many backfills: {} running, {ended} ended", running.len()));

@@ -1,4 +1,4 @@
-//! Records the work that a schedule misses ([`Arrears`]), until its next success. [`crate::query::health`] evaluates
+//! Records the work that a schedule misses ([`MissedWork`]), until its next success. [`crate::query::health`] evaluates
 //! it.
 
 use super::{ApplyContext, notice};
@@ -10,7 +10,7 @@ use crate::primitives::id::ScheduleUid;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::spec::Spec;
-use crate::state::problem::{Arrears, Loss, Reason};
+use crate::state::problem::{Loss, MissedWork, Reason};
 
 /// A run that a freeze has skipped does not count as missed if the next one is due this soon after the freeze. It
 /// decides replicated state, so it must not be one of the grace periods of [`crate::query::health`], which any release
@@ -94,50 +94,50 @@ pub(super) fn firing_cancelled(cx: &mut ApplyContext<'_>, firing: &Firing, reaso
 
 /// Records the first scheduled time that a pause or a freeze keeps from running.
 pub(super) fn held(cx: &mut ApplyContext<'_>, uid: ScheduleUid, from: Timestamp) {
-    change(cx, uid, |arrears| arrears.held_from = arrears.held_from.or(Some(from)));
+    change(cx, uid, |missed| missed.held_from = missed.held_from.or(Some(from)));
 }
 
 /// Records the end of a pause.
 pub(super) fn resumed(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
-    change(cx, uid, |arrears| arrears.held_from = None);
+    change(cx, uid, |missed| missed.held_from = None);
     restart_grace_period(cx, uid);
 }
 
 /// Records that an alert about a late or skipped run is open, so that the next success resolves it.
 pub(super) fn alert_opened(cx: &mut ApplyContext<'_>, uid: ScheduleUid, is_late: bool) {
     let is_late = is_late && cx.since(8);
-    change(cx, uid, |arrears| {
-        arrears.has_lapse = true;
-        arrears.was_late.0 |= is_late;
+    change(cx, uid, |missed| {
+        missed.has_lapse = true;
+        missed.was_late.0 |= is_late;
     });
 }
 
 /// Clears the missed work of a schedule. `took` is the duration of the attempt. Returns true if an alert about a late
 /// or skipped run was open.
 pub(super) fn succeeded(cx: &mut ApplyContext<'_>, uid: ScheduleUid, took: Span) -> bool {
-    let Some(before) = cx.state.problems.arrears_of(uid).copied() else { return false };
+    let Some(before) = cx.state.problems.missed_work_of(uid).copied() else { return false };
     let has_lost_times = before.loss.is_some_and(|loss| loss.reason == Reason::Stuck);
     // A run that began before a pause does not end it.
     let held_from = before.held_from.filter(|_| cx.state.schedule(uid).is_some_and(|it| it.is_paused()));
     let usual = if has_lost_times { took } else { Span::ZERO };
-    change(cx, uid, |arrears| *arrears = Arrears { usual, held_from, ..Arrears::default() });
+    change(cx, uid, |missed| *missed = MissedWork { usual, held_from, ..MissedWork::default() });
     before.has_lapse
 }
 
 /// Forgets the lost work of a schedule. Returns true if it had some.
 pub(super) fn clear_loss(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {
-    let loss = cx.state.problems.arrears_of(uid).and_then(|arrears| arrears.loss);
-    change(cx, uid, |arrears| arrears.loss = None);
+    let loss = cx.state.problems.missed_work_of(uid).and_then(|missed| missed.loss);
+    change(cx, uid, |missed| missed.loss = None);
     loss.is_some()
 }
 
 pub(super) fn forget(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
-    change(cx, uid, |arrears| *arrears = Arrears::default());
+    change(cx, uid, |missed| *missed = MissedWork::default());
 }
 
 fn restart_grace_period(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     let now = cx.commit.at;
-    change(cx, uid, |arrears| arrears.resumed_at = Some(now));
+    change(cx, uid, |missed| missed.resumed_at = Some(now));
 }
 
 fn record_loss(cx: &mut ApplyContext<'_>, uid: ScheduleUid, new: Loss) {
@@ -146,11 +146,11 @@ fn record_loss(cx: &mut ApplyContext<'_>, uid: ScheduleUid, new: Loss) {
         count: old.count.saturating_add(new.count),
         ..new
     };
-    change(cx, uid, |arrears| arrears.loss = Some(arrears.loss.map_or(new, with)));
+    change(cx, uid, |missed| missed.loss = Some(missed.loss.map_or(new, with)));
 }
 
-fn change(cx: &mut ApplyContext<'_>, uid: ScheduleUid, change: impl FnOnce(&mut Arrears)) {
+fn change(cx: &mut ApplyContext<'_>, uid: ScheduleUid, change: impl FnOnce(&mut MissedWork)) {
     if cx.since(6) && cx.state.schedule(uid).is_some() {
-        cx.state.problems.change_arrears(uid, change);
+        cx.state.problems.change_missed_work(uid, change);
     }
 }

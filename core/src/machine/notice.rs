@@ -19,7 +19,7 @@ use crate::primitives::format::{Needs, Since};
 use crate::primitives::id::{RerunNumber, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::notice::{About, Notice, ReportedNotice};
-use crate::state::problem::{Problem, Reason};
+use crate::state::problem::{Reason, ScheduleProblem};
 
 /// A firing that starts later than this after its scheduled time is reported as late.
 const LATE_AFTER: Span = Span::from_secs(60);
@@ -144,7 +144,7 @@ pub(super) fn firing_started(cx: &mut ApplyContext<'_>, firing: &Firing) {
     let has_time = matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp)
         && firing.definition.target.ping().is_none();
     let is_late = has_time && firing.attempt.0 == 0 && cx.commit.at.since(planned_at) > LATE_AFTER;
-    let has_waited = |problem: &Problem| problem.events.contains(&NoticeKind::Waiting(Needs));
+    let has_waited = |problem: &ScheduleProblem| problem.events.contains(&NoticeKind::Waiting(Needs));
     let uid = firing.id.uid;
     if is_late && !cx.state.roster.is_reported(uid) && !cx.state.problems.of(uid).is_some_and(has_waited) {
         add(cx, uid, NoticeKind::Late, Some(firing.id), None, 1);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::ApplyContext;
-use crate::collections::fair_share::Room;
+use crate::collections::fair_share::TableQuota;
 use crate::model::definition::NoticeKind;
 use crate::model::event::Event;
 use crate::model::firing::{FiringId, FiringResult};
@@ -21,7 +21,7 @@ use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::incident::{MemberStatus, Subject};
 use crate::state::notice::{About, Notice};
-use crate::state::problem::{ClusterProblem, Problem, Reason};
+use crate::state::problem::{ClusterProblem, Reason, ScheduleProblem};
 
 /// The shortest outage that causes an alert. A failover or a restart takes less.
 const REPORTED_OUTAGE: Span = Span::from_secs(60);
@@ -31,7 +31,7 @@ const REPORTED_OUTAGE: Span = Span::from_secs(60);
 pub struct UpdateProblems {
     /// Problems that are new, have a new event, or are still open after a silence.
     pub opened: Vec<OpenProblem>,
-    /// Schedules that are healthy again, each with [`Problem::confirmed`] at planning. If it differs, the problem
+    /// Schedules that are healthy again, each with [`ScheduleProblem::confirmed`] at planning. If it differs, the problem
     /// stays.
     pub closed: Vec<(ScheduleUid, LogIndex)>,
     /// Schedules with a problem that a silence has begun to select.
@@ -140,14 +140,14 @@ pub(super) fn open(cx: &mut ApplyContext<'_>, mut notice: Notice, reason: Reason
     let has_more = can_report && notice.in_a_row.0 > reported_in_a_row;
     notice.about.0.news_from = if has_more { reported_in_a_row + 1 } else { u32::MAX };
     notice.about.0.reason = (is_new && can_report).then_some(reason);
-    let new = Problem { since, events: Vec::new(), in_a_row: 0, is_muted: false, confirmed: index };
+    let new = ScheduleProblem { since, events: Vec::new(), in_a_row: 0, is_muted: false, confirmed: index };
     if let Some(mut problem) = known.or(can_report.then_some(new)) {
         if can_report {
             problem.events.retain(|other| *other != kind);
             problem.events.push(kind);
             (problem.in_a_row, problem.is_muted) = (problem.in_a_row.max(notice.in_a_row.0), false);
         }
-        cx.state.problems.reported.insert(uid, Problem { confirmed: index, ..problem });
+        cx.state.problems.reported.insert(uid, ScheduleProblem { confirmed: index, ..problem });
     }
     if is_new && can_report || kind == NoticeKind::Failed {
         add(cx, notice);
@@ -189,7 +189,7 @@ pub(super) fn adopt_reported(cx: &mut ApplyContext<'_>) {
         ];
         let events: Vec<NoticeKind> = reported.into_iter().flatten().collect();
         if !events.is_empty() {
-            let problem = Problem {
+            let problem = ScheduleProblem {
                 since: cx.commit.at,
                 events,
                 in_a_row,
@@ -230,7 +230,9 @@ pub(super) fn outage_ended(cx: &mut ApplyContext<'_>, from: Timestamp) {
 
 pub(super) fn add_for_cluster(cx: &mut ApplyContext<'_>, kind: NoticeKind, text: &str) {
     // The notices of the cluster are stored even if the table is full.
-    cx.state.notices.add(Notice::about_cluster(kind, text, cx.commit.index, cx.commit.at), Room::UNLIMITED);
+    cx.state
+        .notices
+        .add(Notice::about_cluster(kind, text, cx.commit.index, cx.commit.at), TableQuota::UNLIMITED);
 }
 
 /// Returns the names of workers for a notice.

@@ -33,7 +33,7 @@ use crate::primitives::format::{Needs, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::late_reports::LostFiring;
-use crate::state::recovery_window::{BackupAnalysis, FREEZE, Gap, Origin, Survivor};
+use crate::state::recovery_window::{BackupAnalysis, FREEZE, Gap, OrphanedAttempt, WorkOrigin};
 
 /// The holder of an attempt that the lost cluster has started. A heartbeat does not name its worker.
 const SURVIVING_WORKER: &str = "(from before the restore)";
@@ -105,7 +105,7 @@ pub(super) fn record(cx: &mut ApplyContext<'_>, command: &RecordRestore) -> Repl
 fn classify_backup(cx: &mut ApplyContext<'_>, gap: &Gap) {
     for firing in cx.state.firings.clone().values() {
         let Some(schedule) = cx.state.schedule(firing.id.uid) else { continue };
-        let may_have_run = Since(gap.classify(cx.state, schedule, Origin::Unfinished(firing)));
+        let may_have_run = Since(gap.classify(cx.state, schedule, WorkOrigin::Unfinished(firing)));
         cx.state.change_firing(firing.id, |firing| firing.may_have_run = may_have_run);
     }
     // The late report of a firing that has ended can reach both clusters, and start its follow-ups in each.
@@ -123,19 +123,19 @@ pub(super) fn classify_new(
     cx: &ApplyContext<'_>,
     id: FiringId,
     kind: FiringKind,
-    origin: Option<Origin<'_>>,
+    origin: Option<WorkOrigin<'_>>,
 ) -> MayHaveRun {
     let gap = cx.state.gap.as_ref().filter(|gap| gap.analysis.0.is_some());
     let Some((gap, schedule)) = gap.and_then(|gap| Some((gap, cx.state.schedule(id.uid)?))) else {
         return MayHaveRun::No;
     };
     let origin = match kind {
-        FiringKind::Scheduled | FiringKind::CatchUp => Origin::ScheduledTime(id.scheduled_at),
-        FiringKind::Timer(_) => Origin::Timer(id.scheduled_at),
+        FiringKind::Scheduled | FiringKind::CatchUp => WorkOrigin::ScheduledTime(id.scheduled_at),
+        FiringKind::Timer(_) => WorkOrigin::Timer(id.scheduled_at),
         FiringKind::Backfill(id) => {
-            Origin::Backfill(id, cx.state.backfill(id).map_or(0, |it| it.fired + it.skipped))
+            WorkOrigin::Backfill(id, cx.state.backfill(id).map_or(0, |it| it.fired + it.skipped))
         }
-        FiringKind::Manual | FiringKind::Rerun => Origin::Request,
+        FiringKind::Manual | FiringKind::Rerun => WorkOrigin::Request,
         FiringKind::FollowUp(_) | FiringKind::Notification(_) => origin.expect("a follow-up has its origin"),
     };
     gap.classify(cx.state, schedule, origin)
@@ -189,13 +189,13 @@ pub(super) fn heartbeat(
     attempt: AttemptNumber,
     until: Timestamp,
 ) -> bool {
-    record_orphan(cx, id, Survivor { attempt, until, report: None, is_adopted: false })
+    record_orphan(cx, id, OrphanedAttempt { attempt, until, report: None, is_adopted: false })
 }
 
 /// Accepts the report of an orphaned attempt.
 pub(super) fn report(cx: &mut ApplyContext<'_>, item: &settle::SettleAttempt) -> Option<SettleResult> {
     let report = Some(finish::shortened(&item.report));
-    let orphan = Survivor { attempt: item.attempt, until: cx.commit.at, report, is_adopted: false };
+    let orphan = OrphanedAttempt { attempt: item.attempt, until: cx.commit.at, report, is_adopted: false };
     record_orphan(cx, item.firing, orphan).then(|| {
         match cx.state.firing(item.firing).and_then(|it| it.ready_at()) {
             Some(at) => SettleResult::Retry(at),
@@ -207,11 +207,11 @@ pub(super) fn report(cx: &mut ApplyContext<'_>, item: &settle::SettleAttempt) ->
     })
 }
 
-fn record_orphan(cx: &mut ApplyContext<'_>, id: FiringId, orphan: Survivor) -> bool {
+fn record_orphan(cx: &mut ApplyContext<'_>, id: FiringId, orphan: OrphanedAttempt) -> bool {
     let is_known = cx.state.may_be_orphaned(id, orphan.attempt);
     let Some(gap) = cx.state.gap.as_mut().filter(|_| is_known) else { return false };
-    if gap.survivors.get(&id).is_none_or(|known| known.report.is_none()) {
-        gap.survivors.insert(id, orphan);
+    if gap.orphans.get(&id).is_none_or(|known| known.report.is_none()) {
+        gap.orphans.insert(id, orphan);
     }
     resolve(cx, id);
     true
@@ -220,7 +220,7 @@ fn record_orphan(cx: &mut ApplyContext<'_>, id: FiringId, orphan: Survivor) -> b
 /// Decides about an unfinished firing that the lost cluster may have run.
 fn resolve(cx: &mut ApplyContext<'_>, id: FiringId) {
     let (Some(firing), Some(gap)) = (cx.state.firing(id).cloned(), cx.state.gap.as_mut()) else { return };
-    if let Some(orphan) = gap.survivors.get_mut(&id).filter(|orphan| !orphan.is_adopted) {
+    if let Some(orphan) = gap.orphans.get_mut(&id).filter(|orphan| !orphan.is_adopted) {
         orphan.is_adopted = true;
         let (attempt, report) = ((orphan.attempt, orphan.until), orphan.report.take());
         // Its worker has contacted us, so it has run, whatever the backup suggested.

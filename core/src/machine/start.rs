@@ -13,7 +13,7 @@ use crate::model::trace::TraceContext;
 use crate::primitives::format::{Needs, Since};
 use crate::primitives::id::{AttemptNumber, Revision};
 use crate::primitives::time::{Span, Timestamp};
-use crate::state::recovery_window::Origin;
+use crate::state::recovery_window::WorkOrigin;
 
 /// The data of a new firing.
 #[derive(Clone)]
@@ -31,7 +31,7 @@ pub(super) struct NewFiring {
     pub(super) runs_for: RunsFor,
     pub(super) trace: Option<TraceContext>,
     /// The origin of a follow-up, which its kind does not tell.
-    pub(super) origin: Option<Origin<'static>>,
+    pub(super) origin: Option<WorkOrigin<'static>>,
 }
 
 impl NewFiring {

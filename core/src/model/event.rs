@@ -12,7 +12,7 @@ use super::attempt::{AttemptReport, Lease};
 use super::backfill::{BackfillPlan, BackfillState};
 use super::definition::{Definition, ScheduleName};
 use super::firing::{FiringId, FiringKind, FiringResult};
-use super::idempotency::Origin;
+use super::idempotency::RequestOrigin;
 use super::maintenance::Maintenance;
 use super::namespace::Limits;
 use super::queue::QueueSettings;
@@ -314,7 +314,7 @@ pub enum Event {
     UserRequest {
         by: Box<str>,
         /// From where the request came.
-        origin: Origin,
+        origin: RequestOrigin,
         /// The name of the operation, such as `put_schedule`.
         operation: Box<str>,
     },

@@ -35,19 +35,23 @@ pub struct RequestMeta {
     /// The user, for `updated_by`.
     pub by: Box<str>,
     /// From where the request came. `None` for requests of a node itself.
-    pub origin: Option<Origin>,
+    pub origin: Option<RequestOrigin>,
     /// The key under which the reply is cached.
     pub key: Option<IdempotencyKey>,
 }
 
 /// The origin of a user's request, for the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
+#[serde(rename = "Origin")]
+pub struct RequestOrigin {
     /// The IP address of the client, or of the proxy in front of the node.
     pub address: Box<str>,
     /// The node that received the request.
     pub node: NodeId,
 }
+
+/// The released name of [`RequestOrigin`].
+pub type Origin = RequestOrigin;
 
 /// An idempotency key. The same key with the same fingerprint gets the first reply again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

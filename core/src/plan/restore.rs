@@ -26,7 +26,7 @@ use crate::query::hold::{self, Hold};
 use crate::recurrence::period::Period;
 use crate::state::MachineState;
 use crate::state::join::JoinState;
-use crate::state::recovery_window::{BackupAnalysis, FREEZE, Gap, Origin};
+use crate::state::recovery_window::{BackupAnalysis, FREEZE, Gap, WorkOrigin};
 
 /// The maximum number of periods of one schedule that are searched for one that could have started. After them, all are
 /// in doubt.
@@ -141,7 +141,7 @@ impl Planner {
         }
         for firing in state.live_firings() {
             let classify =
-                |schedule: &Arc<Schedule>| gap.classify(state, schedule, Origin::Unfinished(firing));
+                |schedule: &Arc<Schedule>| gap.classify(state, schedule, WorkOrigin::Unfinished(firing));
             if state.schedule(firing.id.uid).map(classify) > Some(MayHaveRun::No) {
                 let followers = followers(state, firing).map(|follower| follower.uid);
                 followers
@@ -254,7 +254,7 @@ pub struct GapWork {
 /// The schedules that others may have started, each with those others.
 type Causes<'a> = BTreeMap<ScheduleUid, BTreeSet<&'a ScheduleName>>;
 /// A schedule, the one that starts it, and how.
-type Edge<'a> = (&'a Schedule, &'a ScheduleName, Origin<'static>);
+type Edge<'a> = (&'a Schedule, &'a ScheduleName, WorkOrigin<'static>);
 
 /// The state of a backup or of a held cluster, with the recovery window of its restore.
 #[derive(Clone, Copy)]
@@ -286,14 +286,15 @@ impl Planner {
     fn own_work(&mut self, restored: Restored<'_>, schedule: &Schedule, now: Timestamp) -> GapWork {
         let (Restored { state, gap }, until) = (restored, restored.gap.until);
         let is_in_doubt = |origin| gap.classify(state, schedule, origin).is_in_doubt(&schedule.definition);
-        let is_due = state.first_undecided(schedule).is_some_and(|at| is_in_doubt(Origin::ScheduledTime(at)));
+        let is_due =
+            state.first_undecided(schedule).is_some_and(|at| is_in_doubt(WorkOrigin::ScheduledTime(at)));
         let series = is_due.then(|| self.series(state, &schedule.definition).ok()).flatten();
         let fires = if is_due { self.decide(state, schedule, now).fire } else { Vec::new() };
         let after = undecided_after(state, schedule);
         let timers = || {
             let all =
                 state.timers_of(schedule.uid).into_iter().flat_map(|set| set.by_time(Timestamp::EPOCH, ""));
-            all.take_while(|timer| is_in_doubt(Origin::Timer(timer.at)))
+            all.take_while(|timer| is_in_doubt(WorkOrigin::Timer(timer.at)))
         };
         let firings = state.live_firings_of(schedule.uid);
         let unfinished = firings.filter(|it| restored.classify(schedule, it).is_in_doubt(&it.definition));
@@ -317,7 +318,7 @@ impl<'a> Restored<'a> {
     /// Returns the mark of an unfinished firing, or the one that the restore will give it.
     fn classify(self, schedule: &Schedule, firing: &Firing) -> MayHaveRun {
         if self.state.applied() < self.gap.index {
-            self.gap.classify(self.state, schedule, Origin::Unfinished(firing))
+            self.gap.classify(self.state, schedule, WorkOrigin::Unfinished(firing))
         } else if self.gap.analysis.0.is_none() && firing.logical_time() <= self.gap.until {
             // A restore at format version 6 marks nothing.
             MayHaveRun::Likely
@@ -327,11 +328,11 @@ impl<'a> Restored<'a> {
     }
 
     /// Returns the times that the running backfill of a schedule has left.
-    fn backfill_times(self, schedule: &Schedule) -> impl Iterator<Item = Origin<'static>> + use<> {
+    fn backfill_times(self, schedule: &Schedule) -> impl Iterator<Item = WorkOrigin<'static>> + use<> {
         let backfill = query::running_backfill(self.state, schedule.uid);
         let left =
             backfill.map(|it| (it.id, it.fired + it.skipped..it.instants.saturating_sub(it.already_fired)));
-        left.into_iter().flat_map(|(id, left)| left.map(move |done| Origin::Backfill(id, done)))
+        left.into_iter().flat_map(|(id, left)| left.map(move |done| WorkOrigin::Backfill(id, done)))
     }
 
     /// Follows all in-doubt work through `on_success`, `on_failure` and `after`.
@@ -340,22 +341,22 @@ impl<'a> Restored<'a> {
         let mut open: Vec<Edge<'a>> = Vec::new();
         for schedule in state.schedules_after(None) {
             let first_timer = state.timers_of(schedule.uid).and_then(|set| set.first());
-            let own = (state.first_undecided(schedule).map(Origin::ScheduledTime).into_iter())
-                .chain(first_timer.map(|timer| Origin::Timer(timer.at)))
+            let own = (state.first_undecided(schedule).map(WorkOrigin::ScheduledTime).into_iter())
+                .chain(first_timer.map(|timer| WorkOrigin::Timer(timer.at)))
                 .chain(self.backfill_times(schedule).take(1));
             let own = own.map(|origin| gap.classify(state, schedule, origin)).max().unwrap_or_default();
             open.extend(self.next(schedule, own));
             for firing in state.live_firings_of(schedule.uid) {
                 let cause = self.classify(schedule, firing);
                 let followers = followers(state, firing);
-                open.extend(followers.map(|next| (&**next, &schedule.name, Origin::FollowUp(cause))));
+                open.extend(followers.map(|next| (&**next, &schedule.name, WorkOrigin::FollowUp(cause))));
                 open.extend(self.dependents(schedule, cause));
             }
         }
         for follow_up in state.follow_ups() {
             let (Some(next), cause) = (state.follower(follow_up), gap.cause_of(follow_up)) else { continue };
             let origin = match follow_up.next {
-                FollowUpAction::Trigger(_) => Some(Origin::FollowUp(cause)),
+                FollowUpAction::Trigger(_) => Some(WorkOrigin::FollowUp(cause)),
                 FollowUpAction::Join { .. } => self.period(next, cause),
                 FollowUpAction::Notify { .. } => None,
             };
@@ -378,7 +379,7 @@ impl<'a> Restored<'a> {
     fn next(self, schedule: &'a Schedule, cause: MayHaveRun) -> impl Iterator<Item = Edge<'a>> {
         let names = schedule.definition.actions().filter_map(Action::schedule);
         let followers = names.filter_map(move |name| self.state.named_now_or_before(name));
-        let followers = followers.map(move |next| (&**next, &schedule.name, Origin::FollowUp(cause)));
+        let followers = followers.map(move |next| (&**next, &schedule.name, WorkOrigin::FollowUp(cause)));
         followers.chain(self.dependents(schedule, cause))
     }
 
@@ -389,7 +390,7 @@ impl<'a> Restored<'a> {
     }
 
     /// Returns the periods of a schedule with `after` that could have started, as one.
-    fn period(self, dependent: &Schedule, cause: MayHaveRun) -> Option<Origin<'static>> {
-        Some(Origin::Period(*self.gap.analysis.0.as_ref()?.periods.get(&dependent.uid)?, cause))
+    fn period(self, dependent: &Schedule, cause: MayHaveRun) -> Option<WorkOrigin<'static>> {
+        Some(WorkOrigin::Period(*self.gap.analysis.0.as_ref()?.periods.get(&dependent.uid)?, cause))
     }
 }

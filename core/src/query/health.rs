@@ -31,7 +31,7 @@ use crate::query;
 use crate::recurrence::spec::Spec;
 use crate::state::MachineState;
 use crate::state::join::JoinState;
-use crate::state::problem::{Arrears, Loss, Problem};
+use crate::state::problem::{Loss, MissedWork, ScheduleProblem};
 
 pub use crate::state::problem::Reason;
 
@@ -73,17 +73,16 @@ impl State {
     }
 
     /// Returns the state for the result of [`evaluate`].
-    pub fn of(trouble: Option<&Trouble>) -> Self {
-        trouble.map_or(
-            Self::Healthy,
-            |trouble| if trouble.reason.is_intended() { Self::Held } else { Self::Unhealthy },
-        )
+    pub fn of(condition: Option<&Condition>) -> Self {
+        condition.map_or(Self::Healthy, |condition| {
+            if condition.reason.is_intended() { Self::Held } else { Self::Unhealthy }
+        })
     }
 }
 
 /// Why a schedule is not healthy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Trouble {
+pub struct Condition {
     pub reason: Reason,
     /// Since when work does not get done.
     pub since: Timestamp,
@@ -94,7 +93,10 @@ pub struct Trouble {
     pub cause: Option<ScheduleName>,
 }
 
-impl Trouble {
+/// The released name of [`Condition`].
+pub type Trouble = Condition;
+
+impl Condition {
     const fn new(reason: Reason, since: Timestamp) -> Self {
         Self { reason, since, firing: None, cause: None }
     }
@@ -110,33 +112,33 @@ pub struct HealthContext<'a> {
 }
 
 /// Returns why a schedule is not healthy, or `None` if it is. Reads a bounded part of the state.
-pub fn evaluate(context: HealthContext<'_>, schedule: &Schedule) -> Option<Trouble> {
+pub fn evaluate(context: HealthContext<'_>, schedule: &Schedule) -> Option<Condition> {
     let own = context.own(schedule);
-    let trouble =
+    let condition =
         if schedule.definition.upstream().is_empty() { own } else { context.with_upstream(schedule, own) }?;
     // The state keeps only 20 results, so the open problem can know an earlier start.
-    let reported = context.ongoing_problem(schedule).filter(|_| !trouble.reason.is_intended());
-    Some(Trouble {
-        since: reported.map_or(trouble.since, |problem| problem.since.min(trouble.since)),
-        ..trouble
+    let reported = context.ongoing_problem(schedule).filter(|_| !condition.reason.is_intended());
+    Some(Condition {
+        since: reported.map_or(condition.since, |problem| problem.since.min(condition.since)),
+        ..condition
     })
 }
 
-/// Returns true if the open problem of a schedule is resolved. `trouble` is the result of [`evaluate`]. Pausing or
+/// Returns true if the open problem of a schedule is resolved. `condition` is the result of [`evaluate`]. Pausing or
 /// freezing a schedule does not resolve it, because the job is still broken, unless the work that was in progress has
 /// succeeded.
-pub fn is_resolved(problem: &Problem, schedule: &Schedule, trouble: Option<&Trouble>) -> bool {
+pub fn is_resolved(problem: &ScheduleProblem, schedule: &Schedule, condition: Option<&Condition>) -> bool {
     let has_succeeded = schedule.last_success_at().is_some_and(|at| at >= problem.since)
         && schedule.consecutive_failures == 0
         && schedule.unfinished == 0;
-    trouble.is_none_or(|trouble| {
-        trouble.reason == Reason::Ended || trouble.reason.is_intended() && has_succeeded
+    condition.is_none_or(|condition| {
+        condition.reason == Reason::Ended || condition.reason.is_intended() && has_succeeded
     })
 }
 
 impl HealthContext<'_> {
     /// Evaluates a schedule without regard to its upstream schedules.
-    fn own(self, schedule: &Schedule) -> Option<Trouble> {
+    fn own(self, schedule: &Schedule) -> Option<Condition> {
         let failed_at = (schedule.consecutive_failures > 0)
             .then(|| latest_failure(schedule).map_or(schedule.updated_at, decided_at));
         self.stopped(schedule)
@@ -152,7 +154,7 @@ impl HealthContext<'_> {
     /// Returns the open problem of a schedule, unless there has been a success since it began. That happens because the
     /// problem of a flapping schedule stays open. With `deliver: every_worker`, a success does not count, because it
     /// can come from another machine.
-    fn ongoing_problem(&self, schedule: &Schedule) -> Option<&Problem> {
+    fn ongoing_problem(&self, schedule: &Schedule) -> Option<&ScheduleProblem> {
         self.state.problems().of(schedule.uid).filter(|problem| {
             schedule.last_success_at().is_none_or(|at| at <= problem.since)
                 || schedule.definition.target.is_for_every_worker()
@@ -163,28 +165,28 @@ impl HealthContext<'_> {
         self.now.since(since) >= self.grace_period
     }
 
-    fn stopped(self, schedule: &Schedule) -> Option<Trouble> {
-        let trouble = |reason| Some(Trouble::new(reason, schedule.updated_at));
+    fn stopped(self, schedule: &Schedule) -> Option<Condition> {
+        let condition = |reason| Some(Condition::new(reason, schedule.updated_at));
         match schedule.state {
             ScheduleState::Paused { .. } if schedule.is_paused_by_rule() => {
-                let failed = self.failed(schedule).or_else(|| trouble(Reason::PausedByRule))?;
-                Some(Trouble { reason: Reason::PausedByRule, ..failed })
+                let failed = self.failed(schedule).or_else(|| condition(Reason::PausedByRule))?;
+                Some(Condition { reason: Reason::PausedByRule, ..failed })
             }
-            ScheduleState::Paused { .. } => trouble(Reason::Paused),
-            ScheduleState::Errored { .. } => trouble(Reason::Errored),
+            ScheduleState::Paused { .. } => condition(Reason::Paused),
+            ScheduleState::Errored { .. } => condition(Reason::Errored),
             ScheduleState::Active | ScheduleState::Finished => {
                 let holds = hold::planned(self.state, schedule).filter(|hold| hold.covers(self.now));
-                let troubles = holds.filter_map(|hold| match hold {
-                    Hold::Freeze(freeze) => Some(Trouble::new(Reason::Frozen, freeze.from)),
-                    Hold::QueuePause(_, since) => Some(Trouble::new(Reason::QueuePaused, since)),
+                let conditions = holds.filter_map(|hold| match hold {
+                    Hold::Freeze(freeze) => Some(Condition::new(Reason::Frozen, freeze.from)),
+                    Hold::QueuePause(_, since) => Some(Condition::new(Reason::QueuePaused, since)),
                     _ => None,
                 });
-                troubles.min_by_key(|trouble| (trouble.reason, trouble.since))
+                conditions.min_by_key(|condition| (condition.reason, condition.since))
             }
         }
     }
 
-    fn failed(self, schedule: &Schedule) -> Option<Trouble> {
+    fn failed(self, schedule: &Schedule) -> Option<Condition> {
         if schedule.consecutive_failures == 0 {
             return None;
         }
@@ -194,39 +196,42 @@ impl HealthContext<'_> {
             in_a_row.filter(|past| past.state.is_failure()).take(schedule.consecutive_failures as usize);
         let latest = latest_failure(schedule);
         let since = counted.last().or(latest).map_or(schedule.updated_at, decided_at);
-        Some(Trouble {
+        Some(Condition {
             firing: latest.map(|past| past.id(schedule.uid)),
-            ..Trouble::new(Reason::Failed, since)
+            ..Condition::new(Reason::Failed, since)
         })
     }
 
     /// A scheduled time or a timer is due, and no tick has taken it.
-    fn undecided(self, schedule: &Schedule) -> Option<Trouble> {
+    fn undecided(self, schedule: &Schedule) -> Option<Condition> {
         if let Some(at) = schedule.next_at.filter(|at| self.is_old(*at)) {
-            return Some(Trouble::new(Reason::Undecided, at));
+            return Some(Condition::new(Reason::Undecided, at));
         }
         // Timers keep their times in a hold.
         let first = self.state.timers_of(schedule.uid)?.first()?.at;
         let from = self.state.timers_deferred_until(schedule.uid).map_or(first, |until| until.max(first));
-        self.is_old(from.max(self.resumed_at(schedule))).then(|| Trouble::new(Reason::TimersOverdue, first))
+        self.is_old(from.max(self.resumed_at(schedule))).then(|| Condition::new(Reason::TimersOverdue, first))
     }
 
-    fn missing(self, schedule: &Schedule) -> Option<Trouble> {
-        Some(Trouble::new(Reason::NoSuccess, self.state.missing_since(schedule)?.min(self.now)))
+    fn missing(self, schedule: &Schedule) -> Option<Condition> {
+        Some(Condition::new(Reason::NoSuccess, self.state.missing_since(schedule)?.min(self.now)))
     }
 
     /// A job with `deliver: every_worker` cannot run on one of its machines.
-    fn machine_away(self, schedule: &Schedule) -> Option<Trouble> {
+    fn machine_away(self, schedule: &Schedule) -> Option<Condition> {
         let is_for_all = schedule.definition.target.is_for_every_worker() && schedule.is_active();
-        Some(Trouble::new(Reason::WorkerAway, is_for_all.then(|| self.state.roster().away_since(schedule))??))
+        Some(Condition::new(
+            Reason::WorkerAway,
+            is_for_all.then(|| self.state.roster().away_since(schedule))??,
+        ))
     }
 
-    fn lacks_follow_up(self, schedule: &Schedule) -> Option<Trouble> {
+    fn lacks_follow_up(self, schedule: &Schedule) -> Option<Condition> {
         let mut names = schedule.definition.actions().filter_map(Action::schedule);
         let cause = Some(names.find(|name| self.state.follower_named(name).is_none())?.clone());
         schedule
             .needs_workers()
-            .then(|| Trouble { cause, ..Trouble::new(Reason::FollowUpMissing, schedule.updated_at) })
+            .then(|| Condition { cause, ..Condition::new(Reason::FollowUpMissing, schedule.updated_at) })
     }
 
     /// Returns when a hold of the schedule or of its queue may have ended. The grace period restarts then. It does not
@@ -236,7 +241,7 @@ impl HealthContext<'_> {
             return Timestamp::EPOCH;
         }
         let queue = schedule.definition.target.queue().and_then(|name| self.state.queue(name));
-        let resumed = self.state.problems().arrears_of(schedule.uid).and_then(|arrears| arrears.resumed_at);
+        let resumed = self.state.problems().missed_work_of(schedule.uid).and_then(|missed| missed.resumed_at);
         queue.map(|queue| queue.updated_at).max(resumed).unwrap_or(Timestamp::EPOCH)
     }
 }
@@ -251,31 +256,32 @@ fn decided_at(past: &RecentFiring) -> Timestamp {
 
 /// A recurring schedule has passed its `end_at` or its `max_firings`. One that had single times has simply done its
 /// work.
-fn ended(schedule: &Schedule) -> Option<Trouble> {
+fn ended(schedule: &Schedule) -> Option<Condition> {
     let recurs = || schedule.definition.specs.iter().any(|spec| !matches!(spec, Spec::At(_)));
     (schedule.state == ScheduleState::Finished && recurs())
-        .then(|| Trouble::new(Reason::Ended, schedule.watermark))
+        .then(|| Condition::new(Reason::Ended, schedule.watermark))
 }
 
 impl HealthContext<'_> {
     /// Returns the condition of a schedule whose work is due and does not succeed. If it last failed at `failed_at`,
     /// only what is wrong besides that counts.
-    fn behind(self, schedule: &Schedule, failed_at: Option<Timestamp>) -> Option<Trouble> {
-        let arrears = self.state.problems().arrears_of(schedule.uid);
-        if schedule.unfinished == 0 && arrears.is_none() {
+    fn behind(self, schedule: &Schedule, failed_at: Option<Timestamp>) -> Option<Condition> {
+        let missed = self.state.problems().missed_work_of(schedule.uid);
+        if schedule.unfinished == 0 && missed.is_none() {
             return None;
         }
         let mut firings = self.sample_firings(schedule);
         // Firings that wait for a ping are left out, because they fail by themselves if it does not come.
         firings.retain(|firing| !firing.is_notification() && firing.definition.target.ping().is_none());
         let is_idle = firings.is_empty();
-        let is_new =
-            |trouble: &Trouble| failed_at.is_none_or(|at| is_lost_after(at, schedule, trouble, is_idle));
+        let is_new = |condition: &Condition| {
+            failed_at.is_none_or(|at| is_lost_after(at, schedule, condition, is_idle))
+        };
         let has_old_firing = || firings.iter().any(|firing| self.is_old(due_since(firing)));
         slow(&firings)
             .or_else(|| self.not_started(schedule, &firings))
-            .or_else(|| self.lost(schedule, arrears?.loss?, is_idle).filter(is_new))
-            .or_else(|| self.delayed(schedule, &firings, arrears).filter(|it| is_new(it) || has_old_firing()))
+            .or_else(|| self.lost(schedule, missed?.loss?, is_idle).filter(is_new))
+            .or_else(|| self.delayed(schedule, &firings, missed).filter(|it| is_new(it) || has_old_firing()))
     }
 
     /// Returns the oldest unfinished firings, and the newest whose grace period can have passed, by scheduled time. The
@@ -293,7 +299,7 @@ impl HealthContext<'_> {
     }
 
     /// A firing could start, and no worker or node takes it. Waiting for a limit of its queue counts as a miss instead.
-    fn not_started(self, schedule: &Schedule, firings: &[&Firing]) -> Option<Trouble> {
+    fn not_started(self, schedule: &Schedule, firings: &[&Firing]) -> Option<Condition> {
         let ready = firings.iter().filter(|firing| !self.is_limited(firing)).filter_map(|firing| {
             // A backfill creates more firings than can start.
             let last_success =
@@ -309,7 +315,7 @@ impl HealthContext<'_> {
             Some(_) => Reason::Waiting,
         };
         let is_old = ready_at <= self.now && self.is_old(since.max(self.resumed_at(schedule)));
-        is_old.then(|| Trouble { firing: Some(firing.id), ..Trouble::new(reason, since) })
+        is_old.then(|| Condition { firing: Some(firing.id), ..Condition::new(reason, since) })
     }
 
     fn has_only_away_workers(self, schedule: &Schedule, firing: &Firing) -> bool {
@@ -338,10 +344,10 @@ impl HealthContext<'_> {
     }
 
     /// Work was lost, and no success can come soon.
-    fn lost(self, schedule: &Schedule, loss: Loss, is_idle: bool) -> Option<Trouble> {
+    fn lost(self, schedule: &Schedule, loss: Loss, is_idle: bool) -> Option<Condition> {
         if loss.reason == Reason::FollowUpMissing {
             let with_name = self.lacks_follow_up(schedule);
-            return with_name.or(Some(Trouble::new(loss.reason, loss.since)));
+            return with_name.or(Some(Condition::new(loss.reason, loss.since)));
         }
         // A frequent job that was skipped for overlap, for example with another job of its concurrency key, soon gets
         // another chance.
@@ -353,8 +359,13 @@ impl HealthContext<'_> {
     }
 
     /// Work is in progress, but has had too many misses for too long.
-    fn delayed(self, schedule: &Schedule, firings: &[&Firing], arrears: Option<&Arrears>) -> Option<Trouble> {
-        let loss = arrears.and_then(|arrears| arrears.loss);
+    fn delayed(
+        self,
+        schedule: &Schedule,
+        firings: &[&Firing],
+        missed: Option<&MissedWork>,
+    ) -> Option<Condition> {
+        let loss = missed.and_then(|missed| missed.loss);
         let due = || firings.iter().copied().filter(|firing| due_since(firing) <= self.now);
         let failed = due().map(failed_attempts).max().unwrap_or(0);
         let piled = due().filter(|firing| is_first_of_its_time(firing)).skip(1).count() as u64;
@@ -370,8 +381,7 @@ impl HealthContext<'_> {
         let since = first.max(schedule.last_success_at().unwrap_or(Timestamp::EPOCH));
         let age = |since: Timestamp| self.now.since(since.max(self.resumed_at(schedule)));
         let expected = schedule.definition.policy.expect_duration.0.unwrap_or(Span::ZERO);
-        let usual =
-            Span::from_millis(arrears.map_or(0, |arrears| arrears.usual.as_millis().saturating_mul(2)));
+        let usual = Span::from_millis(missed.map_or(0, |missed| missed.usual.as_millis().saturating_mul(2)));
         let grace_period = if misses >= REPEATED_MISSES {
             usual.clamp(self.grace_period, LONG_GRACE_PERIOD)
         } else {
@@ -399,34 +409,34 @@ impl HealthContext<'_> {
         reason: Reason,
         since: Timestamp,
         firing: Option<&Firing>,
-    ) -> Trouble {
+    ) -> Condition {
         let is_unblocked = firing.is_some_and(|firing| firing.phase != Phase::Blocked);
         let key =
             schedule.definition.concurrency_key.as_ref().filter(|_| reason == Reason::Stuck && !is_unblocked);
         match key.and_then(|key| self.state.due().keyed(key).find(|holder| holder.uid != schedule.uid)) {
             Some(holder) => {
                 let cause = self.state.schedule(holder.uid).map(|other| other.name.clone());
-                Trouble { reason: Reason::KeyHeld, since, firing: Some(holder), cause }
+                Condition { reason: Reason::KeyHeld, since, firing: Some(holder), cause }
             }
-            None => Trouble { firing: firing.map(|firing| firing.id), ..Trouble::new(reason, since) },
+            None => Condition { firing: firing.map(|firing| firing.id), ..Condition::new(reason, since) },
         }
     }
 }
 
 /// Returns true if work was lost after a failure, and not because of it. Only a success clears a loss, so it can be
 /// older.
-fn is_lost_after(failed_at: Timestamp, schedule: &Schedule, trouble: &Trouble, is_idle: bool) -> bool {
+fn is_lost_after(failed_at: Timestamp, schedule: &Schedule, condition: &Condition, is_idle: bool) -> bool {
     let has_lost_last_time = schedule.newest_outcomes().next().is_some_and(|newest| {
         newest.state == FiringResult::Cancelled || is_idle && newest.scheduled_at < schedule.watermark
     });
-    !matches!(trouble.reason, Reason::Stuck | Reason::FollowUpMissing)
-        && (trouble.since > failed_at || has_lost_last_time)
+    !matches!(condition.reason, Reason::Stuck | Reason::FollowUpMissing)
+        && (condition.since > failed_at || has_lost_last_time)
 }
 
-fn slow(firings: &[&Firing]) -> Option<Trouble> {
+fn slow(firings: &[&Firing]) -> Option<Condition> {
     let firing = firings.iter().find(|firing| firing.is_slow.0)?;
     let started_at = firing.lease().map_or(firing.decided.at, |lease| lease.started_at);
-    Some(Trouble { firing: Some(firing.id), ..Trouble::new(Reason::Slow, started_at) })
+    Some(Condition { firing: Some(firing.id), ..Condition::new(Reason::Slow, started_at) })
 }
 
 /// Returns since when a firing could have done its work. The time in a freeze or a jitter does not count.
@@ -451,35 +461,35 @@ const fn is_first_of_its_time(firing: &Firing) -> bool {
 impl HealthContext<'_> {
     /// Returns the condition of a schedule with `after`. Its own failure can be just the report that an upstream
     /// schedule did not succeed, so an unhealthy upstream takes precedence over it.
-    fn with_upstream(self, schedule: &Schedule, own: Option<Trouble>) -> Option<Trouble> {
+    fn with_upstream(self, schedule: &Schedule, own: Option<Condition>) -> Option<Condition> {
         if own.as_ref().is_some_and(|own| own.reason != Reason::Failed) {
             return own;
         }
         match self.first_cause(schedule) {
             Some(upstream) => {
-                Some(Trouble { firing: upstream.firing.or(own.and_then(|own| own.firing)), ..upstream })
+                Some(Condition { firing: upstream.firing.or(own.and_then(|own| own.firing)), ..upstream })
             }
             None => own,
         }
     }
 
     /// Returns the condition of the most distant upstream that holds up the schedule.
-    fn first_cause(self, schedule: &Schedule) -> Option<Trouble> {
+    fn first_cause(self, schedule: &Schedule) -> Option<Condition> {
         let (mut queue, mut seen) = (VecDeque::from([schedule]), BTreeSet::<&ScheduleName>::new());
         let mut first = None;
         while let Some(dependent) = queue.pop_front().filter(|_| seen.len() < MAX_VISITED) {
             for name in dependent.definition.upstream().iter().filter(|name| seen.insert(name)) {
                 let cause = Some(name.clone());
                 let Some(upstream) = self.state.named(name) else {
-                    return Some(Trouble {
+                    return Some(Condition {
                         cause,
-                        ..Trouble::new(Reason::UpstreamMissing, dependent.updated_at)
+                        ..Condition::new(Reason::UpstreamMissing, dependent.updated_at)
                     });
                 };
                 if self.waits_for(dependent, name) {
-                    let trouble = self.without_success(upstream);
-                    first = trouble
-                        .map(|trouble| Trouble { reason: Reason::Upstream, cause, ..trouble })
+                    let condition = self.without_success(upstream);
+                    first = condition
+                        .map(|condition| Condition { reason: Reason::Upstream, cause, ..condition })
                         .or(first);
                     queue.push_back(upstream);
                 }
@@ -498,20 +508,21 @@ impl HealthContext<'_> {
 
     /// Returns the condition of an upstream schedule that has work due. A hold counts only once it has kept a run from
     /// starting.
-    fn without_success(self, upstream: &Schedule) -> Option<Trouble> {
-        let trouble = self.own(upstream)?;
-        match trouble.reason {
+    fn without_success(self, upstream: &Schedule) -> Option<Condition> {
+        let condition = self.own(upstream)?;
+        match condition.reason {
             // Its work succeeds, or is in progress.
             Reason::FollowUpMissing | Reason::Slow | Reason::Ended => None,
             Reason::QueuePaused => {
-                let since = self.state.live_firings_of(upstream.uid).next()?.decided.at.max(trouble.since);
-                self.is_old(since).then_some(Trouble { since, ..trouble })
+                let since = self.state.live_firings_of(upstream.uid).next()?.decided.at.max(condition.since);
+                self.is_old(since).then_some(Condition { since, ..condition })
             }
             reason if reason.is_intended() => {
-                let since = self.state.problems().arrears_of(upstream.uid)?.held_from?.max(trouble.since);
-                self.is_old(since).then_some(Trouble { since, ..trouble })
+                let since =
+                    self.state.problems().missed_work_of(upstream.uid)?.held_from?.max(condition.since);
+                self.is_old(since).then_some(Condition { since, ..condition })
             }
-            _ => Some(trouble),
+            _ => Some(condition),
         }
     }
 }

@@ -136,7 +136,7 @@ pub struct Fill {
     pub table: &'static str,
     pub len: usize,
     pub capacity: usize,
-    /// The maximum number of entries that it can have. A table with [shares](crate::collections::fair_share::Room) can
+    /// The maximum number of entries that it can have. A table with [shares](crate::collections::fair_share::TableQuota) can
     /// exceed its capacity.
     pub most: usize,
 }
@@ -249,7 +249,7 @@ impl MachineState {
     }
 
     fn fill(&self, table: &'static str, len: usize, capacity: usize) -> Fill {
-        let max = if REFUSING.contains(&table) { self.room(capacity).most() } else { capacity };
+        let max = if REFUSING.contains(&table) { self.table_quota(capacity).most() } else { capacity };
         Fill { table, len, capacity, most: max }
     }
 
@@ -294,7 +294,8 @@ impl MachineState {
         dropped: u64,
     ) -> SharedFill {
         let (len, largest) = (shares.len(), shares.largest());
-        let held = largest.as_ref().filter(|_| self.room(size).has_shares && REFUSING.contains(&table));
+        let held =
+            largest.as_ref().filter(|_| self.table_quota(size).has_shares && REFUSING.contains(&table));
         let percent = 100 * (len + held.map_or(len, |(_, held)| *held)) / (2 * size);
         SharedFill { table, len, largest, percent: percent.min(100), dropped }
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::collections::fair_share::{Room, Shares};
+use crate::collections::fair_share::{Shares, TableQuota};
 use crate::model::definition::ScheduleName;
 use crate::model::firing::{FiringId, FiringKind, FiringResult};
 use crate::primitives::format::Since;
@@ -93,7 +93,7 @@ impl DeadLetters {
     }
 
     /// Adds a dead letter. A full list drops one.
-    pub(crate) fn enter(&mut self, letter: Arc<DeadLetterRecord>, quota: Room) {
+    pub(crate) fn enter(&mut self, letter: Arc<DeadLetterRecord>, quota: TableQuota) {
         self.remove(letter.firing);
         self.by_end.insert((letter.ended_at, letter.firing));
         self.shares.insert(letter.schedule.namespace(), (letter.ended_at, letter.firing));
@@ -156,7 +156,7 @@ fn id_range(uid: ScheduleUid) -> RangeInclusive<FiringId> {
 mod tests {
     use super::*;
 
-    const QUOTA: Room = Room { size: MAX_DEAD_LETTERS, has_shares: true };
+    const QUOTA: TableQuota = TableQuota { size: MAX_DEAD_LETTERS, has_shares: true };
 
     fn letter(uid: u64, scheduled_at: i64, ended_at: i64) -> Arc<DeadLetterRecord> {
         Arc::new(DeadLetterRecord {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use crate::collections::fair_share::{Room, Shares};
+use crate::collections::fair_share::{Shares, TableQuota};
 use crate::model::definition::ScheduleName;
 use crate::primitives::format::Since;
 use crate::primitives::id::LogIndex;
@@ -107,7 +107,7 @@ impl Deployments {
         &mut self,
         DeploymentId { application, id }: &DeploymentId,
         now: Timestamp,
-        quota: Room,
+        quota: TableQuota,
         kept: usize,
     ) {
         let mut claims: Vec<_> =

@@ -63,7 +63,7 @@ pub struct Member {
     pub stable_at: Timestamp,
     /// The longest time that the problem has lasted while it was flapping.
     pub longest: Span,
-    /// [`Problem::confirmed`](super::problem::Problem::confirmed) at `since`. It reveals a failure that a success has
+    /// [`ScheduleProblem::confirmed`](super::problem::ScheduleProblem::confirmed) at `since`. It reveals a failure that a success has
     /// followed before the leader looked.
     pub confirmed: LogIndex,
 }

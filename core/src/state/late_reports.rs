@@ -92,13 +92,13 @@ impl MachineState {
     }
 
     pub(crate) fn add_unreported(&mut self, firing: FiringId, attempt: AttemptNumber) {
-        let quota = self.room(self.capacities.unreported);
+        let quota = self.table_quota(self.capacities.unreported);
         let tenant = self.schedules.get(&firing.uid).map_or("", |schedule| schedule.name.namespace());
         self.unreported.insert((firing, attempt), tenant, quota);
     }
 
     pub(crate) fn add_lost(&mut self, lost: LostFiring) {
-        let quota = self.room(self.capacities.lost);
+        let quota = self.table_quota(self.capacities.lost);
         let tenant = self.schedules.get(&lost.id.uid).map_or("", |schedule| schedule.name.namespace());
         self.lost.insert(lost, tenant, quota);
     }
@@ -114,9 +114,9 @@ impl MachineState {
                 .is_some_and(|first| first.at <= id.scheduled_at),
             false => id.scheduled_at > schedule.watermark,
         };
-        match (gap.survivors.get(&id), self.firing(id)) {
+        match (gap.orphans.get(&id), self.firing(id)) {
             (Some(known), _) => !known.is_adopted && known.attempt == attempt,
-            (None, _) if gap.survivors.len() >= self.capacities.unreported => false,
+            (None, _) if gap.orphans.len() >= self.capacities.unreported => false,
             (None, Some(live)) => {
                 live.definition.target.queue().is_some() && live.lease().is_none() && live.attempt < attempt
             }

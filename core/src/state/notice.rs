@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::MachineState;
 use super::incident::ChannelId;
 use super::problem::{Problems, Reason};
-use crate::collections::fair_share::{Room, Shares};
+use crate::collections::fair_share::{Shares, TableQuota};
 use crate::model::definition::{NoticeKind, NotifySettings, ScheduleName};
 use crate::model::firing::FiringId;
 use crate::model::schedule::Schedule;
@@ -204,7 +204,7 @@ impl Notices {
     }
 
     /// Adds the events of `notice` to the notice of the same schedule and kind.
-    pub(crate) fn add(&mut self, notice: Notice, quota: Room) {
+    pub(crate) fn add(&mut self, notice: Notice, quota: TableQuota) {
         let key = (notice.uid, notice.kind);
         if let Some(known) = self.entries.get_mut(&key) {
             let known = Arc::make_mut(known);
@@ -230,7 +230,7 @@ impl Notices {
     }
 
     /// Returns true if [`Notices::add`] would keep the events of a notice.
-    pub(crate) fn can_store(&self, notice: &Notice, quota: Room) -> bool {
+    pub(crate) fn can_store(&self, notice: &Notice, quota: TableQuota) -> bool {
         notice.uid == Notice::CLUSTER
             || self.shares.admits(notice.schedule.namespace(), quota)
             || self.entries.contains_key(&(notice.uid, notice.kind))
@@ -308,7 +308,7 @@ impl MachineState {
 mod tests {
     use super::*;
 
-    const QUOTA: Room = Room { size: MAX_NOTICES, has_shares: true };
+    const QUOTA: TableQuota = TableQuota { size: MAX_NOTICES, has_shares: true };
 
     fn notice(uid: u64, index: u64) -> Notice {
         let at = Timestamp::from_millis(index as i64);

@@ -101,7 +101,8 @@ impl Reason {
 /// The work that a schedule has missed since its last success. Its unfinished firings and its failures are not repeated
 /// here.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Arrears {
+#[serde(rename = "Arrears")]
+pub struct MissedWork {
     /// Work that was skipped or cancelled, although nobody asked for that.
     pub loss: Option<Loss>,
     /// The duration of the last successful attempt, if it ran so long that later times were skipped.
@@ -116,6 +117,9 @@ pub struct Arrears {
     pub was_late: Since<8, bool>,
 }
 
+/// The released name of [`MissedWork`].
+pub type Arrears = MissedWork;
+
 /// Work that was lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
@@ -129,7 +133,8 @@ pub struct Loss {
 
 /// An open alert of a schedule: its start has been reported, and its end will be.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Problem {
+#[serde(rename = "Problem")]
+pub struct ScheduleProblem {
     pub since: Timestamp,
     /// The events that have reported it. Each does so once.
     pub events: Vec<NoticeKind>,
@@ -140,6 +145,9 @@ pub struct Problem {
     /// The log entry that last confirmed it.
     pub confirmed: LogIndex,
 }
+
+/// The released name of [`ScheduleProblem`].
+pub type Problem = ScheduleProblem;
 
 /// A problem of the cluster itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,8 +162,9 @@ pub struct ClusterProblem {
 /// The missed work and the open problems of all schedules, and the problems of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problems {
-    arrears: OrdMap<ScheduleUid, Arrears>,
-    pub(crate) reported: OrdMap<ScheduleUid, Problem>,
+    #[serde(rename = "arrears")]
+    missed: OrdMap<ScheduleUid, MissedWork>,
+    pub(crate) reported: OrdMap<ScheduleUid, ScheduleProblem>,
     pub(crate) of_cluster: Vec<ClusterProblem>,
     /// See [`Problems::incident_name`].
     pub(crate) incident_names: Since<7, OrdMap<ScheduleUid, ScheduleName>>,
@@ -164,12 +173,17 @@ pub struct Problems {
 
 impl Problems {
     /// Returns the work that a schedule has missed since its last success.
-    pub fn arrears_of(&self, uid: ScheduleUid) -> Option<&Arrears> {
-        self.arrears.get(&uid)
+    pub fn missed_work_of(&self, uid: ScheduleUid) -> Option<&MissedWork> {
+        self.missed.get(&uid)
+    }
+
+    /// The released name of [`Problems::missed_work_of`].
+    pub fn arrears_of(&self, uid: ScheduleUid) -> Option<&MissedWork> {
+        self.missed_work_of(uid)
     }
 
     /// Returns the reported problem of a schedule.
-    pub fn of(&self, uid: ScheduleUid) -> Option<&Problem> {
+    pub fn of(&self, uid: ScheduleUid) -> Option<&ScheduleProblem> {
         self.reported.get(&uid)
     }
 
@@ -196,17 +210,17 @@ impl Problems {
 
     /// Returns every schedule that has an entry.
     pub(crate) fn uids(&self) -> impl Iterator<Item = ScheduleUid> {
-        self.arrears.keys().copied().chain(self.schedules())
+        self.missed.keys().copied().chain(self.schedules())
     }
 
-    pub(crate) fn change_arrears(&mut self, uid: ScheduleUid, change: impl FnOnce(&mut Arrears)) {
-        let before = self.arrears.get(&uid).copied().unwrap_or_default();
+    pub(crate) fn change_missed_work(&mut self, uid: ScheduleUid, change: impl FnOnce(&mut MissedWork)) {
+        let before = self.missed.get(&uid).copied().unwrap_or_default();
         let mut after = before;
         change(&mut after);
-        match (after == before, after == Arrears::default()) {
+        match (after == before, after == MissedWork::default()) {
             (true, _) => {}
-            (false, true) => _ = self.arrears.remove(&uid),
-            (false, false) => _ = self.arrears.insert(uid, after),
+            (false, true) => _ = self.missed.remove(&uid),
+            (false, false) => _ = self.missed.insert(uid, after),
         }
     }
 }

@@ -40,7 +40,8 @@ pub struct Gap {
     /// The user who has decided that the in-doubt work does not run.
     pub skipped_by: Option<Box<str>>,
     /// Orphaned attempts: the lost cluster started them, and their workers have since contacted this one.
-    pub(crate) survivors: OrdMap<FiringId, Survivor>,
+    #[serde(rename = "survivors")]
+    pub(crate) orphans: OrdMap<FiringId, OrphanedAttempt>,
     /// `None` for a restore at format version 6, which keeps the rules of that version.
     pub(crate) analysis: Since<7, Option<Arc<BackupAnalysis>>>,
 }
@@ -62,7 +63,8 @@ pub struct BackupAnalysis {
 
 /// An orphaned attempt: its worker is still there, but the cluster that started it is lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Survivor {
+#[serde(rename = "Survivor")]
+pub(crate) struct OrphanedAttempt {
     pub(crate) attempt: AttemptNumber,
     /// The end of the lease that its last heartbeat has asked for.
     pub(crate) until: Timestamp,
@@ -91,7 +93,7 @@ impl Gap {
 
 /// Where a piece of work comes from.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Origin<'a> {
+pub(crate) enum WorkOrigin<'a> {
     /// A firing of any kind that is unfinished in the backup: it runs, or it waits for its first attempt or for a
     /// retry.
     Unfinished(&'a Firing),
@@ -115,7 +117,7 @@ impl Gap {
     pub(crate) fn new(state: &MachineState, index: LogIndex, from: Timestamp, until: Timestamp) -> Self {
         // If the backup was taken while an earlier restore was still held, the work of that restore is still in doubt.
         let from = state.held_gap().map_or(from, |gap| gap.from.min(from)).min(until);
-        Self { from, until, index, skipped_by: None, survivors: OrdMap::new(), analysis: Since(None) }
+        Self { from, until, index, skipped_by: None, orphans: OrdMap::new(), analysis: Since(None) }
     }
 
     /// Decides whether the lost cluster may have started a piece of work.
@@ -123,7 +125,7 @@ impl Gap {
         &self,
         state: &MachineState,
         schedule: &Schedule,
-        origin: Origin<'_>,
+        origin: WorkOrigin<'_>,
     ) -> MayHaveRun {
         use MayHaveRun::{Likely, No, Unlikely};
 
@@ -146,35 +148,39 @@ impl Gap {
 
         match origin {
             // A notification only reports a result, and a duplicate does less harm than a lost one.
-            Origin::Notification => No,
-            Origin::Unfinished(firing) if firing.is_notification() => No,
-            Origin::Unfinished(firing) if firing.lease().is_some() => Likely,
+            WorkOrigin::Notification => No,
+            WorkOrigin::Unfinished(firing) if firing.is_notification() => No,
+            WorkOrigin::Unfinished(firing) if firing.lease().is_some() => Likely,
             // The lost cluster cannot have retried it early. But the worker of an expired lease may have reported a
             // success, and an earlier restore may have left it in doubt. In both cases its follow-ups may have run.
-            Origin::Unfinished(firing) if self.waits_beyond(state, firing) => {
+            WorkOrigin::Unfinished(firing) if self.waits_beyond(state, firing) => {
                 if firing.has_lost(firing.attempt) { Unlikely } else { firing.may_have_run.0.min(Unlikely) }
             }
-            Origin::Unfinished(firing) if firing.is_on_hold.0 => unpaused.min(unfrozen(&firing.definition)),
-            Origin::Unfinished(firing) => unfrozen(&firing.definition),
-            Origin::ScheduledTime(at) | Origin::Timer(at) => likely_if(at <= self.until).min(unheld()),
-            Origin::Backfill(id, done) => {
+            WorkOrigin::Unfinished(firing) if firing.is_on_hold.0 => {
+                unpaused.min(unfrozen(&firing.definition))
+            }
+            WorkOrigin::Unfinished(firing) => unfrozen(&firing.definition),
+            WorkOrigin::ScheduledTime(at) | WorkOrigin::Timer(at) => {
+                likely_if(at <= self.until).min(unheld())
+            }
+            WorkOrigin::Backfill(id, done) => {
                 let allowed = analysis.and_then(|it| it.backfills.get(&id));
                 likely_if(allowed.is_some_and(|allowed| done < *allowed)).min(unfrozen(&schedule.definition))
             }
-            Origin::FollowUp(_) if mutant::is_on(Mutant::FollowUpNeverInDoubt) => No,
-            Origin::FollowUp(cause) => cause.min(unheld()),
+            WorkOrigin::FollowUp(_) if mutant::is_on(Mutant::FollowUpNeverInDoubt) => No,
+            WorkOrigin::FollowUp(cause) => cause.min(unheld()),
             // A period starts once, whichever firing completes it. So it can be in doubt although that firing is not.
-            Origin::Period(period, cause) => {
+            WorkOrigin::Period(period, cause) => {
                 let range = analysis.and_then(|it| it.periods.get(&schedule.uid));
                 likely_if(range.is_some_and(|range| range.overlaps(period)))
                     .min(cause.max(Unlikely))
                     .min(unheld())
             }
-            Origin::MissedPeriod(period, cause) => {
+            WorkOrigin::MissedPeriod(period, cause) => {
                 cause.max(likely_if(period.until <= self.until)).min(Unlikely)
             }
             // The operator knows of the restore, and has asked for this run.
-            Origin::Request => No,
+            WorkOrigin::Request => No,
         }
     }
 

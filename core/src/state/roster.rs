@@ -8,7 +8,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::collections::fair_share::{Room, Shares, tenant_of};
+use crate::collections::fair_share::{Shares, TableQuota, tenant_of};
 use crate::model::definition::WorkerLabels;
 use crate::model::queue::Namespaces;
 use crate::model::schedule::Schedule;
@@ -141,12 +141,12 @@ impl Roster {
     }
 
     /// Returns true if a queue can get another permanent worker.
-    pub fn admits(&self, queue: &str, quota: Room) -> bool {
+    pub fn admits(&self, queue: &str, quota: TableQuota) -> bool {
         self.shares.admits(tenant_of(queue), quota)
     }
 
     /// Adds or replaces a worker, unless its tenant is at its quota.
-    pub(crate) fn put(&mut self, key: WorkerKey, worker: PermanentWorker, quota: Room) {
+    pub(crate) fn put(&mut self, key: WorkerKey, worker: PermanentWorker, quota: TableQuota) {
         if self.admits(&key.0, quota) || self.workers.contains_key(&key) {
             self.shares.insert(tenant_of(&key.0), key.clone());
             match worker.is_away {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::MachineState;
 use super::dead_letter::DeadLetterRecord;
-use crate::collections::fair_share::Room;
+use crate::collections::fair_share::TableQuota;
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::firing::Firing;
 use crate::model::schedule::Schedule;
@@ -93,7 +93,7 @@ impl MachineState {
         self.former_names.rename(uid, &before.name, to);
         for letter in self.dead_letters.of(uid).cloned().collect::<Vec<_>>() {
             let renamed = DeadLetterRecord { schedule: to.clone(), ..Arc::unwrap_or_clone(letter) };
-            self.dead_letters.enter(Arc::new(renamed), Room::UNLIMITED);
+            self.dead_letters.enter(Arc::new(renamed), TableQuota::UNLIMITED);
         }
     }
 
@@ -112,7 +112,7 @@ impl MachineState {
     pub(crate) fn has_open_alert(&self, uid: ScheduleUid) -> bool {
         self.notices.has_any(uid)
             || self.problems.of(uid).is_some()
-            || self.problems.arrears_of(uid).is_some_and(|arrears| arrears.has_lapse)
+            || self.problems.missed_work_of(uid).is_some_and(|missed| missed.has_lapse)
             || self.schedule(uid).is_some_and(|schedule| self.roster.away_for(schedule).next().is_some())
     }
 }

@@ -59,7 +59,7 @@
 //!
 //! Requests for timers and schedules wait for the first apply of this process, if it is in progress. They retry until
 //! the time limit of the [`Client`], also while no node accepts connections. A
-//! [lasting limit](crate::Problem::is_lasting) is returned at once.
+//! [lasting limit](crate::ProblemResponse::is_lasting) is returned at once.
 
 mod catalog;
 mod definition;

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 /// The title of a problem with `lasting`. The title carries the flag, because a new field would break programs that
-/// construct a [`Problem`].
+/// construct a [`ProblemResponse`].
 const LASTING: &str = "a limit is reached";
 
 const SIZE_LIMIT: &str =
@@ -15,7 +15,7 @@ const SIZE_LIMIT: &str =
 pub enum Error {
     /// A node rejected the request, or reported that the cluster is unavailable.
     #[error("{0}")]
-    Problem(Box<Problem>),
+    Problem(Box<ProblemResponse>),
     /// No endpoint accepted a connection, so the request had no effect.
     #[error("no node could be reached")]
     Unreachable {
@@ -114,18 +114,21 @@ pub struct TryOutcome {
 /// An RFC 9457 problem document. Unknown fields are ignored.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(default)]
-pub struct Problem {
+pub struct ProblemResponse {
     /// HTTP status.
     pub status: u16,
     /// Stable error code, such as `not_found`.
     pub code: String,
-    /// Short text that is the same for every problem with this code. A [lasting](Problem::is_lasting) limit has its own.
+    /// Short text that is the same for every problem with this code. A [lasting](ProblemResponse::is_lasting) limit has its own.
     pub title: String,
     /// Description of this occurrence.
     pub detail: String,
     /// Errors in single fields of the request.
     pub errors: Vec<FieldError>,
 }
+
+/// The released name of [`ProblemResponse`].
+pub type Problem = ProblemResponse;
 
 /// An error in one field of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
@@ -141,7 +144,7 @@ pub struct FieldError {
     pub hint: Option<String>,
 }
 
-impl Problem {
+impl ProblemResponse {
     /// Parses the body of an error response. Returns `None` if it is not a problem document with a code.
     pub(super) fn read(status: u16, body: &Value) -> Option<Self> {
         let mut problem: Self = serde_json::from_value(body.clone()).ok()?;
@@ -167,7 +170,7 @@ impl Problem {
     }
 }
 
-impl std::fmt::Display for Problem {
+impl std::fmt::Display for ProblemResponse {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match (self.detail.as_str(), self.title.as_str()) {
             ("", "") => write!(out, "{} (HTTP {})", self.code, self.status),
@@ -185,7 +188,11 @@ mod tests {
     #[test]
     fn temporary_errors_are_retryable_and_permanent_ones_are_not() {
         let problem = |status, code: &str| {
-            Error::Problem(Box::new(Problem { status, code: code.into(), ..Problem::default() }))
+            Error::Problem(Box::new(ProblemResponse {
+                status,
+                code: code.into(),
+                ..ProblemResponse::default()
+            }))
         };
         let foreign = |status| Error::UnexpectedResponse { endpoint: String::new(), status };
         for error in [
@@ -206,7 +213,7 @@ mod tests {
     #[test]
     fn problems_need_a_code_and_can_have_unknown_fields() {
         let body = json!({"type": "about:blank", "code": "not_found", "detail": "no schedule a/b", "new": 1});
-        let problem = Problem::read(404, &body).expect("a problem");
+        let problem = ProblemResponse::read(404, &body).expect("a problem");
         assert_eq!((problem.status, problem.to_string()), (404, "no schedule a/b".to_owned()));
         for body in [
             json!(null),
@@ -215,7 +222,7 @@ mod tests {
             json!({"code": 5}),
             json!({"code": "NotFound"}),
         ] {
-            assert_eq!(Problem::read(502, &body), None, "{body}");
+            assert_eq!(ProblemResponse::read(502, &body), None, "{body}");
         }
     }
 }

@@ -13,7 +13,7 @@ use super::json::parse;
 use super::retry::Backoff;
 use super::sse::{Message, Parser};
 use super::streaming::STREAM_IDLE_TIMEOUT;
-use super::{ApiRequest, Client, Error, FailureLog, Problem};
+use super::{ApiRequest, Client, Error, FailureLog, ProblemResponse};
 
 /// Minimum time for a connection attempt, even after the deadline.
 const LAST_TRY: Duration = Duration::from_secs(1);
@@ -189,11 +189,11 @@ impl LedgerStream<'_> {
     fn expired(&mut self) -> Error {
         self.open = None;
         let behind = self.position.as_deref().unwrap_or("the beginning");
-        Error::Problem(Box::new(Problem {
+        Error::Problem(Box::new(ProblemResponse {
             status: 410,
             code: "watch_expired".into(),
             detail: format!("retention has deleted rows after {behind}"),
-            ..Problem::default()
+            ..ProblemResponse::default()
         }))
     }
 }

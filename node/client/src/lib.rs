@@ -39,7 +39,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 pub use endpoint::{Endpoint, NewToken, Token, TokenSource};
-pub use error::{Error, FieldError, Problem, TryOutcome};
+pub use error::{Error, FieldError, Problem, ProblemResponse, TryOutcome};
 pub use ledger_stream::{LedgerFilter, LedgerStream, StreamEvent};
 pub use output::{AttemptOutput, OutputRange};
 pub use pages::Pages;
@@ -308,7 +308,7 @@ fn client_error(error: reqwest::Error) -> Error {
 #[derive(Debug, Default)]
 struct FailureLog {
     /// A node responded that the cluster is unavailable.
-    problem: Option<Box<Problem>>,
+    problem: Option<Box<ProblemResponse>>,
     /// A server that is no node responded.
     foreign: Option<Error>,
     /// Says where such a server redirects to.

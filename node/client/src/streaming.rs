@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::sse::Parser;
 use super::transport::{self, error_chain};
-use super::{ApiRequest, Client, Error, FailureLog, Problem, TryOutcome};
+use super::{ApiRequest, Client, Error, FailureLog, ProblemResponse, TryOutcome};
 
 /// Maximum silence on a stream. Nodes send a keep-alive every 15 seconds, and downloads do not pause.
 pub(super) const STREAM_IDLE_TIMEOUT: Duration = Duration::from_secs(45);
@@ -112,7 +112,7 @@ impl Download {
     /// Returns the next chunk, or `None` at the end of the response.
     ///
     /// # Errors
-    /// A [`Problem`] with the code `cut_off` if the response ends early. The data so far is incomplete.
+    /// A [`ProblemResponse`] with the code `cut_off` if the response ends early. The data so far is incomplete.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
         match tokio::time::timeout(STREAM_IDLE_TIMEOUT, self.0.chunk()).await {
             Ok(Ok(chunk)) => Ok(chunk),
@@ -142,5 +142,10 @@ impl Download {
 
 fn interrupted(why: &str) -> Error {
     let detail = format!("the download was cut off: {why}");
-    Error::Problem(Box::new(Problem { status: 0, code: "cut_off".into(), detail, ..Problem::default() }))
+    Error::Problem(Box::new(ProblemResponse {
+        status: 0,
+        code: "cut_off".into(),
+        detail,
+        ..ProblemResponse::default()
+    }))
 }

@@ -13,7 +13,7 @@ use super::error::is_size_limit;
 use super::json::parse;
 use super::outgoing::describe_redirect;
 use super::request::RequestBody;
-use super::{ApiRequest, Client, Endpoint, Error, Precondition, Problem, Token, tls};
+use super::{ApiRequest, Client, Endpoint, Error, Precondition, ProblemResponse, Token, tls};
 
 /// Maximum size of a response: 128 MiB, enough for a page of 1,000 definitions of 90 KiB.
 const MAX_RESPONSE: usize = 128 * 1024 * 1024;
@@ -38,7 +38,7 @@ pub(super) enum TryError {
     /// The request failed, and a retry does not help.
     Final(Error),
     /// The node rejected the request, but can accept it later, or another node can.
-    Retryable(Box<Problem>),
+    Retryable(Box<ProblemResponse>),
     /// A server that is no node, such as a proxy, responded with this status.
     Foreign(u16),
     /// Such a server responded with a redirect, which the text describes.
@@ -187,7 +187,7 @@ fn build_request(http: &reqwest::Client, endpoint: &Endpoint, call: &ApiRequest)
 
 /// Classifies a response with an error status.
 fn refused(endpoint: &Endpoint, status: StatusCode, headers: &HeaderMap, body: &Value) -> TryError {
-    match Problem::read(status.as_u16(), body) {
+    match ProblemResponse::read(status.as_u16(), body) {
         Some(problem) if problem.is_retryable() => TryError::Retryable(Box::new(problem)),
         Some(problem) => TryError::Final(Error::Problem(Box::new(problem))),
         None if status.is_redirection() => TryError::Redirected(

@@ -60,7 +60,7 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use campanile_api::problem::Problem;
 use campanile_api::webhook_host::WebhookHost;
-use campanile_core::command::Origin;
+use campanile_core::command::RequestOrigin;
 use campanile_core::id::NodeId;
 use futures_util::future::BoxFuture;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
@@ -85,8 +85,8 @@ pub struct ClientAddress(pub IpAddr);
 
 impl ClientAddress {
     /// Returns the origin of a request to `node`, for the audit log.
-    pub fn origin(self, node: NodeId) -> Origin {
-        Origin { address: self.0.to_canonical().to_string().into(), node }
+    pub fn origin(self, node: NodeId) -> RequestOrigin {
+        RequestOrigin { address: self.0.to_canonical().to_string().into(), node }
     }
 }
 

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::{REMOVED, RETRY_INTERVAL, bootstrap, join, stop_if_duplicate};
 use crate::consensus::Inner;
-use crate::identity::Origin;
+use crate::identity::NodeOrigin;
 use crate::transport::message::{JoinRequest, JoinResponse, KnownMember};
 use crate::types::{StoredMembership, TypeConfig};
 use crate::{quarantine, runtime};
@@ -28,7 +28,7 @@ use crate::{quarantine, runtime};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Takes part in the cluster until this node is removed or stops.
-pub(super) async fn run(inner: Weak<Inner>, origin: Origin) {
+pub(super) async fn run(inner: Weak<Inner>, origin: NodeOrigin) {
     let (started, mut state) = (Instant::now(), MembershipState::new(origin));
     let mut reported = Vec::new();
     loop {
@@ -86,10 +86,10 @@ enum NextAction {
 }
 
 impl MembershipState {
-    fn new(origin: Origin) -> Self {
+    fn new(origin: NodeOrigin) -> Self {
         match origin {
-            Origin::Founder => Self { joins: false, member: Some(0) },
-            Origin::Joined => Self { joins: true, member: None },
+            NodeOrigin::Founder => Self { joins: false, member: Some(0) },
+            NodeOrigin::Joined => Self { joins: true, member: None },
         }
     }
 
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn a_node_joins_until_its_vote_is_committed_and_leaves_after_a_committed_removal() {
-        let mut state = MembershipState::new(Origin::Joined);
+        let mut state = MembershipState::new(NodeOrigin::Joined);
         let (empty, founded) = (Arc::default(), with(&[1, 2, 3], &[], 5));
         let (learns, votes) = (with(&[1, 2, 3], &[1_000], 7), with(&[1, 2, 1_000], &[], 9));
         let removed = with(&[1, 2, 3], &[], 11);
@@ -215,7 +215,7 @@ mod tests {
     #[test]
     fn a_removed_leader_waits_for_a_successor_and_an_isolated_member_asks_the_leader() {
         let mut metrics = RaftMetrics::new_initial(1);
-        let mut state = MembershipState::new(Origin::Founder);
+        let mut state = MembershipState::new(NodeOrigin::Founder);
         assert_eq!(state.next(1, &metrics, true), NextAction::Wait, "the cluster is not initialised");
         metrics.committed_membership_config = with(&[1, 2, 3], &[], 0);
         assert_eq!(state.next(1, &metrics, true), NextAction::Ask);

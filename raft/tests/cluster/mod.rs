@@ -21,7 +21,7 @@ use campanile_core::command::{AdmitNode, Operation, RequestMeta, Tick};
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::reply::Reply;
 use campanile_core::time::Timestamp;
-use campanile_raft::identity::{Identity, Origin};
+use campanile_raft::identity::{Identity, NodeOrigin};
 use campanile_raft::tls::PeerTls;
 use campanile_raft::transport::auth::PeerAuth;
 use campanile_raft::transport::client::{CallError, PeerClient, Target};
@@ -138,7 +138,7 @@ impl Cluster {
             for (node, address) in self.addresses.iter().enumerate() {
                 let id = 1 + self.addresses.iter().filter(|other| *other < address).count();
                 std::fs::create_dir(self.data(node)).unwrap();
-                Identity::new("test", id as u64, Origin::Founder).write(&self.data(node)).unwrap();
+                Identity::new("test", id as u64, NodeOrigin::Founder).write(&self.data(node)).unwrap();
             }
         }
         self.bootstrap(tune_node).await;

@@ -5,7 +5,7 @@ use std::ops::Range;
 use crate::cluster::{Cluster, Disk, dialer, fatal_reason, hello, poll, short_lease, within};
 use campanile_core::id::NodeId;
 use campanile_core::state::FIRST_JOINED_NODE;
-use campanile_raft::identity::{Identity, Origin};
+use campanile_raft::identity::{Identity, NodeOrigin};
 use campanile_raft::transport::auth::ANY_NODE;
 use campanile_raft::{Consensus, MembershipError, StartError};
 use tokio::task::JoinHandle;
@@ -122,7 +122,7 @@ async fn founders_do_not_create_a_second_cluster_while_the_first_has_no_leader()
 async fn a_node_that_has_joined_reports_its_cluster_before_it_has_a_log() {
     let mut cluster = Cluster::new(2, Disk::Memory).await;
     std::fs::create_dir(cluster.data(0)).unwrap();
-    Identity::new("test", FIRST_JOINED_NODE, Origin::Joined).write(&cluster.data(0)).unwrap();
+    Identity::new("test", FIRST_JOINED_NODE, NodeOrigin::Joined).write(&cluster.data(0)).unwrap();
     cluster.start(0).await;
     let hello = hello(&dialer("test", "not told"), cluster.address(0), ANY_NODE).await.unwrap();
     assert_eq!((hello.initialised, hello.members), (true, Vec::new()));
@@ -136,7 +136,7 @@ async fn a_first_founder_stops_if_it_finds_a_cluster_that_it_does_not_belong_to(
     cluster.start(1).await;
     cluster.leader().await;
     std::fs::create_dir(cluster.data(0)).unwrap();
-    Identity::new("test", 1, Origin::Founder).write(&cluster.data(0)).unwrap();
+    Identity::new("test", 1, NodeOrigin::Founder).write(&cluster.data(0)).unwrap();
     cluster.tune = |_| ();
     let reason = match cluster.try_start(0).await {
         Ok(()) => {

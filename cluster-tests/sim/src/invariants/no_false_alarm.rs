@@ -9,7 +9,7 @@ use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::FiringResult;
 use campanile_core::time::Timestamp;
 
-use super::trouble_is_reported::{events_for, is_end};
+use super::problems_are_reported::{events_for, is_end};
 use super::{Bounds, Findings, Invariant};
 use crate::history::FinalState;
 use crate::workload::names::STEADY;

@@ -16,7 +16,7 @@ pub(super) fn may_have_followed(gap: &Gap, firing: &Firing) -> bool {
         gap.covers(cause.logical_time())
             && cause.state == FiringResult::Succeeded
             && (cause.firing.run.shown() == 0 || cause.worker.0.is_some())
-            && !gap.survivors.contains_key(&cause.firing)
+            && !gap.orphans.contains_key(&cause.firing)
     })
 }
 

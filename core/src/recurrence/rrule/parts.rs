@@ -147,7 +147,7 @@ impl RuleParts {
 
 /// The first period of a rule. Its interval is counted from here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Origin {
+pub(super) struct FirstPeriod {
     /// The day of the start, or the first day of its week.
     day: i64,
     /// Months since year 0.
@@ -165,7 +165,7 @@ pub(super) enum Phase {
     Year,
 }
 
-impl Origin {
+impl FirstPeriod {
     pub(super) fn new(parts: &RuleParts, start: LocalTime) -> Self {
         let (month, _) = Month::containing(start.day());
         let day = match parts.frequency {

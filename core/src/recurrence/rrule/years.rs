@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::engine::{Engine, Shape};
-use super::parts::{Frequency, Origin, Phase, RuleParts};
+use super::parts::{FirstPeriod, Frequency, Phase, RuleParts};
 use crate::recurrence::cron::wall::{DAY, LAST_YEAR, LocalTime, Month};
 
 /// The maximum number of bytes of matches that are cached for one rule. If they are exceeded, the cache is cleared.
@@ -25,7 +25,7 @@ type Matches = Arc<[u32]>;
 /// Every match of a rule from its start to its end.
 pub(super) struct YearCache {
     engine: Engine,
-    origin: Origin,
+    origin: FirstPeriod,
     parts: RuleParts,
     /// Added to each match that the engine finds. Contains only 0 if the engine finds the times itself.
     times: Vec<u32>,
@@ -49,7 +49,7 @@ impl YearCache {
         let times = if parts.positions.is_empty() { parts.times() } else { vec![0] };
         Some(Self {
             engine: Engine::build(parts)?,
-            origin: Origin::new(parts, first),
+            origin: FirstPeriod::new(parts, first),
             parts: parts.clone(),
             times,
             first,

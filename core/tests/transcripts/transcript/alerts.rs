@@ -106,7 +106,7 @@ fn a_failure_hides_no_stop(entry: &Entry<'_>) {
         firing.phase == Phase::Ready && !firing.is_notification() && firing.definition.target.ping().is_none()
     });
     for schedule in waiting.filter_map(|firing| state.schedule(firing.id.uid)) {
-        let reason = health::evaluate(judge, schedule).map(|trouble| trouble.reason);
+        let reason = health::evaluate(judge, schedule).map(|condition| condition.reason);
         assert_ne!(reason, Some(Reason::Failed), "a failure hides that work has stopped");
     }
 }

@@ -294,9 +294,12 @@ impl Audit {
         }
         let judge = |now| HealthContext { state: machine, now, grace_period: GRACE_PERIOD };
         for schedule in machine.schedules_after(None) {
-            let trouble = health::evaluate(judge(now), schedule);
-            self.cases.extend(trouble.as_ref().map(|trouble| ("health", trouble.reason.as_str())));
-            assert!(schedule.consecutive_failures == 0 || trouble.is_some(), "a failing schedule is healthy");
+            let condition = health::evaluate(judge(now), schedule);
+            self.cases.extend(condition.as_ref().map(|condition| ("health", condition.reason.as_str())));
+            assert!(
+                schedule.consecutive_failures == 0 || condition.is_some(),
+                "a failing schedule is healthy"
+            );
             // If nothing else happens, lost work is noticed at the latest after the long grace period.
             let is_noticed =
                 || health::evaluate(judge(now + LONG_GRACE_PERIOD + Span::from_secs(1)), schedule).is_some();

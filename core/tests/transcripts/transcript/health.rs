@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use campanile_core::command::{OpenProblem, Operation, UpdateProblems};
-use campanile_core::health::{self, GRACE_PERIOD, HealthContext, State, Trouble};
+use campanile_core::health::{self, Condition, GRACE_PERIOD, HealthContext, State};
 use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::problem::ClusterProblem;
 use campanile_core::schedule::Schedule;
@@ -11,7 +11,7 @@ use campanile_core::schedule::Schedule;
 use super::show::id;
 use super::{Runner, Words, instant, shown};
 
-pub fn evaluate(runner: &Runner, schedule: &Schedule) -> Option<Trouble> {
+pub fn evaluate(runner: &Runner, schedule: &Schedule) -> Option<Condition> {
     health::evaluate(
         HealthContext { state: &runner.machine, now: runner.now(), grace_period: GRACE_PERIOD },
         schedule,
@@ -21,9 +21,9 @@ pub fn evaluate(runner: &Runner, schedule: &Schedule) -> Option<Trouble> {
 /// `health`: one line for each schedule.
 pub fn all(runner: &Runner) -> Vec<String> {
     let line = |schedule: &Schedule| {
-        let trouble = evaluate(runner, schedule);
-        let state = State::of(trouble.as_ref()).as_str();
-        let Some(Trouble { reason, since, firing, cause }) = trouble else {
+        let condition = evaluate(runner, schedule);
+        let state = State::of(condition.as_ref()).as_str();
+        let Some(Condition { reason, since, firing, cause }) = condition else {
             return format!("{} {state}", schedule.name);
         };
         let firing = firing.map(|firing| format!(" firing={}", id(firing))).unwrap_or_default();
@@ -38,20 +38,20 @@ pub fn update(runner: &Runner, words: &Words) -> Operation {
     let (machine, now, mut update) = (&runner.machine, runner.now(), UpdateProblems::default());
     for schedule in machine.by_name(Bound::Unbounded) {
         let uid = schedule.uid;
-        let trouble = evaluate(runner, schedule);
+        let condition = evaluate(runner, schedule);
         if let Some(ended) =
-            machine.problems().of(uid).filter(|it| health::is_resolved(it, schedule, trouble.as_ref()))
+            machine.problems().of(uid).filter(|it| health::is_resolved(it, schedule, condition.as_ref()))
         {
             update.closed.push((uid, ended.confirmed));
             continue;
         }
-        match trouble {
+        match condition {
             None => {}
             Some(_) if machine.windows().of(MaintenanceKind::Silence, schedule, now).is_some() => {
                 update.muted.push(uid)
             }
-            Some(Trouble { reason, .. }) if reason.is_intended() => {}
-            Some(Trouble { reason, since, firing, .. }) => {
+            Some(Condition { reason, .. }) if reason.is_intended() => {}
+            Some(Condition { reason, since, firing, .. }) => {
                 let is_reported = machine
                     .problems()
                     .of(uid)

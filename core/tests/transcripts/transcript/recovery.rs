@@ -228,7 +228,7 @@ impl Recovery {
         let Event::AttemptStarted { firing, lease } = event else { return };
         let (Some(restored), Some(live)) = (&self.restored, entry.after.firing(*firing)) else { return };
         // A ping and the worker of the lost cluster only tell of a start. A notification is no work.
-        if is_survivor(&lease.holder) || live.definition.target.ping().is_some() || live.is_notification() {
+        if is_orphan(&lease.holder) || live.definition.target.ping().is_some() || live.is_notification() {
             return;
         }
         let work = &self.work[firing];
@@ -290,6 +290,6 @@ fn period_of(entry: &Entry<'_>, id: FiringId) -> Option<(Period, bool)> {
 }
 
 /// Returns true for the holder of an attempt that a lost cluster has started.
-pub fn is_survivor(holder: &Holder) -> bool {
+pub fn is_orphan(holder: &Holder) -> bool {
     matches!(holder, Holder::Worker(name) if name.contains("restore"))
 }

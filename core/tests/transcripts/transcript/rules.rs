@@ -20,7 +20,7 @@ use campanile_core::schedule::ScheduleState;
 use campanile_core::time::{Span, Timestamp};
 
 use super::audit::Entry;
-use super::recovery::is_survivor;
+use super::recovery::is_orphan;
 
 /// What the entries so far have shown.
 #[derive(Default, Clone)]
@@ -221,7 +221,7 @@ fn nothing_starts_in_a_hold(entry: &Entry<'_>) {
                     freezes.iter().any(|it| it.catch_up.0) && schedule.definition.target.ping().is_none();
                 assert!(!is_held || !is_by_tick, "a time has fired in a freeze with catch-up");
             }
-            Event::AttemptStarted { lease, .. } if !is_survivor(&lease.holder) => {
+            Event::AttemptStarted { lease, .. } if !is_orphan(&lease.holder) => {
                 let Some(it) = state.firing(*firing).filter(|it| !it.is_notification()) else { continue };
                 let is_frozen = !freezes.is_empty() && it.definition.target.ping().is_none();
                 assert!(!is_frozen && !has_paused_queue(&it.definition), "an attempt has started in a hold");

@@ -6,7 +6,7 @@ use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::command::RecordIdentities;
 use campanile_core::command::WaitingFirings;
 use campanile_core::command::{
-    AdmitNode, BeginAttempt, IdempotencyKey, LeaseOps, Operation, Origin, Precondition, RequestMeta,
+    AdmitNode, BeginAttempt, IdempotencyKey, LeaseOps, Operation, Precondition, RequestMeta, RequestOrigin,
     SettleAttempt, Tick, TruncateLedger, WriteCheckpoint,
 };
 use campanile_core::cron::{DayMatch, DstGap, DstOverlap};
@@ -134,7 +134,7 @@ pub fn request(words: &Words) -> RequestMeta {
     });
     let origin = words.value("origin").map(|text| {
         let (address, node) = text.split_once('/').expect("an origin is ADDRESS/NODE");
-        Origin { address: address.into(), node: NodeId(node.parse().expect("a node id")) }
+        RequestOrigin { address: address.into(), node: NodeId(node.parse().expect("a node id")) }
     });
     RequestMeta { by: words.value("by").unwrap_or("ann").into(), origin, key }
 }

@@ -1,6 +1,6 @@
 //! The health of a schedule: whether its work gets done.
 
-use campanile_core::health::{Reason, State, Trouble};
+use campanile_core::health::{Condition, Reason, State};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -44,17 +44,17 @@ pub struct Dismissal {
 impl Health {
     /// Returns the health for the result of [`campanile_core::health::evaluate`].
     #[must_use]
-    pub fn of(trouble: Option<&Trouble>, detail: Option<String>) -> Self {
-        let state = State::of(trouble);
+    pub fn of(condition: Option<&Condition>, detail: Option<String>) -> Self {
+        let state = State::of(condition);
         Self {
             state: state.as_str().into(),
             intended: state == State::Held,
-            reason: trouble.map(|trouble| trouble.reason.as_str().into()),
+            reason: condition.map(|condition| condition.reason.as_str().into()),
             detail,
             error: None,
-            since: trouble.map(|trouble| Rfc3339(trouble.since)),
-            firing: trouble.and_then(|trouble| trouble.firing).map(|id| id.to_string()),
-            cause: trouble.and_then(|trouble| trouble.cause.as_ref()).map(ToString::to_string),
+            since: condition.map(|condition| Rfc3339(condition.since)),
+            firing: condition.and_then(|condition| condition.firing).map(|id| id.to_string()),
+            cause: condition.and_then(|condition| condition.cause.as_ref()).map(ToString::to_string),
         }
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use campanile_api::cluster::Cluster;
 use campanile_api::verify::{self as api, ChainReport, MAX_WAIT, VerifyFailure, VerifyReport};
 use campanile_archive::verify::{ArchiveSource, OpenArchiveError, TrustedHead, VerifyRequest, verify};
-use campanile_client::{ApiRequest, Client, Endpoint, Error, Problem};
+use campanile_client::{ApiRequest, Client, Endpoint, Error, ProblemResponse};
 use campanile_core::cron::timestamp_text;
 use campanile_core::time::Timestamp;
 use campanile_core::verify::Scope;
@@ -291,7 +291,7 @@ async fn verify_node(client: &Client, args: &VerifyArgs, at: &str, io: &mut Io<'
             }
             "verdict" => Some(Ok(data)),
             "problem" => {
-                let problem: Problem = serde_json::from_value(data).unwrap_or_default();
+                let problem: ProblemResponse = serde_json::from_value(data).unwrap_or_default();
                 Some(Err(Error::Problem(Box::new(problem))))
             }
             _ => None,

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use campanile_api::sign_in::SignInCredentials;
-use campanile_client::{ApiRequest, Client, Endpoint, Error, NewToken, Problem, Token, TokenSource};
+use campanile_client::{ApiRequest, Client, Endpoint, Error, NewToken, ProblemResponse, Token, TokenSource};
 use serde_json::json;
 
 use super::context::{Context, Directory, Selected, SignIn};
@@ -92,11 +92,11 @@ impl Renewal {
 
     fn ended(&self, why: &str) -> Error {
         let detail = format!("the sign-in of the context {} has ended: {why}", self.selected.name);
-        Error::Problem(Box::new(Problem {
+        Error::Problem(Box::new(ProblemResponse {
             status: 401,
             code: "unauthenticated".into(),
             detail,
-            ..Problem::default()
+            ..ProblemResponse::default()
         }))
     }
 }

@@ -91,7 +91,7 @@ pub(crate) fn read_machine(
     let mut names = UniqueNames::default();
     let read = |MachineCrontab { path, user, text }: &MachineCrontab| {
         let options = CrontabOptions { system: user.is_none(), user: user.clone(), ..options.clone() };
-        read_lines(text, Reader::new(&options, Some(Origin { machine, path }), &mut names))
+        read_lines(text, Reader::new(&options, Some(CrontabOrigin { machine, path }), &mut names))
     };
     crontabs.iter().map(read).collect()
 }
@@ -110,7 +110,7 @@ fn read_lines(text: &[u8], mut reader: Reader<'_>) -> Import {
 
 /// Where a crontab comes from, if it is imported together with the others of its machine.
 #[derive(Clone, Copy)]
-struct Origin<'a> {
+struct CrontabOrigin<'a> {
     machine: &'a str,
     path: &'a str,
 }
@@ -118,7 +118,7 @@ struct Origin<'a> {
 /// State of the reader at the current line.
 struct Reader<'a> {
     options: &'a CrontabOptions,
-    origin: Option<Origin<'a>>,
+    origin: Option<CrontabOrigin<'a>>,
     line: usize,
     /// Variables for the commands.
     env: BTreeMap<String, String>,
@@ -157,7 +157,11 @@ enum Directive {
 }
 
 impl<'a> Reader<'a> {
-    fn new(options: &'a CrontabOptions, origin: Option<Origin<'a>>, names: &'a mut UniqueNames) -> Self {
+    fn new(
+        options: &'a CrontabOptions,
+        origin: Option<CrontabOrigin<'a>>,
+        names: &'a mut UniqueNames,
+    ) -> Self {
         Self {
             options,
             origin,
@@ -683,13 +687,13 @@ impl Reader<'_> {
     }
 }
 
-fn description(origin: Origin<'_>) -> String {
+fn description(origin: CrontabOrigin<'_>) -> String {
     format!("from {} on {}", origin.path, origin.machine)
 }
 
 /// Returns six digits that depend only on the file, the times, the user and the command of a line. A change of this
 /// function renames all schedules at their next import.
-fn fingerprint(origin: Origin<'_>, entry: &Entry<'_>) -> String {
+fn fingerprint(origin: CrontabOrigin<'_>, entry: &Entry<'_>) -> String {
     let parts = [origin.path, entry.when.text(), entry.user.unwrap_or_default(), entry.command];
     let hash = super::fnv1a(&parts.join("\n"));
     format!("{:06x}", (hash >> 24) ^ (hash & 0x00ff_ffff))

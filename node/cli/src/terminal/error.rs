@@ -3,7 +3,7 @@
 use std::io;
 use std::process::ExitCode;
 
-use campanile_client::{Error, FieldError, Problem, TryOutcome};
+use campanile_client::{Error, FieldError, ProblemResponse, TryOutcome};
 
 use super::format::escape_control;
 use super::io::Io;
@@ -127,7 +127,7 @@ pub(crate) fn finish(done: Result<(), CliError>, io: &mut Io<'_>) -> ExitStatus 
     }
 }
 
-fn exit_of(problem: &Problem) -> ExitStatus {
+fn exit_of(problem: &ProblemResponse) -> ExitStatus {
     match (problem.code.as_str(), problem.status) {
         ("idempotency_mismatch", _) => ExitStatus::Conflict,
         ("unknown_outcome", _) => ExitStatus::TimedOut,

@@ -9,7 +9,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use super::catalog::Catalog;
-use crate::{Error, Problem};
+use crate::{Error, ProblemResponse};
 use campanile_api::parse_definition;
 use campanile_api::payload::JsonBody;
 use campanile_api::problem::{self, Code};
@@ -126,5 +126,5 @@ impl State {
 fn rejected(problem: problem::Problem) -> Error {
     let status = problem.code.status();
     let body = serde_json::to_value(problem).unwrap_or_default();
-    Error::Problem(Box::new(Problem::read(status, &body).unwrap_or_default()))
+    Error::Problem(Box::new(ProblemResponse::read(status, &body).unwrap_or_default()))
 }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use campanile_core::definition::{NoticeKind, NotifySettings};
 use campanile_core::firing::FiringId;
 use campanile_core::format::Needs;
-use campanile_core::health::{self, HealthContext, Reason, Trouble};
+use campanile_core::health::{self, Condition, HealthContext, Reason};
 use campanile_core::incident::{Incidents, Subject};
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
-use campanile_core::problem::Problem;
+use campanile_core::problem::ScheduleProblem;
 use campanile_core::schedule::Schedule;
 use campanile_core::time::Timestamp;
 
@@ -32,8 +32,8 @@ pub(super) struct Observation<'a> {
     /// The affected schedules. A worker has all that it could run.
     pub(super) schedules: Vec<&'a Arc<Schedule>>,
     /// What is wrong at the moment, unless a user has asked for it.
-    pub(super) condition: Option<Trouble>,
-    pub(super) problem: Option<&'a Problem>,
+    pub(super) condition: Option<Condition>,
+    pub(super) problem: Option<&'a ScheduleProblem>,
     /// The events that report it.
     pub(super) events: Vec<NoticeKind>,
     pub(super) is_over: bool,
@@ -63,7 +63,7 @@ impl<'a> Observer<'a> {
             if health::evaluate(self.health(), schedule).is_some_and(|it| !it.reason.is_intended()) {
                 subjects.insert(Subject::Schedule(schedule.uid));
             }
-            if problems.arrears_of(schedule.uid).is_some_and(|arrears| arrears.has_lapse) {
+            if problems.missed_work_of(schedule.uid).is_some_and(|missed| missed.has_lapse) {
                 subjects.insert(Subject::LateRuns(schedule.uid));
             }
         }
@@ -97,14 +97,14 @@ impl<'a> Observer<'a> {
                 seen.is_over = is_resolved.unwrap_or(seen.condition.is_none());
             }
             Subject::LateRuns(uid) => {
-                let arrears = self.machine.problems().arrears_of(uid).filter(|arrears| arrears.has_lapse);
-                let (Some(arrears), Some(schedule)) = (arrears, self.machine.schedule(uid)) else {
+                let missed = self.machine.problems().missed_work_of(uid).filter(|missed| missed.has_lapse);
+                let (Some(missed), Some(schedule)) = (missed, self.machine.schedule(uid)) else {
                     return Some(seen);
                 };
                 seen.schedules.push(schedule);
-                seen.events.extend(arrears.was_late.0.then_some(NoticeKind::Late));
+                seen.events.extend(missed.was_late.0.then_some(NoticeKind::Late));
                 seen.events
-                    .extend((arrears.loss.is_some() || !arrears.was_late.0).then_some(NoticeKind::Skipped));
+                    .extend((missed.loss.is_some() || !missed.was_late.0).then_some(NoticeKind::Skipped));
                 // For other channels these are single events, which need no end.
                 let is_paged =
                     self.channels(&seen, schedule).any(|settings| audience::pager(&settings).is_some());
@@ -123,7 +123,7 @@ impl<'a> Observer<'a> {
             if worker.is_away && seen.is_over && !served.is_empty() {
                 seen.schedules.clear();
                 seen.is_over = false;
-                seen.condition = Some(Trouble {
+                seen.condition = Some(Condition {
                     reason: Reason::WorkerAway,
                     since: worker.since,
                     firing: None,
@@ -175,7 +175,7 @@ impl Observation<'_> {
     /// Returns the firing whose failure is the problem, also if a success has followed it.
     pub(super) fn failure(&self) -> Option<FiringId> {
         match &self.condition {
-            Some(Trouble {
+            Some(Condition {
                 reason: Reason::Failed | Reason::PausedByRule | Reason::Retrying,
                 firing,
                 ..

@@ -9,11 +9,11 @@ use std::time::Duration;
 use campanile_core::command::{IncidentChange, OpenProblem, Operation, UpdateProblems, UpdateRoster};
 use campanile_core::definition::NoticeKind;
 use campanile_core::format::Needs;
-use campanile_core::health::{HealthContext, Reason, Trouble};
+use campanile_core::health::{Condition, HealthContext, Reason};
 use campanile_core::id::ScheduleUid;
 use campanile_core::incident::{Member, MemberStatus, Subject};
 use campanile_core::machine::Machine;
-use campanile_core::problem::Problem;
+use campanile_core::problem::ScheduleProblem;
 use campanile_core::schedule::Schedule;
 use campanile_core::time::Span;
 use campanile_raft::runtime::run_blocking_if;
@@ -128,7 +128,7 @@ impl<O: LeaderHandle> ProblemTask<O> {
                     .is_some_and(|it| it.about.0.reason.is_some());
                 update.muted.extend((was_flapping && !member.is_flapping && !has_notice).then_some(uid));
             }
-            Some(condition @ Trouble { reason, since, firing, .. }) => {
+            Some(condition @ Condition { reason, since, firing, .. }) => {
                 self.suspects.insert(uid);
                 if earlier.contains(&uid) && is_due(observer.health(), condition) {
                     let text = detail(observer.machine, observer.health(), schedule, condition).into();
@@ -144,13 +144,13 @@ impl<O: LeaderHandle> ProblemTask<O> {
         }
     }
 
-    fn is_reported(&self, state: &Machine, schedule: &Schedule, condition: &Trouble) -> bool {
+    fn is_reported(&self, state: &Machine, schedule: &Schedule, condition: &Condition) -> bool {
         // The absence of a machine was reported only to the schedules that needed it at that time.
         let knows_of_absence =
             || state.roster().away_since(schedule).is_some_and(|since| since >= schedule.updated_at);
         // The alert about a failed firing already covers an `after` schedule that waits, and retries that continue to
         // fail. But it counts as known only if the filters of all recipients have let that alert pass.
-        let knows_of_failure = |problem: &Problem| {
+        let knows_of_failure = |problem: &ScheduleProblem| {
             let settings = self.sender.notifier.settings_of(state, schedule);
             problem.events.contains(&NoticeKind::Failed)
                 && settings.iter().all(|it| audience::reports(it, NoticeKind::Failed, problem.in_a_row))
@@ -170,7 +170,7 @@ impl<O: LeaderHandle> ProblemTask<O> {
 
 /// Returns true if a condition has lasted long enough for an alert. Some reasons need no grace period; they are still
 /// unreported only if they arose in a silence or while a table was full.
-fn is_due(context: HealthContext<'_>, condition: &Trouble) -> bool {
+fn is_due(context: HealthContext<'_>, condition: &Condition) -> bool {
     // A new leader waits for one grace period, because workers and catch-up need time after an outage.
     let has_settled = context.now.since(context.state.current_leader().since) >= context.grace_period;
     let is_certain = matches!(

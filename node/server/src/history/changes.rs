@@ -54,16 +54,16 @@ pub(crate) struct Defined {
 }
 
 /// The time of a change, and the user who made it.
-type Origin = (Option<Timestamp>, Option<Box<str>>);
+type LastChange = (Option<Timestamp>, Option<Box<str>>);
 
 /// What is known so far. The newest row of each kind counts, and comes first.
 #[derive(Debug, Default)]
 struct StateBuilder {
     defined: Option<Defined>,
-    state: Option<(ScheduleState, Origin)>,
+    state: Option<(ScheduleState, LastChange)>,
     is_deleted: bool,
     edited_at: Option<Timestamp>,
-    changed: Option<Origin>,
+    changed: Option<LastChange>,
     moved_to: Option<Timestamp>,
 }
 
@@ -252,7 +252,7 @@ impl StateBuilder {
         self.state.get_or_insert(found);
     }
 
-    fn released(&self) -> (ScheduleState, Origin) {
+    fn released(&self) -> (ScheduleState, LastChange) {
         (ScheduleState::Active, (self.edited_at, None))
     }
 

@@ -315,7 +315,7 @@ fn plan_workers(state: &Machine, view: &View, now: Timestamp) -> Option<Operatio
     for (key, announced) in view.present() {
         let has_changed = || match known.get(key) {
             Some(known) => known.is_away || known.profile != announced.profile(),
-            None => state.roster().admits(&key.0, state.room(state.capacities().permanent_workers)),
+            None => state.roster().admits(&key.0, state.table_quota(state.capacities().permanent_workers)),
         };
         if !announced.is_permanent {
             update.forgotten.extend(known.contains_key(key).then(|| key.clone()));

@@ -1,7 +1,7 @@
 //! Describes the health of a schedule in words for users. [`campanile_core::health`] decides it.
 
 use campanile_core::firing::Firing;
-use campanile_core::health::{HealthContext, Reason, Trouble};
+use campanile_core::health::{Condition, HealthContext, Reason};
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::notice::MAX_NAMED_WORKERS;
@@ -18,15 +18,15 @@ pub(crate) fn detail(
     machine: &Machine,
     context: HealthContext<'_>,
     schedule: &Schedule,
-    condition: &Trouble,
+    condition: &Condition,
 ) -> String {
     let (now, policy) = (context.now, &schedule.definition.policy);
     let firing = condition.firing.and_then(|id| machine.firing(id));
     let cause = condition.cause.as_ref().map_or("another job", |name| name.as_str());
     let lost = machine
         .problems()
-        .arrears_of(schedule.uid)
-        .and_then(|arrears| arrears.loss)
+        .missed_work_of(schedule.uid)
+        .and_then(|missed| missed.loss)
         .map_or(0, |loss| loss.count);
     let skipped = if lost == 0 { String::new() } else { format!("; skipped {}", times(lost)) };
     let note = match &schedule.state {
@@ -107,7 +107,7 @@ fn stuck(firing: Option<&Firing>, now: Timestamp) -> String {
     }
 }
 
-fn upstream(machine: &Machine, context: HealthContext<'_>, condition: &Trouble) -> &'static str {
+fn upstream(machine: &Machine, context: HealthContext<'_>, condition: &Condition) -> &'static str {
     let upstream = condition.cause.as_ref().and_then(|name| machine.named(name));
     match upstream
         .and_then(|upstream| campanile_core::health::evaluate(context, upstream))

@@ -91,7 +91,7 @@ fn timed_out() -> WriteError {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use campanile_core::command::{IdempotencyKey, Origin, RequestMeta};
+    use campanile_core::command::{IdempotencyKey, RequestMeta, RequestOrigin};
     use campanile_core::id::NodeId;
     use campanile_core::time::Span;
 
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn the_encoding_of_an_action_is_stable() {
         let key = IdempotencyKey { text: "k".into(), fingerprint: [1; 16], keep: Span::from_secs(30) };
-        let origin = Origin { address: "192.0.2.1".into(), node: NodeId(2) };
+        let origin = RequestOrigin { address: "192.0.2.1".into(), node: NodeId(2) };
         let request = RequestMeta { by: "ann".into(), origin: Some(origin), key: Some(key) };
         let command = RecordAction { action: TAKE_BACKUP.into(), target: "node 2".into(), request };
         let frame = peer::request::encode(FrameType::Action, &command);

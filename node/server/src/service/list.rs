@@ -12,7 +12,7 @@ use campanile_api::schedule::Schedule as Shown;
 use campanile_api::time::Rfc3339;
 use campanile_core::definition::ScheduleName;
 use campanile_core::firing::Phase;
-use campanile_core::health::{self, HealthContext, Reason, State, Trouble};
+use campanile_core::health::{self, HealthContext, Reason, State};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::schedule::{Schedule, ScheduleState};
@@ -66,7 +66,7 @@ impl Service {
             counts.running += has(Condition::Running);
             counts.waiting += has(Condition::Waiting);
             counts.missing += has(Condition::Missing);
-            if let Some(Trouble { reason, .. }) = health::evaluate(context, schedule) {
+            if let Some(health::Condition { reason, .. }) = health::evaluate(context, schedule) {
                 *if reason.is_intended() { &mut counts.held } else { &mut counts.unhealthy } += 1;
                 counts.frozen += u64::from(reason == Reason::Frozen);
             }

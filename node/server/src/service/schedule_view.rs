@@ -17,7 +17,7 @@ use campanile_api::time::Rfc3339;
 use campanile_core::definition::Definition;
 use campanile_core::describe;
 use campanile_core::firing::Phase;
-use campanile_core::health::{self, HealthContext, Reason, Trouble};
+use campanile_core::health::{self, Condition, HealthContext, Reason};
 use campanile_core::hold;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
@@ -153,7 +153,7 @@ impl Service {
 
     /// Returns the error line of the schedule's own firing, if its failure is the cause of the condition. Ignores a
     /// ledger error, because the rest of the view is still useful.
-    fn failure_line(&self, machine: &Machine, condition: &Trouble) -> Option<String> {
+    fn failure_line(&self, machine: &Machine, condition: &Condition) -> Option<String> {
         let is_failure = matches!(condition.reason, Reason::Failed | Reason::PausedByRule | Reason::Retrying);
         self.history.firing(machine, condition.firing.filter(|_| is_failure)?).ok()??.error
     }

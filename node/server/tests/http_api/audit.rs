@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::http::HeaderMap;
 use campanile_api::problem::Problem;
-use campanile_core::command::{Operation, Origin, Precondition, RecordAction, RequestMeta};
+use campanile_core::command::{Operation, Precondition, RecordAction, RequestMeta, RequestOrigin};
 use campanile_core::definition::ScheduleName;
 use campanile_core::id::NodeId;
 use campanile_core::plan::{Planner, PlannerOptions, WriteTarget};
@@ -19,7 +19,7 @@ use crate::fake_api::{Api, schedule};
 fn request(by: &str) -> RequestMeta {
     RequestMeta {
         by: by.into(),
-        origin: Some(Origin { address: "192.0.2.7".into(), node: NodeId(2) }),
+        origin: Some(RequestOrigin { address: "192.0.2.7".into(), node: NodeId(2) }),
         key: None,
     }
 }

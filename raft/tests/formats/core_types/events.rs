@@ -6,7 +6,7 @@ use campanile_core::event::{AfterAttempt, DropReason, Event, EventRow, SkipReaso
 use campanile_core::firing::{FiringKind, FiringResult};
 use campanile_core::format::{FormatVersion, Since};
 use campanile_core::id::*;
-use campanile_core::idempotency::Origin;
+use campanile_core::idempotency::RequestOrigin;
 use campanile_core::schedule::ScheduleState;
 use campanile_core::time::Span;
 
@@ -143,7 +143,7 @@ pub(crate) fn rows() -> Vec<EventRow> {
         Event::ActionRecorded { action: "remove_node".into(), target: "3".into(), by: "ann".into() },
         Event::UserRequest {
             by: "ann".into(),
-            origin: Origin { address: "192.0.2.7".into(), node: NodeId(2) },
+            origin: RequestOrigin { address: "192.0.2.7".into(), node: NodeId(2) },
             operation: "put_schedule".into(),
         },
     ];

@@ -41,7 +41,7 @@ pub(super) fn seen() -> Option<ScheduleVersion> {
 
 pub(super) fn request() -> RequestMeta {
     let key = IdempotencyKey { text: "c:k".into(), fingerprint: [7; 16], keep: Span::from_secs(60) };
-    let origin = Origin { address: "192.0.2.7".into(), node: NodeId(2) };
+    let origin = RequestOrigin { address: "192.0.2.7".into(), node: NodeId(2) };
     RequestMeta { by: "ann".into(), origin: Some(origin), key: Some(key) }
 }
 

@@ -39,7 +39,7 @@ pub(crate) const UNFINISHED: &str = "index-tmp";
 
 /// Identifies the rows that a file indexes, and the key extractor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Origin {
+pub(crate) struct IndexedRows {
     /// The version of the key extractor.
     pub(crate) keys: u16,
     /// The running hash before the first row of the segment.
@@ -50,7 +50,7 @@ pub(crate) struct Origin {
 
 #[derive(Serialize, Deserialize)]
 struct Trailer {
-    origin: Origin,
+    origin: IndexedRows,
     directory: Directory,
     positions: SparseIndex,
 }
@@ -58,7 +58,7 @@ struct Trailer {
 /// Writes the index file of sorted rows. A power cut leaves the complete file or none.
 pub(crate) fn write(
     path: &Path,
-    origin: Origin,
+    origin: IndexedRows,
     positions: SparseIndex,
     items: impl Iterator<Item = Item>,
 ) -> io::Result<Table> {
@@ -80,7 +80,7 @@ pub(crate) fn write(
 
 /// Opens an index file. Also returns the offsets of some positions in the segment. Fails with `InvalidData` if it is
 /// damaged or indexes other rows.
-pub(crate) fn open(path: &Path, origin: &Origin) -> io::Result<(Table, SparseIndex)> {
+pub(crate) fn open(path: &Path, origin: &IndexedRows) -> io::Result<(Table, SparseIndex)> {
     let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_owned());
     let file = File::open(path)?;
     let len = file.metadata()?.len();

@@ -15,7 +15,7 @@ use crate::{
         cursor::Cursor,
         index::{
             Item, Query, Stage, State,
-            file::{self, Origin},
+            file::{self, IndexedRows},
             table::Table,
         },
         position::Head,
@@ -127,8 +127,8 @@ impl Segment {
         Ok(state)
     }
 
-    fn origin(&self, end: &Head, options: &Options) -> Origin {
-        Origin { keys: options.keys.version, before: self.before.hash, end: end.hash }
+    fn origin(&self, end: &Head, options: &Options) -> IndexedRows {
+        IndexedRows { keys: options.keys.version, before: self.before.hash, end: end.hash }
     }
 }
 

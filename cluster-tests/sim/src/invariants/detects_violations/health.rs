@@ -50,17 +50,17 @@ fn a_failure_that_health_does_not_show_is_found() {
         unreachable!()
     };
     *state = FiringResult::Failed;
-    builder.assert_found("trouble is reported", "has failed, and is healthy");
+    builder.assert_found("problems are reported", "has failed, and is healthy");
 }
 
 #[test]
 fn a_missing_message_and_an_early_all_clear_are_found() {
     let mut builder = watched();
-    builder.assert_found("trouble is reported", "no message says so");
+    builder.assert_found("problems are reported", "no message says so");
     alert(&mut builder, "sentinels/unserved", "waiting", 28_000);
     builder.assert_clean();
     alert(&mut builder, "sentinels/unserved", "served", 40_000);
-    builder.assert_found("trouble is reported", "no message says so");
+    builder.assert_found("problems are reported", "no message says so");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use campanile_api::apply::ApplyResponse;
 use campanile_api::cluster::Cluster;
 use campanile_api::diff::FieldChange;
 use campanile_api::problem::Code;
-use campanile_client::Problem;
+use campanile_client::ProblemResponse;
 use campanile_client::{ApiRequest, Client, Error};
 use serde_json::{Value, json};
 
@@ -139,7 +139,7 @@ fn remove_inherit(body: &mut Value) -> bool {
 }
 
 /// Returns true if the cause can be that a node does not know `notify.inherit`, or cannot store it yet.
-fn refuses_inherit(problem: &Problem) -> bool {
+fn refuses_inherit(problem: &ProblemResponse) -> bool {
     problem.code == Code::UpgradeRequired.as_str()
         || problem.errors.iter().any(|error| error.pointer.contains("notify/inherit"))
 }

@@ -438,9 +438,9 @@ impl Site {
         }
         let luck = self.random.next_u64();
         match name.name() {
-            "flaky" if self.has_noise && luck % 5 == 0 => fails(""),
-            "tolerant" if self.has_noise && second / MINUTE % 20 == 0 => fails(""),
-            "sometimes-long" if self.has_noise && luck % 8 == 0 => {
+            "flaky" if self.has_noise && luck.is_multiple_of(5) => fails(""),
+            "tolerant" if self.has_noise && (second / MINUTE).is_multiple_of(20) => fails(""),
+            "sometimes-long" if self.has_noise && luck.is_multiple_of(8) => {
                 (second + 230, AttemptResult::Succeeded, "")
             }
             _ => (second + STEP, AttemptResult::Succeeded, ""),

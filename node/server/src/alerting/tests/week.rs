@@ -78,7 +78,8 @@ fn check_pager(site: &Site) {
         let (deadline, closed) = (deadline(site, position), incident.closed.unwrap());
         assert!((time.start..=deadline).contains(&incident.opened), "due by {deadline}: {incident:#?}");
         // The first run after the repair can be one of the single failures of the tolerant job.
-        let end = time.end + if text == "web/tolerant" && time.end / MINUTE % 20 == 0 { MINUTE } else { 0 };
+        let end = time.end
+            + if text == "web/tolerant" && (time.end / MINUTE).is_multiple_of(20) { MINUTE } else { 0 };
         assert!((time.end..=end + WITHIN).contains(&closed), "{time:?}: {incident:#?}");
         assert_eq!(incident.payload["severity"], "error");
         eprintln!(

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use campanile_core::command::Origin;
+use campanile_core::command::RequestOrigin;
 use campanile_core::token::Access;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -45,7 +45,7 @@ pub struct RequestHead {
     pub access: Access,
     /// From where the request came. `None` for calls within the process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub origin: Option<Origin>,
+    pub origin: Option<RequestOrigin>,
     /// The idempotency key.
     pub key: String,
     /// True if the client sent the key.
@@ -193,7 +193,7 @@ mod tests {
                     scopes: vec![Scope::Write, Scope::Worker(Some("batch".into()))],
                     namespaces: vec!["a".into()],
                 },
-                origin: Some(Origin { address: "10.0.0.7".into(), node: NodeId(2) }),
+                origin: Some(RequestOrigin { address: "10.0.0.7".into(), node: NodeId(2) }),
                 key: "k".into(),
                 is_client_key: true,
                 timeout_ms: 900,

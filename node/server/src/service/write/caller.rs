@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use campanile_api::problem::Problem;
-use campanile_core::command::{IdempotencyKey, Origin, RequestMeta};
+use campanile_core::command::{IdempotencyKey, RequestMeta, RequestOrigin};
 use campanile_core::format::FormatVersion;
 use campanile_core::idempotency::SHORT_KEEP;
 use campanile_core::reply::Fingerprint;
@@ -34,7 +34,7 @@ pub struct Caller {
     /// What it can change.
     pub namespaces: NamespaceFilter,
     /// From where the request came. `None` for calls within the process.
-    pub origin: Option<Origin>,
+    pub origin: Option<RequestOrigin>,
     /// The idempotency key. It is the same in every retry.
     pub key: RequestKey,
     /// Hash of the request. Detects a key that is reused for another request.

@@ -25,7 +25,7 @@ const COMMITTED_WITHIN: u64 = 22;
 const SENT_WITHIN: SimMillis = 70_000;
 
 #[derive(Debug, Default)]
-pub(super) struct TroubleIsReported {
+pub(super) struct ProblemsAreReported {
     bounds: Bounds,
     work: UndoneWork,
     checked_at: (SimMillis, Option<Timestamp>),
@@ -36,15 +36,15 @@ pub(super) struct TroubleIsReported {
     owed: Vec<(String, Timestamp, SimMillis)>,
 }
 
-impl TroubleIsReported {
+impl ProblemsAreReported {
     pub(super) fn new(bounds: Bounds) -> Self {
         Self { bounds, ..Self::default() }
     }
 }
 
-impl Invariant for TroubleIsReported {
+impl Invariant for ProblemsAreReported {
     fn name(&self) -> &'static str {
-        "trouble is reported"
+        "problems are reported"
     }
 
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
@@ -97,7 +97,7 @@ impl Invariant for TroubleIsReported {
                 start.is_some_and(|start| !ends.iter().any(|it| start < it.last_at.0 && it.last_at.0 < *at));
             if !is_open {
                 found.add(self.name(), || {
-                    format!("{name} was in trouble at {at:?}, and no message says so: {start:?}")
+                    format!("{name} was unhealthy at {at:?}, and no message says so: {start:?}")
                 });
             }
         }
