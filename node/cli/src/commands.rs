@@ -107,7 +107,7 @@ enum Command {
         command: context::ContextCommand,
     },
     /// Show whether jobs are running and what needs attention; exit code 6 if the cluster cannot run jobs, 9 if
-    /// something needs attention
+    /// something needs attention (a job that is paused or healthy again does not count)
     Status(status::StatusArgs),
     /// List and dismiss incidents: open problems, grouped by cause
     Incident(RemoteArgs<incident::IncidentCommand>),

@@ -35,9 +35,18 @@ fn start(incident: Option<Value>, failing: &'static [&'static str]) -> Node {
 }
 
 #[test]
-fn a_flapping_incident_needs_attention_while_all_schedules_are_healthy() {
+fn an_incident_needs_attention_only_for_an_unhealthy_schedule_or_a_refusing_channel() {
+    assert_eq!(start(Some(outage("alerting")), &[]).cli(&["status"]).exit, ExitStatus::Done);
+    assert_eq!(start(Some(outage("alerting")), &["b"]).cli(&["status"]).exit, ExitStatus::NeedsAttention);
+    let mut refusal = outage("pending");
+    refusal["kind"] = json!("channel");
+    assert_eq!(start(Some(refusal), &[]).cli(&["status"]).exit, ExitStatus::NeedsAttention);
+}
+
+#[test]
+fn a_flapping_incident_is_shown_and_does_not_change_the_exit_code() {
     let ran = start(Some(outage("flapping")), &[]).cli(&["status", "-n", "a"]);
-    assert_eq!(ran.exit, ExitStatus::NeedsAttention, "{ran:?}");
+    assert_eq!(ran.exit, ExitStatus::Done, "{ran:?}");
     assert_eq!(
         ran.out.lines().skip(3).collect::<Vec<_>>(),
         [

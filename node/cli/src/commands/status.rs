@@ -116,7 +116,9 @@ pub(super) async fn run(args: StatusArgs, io: &mut Io<'_>) -> Result<(), CliErro
         Format::Name => status.attention.iter().try_for_each(|item| writeln!(io.out, "{}", item.subject))?,
         format => print_one(io, format, &json!(status), "", |io, _| Ok(print(io, &status, namespace)?))?,
     }
-    let is_well = status.attention.is_empty() && status.incidents.iter().all(|it| it.state == DISMISSED);
+    // Scripts expect 0 for a job that is healthy or paused, even if its incident is still open. The refusing channel
+    // of a namespace is the only current problem that `attention` lacks.
+    let is_well = status.attention.is_empty() && status.incidents.iter().all(|it| it.kind != "channel");
     match (status.jobs_run != Some(false), is_well) {
         (true, true) => Ok(()),
         (true, false) => Err(CliError::AlreadyReported(ExitStatus::NeedsAttention)),
