@@ -49,7 +49,7 @@ impl Service {
             let observer = service.observer(&machine);
             let members = view::members(observer, &selected, &found, incident);
             let members = members.or(is_repeated.then(Vec::new)).ok_or(not_found)?;
-            members.iter().try_for_each(|(subject, _)| check_dismissal(observer, &user, subject))?;
+            members.iter().try_for_each(|(subject, _)| check_dismissal(observer, &selected, subject))?;
             Ok(members)
         });
         let mut members = members.await?;
@@ -62,7 +62,11 @@ impl Service {
     }
 }
 
-fn check_dismissal(observer: Observer<'_>, user: &NamespaceFilter, subject: &Subject) -> Result<(), Problem> {
+fn check_dismissal(
+    observer: Observer<'_>,
+    selected: &NamespaceFilter,
+    subject: &Subject,
+) -> Result<(), Problem> {
     match subject {
         Subject::Cluster(key) if observer.machine.problems().of_cluster().iter().all(|it| it.key != *key) => {
             Err(Problem::new(
@@ -70,9 +74,9 @@ fn check_dismissal(observer: Observer<'_>, user: &NamespaceFilter, subject: &Sub
                 "no alert about this problem has been sent yet: try again in a minute",
             ))
         }
-        Subject::Worker(_) if !view::is_own(observer, user, subject) => Err(Problem::new(
+        Subject::Worker(_) if !view::is_own(observer, selected, subject) => Err(Problem::new(
             Code::Forbidden,
-            "other namespaces need this worker too: ask an operator of the cluster",
+            "other namespaces need this worker too: leave out the namespace, or ask an operator of the cluster",
         )),
         _ => Ok(()),
     }
