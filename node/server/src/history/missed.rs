@@ -23,7 +23,7 @@ use campanile_core::time::{Span, Timestamp};
 use campanile_storage::history::{Order, Window};
 
 use super::firing_builder::SYSTEM_USER;
-use super::{FiringFilter, HistoryReader, HistoryStore, read_row, recent};
+use super::{FiringFilter, HistoryReader, HistoryStore, SKIPS, read_row, recent};
 
 /// The maximum number of rows that one search reads.
 const MAX_ROWS: usize = 200_000;
@@ -113,9 +113,10 @@ struct UnstartedRun {
 }
 
 impl UnstartedRun {
+    /// Returns true if it overlaps the time range of the filter.
     fn is_in_range(&self, filter: &FiringFilter) -> bool {
-        let at = self.id.scheduled_at;
-        filter.after.is_none_or(|after| at > after) && filter.before.is_none_or(|before| at < before)
+        filter.after.is_none_or(|after| self.id.scheduled_at > after)
+            && filter.before.is_none_or(|before| self.from < before)
     }
 
     /// Returns the hold that kept it from starting. A range that begins or ends outside of a hold counts as missed.
@@ -147,13 +148,17 @@ struct Search {
 }
 
 impl Search {
-    /// Reads the runs of one schedule from the index. Returns false if it has too many rows.
+    /// Reads the runs of one schedule from the index. Returns false if the search for runs or for holds was cut short.
     fn read_schedule(
         &mut self,
         store: &HistoryStore,
         uid: ScheduleUid,
         filter: &FiringFilter,
     ) -> Result<bool, Problem> {
+        let mut complete = match filter.before {
+            Some(before) => self.read_skips_across(store, uid, before)?,
+            None => true,
+        };
         let window = Window {
             after: filter.after.map(Timestamp::as_millis),
             before: filter.before.map(Timestamp::as_millis),
@@ -162,13 +167,39 @@ impl Search {
         for row in rows.by_ref().take(MAX_ROWS.min(store.scan_limit)) {
             self.add(&row?);
         }
-        let complete = rows.next().is_none();
+        complete &= rows.next().is_none();
         // Holds are not in the index.
         let oldest = self.runs.iter().filter(|run| !INTENDED.contains(&run.reason)).map(|run| run.from).min();
         if oldest.is_some() {
-            read_back_to(store, oldest.min(filter.after), |row| self.add_hold(&row))?;
+            complete &= read_back_to(store, oldest.min(filter.after), |row| self.add_hold(&row))?;
         }
         Ok(complete)
+    }
+
+    /// Reads the ranges of skips that begin before a time and end at or after it, which the index lists by their end.
+    /// Returns false if there are too many later entries.
+    fn read_skips_across(
+        &mut self,
+        store: &HistoryStore,
+        uid: ScheduleUid,
+        at: Timestamp,
+    ) -> Result<bool, Problem> {
+        let later = Window { after: Some(at.as_millis().saturating_sub(1)), before: None };
+        let mut entries = store.entries(uid, None, later, Order::Ascending);
+        let mut skips = Vec::new();
+        for entry in entries.by_ref().take(MAX_ROWS.min(store.scan_limit)) {
+            let entry = entry?;
+            if entry.key.run == SKIPS
+                && let Some(row) = store.row_of(&entry)?
+                && matches!(row.event, Event::Skipped { from, .. } if from < at)
+            {
+                skips.push(row);
+            }
+        }
+        for row in skips.iter().rev() {
+            self.add(row);
+        }
+        Ok(entries.next().is_none())
     }
 
     fn add(&mut self, row: &EventRow) {

@@ -42,6 +42,32 @@ async fn the_runs_that_a_dead_worker_loses_are_missed() {
 }
 
 #[tokio::test]
+async fn an_outage_is_found_by_every_query_that_overlaps_it() {
+    let api = Api::leader();
+    api.put("/v1/schedules/a/job", &minutely()).await;
+    api.advance(Span::from_secs(330));
+    for (after, before, missed) in [(0, 1, 0), (0, 2, 4), (1, 3, 4), (2, 4, 4), (3, 5, 4), (4, 5, 0)] {
+        let path = format!("/v1/missed?after=2026-12-01T00:0{after}:00Z&before=2026-12-01T00:0{before}:00Z");
+        let all = api.get(&path).await.body;
+        assert_eq!(json!([all["missed"], all["complete"]]), json!([missed, true]), "{path}");
+        assert_eq!(api.get(&format!("{path}&schedule=a/job")).await.body, all, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn a_search_that_cannot_read_all_holds_is_incomplete() {
+    let api = Api::with_scan_limit(20);
+    api.put("/v1/schedules/a/job", &minutely()).await;
+    api.advance(Span::from_secs(330));
+    assert_eq!(api.get("/v1/missed?schedule=a/job").await.body["complete"], true);
+    for number in 0..20 {
+        api.put(&format!("/v1/schedules/a/other-{number}"), &minutely()).await;
+    }
+    let found = api.get("/v1/missed?schedule=a/job").await.body;
+    assert_eq!(json!([found["missed"], found["complete"]]), json!([4, false]));
+}
+
+#[tokio::test]
 async fn a_paused_queue_misses_nothing_until_it_is_resumed() {
     let api = without_worker().await;
     api.post("/v1/queues/db/pause", &json!({})).await;
