@@ -172,6 +172,22 @@ fn only_a_complete_export_becomes_a_file() {
     assert!(piped.exit == ExitStatus::Auth && piped.err.contains("the export is incomplete"), "{piped:?}");
 }
 
+#[cfg(unix)]
+#[test]
+fn an_export_replaces_only_a_regular_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("file");
+    let link = folder.path().join("link");
+    std::fs::write(&file, "").unwrap();
+    std::os::unix::fs::symlink(&file, &link).unwrap();
+    for path in [link.as_path(), folder.path()] {
+        let ran = ledger().cli(&["ledger", "export", path.to_str().unwrap()]);
+        assert!(ran.exit == ExitStatus::Usage && ran.err.contains("name a regular file"), "{ran:?}");
+    }
+    assert!(link.is_symlink());
+    assert_eq!(ledger().cli(&["ledger", "export", file.to_str().unwrap()]).exit, ExitStatus::Done);
+}
+
 #[test]
 fn an_export_has_every_row_once_and_a_tail_the_newest() {
     let node = ledger();

@@ -195,6 +195,13 @@ impl LedgerQuery<'_> {
         file: &Path,
         io: &mut Io<'_>,
     ) -> Result<(), CliError> {
+        // The rename would replace a link itself, and /dev/stdout can be a link to a regular file.
+        if file.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
+            return Err(CliError::usage(
+                format!("{} is not a regular file", file.display()),
+                "name a regular file; for a pipe, a device or a link, use `campanile ledger export > FILE`",
+            ));
+        }
         let partial = PartialFile::create(file)?;
         let mut out = BufWriter::new(partial.file.try_clone()?);
         let mut redirected = Io {
