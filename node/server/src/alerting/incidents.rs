@@ -11,7 +11,7 @@ use campanile_core::incident::MemberStatus::{
     self, Alerting, Dismissed, Pending, Recovering, Relapsed, Resolved,
 };
 use campanile_core::incident::{Cause, IncidentId, Member, Subject};
-use campanile_core::time::Timestamp;
+use campanile_core::time::{Span, Timestamp};
 
 use super::observation::{Observation, Observer};
 use super::{audience, cause, flapping, pagerduty, short_hash};
@@ -19,7 +19,9 @@ use super::{audience, cause, flapping, pagerduty, short_hash};
 /// Maximum number of problems of a namespace that one call adds to incidents, because each needs a read of the ledger.
 const MAX_NEW: usize = 500;
 /// Maximum number of members that are checked for whether they still have their cause.
-const MAX_WITNESSES: usize = 10;
+const MAX_WITNESSES: usize = 100;
+/// An older failure does not show that its cause lasts. That of a monthly job would otherwise hide the next outage.
+const RECENT: Span = Span::from_secs(2 * 3_600);
 
 /// Returns everything that has or lately had a problem, each with its place in an incident.
 pub(super) fn group(observer: Observer<'_>) -> Vec<(Observation<'_>, Member)> {
@@ -45,8 +47,8 @@ pub(super) fn group(observer: Observer<'_>) -> Vec<(Observation<'_>, Member)> {
 }
 
 /// Returns the id of an incident that a subject opens.
-pub(super) fn new_id(subject: &Subject, since: Timestamp) -> IncidentId {
-    IncidentId(short_hash(&serde_json::json!([subject, since]).to_string()))
+pub(super) fn new_id(subject: &Subject, cause: Option<&Cause>, since: Timestamp) -> IncidentId {
+    IncidentId(short_hash(&serde_json::json!([subject, cause, since]).to_string()))
 }
 
 /// Returns an id as the API writes it.
@@ -77,6 +79,7 @@ impl Grouping<'_> {
     fn begin(&self, seen: &Observation<'_>, member: &mut Member) {
         let observer = self.observer;
         let new_reason = seen.reason().filter(|reason| !member.reasons.contains(reason));
+        let is_news = new_reason.is_some_and(|reason| seen.events.contains(&reason.event()));
         let since = seen.since().unwrap_or(observer.now);
         match member.status {
             Dismissed if new_reason.is_none() && seen.problem.is_none() => {}
@@ -85,13 +88,13 @@ impl Grouping<'_> {
                 self.join(seen, member, Alerting, since);
             }
             Resolved | Dismissed if seen.condition.is_some() => self.join(seen, member, Pending, since),
-            Pending if new_reason.is_some() => self.join(seen, member, Pending, since),
+            Pending if seen.condition.is_some() && seen.reason() != member.reasons.last().copied() => {
+                self.join(seen, member, Pending, since)
+            }
             Recovering if self.is_active(seen) => self.enter(seen, member, Relapsed),
             Recovering if self.has_failed_unseen(seen, member) => self.enter(seen, member, Recovering),
             Alerting | Relapsed if member.is_flapping => {
-                if self.is_active(seen)
-                    && (new_reason.is_some() || flapping::is_steady(observer, seen, member))
-                {
+                if self.is_active(seen) && (is_news || flapping::is_steady(observer, seen, member)) {
                     member.is_flapping = false;
                     // An incident that was opened for this very streak is not opened again.
                     if member.status == Relapsed {
@@ -99,13 +102,16 @@ impl Grouping<'_> {
                     }
                 }
             }
-            Alerting if new_reason.is_some() && self.is_active(seen) => {
-                let class = |reason: &Reason| pagerduty::key_suffix(reason.event().as_str());
-                let earlier = std::mem::take(&mut member.reasons);
-                if !earlier.iter().any(|reason| Some(class(reason)) == new_reason.as_ref().map(class)) {
+            Alerting if is_news && self.is_active(seen) => {
+                // Failures and waits for a worker have separate pages. A mere warning must not replace either.
+                let class = |reason: Reason| pagerduty::key_suffix(reason.event().as_str());
+                let is_known =
+                    member.reasons.iter().any(|reason| Some(class(*reason)) == new_reason.map(class));
+                if is_known || matches!(new_reason, Some(Reason::Slow | Reason::TooLate)) {
+                    member.reasons.extend(new_reason);
+                } else {
                     self.join(seen, member, Alerting, observer.now);
                 }
-                member.reasons = earlier.into_iter().chain(new_reason).collect();
             }
             Resolved | Pending | Alerting | Recovering | Relapsed | Dismissed => {}
         }
@@ -115,6 +121,8 @@ impl Grouping<'_> {
             member.incident = *incident;
         } else if let Some(root @ Member { status: Dismissed, .. }) = observer.stored().members.get(root)
             && seen.reason() == Some(Reason::WorkerAway)
+            && seen.problem.is_none()
+            && seen.schedules.iter().all(|schedule| schedule.updated_at <= root.since)
         {
             member.incident = root.incident;
             member.status = Dismissed;
@@ -134,6 +142,8 @@ impl Grouping<'_> {
             Resolved => false,
             Pending => seen.condition.is_none(),
             Recovering if can_return && now.since(member.since) < period() => false,
+            // A dismissal clears the skipped runs, so the job looks healthy for a while although it still hangs.
+            Dismissed if member.reasons == [Reason::Stuck] && self.has_run_from(seen, member.since) => false,
             Alerting | Recovering | Relapsed | Dismissed => seen.is_over,
         };
         if has_ended {
@@ -151,10 +161,13 @@ impl Grouping<'_> {
         let shared = cause.as_ref().and_then(|cause| self.incident_of(cause, &seen.subject, member));
         // An unrelated earlier failure must not keep the incident of others open.
         member.is_flapping &= shared.is_none() || cause == member.cause;
-        member.incident = shared.unwrap_or_else(|| new_id(&seen.subject, since));
+        member.incident = shared.unwrap_or_else(|| new_id(&seen.subject, cause.as_ref(), since));
         member.cause = cause;
         let reason = seen.reason().or(seen.failure().map(|_| Reason::Failed));
-        member.reasons = reason.into_iter().collect();
+        // A job that alternates between two reasons must not make news with each of them again and again.
+        let continues = member.status.is_alerted() || self.observer.now < member.stable_at;
+        member.reasons.retain(|earlier| continues && Some(*earlier) != reason);
+        member.reasons.extend(reason);
         self.enter(seen, member, status);
     }
 
@@ -169,7 +182,7 @@ impl Grouping<'_> {
     fn incident_of(&self, cause: &Cause, subject: &Subject, member: &Member) -> Option<IncidentId> {
         if let Cause::Subject(root) = cause
             && root != subject
-            && let Some((incident, _)) = self.open.get(root)
+            && let Some((incident, Pending | Alerting | Relapsed)) = self.open.get(root)
         {
             return Some(*incident);
         }
@@ -181,7 +194,17 @@ impl Grouping<'_> {
         });
         candidates.take(MAX_WITNESSES).find_map(|(other, incident)| {
             let seen = self.observer.observe(other.clone())?;
-            (cause::find(self.observer, &seen)? == *cause).then_some(incident)
+            let joined_at = self
+                .observer
+                .stored()
+                .members
+                .get(other)
+                .filter(|it| it.incident == incident)
+                .map_or(self.observer.now, |it| it.since);
+            let is_recent = seen
+                .failure()
+                .is_none_or(|id| self.observer.now.since(id.scheduled_at.max(joined_at)) < RECENT);
+            (is_recent && cause::find(self.observer, &seen)? == *cause).then_some(incident)
         })
     }
 
@@ -198,11 +221,15 @@ impl Grouping<'_> {
             return !seen.is_over;
         };
         let event = seen.reason().map(Reason::event).filter(|event| seen.events.contains(event));
-        event.is_some_and(|event| {
-            self.observer
-                .settings(schedule)
-                .any(|it| audience::reports(&it, event, schedule.consecutive_failures))
-        })
+        // The alert about a failure also covers retries, and the wait for an upstream schedule.
+        let is_covered = matches!(seen.reason(), Some(Reason::Retrying | Reason::Upstream))
+            && seen.events.contains(&NoticeKind::Failed);
+        is_covered
+            || event.is_some_and(|event| {
+                self.observer
+                    .settings(schedule)
+                    .any(|it| audience::reports(&it, event, schedule.consecutive_failures))
+            })
     }
 
     /// Returns true if a failure and a success came between two checks, and a single failure is worth an alert.
@@ -210,6 +237,13 @@ impl Grouping<'_> {
         let mut settings = seen.schedules.iter().flat_map(|schedule| self.observer.settings(schedule));
         seen.problem.is_some_and(|problem| problem.confirmed != member.confirmed)
             && settings.any(|it| audience::reports(&it, NoticeKind::Failed, 1))
+    }
+
+    /// Returns true if a run that was due by a time has not ended.
+    fn has_run_from(&self, seen: &Observation<'_>, at: Timestamp) -> bool {
+        let mut oldest =
+            seen.schedules.iter().filter_map(|it| self.observer.machine.live_firings_of(it.uid).next());
+        oldest.any(|firing| firing.decided.at <= at)
     }
 
     /// Returns true if somebody was told. Only a pager gets no alert about a problem that ends within the group wait.

@@ -23,7 +23,7 @@ use sha2::{Digest, Sha256};
 use url::{Position, Url};
 
 use super::layout::{self, DETAILED};
-use super::{ClusterInfo, incidents};
+use super::{ClusterInfo, incidents, no_leader};
 use crate::history::{HistoryStore, pending};
 use crate::reports::health;
 
@@ -105,11 +105,13 @@ fn events_of(unsent: &UnsentNotice, machine: &Machine) -> Vec<(NotifyEvent, Opti
             };
             let texts = texts[newest(texts.len())..].iter().filter(|text| !is_back(text));
             let text_event = |text: &str| {
+                let is_outage = text.starts_with("no jobs ran");
                 // The text of a problem does not change once it is reported.
-                let problem = Some(hex(&Sha256::digest(text)[..6]));
+                let problem =
+                    Some(if is_outage { no_leader::PROBLEM.into() } else { hex(&Sha256::digest(text)[..6]) });
                 // To a restored cluster, the time since its backup looks like an outage, although jobs may have run.
-                let is_restore = text.starts_with("no jobs ran")
-                    && machine.last_restore().is_some_and(|it| notice.since <= it.index);
+                let is_restore =
+                    is_outage && machine.last_restore().is_some_and(|it| notice.since <= it.index);
                 let text = if is_restore { "the cluster was restored from a backup" } else { text };
                 (NotifyEvent { reason: Some(text.into()), problem, count: 1, ..event.clone() }, None)
             };

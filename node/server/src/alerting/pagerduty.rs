@@ -36,7 +36,9 @@ pub(super) fn requests(cluster: &ClusterInfo, message: &NotifyMessage) -> Vec<Va
     let mut resolved = BTreeSet::new();
     for end in &ends {
         let keys = ended_keys(cluster, end);
-        starts.retain(|start| start.last_at.0 > end.last_at.0 || !keys.contains(&key_of(start)));
+        // The problems of the cluster share a notice, and with it their times. One that is back has no end here.
+        let is_back = |start: &NotifyEvent| start.problem.is_none() && start.last_at.0 > end.last_at.0;
+        starts.retain(|start| is_back(start) || !keys.contains(&key_of(start)));
         resolved.extend(keys);
     }
     for start in &starts {

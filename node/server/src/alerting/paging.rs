@@ -100,7 +100,12 @@ fn wanted<'a>(
     for seen in all {
         let member = &observer.stored().members[&seen.subject];
         let is_current = !seen.is_over && member.status != MemberStatus::Recovering;
-        let has_waited = observer.now.since(seen.since().unwrap_or(member.since)) >= notifier.pace.group_wait;
+        let since = if member.status == MemberStatus::Relapsed {
+            member.since
+        } else {
+            seen.since().unwrap_or(member.since)
+        };
+        let has_waited = observer.now.since(since) >= notifier.pace.group_wait;
         for schedule in seen.schedules.iter().filter(|it| has_pages(observer.machine, it.uid)) {
             for all in observer.settings(schedule) {
                 let (Some(kind), Some(settings)) = (seen.event_for(&all), audience::pager(&all)) else {

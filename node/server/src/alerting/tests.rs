@@ -8,7 +8,7 @@ mod week;
 use std::sync::Arc;
 
 use campanile_core::command::{Operation, Precondition, SetRecipients};
-use campanile_core::definition::NotifySettings;
+use campanile_core::definition::{NotifySettings, ScheduleName};
 use campanile_core::format::{FormatVersion, Needs};
 
 use crate::history::NamespaceFilter;
@@ -130,4 +130,14 @@ async fn the_incidents_of_format_7_are_resolved_after_the_upgrade() {
     assert_eq!(site.pages_at(9).await, (12, 12));
     assert_eq!(site.pages_at(11).await, (12, 0));
     assert_eq!(site.pages_at(19).await, (13, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_failure_does_not_hide_the_next_outage() {
+    let mut site = site(&[(Fault::Crashes("batch/job-14"), 0, 200), (Fault::Crashes("db/export"), 130, 200)]);
+    site.run_until(MINUTE).await;
+    // This job is daily.
+    site.trigger(ScheduleName::parse("batch/job-14").unwrap());
+    assert_eq!(site.pages_at(129).await, (1, 1));
+    assert_eq!(site.pages_at(131).await, (2, 2));
 }

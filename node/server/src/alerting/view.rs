@@ -120,7 +120,7 @@ fn ungrouped(
         let namespace = channel.0.as_deref().filter(|namespace| visible.has(namespace))?;
         let subject = Subject::Channel(channel.clone());
         let incident = Incident {
-            id: id_text(incidents::new_id(&subject, refusal.since)),
+            id: id_text(incidents::new_id(&subject, None, refusal.since)),
             state: "pending".into(),
             kind: "channel".into(),
             subject: format!("namespace {namespace}"),
@@ -157,6 +157,7 @@ fn describe(observer: Observer<'_>, members: &Members<'_>) -> Incident {
             (Subject::Worker(_), Some(_)) => "it is away; start it, or use `campanile worker forget`".into(),
             (Subject::LateRuns(_), _) => "a run was late or skipped, and none has succeeded since".into(),
             (_, Some(condition)) => detail(observer.machine, observer.health(), schedule, condition),
+            (_, None) if member.status == MemberStatus::Dismissed => "a run has not ended".into(),
             (_, None) if seen.is_over => "it works at the moment, but is not stable yet".into(),
             (_, None) => "it is held, and has not recovered".into(),
         },

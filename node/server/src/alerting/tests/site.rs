@@ -288,17 +288,17 @@ impl Site {
     /// Runs each failing job once, as an operator does after a repair.
     fn rerun_failing(&mut self) {
         for schedule in self.log.state().schedules_after(None).filter(|it| it.consecutive_failures > 0) {
-            let wanted = WriteTarget {
-                name: schedule.name.clone(),
-                condition: Precondition::None,
-                request: request(),
-            };
-            // There is none if the job is due in this millisecond.
-            if let Some(body) =
-                self.planner.trigger(&self.log.state(), self.clock.now(), wanted, FiringOverrides::default())
-            {
-                self.commit(body);
-            }
+            self.trigger(schedule.name.clone());
+        }
+    }
+
+    /// Runs a job, unless it is due in this millisecond anyway.
+    pub(super) fn trigger(&mut self, name: ScheduleName) {
+        let wanted = WriteTarget { name, condition: Precondition::None, request: request() };
+        if let Some(body) =
+            self.planner.trigger(&self.log.state(), self.clock.now(), wanted, FiringOverrides::default())
+        {
+            self.commit(body);
         }
     }
 
