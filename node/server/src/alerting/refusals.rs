@@ -26,17 +26,21 @@ pub(super) fn begun(
     error: &str,
     now: Timestamp,
 ) -> Option<IncidentChange> {
-    let mut levels = vec![(None, None, String::new())];
+    let mut levels = vec![(None, None, "campanile notify test".to_owned())];
     if let Some(schedule) = machine.schedule(about) {
         let namespace = schedule.name.namespace();
-        levels.push((Some(namespace.into()), None, format!(" --namespace {namespace}")));
-        levels.push((Some(namespace.into()), Some(about), format!(" {}", schedule.name)));
+        levels.push((Some(namespace.into()), None, format!("campanile notify test --namespace {namespace}")));
+        levels.push((
+            Some(namespace.into()),
+            Some(about),
+            format!("campanile notify test {}", schedule.name),
+        ));
     }
-    levels.into_iter().find_map(|(namespace, schedule, argument)| {
+    levels.into_iter().find_map(|(namespace, schedule, test)| {
         let channel = (namespace, recipient.id());
         find(notifier, machine, &channel, schedule)?;
         let text = format!(
-            "{PREFIX} {} to {recipient} fail ({}): correct that, and run `campanile notify test{argument}`",
+            "{PREFIX} {} to {recipient} fail ({}): correct that, and run `{test}`",
             recipient.channel(),
             shortened(&printable(error), MAX_ERROR),
         );

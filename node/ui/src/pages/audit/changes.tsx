@@ -65,7 +65,6 @@ export const OPERATIONS: Record<string, string> = {
   resume_schedule: "Resume a schedule",
   dismiss_failure: "Dismiss a failure",
   dismiss_incident: "Dismiss an incident",
-  dismiss_incident: "Dismiss an incident",
   set_watermark: "Skip or repeat runs",
   trigger: "Run now",
   rerun: "Run again",
