@@ -76,8 +76,8 @@ impl Pair {
 
     fn execute(&mut self, line: &str) {
         self.compare(line);
-        // A trigger in the millisecond of an edit waits for the next one.
-        self.compare(&format!("pass {}", shown(self.plain.now() + MILLISECOND)));
+        // Each trigger and each follow-up needs a millisecond of its own after the last edit, and waits for it.
+        self.compare(&format!("pass {}", shown(self.plain.now() + Span::from_millis(100))));
     }
 
     fn compare(&mut self, line: &str) {
