@@ -42,6 +42,7 @@ static INCIDENTS: TableSpec<Incident> = TableSpec {
         Column::new("STATE", |it: &Incident| shown(&it.state)),
         Column::new("SUBJECT", |it: &Incident| shown(&it.subject)),
         Column::new("SINCE {zone}", |it: &Incident| optional(it.since)).minor(1),
+        Column::new("SCHEDULES", |it: &Incident| shown(&it.schedules.join(","))).minor(1),
         Column::new("PROBLEM", |it: &Incident| shown(it.error.as_ref().unwrap_or(&it.detail))).prose(),
     ],
     name: |it| shown(&it.id),

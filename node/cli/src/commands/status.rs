@@ -362,7 +362,8 @@ fn print_incident(io: &mut Io<'_>, incident: &Incident, scope: &str) -> std::io:
     let text = io.wrapped(&lines.iter().map(|line| escape_control(line)).collect::<Vec<_>>().join("\n  "));
     writeln!(io.out, "{text}")?;
     incident.next.iter().try_for_each(|command| writeln!(io.out, "  $ {}", shown(command)))?;
-    if !id.is_empty() && state != DISMISSED {
+    let is_too_new = incident.since.is_none() && state == "pending";
+    if !id.is_empty() && state != DISMISSED && !is_too_new {
         writeln!(io.out, "  $ campanile incident dismiss {}{scope}", shown(id))?;
     }
     Ok(())

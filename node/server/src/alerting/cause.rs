@@ -26,28 +26,29 @@ pub(super) fn find(observer: Observer<'_>, seen: &Observation<'_>) -> Option<Cau
     if let Some(id) = seen.failure() {
         return failure_cause(&observer.records.firing(machine, id).ok()??, target);
     }
-    let condition = seen.condition.as_ref()?;
-    let resource = match condition.reason {
+    let reason = seen.main_reason()?;
+    let other = seen.condition.as_ref().and_then(|condition| condition.cause.as_ref());
+    let resource = match reason {
         Reason::Upstream | Reason::KeyHeld => {
-            return Some(Cause::Subject(Subject::Schedule(machine.named(condition.cause.as_ref()?)?.uid)));
+            return Some(Cause::Subject(Subject::Schedule(machine.named(other?)?.uid)));
         }
         Reason::WorkerAway | Reason::Waiting | Reason::NoWorker => {
             match machine.roster().away_for(schedule).next() {
-                Some(name) if condition.reason != Reason::Waiting => {
+                Some(name) if reason != Reason::Waiting => {
                     return Some(Cause::Subject(Subject::Worker(Arc::clone(name))));
                 }
                 _ => target.queue()?.to_string(),
             }
         }
         Reason::QueueLimit => target.queue()?.to_string(),
-        Reason::UpstreamMissing | Reason::FollowUpMissing => condition.cause.as_ref()?.to_string(),
+        Reason::UpstreamMissing | Reason::FollowUpMissing => other?.to_string(),
         Reason::NamespaceLimit => schedule.name.namespace().to_owned(),
         Reason::Unsent => host(target)?,
         // The cluster was down or frozen.
         Reason::TooLate | Reason::Dropped | Reason::Undecided => String::new(),
         _ => return None,
     };
-    Some(Cause::Text(format!("{} {resource}", condition.reason.as_str()).into()))
+    Some(Cause::Text(format!("{} {resource}", reason.as_str()).into()))
 }
 
 fn failure_cause(firing: &Firing, target: &Target) -> Option<Cause> {

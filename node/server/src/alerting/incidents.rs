@@ -25,7 +25,8 @@ const RECENT: Span = Span::from_secs(2 * 3_600);
 
 /// Returns everything that has or lately had a problem, each with its place in an incident.
 pub(super) fn group(observer: Observer<'_>) -> Vec<(Observation<'_>, Member)> {
-    let mut grouping = Grouping { observer, open: BTreeMap::new(), by_cause: BTreeMap::new() };
+    let mut grouping =
+        Grouping { observer, open: BTreeMap::new(), by_cause: BTreeMap::new(), recoveries: BTreeMap::new() };
     for (subject, member) in &observer.stored().members {
         grouping.record(subject, member);
     }
@@ -61,10 +62,15 @@ struct Grouping<'a> {
     /// The members that others can join.
     open: BTreeMap<Subject, (IncidentId, MemberStatus)>,
     by_cause: BTreeMap<Cause, Vec<Subject>>,
+    /// For each incident, when one of its members has recovered.
+    recoveries: BTreeMap<IncidentId, Timestamp>,
 }
 
 impl Grouping<'_> {
     fn record(&mut self, subject: &Subject, member: &Member) {
+        if member.status == Resolved && self.observer.now < member.stable_at {
+            self.recoveries.entry(member.incident).or_insert(member.since);
+        }
         if !member.status.is_open() {
             self.open.remove(subject);
             return;
@@ -84,14 +90,21 @@ impl Grouping<'_> {
         match member.status {
             Dismissed if new_reason.is_none() && seen.problem.is_none() => {}
             Resolved | Pending | Dismissed if self.starts_alert(seen) => {
-                member.is_flapping = observer.now < member.stable_at;
+                let has_returned = seen.main_reason().is_none_or(|reason| member.reasons.contains(&reason));
+                member.is_flapping = has_returned && observer.now < member.stable_at;
                 self.join(seen, member, Alerting, since);
             }
             Resolved | Dismissed if seen.condition.is_some() => self.join(seen, member, Pending, since),
-            Pending if seen.condition.is_some() && seen.reason() != member.reasons.last().copied() => {
+            Pending if seen.condition.is_some() && seen.main_reason() != member.reasons.last().copied() => {
                 self.join(seen, member, Pending, since)
             }
-            Recovering if self.is_active(seen) => self.enter(seen, member, Relapsed),
+            Recovering if self.is_active(seen) => {
+                // Without this, many such jobs would each be paged on their own in the next outage.
+                if !self.is_paged(member) && cause::find(observer, seen) != member.cause {
+                    self.join(seen, member, Relapsed, since);
+                }
+                self.enter(seen, member, Relapsed);
+            }
             Recovering if self.has_failed_unseen(seen, member) => self.enter(seen, member, Recovering),
             Alerting | Relapsed if member.is_flapping => {
                 if self.is_active(seen) && (is_news || flapping::is_steady(observer, seen, member)) {
@@ -112,6 +125,9 @@ impl Grouping<'_> {
                 } else {
                     self.join(seen, member, Alerting, observer.now);
                 }
+            }
+            Alerting if self.has_outlasted_cause(seen, member) => {
+                self.join(seen, member, Alerting, observer.now)
             }
             Resolved | Pending | Alerting | Recovering | Relapsed | Dismissed => {}
         }
@@ -163,10 +179,15 @@ impl Grouping<'_> {
         member.is_flapping &= shared.is_none() || cause == member.cause;
         member.incident = shared.unwrap_or_else(|| new_id(&seen.subject, cause.as_ref(), since));
         member.cause = cause;
-        let reason = seen.reason().or(seen.failure().map(|_| Reason::Failed));
+        let reason = seen.main_reason();
         // A job that alternates between two reasons must not make news with each of them again and again.
         let continues = member.status.is_alerted() || self.observer.now < member.stable_at;
+        let was_known = reason.is_some_and(|reason| member.reasons.contains(&reason));
         member.reasons.retain(|earlier| continues && Some(*earlier) != reason);
+        if status == Pending && !was_known {
+            // This problem is not the one whose alert has ended.
+            member.stable_at = Timestamp::EPOCH;
+        }
         member.reasons.extend(reason);
         self.enter(seen, member, status);
     }
@@ -239,6 +260,21 @@ impl Grouping<'_> {
             && settings.any(|it| audience::reports(&it, NoticeKind::Failed, 1))
     }
 
+    /// Returns true if a job has failed with another error since others of its incident have recovered.
+    fn has_outlasted_cause(&self, seen: &Observation<'_>, member: &Member) -> bool {
+        let (Some(recovered_at), Some(failure)) = (self.recoveries.get(&member.incident), seen.failure())
+        else {
+            return false;
+        };
+        failure.scheduled_at >= *recovered_at
+            && self.is_active(seen)
+            && cause::find(self.observer, seen) != member.cause
+    }
+
+    fn is_paged(&self, member: &Member) -> bool {
+        self.observer.stored().pages_of(member.incident).next().is_some()
+    }
+
     /// Returns true if a run that was due by a time has not ended.
     fn has_run_from(&self, seen: &Observation<'_>, at: Timestamp) -> bool {
         let mut oldest =
@@ -249,9 +285,8 @@ impl Grouping<'_> {
     /// Returns true if somebody was told. Only a pager gets no alert about a problem that ends within the group wait.
     fn was_sent(&self, seen: &Observation<'_>, member: &Member) -> bool {
         let mut channels = seen.schedules.iter().flat_map(|schedule| self.observer.channels(seen, schedule));
-        let is_paged = self.observer.stored().pages_of(member.incident).next().is_some();
         member.status.is_alerted()
             && !matches!(seen.subject, Subject::LateRuns(_))
-            && (is_paged || channels.any(|settings| audience::has_messages(&settings)))
+            && (self.is_paged(member) || channels.any(|settings| audience::has_messages(&settings)))
     }
 }

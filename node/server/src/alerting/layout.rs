@@ -313,7 +313,7 @@ fn title(same: &[&NotifyEvent]) -> String {
         }
         ("output", _) => return format!("Output of {schedule}"),
         ("recovered" | "served", _) if first.firing.is_none() && first.reason.is_some() => {
-            "is no longer a problem".to_owned()
+            "has no open alert".to_owned()
         }
         ("recovered", _) if first.firing.is_none() && !first.ends.is_empty() => "is healthy again".to_owned(),
         ("served", _) => "no longer waits for a worker".to_owned(),

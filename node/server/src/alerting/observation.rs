@@ -29,7 +29,7 @@ pub(crate) struct Observer<'a> {
 /// What the state says about one subject.
 pub(super) struct Observation<'a> {
     pub(super) subject: Subject,
-    /// The affected schedules. A worker has all that it could run.
+    /// The affected schedules. A worker has all that it could run, first those that cannot do without it.
     pub(super) schedules: Vec<&'a Arc<Schedule>>,
     /// What is wrong at the moment, unless a user has asked for it.
     pub(super) condition: Option<Condition>,
@@ -134,7 +134,18 @@ impl<'a> Observer<'a> {
                 seen.schedules.extend(served);
             }
         }
+        seen.schedules.sort_by_cached_key(|schedule| !self.lacks_worker(schedule));
         seen.events.push(NoticeKind::WorkerAway(Needs));
+    }
+
+    /// Returns true if the absence of a worker keeps runs of a schedule from starting.
+    pub(super) fn lacks_worker(self, schedule: &Schedule) -> bool {
+        let roster = self.machine.roster();
+        let target = &schedule.definition.target;
+        let mut workers = target.queue().into_iter().flat_map(|queue| roster.workers_in(queue));
+        roster.away_for(schedule).next().is_some()
+            && (target.is_for_every_worker()
+                || !workers.any(|(_, it)| !it.is_away && it.profile.serves(schedule)))
     }
 
     /// Returns the settings of a schedule that name a channel.
@@ -172,21 +183,29 @@ impl Observation<'_> {
         self.events.iter().copied().rfind(|kind| audience::reports(settings, *kind, in_a_row))
     }
 
+    /// Returns the reason that decides its incident, also if the problem is over. A warning does not hide a failure.
+    pub(super) fn main_reason(&self) -> Option<Reason> {
+        let is_failing = self.schedules.iter().all(|schedule| schedule.consecutive_failures > 0);
+        match self.reason() {
+            Some(Reason::Slow | Reason::TooLate) if is_failing => Some(Reason::Failed),
+            None if self.problem.is_some() => {
+                [Reason::Failed, Reason::Waiting, Reason::Slow, Reason::TooLate]
+                    .into_iter()
+                    .find(|reason| self.events.contains(&reason.event()))
+            }
+            reason => reason,
+        }
+    }
+
     /// Returns the firing whose failure is the problem, also if a success has followed it.
     pub(super) fn failure(&self) -> Option<FiringId> {
-        match &self.condition {
-            Some(Condition {
-                reason: Reason::Failed | Reason::PausedByRule | Reason::Retrying,
-                firing,
-                ..
-            }) => *firing,
-            None if self.events.contains(&NoticeKind::Failed) => {
-                let schedule = self.schedules.first()?;
-                schedule
-                    .newest_outcomes()
-                    .find(|past| past.state.is_failure())
-                    .map(|past| past.id(schedule.uid))
-            }
+        let schedule = self.schedules.first()?;
+        match self.main_reason()? {
+            Reason::PausedByRule | Reason::Retrying => self.condition.as_ref()?.firing,
+            Reason::Failed => schedule
+                .newest_outcomes()
+                .find(|past| past.state.is_failure())
+                .map(|past| past.id(schedule.uid)),
             _ => None,
         }
     }

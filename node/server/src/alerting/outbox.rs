@@ -379,8 +379,17 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 }
                 // Do not report the first failure, which may only be a restart of the receiver.
                 if is_over || state.failures > 0 {
-                    let about = page.as_ref().map_or_else(|| unsent[0].notice.uid, |(_, page)| page.schedule);
-                    changes.extend(refusals::begun(&self.notifier, &view, recipient, about, &error, now));
+                    // Some of the schedules may have been deleted, or have other channels by now.
+                    let paged = page
+                        .iter()
+                        .map(|(_, page)| view.schedule(page.schedule).map(|it| (it.uid, &it.name)));
+                    let mut about =
+                        paged.chain(unsent.iter().map(|it| Some((it.notice.uid, &it.notice.schedule))));
+                    changes.extend(
+                        about.find_map(|it| {
+                            refusals::begun(&self.notifier, &view, recipient, it, &error, now)
+                        }),
+                    );
                 }
                 let wait = pace.retry.saturating_mul(2_u32.saturating_pow(state.failures)).min(pace.gap);
                 let asked = retry_after

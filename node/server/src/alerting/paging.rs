@@ -96,6 +96,7 @@ fn wanted<'a>(
     all: &'a [Observation<'a>],
 ) -> BTreeMap<PageKey, Wanted<'a>> {
     let mut pages = BTreeMap::new();
+    let mut listed = BTreeSet::new();
     let mut services = BTreeMap::new();
     for seen in all {
         let member = &observer.stored().members[&seen.subject];
@@ -119,8 +120,10 @@ fn wanted<'a>(
                 };
                 let new = Wanted { settings, affected: Vec::new(), is_due: false };
                 let page = pages.entry((member.incident, channel)).or_insert(new);
-                let is_listed = page.affected.last().is_some_and(|(_, last, _)| last.uid == schedule.uid);
-                if is_current && !is_listed && !observer.is_silenced(schedule) {
+                if is_current
+                    && !observer.is_silenced(schedule)
+                    && listed.insert((member.incident, channel, schedule.uid))
+                {
                     page.affected.push((seen, schedule, kind));
                     page.is_due |= has_waited;
                 }
@@ -133,18 +136,13 @@ fn wanted<'a>(
 /// Returns the page for an incident that is due, with the key of its first schedule.
 fn new_page(observer: Observer<'_>, notifier: &Notifier, wanted: &Wanted<'_>) -> Page {
     let machine = observer.machine;
-    let notices: Vec<_> = wanted
-        .affected
-        .iter()
-        .map(|(seen, schedule, kind)| notice(observer, seen, schedule, *kind))
-        .collect();
+    let is_worker = |seen: &Observation<'_>| matches!(seen.subject, Subject::Worker(_));
+    let stops_jobs = wanted.affected.iter().any(|(seen, it, _)| is_worker(seen) && observer.lacks_worker(it));
+    let shown =
+        wanted.affected.iter().filter(|(_, schedule, _)| !stops_jobs || observer.lacks_worker(schedule));
+    let notices: Vec<_> =
+        shown.map(|(seen, schedule, kind)| notice(observer, seen, schedule, *kind)).collect();
     let events = message::events(&notices, observer.records, machine);
-    let stops_jobs = wanted.affected.iter().any(|(seen, schedule, _)| {
-        let mut workers =
-            schedule.definition.target.queue().into_iter().flat_map(|it| machine.roster().workers_in(it));
-        matches!(seen.subject, Subject::Worker(_))
-            && !workers.any(|(_, it)| !it.is_away && it.profile.serves(schedule))
-    });
     let payload = pagerduty::payload(&notifier.cluster, &events, stops_jobs);
     let mut settings = wanted.settings.clone();
     settings

@@ -110,7 +110,11 @@ impl<O: LeaderHandle> ProblemTask<O> {
         update: &mut UpdateProblems,
     ) {
         let (&Subject::Schedule(uid), [schedule]) = (&seen.subject, &*seen.schedules) else { return };
-        let was_flapping = observer.stored().members.get(&seen.subject).is_some_and(|it| it.is_flapping);
+        let is_news = observer.stored().members.get(&seen.subject).is_some_and(|before| {
+            before.status.is_alerted()
+                && !member.is_flapping
+                && (before.is_flapping || before.incident != member.incident)
+        });
         match &seen.condition {
             _ if seen.is_over && member.is_flapping => {}
             _ if seen.is_over => update.closed.extend(seen.problem.map(|it| (uid, it.confirmed))),
@@ -126,7 +130,7 @@ impl<O: LeaderHandle> ProblemTask<O> {
                     .notices()
                     .get(uid, condition.reason.event())
                     .is_some_and(|it| it.about.0.reason.is_some());
-                update.muted.extend((was_flapping && !member.is_flapping && !has_notice).then_some(uid));
+                update.muted.extend((is_news && !has_notice).then_some(uid));
             }
             Some(condition @ Condition { reason, since, firing, .. }) => {
                 self.suspects.insert(uid);

@@ -3,6 +3,7 @@
 use campanile_api::cluster::ClusterProblem;
 use campanile_api::ledger::hex;
 use campanile_core::command::IncidentChange;
+use campanile_core::definition::ScheduleName;
 use campanile_core::id::ScheduleUid;
 use campanile_core::incident::{OwnedChannel, RefusingChannel};
 use campanile_core::machine::Machine;
@@ -22,19 +23,15 @@ pub(super) fn begun(
     notifier: &Notifier,
     machine: &Machine,
     recipient: &Recipient,
-    about: ScheduleUid,
+    about: Option<(ScheduleUid, &ScheduleName)>,
     error: &str,
     now: Timestamp,
 ) -> Option<IncidentChange> {
     let mut levels = vec![(None, None, "campanile notify test".to_owned())];
-    if let Some(schedule) = machine.schedule(about) {
-        let namespace = schedule.name.namespace();
+    if let Some((uid, name)) = about {
+        let namespace = name.namespace();
         levels.push((Some(namespace.into()), None, format!("campanile notify test --namespace {namespace}")));
-        levels.push((
-            Some(namespace.into()),
-            Some(about),
-            format!("campanile notify test {}", schedule.name),
-        ));
+        levels.push((Some(namespace.into()), Some(uid), format!("campanile notify test {name}")));
     }
     levels.into_iter().find_map(|(namespace, schedule, test)| {
         let channel = (namespace, recipient.id());

@@ -141,3 +141,20 @@ async fn an_old_failure_does_not_hide_the_next_outage() {
     assert_eq!(site.pages_at(129).await, (1, 1));
     assert_eq!(site.pages_at(131).await, (2, 2));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_fails_differently_after_an_outage_gets_its_own_page() {
+    let mut site = site(&[(Fault::Database, 1, 20), (Fault::Crashes("web/job-0"), 20, 60)]);
+    assert_eq!(site.pages_at(19).await, (1, 1));
+    assert_eq!(site.pages_at(37).await, (2, 1));
+    let inbox = site.inbox.lock().unwrap();
+    assert_eq!(inbox.pager.about("web/job-0 failed").last().unwrap().closed, None);
+    assert!(inbox.messages.last().unwrap().1.subject.contains("ImportError"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_kind_of_problem_is_not_flapping() {
+    let mut site = site(&[(Fault::Fails("web/sync"), 1, 7), (Fault::Hang, 10, 35)]);
+    assert_eq!(site.pages_at(34).await, (2, 1));
+    assert_eq!(site.pages_at(36).await, (2, 0));
+}

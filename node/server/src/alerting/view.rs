@@ -33,6 +33,7 @@ pub(crate) fn list(observer: Observer<'_>, visible: &NamespaceFilter, found: &[C
         let is_worker = matches!(first.subject, Subject::Worker(_));
         (
             member.status == MemberStatus::Dismissed,
+            members.iter().all(|(seen, _)| seen.is_over),
             !is_worker,
             Some(members.len()) != largest,
             Reverse(first.since()),
@@ -146,7 +147,7 @@ fn describe(observer: Observer<'_>, members: &Members<'_>) -> Incident {
     });
     let health = Health::of(seen.condition.as_ref(), None);
     let failure = seen.failure();
-    let reason = seen.reason().or(member.reasons.last().copied()).map(Reason::as_str);
+    let reason = seen.reason().or(seen.main_reason()).or(member.reasons.last().copied()).map(Reason::as_str);
     let mut incident = Incident {
         id: id_text(member.incident),
         state: state(members).into(),

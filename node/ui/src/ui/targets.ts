@@ -21,7 +21,9 @@ export function targetText({ command, webhook, queue, backup }: Api["Target"]): 
 /** Returns where a target runs: the labels or the queue of its workers, or the host of its webhook. */
 export function targetLocation(target: Api["Target"]): string {
   const { command, queue, webhook } = target;
-  const labels = Object.values((command ?? queue)?.worker_labels ?? {}).join(", ");
+  const labels = Object.entries((command ?? queue)?.worker_labels ?? {})
+    .map(([key, value]) => (key === "host" ? value : `${key}=${value}`))
+    .join(", ");
   const host = webhook?.url.match(/^https?:\/\/(?:[^/?#]*@)?([^/?#]+)/i)?.[1];
   return labels || command?.queue || queue?.name || host || TARGETS[kindOf(target)];
 }
