@@ -33,6 +33,8 @@ pub(super) fn advance(
     let before = match known {
         Some(known) if known.has_started() => return None,
         Some(known) => Join::clone(known),
+        // An edit has dropped the period since its check began.
+        None if is_check && cx.since(8) => return None,
         None => Join::new(period, waiting(period, cause, now)),
     };
     let mut join = before.clone();

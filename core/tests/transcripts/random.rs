@@ -71,6 +71,20 @@ fn random_sequences_of_all_operations_keep_every_rule() {
     assert!(missing.is_empty() || count < SEQUENCES, "no sequence has reached {missing:?}");
 }
 
+#[test]
+#[should_panic = "a freeze that runs once has dropped a time"]
+fn a_tick_that_ignores_a_freeze_is_found() {
+    let script = "clock 12:00:00; put b/x every=2s; clock 12:01:13; hold 1 tick; clock 12:00:00; freeze f run-once until=12:00:28; apply 1";
+    (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
+}
+
+#[test]
+fn the_check_of_a_period_that_an_edit_has_dropped_opens_no_period() {
+    let script = "clock 12:00:00; put a/y every=5s; put a/x queue=p; put b/x after=a/x,a/y period=1m; clock 12:01:58.006; trigger a/x; \
+        take p; settle a/x scheduled_at=12:01:58.006 ok; tick; clock 12:04:32.511; tick; put b/x; put b/x after=a/x,a/y; drain";
+    (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
+}
+
 /// Asserts that the sequences pass. Returns their number, and the cases that they have reached.
 fn check(suite: Suite) -> (u64, BTreeSet<Case>) {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));

@@ -152,11 +152,13 @@ fn no_time_is_too_late_after_a_freeze_that_runs_once(entry: &Entry<'_>) {
     for row in entry.rows {
         let Event::Skipped { uid, reason: SkipReason::TooLate, to, .. } = row.event else { continue };
         let mode = entry.before.schedule(uid).map(|it| it.definition.policy.catch_up.mode);
-        let was_held = entry.before.windows().iter().any(|freeze| {
-            freeze.run_once.0
-                && freeze.selector == Selector::default()
-                && (freeze.from..freeze.until).contains(&to)
-        });
+        let is_monitor = entry.before.schedule(uid).is_some_and(|it| it.definition.target.ping().is_some());
+        let was_held = !is_monitor
+            && entry.before.windows().iter().any(|freeze| {
+                freeze.run_once.0
+                    && freeze.selector == Selector::default()
+                    && (freeze.from..freeze.until).contains(&to)
+            });
         assert!(!was_held || mode == Some(CatchUpMode::None), "a freeze that runs once has dropped a time");
     }
 }

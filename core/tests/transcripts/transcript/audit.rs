@@ -7,6 +7,7 @@ use campanile_core::event::{
     AfterAttempt, BY_CATCH_UP, DISMISS_FAILURE, DropReason, Event, EventRow, SkipReason,
 };
 use campanile_core::firing::{FiringId, FiringResult};
+use campanile_core::follow_up::FollowUpAction;
 use campanile_core::format::{FormatVersion, NeedsUpgrade};
 use campanile_core::health::{self, GRACE_PERIOD, HealthContext, LONG_GRACE_PERIOD, Reason};
 use campanile_core::id::{LogIndex, RerunNumber, ScheduleUid};
@@ -264,10 +265,12 @@ impl Audit {
                     let is_by_rule = ["campanile", BY_CATCH_UP].contains(&&**by);
                     self.have_lost_work.extend(is_by_rule.then_some(firing.uid));
                 }
-                // A user who deletes a schedule with `after` gives up its periods.
-                Event::FollowUpDropped { to: Some(to), .. }
+                // A user who deletes a schedule with `after` gives up its periods, also those of an earlier revision.
+                Event::FollowUpDropped { cause, to: Some(to), .. }
                     if entry.before.named(to).is_some_and(|it| {
-                        !it.definition.upstream().is_empty() && machine.schedule(it.uid).is_none()
+                        let mut pending = entry.before.follow_ups().filter(|pending| pending.cause.firing == *cause);
+let is_period = pending.any(|pending| matches!(pending.next, FollowUpAction::Join { uid, .. } if uid == it.uid));
+(is_period || !it.definition.upstream().is_empty()) && machine.schedule(it.uid).is_none()
                     }) => {}
                 // A dropped follow-up is lost work, unless a user has paused its schedule or deleted the upstream one.
                 Event::FollowUpDropped { cause, to: Some(to), reason }
