@@ -83,7 +83,8 @@ test("the page of a schedule has its runs above its chart, on a screen and on a 
 
 test("a phone shows six schedules with their results, and the reason of a failure", LIMIT, () =>
   withPage({ path: "", viewport: { width: 400, height: 860 } }, async (page) => {
-    await onScreen(page.getByText(/^HTTP status 500: .*connection refused$/));
+    // Only two incidents fit, and the newest failure comes first.
+    await onScreen(page.getByText(/^HTTP status 500: .*connection refused$|No space left on device/).first());
     const strips = page.getByRole("table", { name: "Schedules" }).locator(".recent");
     for (let place = 0; place < 6; place++) await onScreen(strips.nth(place));
     for (const name of ["Schedules", "Upcoming", "Firings", "Workers", "Cluster", "Settings"])

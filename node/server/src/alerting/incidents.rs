@@ -84,7 +84,8 @@ impl Grouping<'_> {
     /// Handles a problem that is new, is back, or has become worse.
     fn begin(&self, seen: &Observation<'_>, member: &mut Member) {
         let observer = self.observer;
-        let new_reason = seen.reason().filter(|reason| !member.reasons.contains(reason));
+        let new_reason =
+            seen.reason().and(seen.main_reason()).filter(|reason| !member.reasons.contains(reason));
         let is_news = new_reason.is_some_and(|reason| seen.events.contains(&reason.event()));
         let since = seen.since().unwrap_or(observer.now);
         match member.status {

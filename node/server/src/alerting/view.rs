@@ -155,7 +155,7 @@ fn describe(observer: Observer<'_>, members: &Members<'_>) -> Incident {
         subject: if is_root { schedule.name.to_string() } else { format!("{} schedules", affected.len()) },
         reason: reason.or(seen.events.last().copied().map(NoticeKind::as_str)).unwrap_or_default().into(),
         detail: match (&seen.subject, &seen.condition) {
-            (Subject::Worker(_), Some(_)) => "it is away; start it, or use `campanile worker forget`".into(),
+            (Subject::Worker(name), Some(_)) => format!("worker {name} is away; start it, or forget it"),
             (Subject::LateRuns(_), _) => "a run was late or skipped, and none has succeeded since".into(),
             (_, Some(condition)) => detail(observer.machine, observer.health(), schedule, condition),
             (_, None) if member.status == MemberStatus::Dismissed => "a run has not ended".into(),
