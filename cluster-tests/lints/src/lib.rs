@@ -83,7 +83,9 @@ fn modules_have_no_large_import_cycles() {
 fn the_version_is_that_of_the_next_release() {
     let tree = this_tree();
     let start = concat!("| ", env!("CARGO_PKG_VERSION"), " |");
-    let releases = tree.text("docs/compatibility.md").unwrap().lines();
+    let lines = tree.text("docs/compatibility.md").unwrap().lines();
+    // The first table has the releases.
+    let releases = lines.skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|'));
     let rows: Vec<&str> = releases.filter(|row| row.starts_with(start)).collect();
     assert!(
         matches!(rows[..], [row] if row.contains("not released yet")),
