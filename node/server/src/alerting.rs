@@ -44,7 +44,7 @@ use campanile_api::notify::{Notify, NotifyMessage, NotifyTestResponse, NotifyTes
 use campanile_core::command::{IncidentChange, Operation, UpdateIncidents};
 use campanile_core::definition::{Channel, NotifySettings};
 use campanile_core::format::Needs;
-use campanile_core::incident::ChannelId;
+use campanile_core::incident::{ChannelId, IncidentId};
 use campanile_core::machine::Machine;
 use campanile_core::schedule::Schedule;
 use campanile_core::time::Timestamp;
@@ -71,6 +71,8 @@ pub(crate) use refusals::cluster_refusals;
 pub use sender::OutputReader;
 pub(crate) use sender::Sender;
 
+/// The `problem` of the events about the loss of the quorum.
+const NO_LEADER: &str = "no_leader";
 /// Maximum time for a test message. A write of the API takes at most 10 seconds.
 const TEST_TIMEOUT: Duration = Duration::from_secs(7);
 /// A URL path of at least this length may contain a key, and is masked in errors.
@@ -405,6 +407,11 @@ fn commands(machine: &Machine, changes: &[IncidentChange]) -> Vec<Operation> {
     parts
         .map(|part| Operation::UpdateIncidents(UpdateIncidents { changes: part.to_vec(), needs: Needs }))
         .collect()
+}
+
+/// Returns an id as the API writes it.
+fn id_text(id: IncidentId) -> String {
+    format!("{:012x}", id.0)
 }
 
 /// Returns the first 48 bits of the SHA-256 of a text.

@@ -52,11 +52,6 @@ pub(super) fn new_id(subject: &Subject, cause: Option<&Cause>, since: Timestamp)
     IncidentId(short_hash(&serde_json::json!([subject, cause, since]).to_string()))
 }
 
-/// Returns an id as the API writes it.
-pub(super) fn id_text(id: IncidentId) -> String {
-    format!("{:012x}", id.0)
-}
-
 struct Grouping<'a> {
     observer: Observer<'a>,
     /// The members that others can join.

@@ -23,7 +23,7 @@ use sha2::{Digest, Sha256};
 use url::{Position, Url};
 
 use super::layout::{self, DETAILED};
-use super::{ClusterInfo, incidents, no_leader};
+use super::{ClusterInfo, NO_LEADER, id_text};
 use crate::history::{HistoryStore, pending};
 use crate::reports::health;
 
@@ -108,7 +108,7 @@ fn events_of(unsent: &UnsentNotice, machine: &Machine) -> Vec<(NotifyEvent, Opti
                 let is_outage = text.starts_with("no jobs ran");
                 // The text of a problem does not change once it is reported.
                 let problem =
-                    Some(if is_outage { no_leader::PROBLEM.into() } else { hex(&Sha256::digest(text)[..6]) });
+                    Some(if is_outage { NO_LEADER.into() } else { hex(&Sha256::digest(text)[..6]) });
                 // To a restored cluster, the time since its backup looks like an outage, although jobs may have run.
                 let is_restore =
                     is_outage && machine.last_restore().is_some_and(|it| notice.since <= it.index);
@@ -156,7 +156,7 @@ pub(super) fn event(unsent: &UnsentNotice, machine: &Machine) -> NotifyEvent {
         machine: None,
         next: next_steps(notice, target),
         flapping: about.reason.is_some() && member.is_some_and(|member| member.is_flapping),
-        incident: member.map(|member| incidents::id_text(member.incident)),
+        incident: member.map(|member| id_text(member.incident)),
         description: definition.map(|it| it.about.description.to_string()).filter(|it| !it.is_empty()),
         problem: None,
         output: None,

@@ -19,11 +19,8 @@ use tokio::time::sleep;
 use super::message::{self, UnsentNotice};
 use super::problems::CHECKS;
 use super::sender::in_time;
-use super::{Notifier, audience};
+use super::{NO_LEADER, Notifier, audience};
 use crate::clock::Clock;
-
-/// The `problem` of the events.
-pub(super) const PROBLEM: &str = "no_leader";
 
 /// Runs forever. `read` returns the state of this node, and whether it has a leader with a quorum.
 pub(crate) async fn watch_leader(
@@ -61,7 +58,7 @@ pub(crate) async fn watch_leader(
         let unsent = [UnsentNotice { notice: Arc::new(notice), count: 1 }];
         let mut event = message::event(&unsent[0], &machine);
         event.reason = Some(text.clone());
-        event.problem = Some(PROBLEM.into());
+        event.problem = Some(NO_LEADER.into());
         let message = message::compose(&notifier.cluster, &unsent, vec![event], 1);
         let results = join_all(recipients.iter().map(|it| in_time(notifier.send(it, &message)))).await;
         for (recipient, result) in recipients.into_iter().zip(results) {

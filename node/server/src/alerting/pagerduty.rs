@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::layout::{headline, last_lines, scheduled_at, section};
-use super::{ClusterInfo, no_leader};
+use super::{ClusterInfo, NO_LEADER};
 
 /// Maximum number of incidents that one message opens for schedules. Further ones share the key [`OVERFLOW`].
 const MAX_INCIDENTS: usize = 10;
@@ -58,10 +58,8 @@ fn ended_keys(cluster: &ClusterInfo, end: &NotifyEvent) -> Vec<String> {
         return end.ends.iter().map(|kind| dedup_key(cluster, end, kind)).collect();
     }
     let all = format!("{}/cluster_problem", end.schedule);
-    let mut keys = vec![
-        dedup_key(cluster, end, "cluster_problem"),
-        key(cluster, &format!("{all}/{}", no_leader::PROBLEM)),
-    ];
+    let mut keys =
+        vec![dedup_key(cluster, end, "cluster_problem"), key(cluster, &format!("{all}/{NO_LEADER}"))];
     // Releases before format version 7 have one incident for all problems of the cluster.
     keys.extend(end.ends.iter().any(|kind| kind == "cluster_problem").then(|| key(cluster, &all)));
     keys

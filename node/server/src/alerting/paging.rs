@@ -16,7 +16,7 @@ use campanile_core::schedule::Schedule;
 
 use super::message::{self, UnsentNotice};
 use super::observation::{Observation, Observer};
-use super::{Notifier, Recipient, audience, incidents, pagerduty, stores_incidents};
+use super::{Notifier, Recipient, audience, id_text, pagerduty, stores_incidents};
 use crate::reports::health::detail;
 
 /// Maximum number of unsent triggers of one service, which accepts about 120 requests a minute. Others follow later.
@@ -66,8 +66,7 @@ pub(super) fn plan(observer: Observer<'_>, notifier: &Notifier) -> Vec<IncidentC
         let mut page = new_page(observer, notifier, &wanted);
         if wanted.affected.len() > 1 || !used_keys.insert((channel, page.dedup_key.clone())) {
             page.dedup_key =
-                pagerduty::key(&notifier.cluster, &format!("incident-{}", incidents::id_text(incident)))
-                    .into();
+                pagerduty::key(&notifier.cluster, &format!("incident-{}", id_text(incident))).into();
         }
         changes.push(IncidentChange::Trigger(key, page));
     }

@@ -11,9 +11,8 @@ use campanile_core::definition::NoticeKind;
 use campanile_core::health::Reason;
 use campanile_core::incident::{Cause, IncidentId, Member, MemberStatus, Subject};
 
-use super::incidents::{self, id_text};
 use super::observation::{Observation, Observer};
-use super::{cluster_problems, short_hash};
+use super::{cluster_problems, id_text, incidents, short_hash};
 use crate::history::NamespaceFilter;
 use crate::reports::health::detail;
 
