@@ -24,7 +24,7 @@ export function targetLocation(target: Api["Target"]): string {
   const labels = Object.entries((command ?? queue)?.worker_labels ?? {})
     .map(([key, value]) => (key === "host" ? value : `${key}=${value}`))
     .join(", ");
-  const host = webhook?.url.match(/^https?:\/\/(?:[^/?#]*@)?([^/?#]+)/i)?.[1];
+  const host = webhook?.url.match(/^https?:\/\/(?:[^/?#]*@)?(\[[^\]]*\]|[^/?#:]+)/i)?.[1];
   return labels || command?.queue || queue?.name || host || TARGETS[kindOf(target)];
 }
 
