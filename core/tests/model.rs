@@ -19,9 +19,10 @@ use campanile_core::machine::Machine;
 use campanile_core::occurrences::{NoCalendars, Occurrences, ParseCache};
 use campanile_core::snapshot::MachineSnapshot;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::Rng;
 
 use crate::seed::seeds;
-use crate::world::{Dice, UserOperation, World, history};
+use crate::world::{UserOperation, World, history};
 
 const SEED_COUNT: u64 = 60;
 
@@ -31,7 +32,7 @@ fn elections_restarts_and_clock_steps_do_not_change_decisions() {
     let mut row_counts: BTreeMap<&str, usize> = BTreeMap::new();
     for seed in seeds(SEED_COUNT) {
         println!("seed {seed}");
-        let history = history(&mut Dice::new(seed));
+        let history = history(&mut Rng::new(seed));
         let calm = decisions_after(&mut World::calm(seed), &history);
         let mut world = World::rough(seed);
         let rough = decisions_after(&mut world, &history);
@@ -60,13 +61,13 @@ fn replicas_of_one_log_have_the_same_state() {
     for seed in seeds(SEED_COUNT) {
         println!("seed {seed}");
         let mut world = World::rough(seed);
-        world.run(&history(&mut Dice::new(seed)));
-        let mut dice = Dice::new(seed ^ 0xcafe);
+        world.run(&history(&mut Rng::new(seed)));
+        let mut rng = Rng::new(seed ^ 0xcafe);
         let mut replica = Machine::at_version(FormatVersion::NEWEST);
         let mut rows = Vec::new();
         for (index, command) in &world.log {
             rows.extend(replica.apply(*index, command).1);
-            if dice.one_in(20) {
+            if rng.one_in(20) {
                 replica = MachineSnapshot::from_machine(&replica).into_machine().unwrap();
             }
         }

@@ -21,11 +21,10 @@ use campanile_storage::{
     StorageError,
     log::{Limits, Log, SledLog},
 };
+use campanile_testkit::seed::{Seed, env_number, mix};
 use child::{MAX_IN_FLIGHT, Running, Sync};
 use history::History;
 use rig::{Cache, Shelf, SmallDisk};
-
-use crate::random::{mix, seed, setting};
 
 /// Allows one power-cut test at a time. In parallel, they would only slow each other down.
 static RIG: Mutex<()> = Mutex::new(());
@@ -39,7 +38,7 @@ fn the_process_that_is_killed() {
 #[test]
 #[ignore = "slow"]
 fn a_killed_log_always_reopens_with_everything_acknowledged() {
-    let (kills, seed) = (setting("KILLS").unwrap_or(20), seed());
+    let (kills, seed) = (env_number("KILLS", 20), Seed::from_environment().0);
     let dir = tempfile::tempdir().unwrap();
     let mut run =
         Kills { seed, history: History::new(seed), killed: 0, opening: 0, open_duration: Duration::ZERO };
@@ -106,14 +105,14 @@ impl Kills {
 #[test]
 #[ignore = "needs root"]
 fn a_power_cut_loses_nothing_acknowledged() {
-    let Some(lost) = power_cuts(Sync::Full, setting("CUTS").unwrap_or(4), 0) else { return };
+    let Some(lost) = power_cuts(Sync::Full, env_number("CUTS", 4), 0) else { return };
     assert!(lost.is_empty(), "{}", lost.join("\n"));
 }
 
 #[test]
 #[ignore = "needs root"]
 fn the_power_cut_test_detects_a_missing_fdatasync() {
-    let Some(lost) = power_cuts(Sync::Skipped, setting("CUTS").unwrap_or(2), 12) else { return };
+    let Some(lost) = power_cuts(Sync::Skipped, env_number("CUTS", 2), 12) else { return };
     assert!(!lost.is_empty(), "no loss was detected, although the log did not sync");
 }
 
@@ -124,7 +123,7 @@ fn a_full_disk_stops_the_log_and_loses_nothing_acknowledged() {
     if let Some(why) = rig::missing() {
         return print_line(&format!("NOT TESTED: a full disk ({why})"));
     }
-    let (disk, seed) = (SmallDisk::new(), seed());
+    let (disk, seed) = (SmallDisk::new(), Seed::from_environment().0);
     let mut history = History::new(seed);
     let log = Log::open(Box::new(SledLog::open(&disk.log()).unwrap()), Limits::default()).unwrap();
     let (mut acknowledged, mut issued) = (0, 0);
@@ -155,7 +154,7 @@ fn power_cuts(sync: Sync, cuts: u64, until_lost: u64) -> Option<Vec<String>> {
         print_line(&format!("NOT TESTED: power cuts ({why})"));
         return None;
     }
-    let seed = seed();
+    let seed = Seed::from_environment().0;
     let shelf = Shelf::new();
     let mut lost = Vec::new();
     let mut cut = 0;

@@ -1,40 +1,12 @@
-//! Seeds, and the random choices that follow from them. `SEED=n` repeats the choices of a test.
-
-use std::{
-    env,
-    time::{SystemTime, UNIX_EPOCH},
-};
+//! Random sizes and limits, which follow from the seed of a test.
 
 use campanile_storage::{ledger, log};
-
-pub(crate) fn setting(name: &str) -> Option<u64> {
-    env::var(name).ok().map(|number| number.parse().unwrap())
-}
-
-#[allow(clippy::print_stderr, reason = "the output of a failed test must contain its seed")]
-pub(crate) fn seed() -> u64 {
-    let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    let seed = setting("SEED").unwrap_or_else(now);
-    eprintln!("SEED={seed}");
-    seed
-}
-
-/// Returns a pseudo-random number that depends on all `parts` (SplitMix64).
-pub(crate) fn mix(parts: &[u64]) -> u64 {
-    parts.iter().fold(0x243F_6A88_85A3_08D3, |state, part| {
-        let mut z = (state ^ part).wrapping_add(0x9E37_79B9_7F4A_7C15);
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ (z >> 31)
-    })
-}
+use campanile_testkit::seed::Rng;
 
 /// Returns a function that draws a number from 1 to its argument.
-pub(crate) fn dice(mut seed: u64) -> impl FnMut(usize) -> usize {
-    move |sides| {
-        seed = mix(&[seed]);
-        1 + seed as usize % sides
-    }
+pub(crate) fn dice(seed: u64) -> impl FnMut(usize) -> usize {
+    let mut rng = Rng::new(seed);
+    move |sides| 1 + rng.below(sides as u64) as usize
 }
 
 pub(crate) fn tiny_log_limits(seed: u64) -> log::Limits {

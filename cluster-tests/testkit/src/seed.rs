@@ -6,6 +6,9 @@
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{RngCore, SeedableRng};
+
 /// The seed of a test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seed(pub u64);
@@ -22,8 +25,7 @@ impl Seed {
 
     /// Returns a generator for one purpose. Other purposes get independent numbers.
     pub fn rng(self, purpose: &str) -> Rng {
-        let mixed = purpose.bytes().fold(self.0, |state, byte| scramble(state ^ u64::from(byte)));
-        Rng { state: mixed }
+        Rng::new(purpose.bytes().fold(self.0, |state, byte| mix(&[state, byte.into()])))
     }
 }
 
@@ -42,16 +44,22 @@ pub fn env_number(name: &str, default: u64) -> u64 {
     }
 }
 
-/// SplitMix64. It is never changed, so that old seeds keep their meaning.
-#[derive(Debug, Clone)]
-pub struct Rng {
-    state: u64,
+/// Returns a pseudo-random number that depends only on `parts`, for a choice that two processes must both know.
+pub fn mix(parts: &[u64]) -> u64 {
+    parts.iter().fold(0, |state, part| Rng::new(state ^ part).next_u64())
 }
 
+/// The random numbers of all tests. The algorithm is fixed, so a seed gives the same numbers on every machine.
+#[derive(Debug, Clone)]
+pub struct Rng(SplitMix64);
+
 impl Rng {
+    pub fn new(seed: u64) -> Self {
+        Self(SplitMix64::seed_from_u64(seed))
+    }
+
     pub fn next_u64(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        scramble(self.state)
+        self.0.next_u64()
     }
 
     /// Returns a number below `bound`, which must not be zero.
@@ -64,6 +72,11 @@ impl Rng {
         self.below(100) < chances
     }
 
+    /// Returns `true` with a probability of one in `chances`.
+    pub fn one_in(&mut self, chances: u64) -> bool {
+        self.below(chances) == 0
+    }
+
     /// Returns a random element. Panics if the slice is empty.
     pub fn pick<T: Copy>(&mut self, among: &[T]) -> T {
         among[self.below(among.len() as u64) as usize]
@@ -71,7 +84,7 @@ impl Rng {
 
     /// Returns an independent generator for a parallel task.
     pub fn fork(&mut self) -> Self {
-        Self { state: self.next_u64() }
+        Self::new(self.next_u64())
     }
 
     /// Returns a duration from `min` up to but not including `max`, in whole microseconds.
@@ -79,12 +92,6 @@ impl Rng {
         let range = max.saturating_sub(min).as_micros() as u64;
         min + Duration::from_micros(self.below(range.max(1)))
     }
-}
-
-fn scramble(state: u64) -> u64 {
-    let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
 }
 
 #[cfg(test)]

@@ -30,8 +30,8 @@ use campanile_core::queue::{QueueSettings, Rate};
 use campanile_core::reply::{DecidedFiring, LeaseError, LeaseOpsResult, LeasedFiring, Reply, SettleResult};
 use campanile_core::snapshot::MachineSnapshot;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::Rng;
 
-use crate::world::Dice;
 use crate::world::values::{every, leader_epoch, request, write_target};
 use naive::{Item, Naive};
 
@@ -52,7 +52,7 @@ fn queue_leases_match_a_plain_list_model() {
 /// A machine, the plain model of its queues, and the schedules that fill them.
 struct Simulation {
     seed: u64,
-    dice: Dice,
+    rng: Rng,
     machine: Machine,
     planner: Planner,
     naive: Naive,
@@ -65,7 +65,7 @@ impl Simulation {
     fn new(seed: u64) -> Self {
         let mut simulation = Self {
             seed,
-            dice: Dice::new(seed),
+            rng: Rng::new(seed),
             machine: Machine::default(),
             planner: Planner::new(PlannerOptions::default()),
             naive: Naive::default(),
@@ -83,8 +83,8 @@ impl Simulation {
 
     fn put(&mut self, index: usize) {
         let name = ScheduleName::parse(&format!("s{index}")).unwrap();
-        let (queue, key) = (QUEUES[index % 2], KEYS[self.dice.below(4) as usize]);
-        let priority = self.dice.below(3) as i8 - 1;
+        let (queue, key) = (QUEUES[index % 2], KEYS[self.rng.below(4) as usize]);
+        let priority = self.rng.below(3) as i8 - 1;
         let target = Target::Queue(Arc::new(QueueTarget::new(queue, priority)));
         let retry = RetryPolicy { max_attempts: 1_000, ..RetryPolicy::default() };
         let definition = Definition {
@@ -115,13 +115,13 @@ impl Simulation {
 
     /// Runs one random operation. Returns the number of leases that it gave.
     fn step(&mut self) -> usize {
-        match self.dice.below(16) {
+        match self.rng.below(16) {
             0..=4 => self.fire(),
             5..=8 => return self.take(),
             9 | 10 => self.settle(),
             11 => self.extend(),
             12 => self.set_queue(),
-            13 if self.dice.one_in(3) => self.cancel(),
+            13 if self.rng.one_in(3) => self.cancel(),
             14 => {
                 self.machine = MachineSnapshot::from_machine(&self.machine).into_machine().unwrap();
             }
@@ -131,7 +131,7 @@ impl Simulation {
     }
 
     fn fire(&mut self) {
-        let index = self.dice.below(8) as usize;
+        let index = self.rng.below(8) as usize;
         let (name, queue, priority, key) = self.schedules[index].clone();
         let planned =
             self.planner.trigger(&self.machine, self.now, write_target(name.as_str()), Default::default());
@@ -144,10 +144,10 @@ impl Simulation {
     }
 
     fn take(&mut self) -> usize {
-        if self.dice.one_in(5) {
+        if self.rng.one_in(5) {
             return self.repeat_request();
         }
-        let queue = QUEUES[self.dice.below(2) as usize];
+        let queue = QUEUES[self.rng.below(2) as usize];
         let key = IdempotencyKey {
             text: self.machine.applied().to_string().into(),
             fingerprint: [1; 16],
@@ -157,8 +157,8 @@ impl Simulation {
             queue: queue.into(),
             worker: "w".into(),
             labels: WorkerLabels::new(),
-            most: 1 + self.dice.below(4) as u32,
-            ttl: Span::from_secs(1 + self.dice.below(20)),
+            most: 1 + self.rng.below(4) as u32,
+            ttl: Span::from_secs(1 + self.rng.below(20)),
             request: RequestMeta { origin: None, by: "w".into(), key: Some(key) },
             handlers: Since::default(),
             namespaces: Since::default(),
@@ -209,10 +209,10 @@ impl Simulation {
     /// A report for the current attempt counts. A report for another attempt changes nothing.
     fn settle(&mut self) {
         let Some(item) = self.any(|item| item.attempt.0 > 0) else { return };
-        let is_old = self.dice.one_in(4);
+        let is_old = self.rng.one_in(4);
         let attempt = AttemptNumber(item.attempt.0 - u32::from(is_old));
         let retry = AttemptResult::Retry { not_before: None };
-        let result = if self.dice.one_in(3) { retry } else { AttemptResult::Succeeded };
+        let result = if self.rng.one_in(3) { retry } else { AttemptResult::Succeeded };
         let report =
             AttemptReport { result, sent_at: self.now, status: None, error: "".into(), output: "".into() };
         let settle = SettleAttempt { firing: item.id, attempt, report };
@@ -231,12 +231,12 @@ impl Simulation {
 
     fn extend(&mut self) {
         let Some(item) = self.any(|item| item.attempt.0 > 0) else { return };
-        let is_old = self.dice.one_in(4);
+        let is_old = self.rng.one_in(4);
         let attempt = AttemptNumber(item.attempt.0 - u32::from(is_old));
         let extend = ExtendLease {
             firing: item.id,
             attempt,
-            ttl: Span::from_secs(1 + self.dice.below(20)),
+            ttl: Span::from_secs(1 + self.rng.below(20)),
             checkpoint: Default::default(),
             sequence: Default::default(),
         };
@@ -245,14 +245,14 @@ impl Simulation {
     }
 
     fn set_queue(&mut self) {
-        let queue = QUEUES[self.dice.below(2) as usize];
+        let queue = QUEUES[self.rng.below(2) as usize];
         let (name, request) = (Arc::from(queue), request());
-        let body = match self.dice.below(8) {
+        let body = match self.rng.below(8) {
             0 => Operation::PauseQueue(PauseQueue { name, note: "".into(), request }),
             1 | 2 => Operation::ResumeQueue(ResumeQueue { name, request }),
             3 => Operation::DeleteQueue(DeleteQueue { name, condition: Precondition::None, request }),
             _ => {
-                let settings = settings(&mut self.dice);
+                let settings = settings(&mut self.rng);
                 Operation::PutQueue(PutQueue { name, settings, condition: Precondition::None, request })
             }
         };
@@ -282,7 +282,7 @@ impl Simulation {
 
     /// Advances the time, and ticks, which ends expired leases.
     fn pass_time(&mut self) {
-        self.now = self.now + Span::from_millis(1 + self.dice.below(4_000));
+        self.now = self.now + Span::from_millis(1 + self.rng.below(4_000));
         while let Some(tick) = self.planner.tick(&self.machine, self.now) {
             let (_, rows) = self.commit(Operation::Tick(tick));
             for row in rows {
@@ -303,20 +303,16 @@ impl Simulation {
 
     fn any(&mut self, filter: impl Fn(&Item) -> bool) -> Option<Item> {
         let items: Vec<&Item> = self.naive.items.iter().filter(|item| filter(item)).collect();
-        if items.is_empty() {
-            None
-        } else {
-            Some(items[self.dice.below(items.len() as u64) as usize].clone())
-        }
+        if items.is_empty() { None } else { Some(items[self.rng.below(items.len() as u64) as usize].clone()) }
     }
 }
 
-fn settings(dice: &mut Dice) -> QueueSettings {
-    let rate = Rate { count: 1 + dice.below(7) as u32, per: Span::from_millis(1_000 + dice.below(9_000)) };
+fn settings(rng: &mut Rng) -> QueueSettings {
+    let rate = Rate { count: 1 + rng.below(7) as u32, per: Span::from_millis(1_000 + rng.below(9_000)) };
     QueueSettings {
-        max_in_flight: dice.one_in(2).then(|| 1 + dice.below(6) as u32),
-        max_in_flight_per_key: 1 + dice.below(3) as u32,
-        rate: dice.one_in(2).then_some(rate),
+        max_in_flight: rng.one_in(2).then(|| 1 + rng.below(6) as u32),
+        max_in_flight_per_key: 1 + rng.below(3) as u32,
+        rate: rng.one_in(2).then_some(rate),
         namespaces: Since::default(),
     }
 }

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use super::parse_if_it_fires;
 use crate::seed::seed_and_cases;
-use crate::world::Dice;
 use campanile_core::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap, parse_timestamp};
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::Rng;
 
 /// Zones with every kind of time change, with none, and some whose names end in the same part.
 const ZONES: [&str; 20] = [
@@ -70,18 +70,18 @@ const WEEKDAYS: [&[&str]; 5] = [
 ];
 
 /// Returns specs with similar spellings: each field from one set of spellings, with any options.
-fn family(dice: &mut Dice) -> Vec<CronSpec> {
-    let fields = [&SECONDS[..], &MINUTES, &HOURS, &DATES, &MONTHS, &WEEKDAYS].map(|sets| dice.pick(sets));
-    let zones = [dice.pick(&ZONES), dice.pick(&ZONES)];
+fn family(rng: &mut Rng) -> Vec<CronSpec> {
+    let fields = [&SECONDS[..], &MINUTES, &HOURS, &DATES, &MONTHS, &WEEKDAYS].map(|sets| rng.pick(sets));
+    let zones = [rng.pick(&ZONES), rng.pick(&ZONES)];
     (0..24)
         .map(|_| {
-            let [second, minute, hour, date, month, weekday] = fields.map(|spellings| dice.pick(spellings));
+            let [second, minute, hour, date, month, weekday] = fields.map(|spellings| rng.pick(spellings));
             CronSpec {
                 text: format!("{second}{minute} {hour} {date} {month} {weekday}").into(),
-                time_zone: dice.pick(&zones).into(),
-                day_match: dice.pick(&[DayMatch::Any, DayMatch::Any, DayMatch::All]),
-                dst_gap: dice.pick(&[DstGap::RunAfter, DstGap::Skip]),
-                dst_overlap: dice.pick(&[DstOverlap::First, DstOverlap::Second, DstOverlap::Both]),
+                time_zone: rng.pick(&zones).into(),
+                day_match: rng.pick(&[DayMatch::Any, DayMatch::Any, DayMatch::All]),
+                dst_gap: rng.pick(&[DstGap::RunAfter, DstGap::Skip]),
+                dst_overlap: rng.pick(&[DstOverlap::First, DstOverlap::Second, DstOverlap::Both]),
             }
         })
         .collect()
@@ -95,12 +95,12 @@ fn instants(cron: &Cron, after: Timestamp) -> Vec<Timestamp> {
 }
 
 /// Returns times two days before time changes, and one anywhere in the next century.
-fn starts(dice: &mut Dice) -> [Timestamp; 3] {
+fn starts(rng: &mut Rng) -> [Timestamp; 3] {
     let changes =
         ["2026-03-07T00:00:00Z", "2026-03-28T00:00:00Z", "2026-10-24T00:00:00Z", "2026-10-31T00:00:00Z"];
     let first = parse_timestamp("2026-01-01T00:00:00Z").expect("a timestamp");
-    let near = parse_timestamp(dice.pick(&changes)).expect("a timestamp");
-    [first, near, near + Span::from_secs(dice.below(100 * 366 * 86_400))]
+    let near = parse_timestamp(rng.pick(&changes)).expect("a timestamp");
+    [first, near, near + Span::from_secs(rng.below(100 * 366 * 86_400))]
 }
 
 /// Checks all specs with equal descriptions against each other. Returns how many specs shared a description.
@@ -131,11 +131,11 @@ fn compare(specs: &[CronSpec], starts: &[Timestamp]) -> usize {
 #[test]
 fn specs_with_equal_descriptions_have_the_same_next_thousand_times() {
     let (seed, families) = seed_and_cases("cron_english", 40);
-    let mut dice = Dice::new(seed);
+    let mut rng = Rng::new(seed);
     let mut shared = 0;
     for _ in 0..families {
-        let specs = family(&mut dice);
-        shared += compare(&specs, &starts(&mut dice));
+        let specs = family(&mut rng);
+        shared += compare(&specs, &starts(&mut rng));
     }
     eprintln!("{shared} specs shared a description with another");
     assert!(shared > families as usize, "too few shared descriptions for a meaningful test");

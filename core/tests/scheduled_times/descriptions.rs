@@ -13,26 +13,14 @@ use campanile_core::describe::describe;
 use campanile_core::occurrences::{NoCalendars, Occurrences, ParseCache};
 use campanile_core::spec::{CronSpec, Exclusion, RRuleSpec, Spec, Window};
 use campanile_core::time::{Span, Timestamp};
-
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        ((self.0 >> 33) as usize) % bound
-    }
-
-    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.below(choices.len())]
-    }
-}
+use campanile_testkit::seed::Rng;
 
 const ZONES: [&str; 6] =
     ["UTC", "Europe/Berlin", "America/New_York", "Asia/Tokyo", "US/Central", "Canada/Saskatchewan"];
 
-fn cron(dice: &mut Dice) -> CronSpec {
+fn cron(rng: &mut Rng) -> CronSpec {
     CronSpec {
-        text: dice
+        text: rng
             .pick(&[
                 "30 2 * * *",
                 "30 2 * * MON-SUN",
@@ -42,45 +30,45 @@ fn cron(dice: &mut Dice) -> CronSpec {
                 "0 12 * * *",
             ])
             .into(),
-        time_zone: dice.pick(&ZONES).into(),
+        time_zone: rng.pick(&ZONES).into(),
         day_match: DayMatch::Any,
-        dst_gap: dice.pick(&[DstGap::RunAfter, DstGap::Skip]),
-        dst_overlap: dice.pick(&[DstOverlap::First, DstOverlap::Second, DstOverlap::Both]),
+        dst_gap: rng.pick(&[DstGap::RunAfter, DstGap::Skip]),
+        dst_overlap: rng.pick(&[DstOverlap::First, DstOverlap::Second, DstOverlap::Both]),
     }
 }
 
-fn spec(dice: &mut Dice) -> Spec {
-    match dice.below(5) {
-        0 | 1 => Spec::Cron(Box::new(cron(dice))),
+fn spec(rng: &mut Rng) -> Spec {
+    match rng.below(5) {
+        0 | 1 => Spec::Cron(Box::new(cron(rng))),
         2 => Spec::Every {
-            every: Span::from_secs(dice.pick(&[60, 3_600, 7_200, 86_400, 90_000])),
-            anchor: Timestamp::from_millis(dice.pick(&[0, 250, 60_000, 7_200_000])),
+            every: Span::from_secs(rng.pick(&[60, 3_600, 7_200, 86_400, 90_000])),
+            anchor: Timestamp::from_millis(rng.pick(&[0, 250, 60_000, 7_200_000])),
         },
         3 => {
-            Spec::At(parse_timestamp(dice.pick(&["2026-12-25T10:00:00Z", "2026-12-25T10:00:00.5Z"])).unwrap())
+            Spec::At(parse_timestamp(rng.pick(&["2026-12-25T10:00:00Z", "2026-12-25T10:00:00.5Z"])).unwrap())
         }
         _ => Spec::RRule(Box::new(RRuleSpec {
-            rule: dice.pick(&["FREQ=DAILY", "FREQ=WEEKLY;BYDAY=MO,TU,WE,TH,FR,SA,SU", "FREQ=WEEKLY"]).into(),
-            start: dice.pick(&["2026-12-01T12:00:00", "2026-12-01T02:30:00"]).into(),
-            time_zone: dice.pick(&ZONES).into(),
-            dst_gap: dice.pick(&[DstGap::RunAfter, DstGap::Skip]),
-            dst_overlap: dice.pick(&[DstOverlap::First, DstOverlap::Second, DstOverlap::Both]),
+            rule: rng.pick(&["FREQ=DAILY", "FREQ=WEEKLY;BYDAY=MO,TU,WE,TH,FR,SA,SU", "FREQ=WEEKLY"]).into(),
+            start: rng.pick(&["2026-12-01T12:00:00", "2026-12-01T02:30:00"]).into(),
+            time_zone: rng.pick(&ZONES).into(),
+            dst_gap: rng.pick(&[DstGap::RunAfter, DstGap::Skip]),
+            dst_overlap: rng.pick(&[DstOverlap::First, DstOverlap::Second, DstOverlap::Both]),
         })),
     }
 }
 
-fn exclusion(dice: &mut Dice) -> Exclusion {
-    let zone = |dice: &mut Dice| dice.pick(&[None, Some("Asia/Tokyo")]).map(Into::into);
-    match dice.below(3) {
+fn exclusion(rng: &mut Rng) -> Exclusion {
+    let zone = |rng: &mut Rng| rng.pick(&[None, Some("Asia/Tokyo")]).map(Into::into);
+    match rng.below(3) {
         0 => Exclusion::Cron(Box::new(CronSpec {
-            text: dice.pick(&["* * 25 12 *", "0 0 25 12 *", "0 0 0 25 12 *", "* 12 * * *"]).into(),
-            ..cron(dice)
+            text: rng.pick(&["* * 25 12 *", "0 0 25 12 *", "0 0 0 25 12 *", "* 12 * * *"]).into(),
+            ..cron(rng)
         })),
         1 => Exclusion::Dates {
-            dates: (0..dice.pick(&[1, 2, 20])).map(|day| parse_date("2026-12-24").unwrap() + day).collect(),
-            time_zone: zone(dice),
+            dates: (0..rng.pick(&[1, 2, 20])).map(|day| parse_date("2026-12-24").unwrap() + day).collect(),
+            time_zone: zone(rng),
         },
-        _ => Exclusion::Dates { dates: [parse_date("2026-12-25").unwrap()].into(), time_zone: zone(dice) },
+        _ => Exclusion::Dates { dates: [parse_date("2026-12-25").unwrap()].into(), time_zone: zone(rng) },
     }
 }
 
@@ -92,11 +80,11 @@ type Lists = (Vec<Spec>, Vec<Exclusion>);
 fn two_lists_with_the_same_text_have_the_same_next_thousand_instants() {
     let seed = std::env::var("SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
     println!("seed {seed}");
-    let (mut dice, mut texts) = (Dice(seed), ParseCache::default());
+    let (mut rng, mut texts) = (Rng::new(seed), ParseCache::default());
     let mut by_description: BTreeMap<String, Vec<Lists>> = BTreeMap::new();
     for _ in 0..6_000 {
-        let specs: Vec<Spec> = (0..1 + dice.below(2)).map(|_| spec(&mut dice)).collect();
-        let exclude: Vec<Exclusion> = (0..dice.below(2)).map(|_| exclusion(&mut dice)).collect();
+        let specs: Vec<Spec> = (0..1 + rng.below(2)).map(|_| spec(&mut rng)).collect();
+        let exclude: Vec<Exclusion> = (0..rng.below(2)).map(|_| exclusion(&mut rng)).collect();
         let text = describe(&specs, &exclude, &mut texts);
         let family = by_description.entry(text).or_default();
         if !family.contains(&(specs.clone(), exclude.clone())) {

@@ -10,12 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::seed::seeds;
 use crate::transcripts::transcript::Runner;
-use crate::world::Dice;
 use campanile_core::cron::timestamp_text;
 use campanile_core::firing::{ConcurrencyGroup, Firing, FiringId, Phase};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::Rng;
 
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 /// Modes that keep firings from running together.
@@ -25,15 +25,15 @@ const EXCLUSIVE_MODES: [&str; 5] = ["skip", "queue_one", "queue_all", "replace",
 fn firings_never_wait_without_a_reason_or_overlap_against_the_rules() {
     for seed in seeds(100) {
         println!("seed {seed}");
-        let mut dice = Dice::new(seed);
+        let mut rng = Rng::new(seed);
         // Half of the runs never use `allow`. In these, two firings that run together are an error.
-        let may_overlap = dice.below(2) == 0;
+        let may_overlap = rng.below(2) == 0;
         let mut runner = Runner::default();
         let mut now = Timestamp::from_millis(1_767_268_800_000);
         let mut commands = vec![format!("clock {}", timestamp_text(now)), "leader node=1".to_owned()];
         commands.iter().for_each(|line| drop(runner.run(line)));
         for _ in 0..150 {
-            for line in next_commands(&mut dice, &runner.machine, &mut now, may_overlap) {
+            for line in next_commands(&mut rng, &runner.machine, &mut now, may_overlap) {
                 commands.push(line);
                 runner.run(&commands[commands.len() - 1]);
                 let violation = violation(&runner.machine, may_overlap);
@@ -47,46 +47,46 @@ fn firings_never_wait_without_a_reason_or_overlap_against_the_rules() {
 }
 
 /// Returns random commands for the next step.
-fn next_commands(dice: &mut Dice, machine: &Machine, now: &mut Timestamp, may_overlap: bool) -> Vec<String> {
-    let mode = if may_overlap && dice.below(4) == 0 { "allow" } else { dice.pick(&EXCLUSIVE_MODES) };
-    let name = dice.pick(&NAMES);
+fn next_commands(rng: &mut Rng, machine: &Machine, now: &mut Timestamp, may_overlap: bool) -> Vec<String> {
+    let mode = if may_overlap && rng.below(4) == 0 { "allow" } else { rng.pick(&EXCLUSIVE_MODES) };
+    let name = rng.pick(&NAMES);
     let known = machine.named(&campanile_core::definition::ScheduleName::parse(name).unwrap()).is_some();
-    match dice.below(12) {
+    match rng.below(12) {
         0 | 1 => {
-            let lane = dice.pick(&["", "", " lane=x", " lane=y"]);
-            let done = dice.pick(&["", "", " max-firings=3 delete-when-done"]);
-            let every = dice.pick(&["3s", "5s", "8s"]);
+            let lane = rng.pick(&["", "", " lane=x", " lane=y"]);
+            let done = rng.pick(&["", "", " max-firings=3 delete-when-done"]);
+            let every = rng.pick(&["3s", "5s", "8s"]);
             vec![format!("put {name} every={every} overlap={mode} queue-limit=3 attempts=2{lane}{done}")]
         }
-        2 if dice.below(3) == 0 => vec![format!("delete {name}")],
+        2 if rng.below(3) == 0 => vec![format!("delete {name}")],
         3 if known => vec![format!("trigger {name} overlap={mode}")],
         4 if known => vec![format!("trigger {name}")],
-        5 | 6 => vec![format!("begin lease={}s", 1 + dice.below(9))],
-        7 | 8 => settle_one(dice, machine),
-        9 => cancel_one(dice, machine),
-        10 if known => vec![dice.pick(&["pause ", "resume ", "park "]).to_owned() + name],
+        5 | 6 => vec![format!("begin lease={}s", 1 + rng.below(9))],
+        7 | 8 => settle_one(rng, machine),
+        9 => cancel_one(rng, machine),
+        10 if known => vec![rng.pick(&["pause ", "resume ", "park "]).to_owned() + name],
         _ => {
-            *now = *now + Span::from_millis(1 + dice.below(6_000));
+            *now = *now + Span::from_millis(1 + rng.below(6_000));
             vec![format!("clock {}", timestamp_text(*now)), "tick".to_owned()]
         }
     }
 }
 
-fn settle_one(dice: &mut Dice, machine: &Machine) -> Vec<String> {
+fn settle_one(rng: &mut Rng, machine: &Machine) -> Vec<String> {
     let running: Vec<_> =
         machine.live_firings().filter(|firing| matches!(firing.phase, Phase::Running(_))).cloned().collect();
-    let result = dice.pick(&["ok", "retry", "refused", "stopped", "gone"]);
+    let result = rng.pick(&["ok", "retry", "refused", "stopped", "gone"]);
     let settle = |firing: &Firing| format!("settle {} attempt={} {result}", which(firing), firing.attempt);
-    pick(dice, &running).map(|firing| settle(firing)).into_iter().collect()
+    pick(rng, &running).map(|firing| settle(firing)).into_iter().collect()
 }
 
-fn cancel_one(dice: &mut Dice, machine: &Machine) -> Vec<String> {
+fn cancel_one(rng: &mut Rng, machine: &Machine) -> Vec<String> {
     let firings: Vec<_> = machine.live_firings().cloned().collect();
-    pick(dice, &firings).map(|firing| format!("cancel {}", which(firing))).into_iter().collect()
+    pick(rng, &firings).map(|firing| format!("cancel {}", which(firing))).into_iter().collect()
 }
 
-fn pick<'a, T>(dice: &mut Dice, from: &'a [T]) -> Option<&'a T> {
-    if from.is_empty() { None } else { from.get(dice.below(from.len() as u64) as usize) }
+fn pick<'a, T>(rng: &mut Rng, from: &'a [T]) -> Option<&'a T> {
+    if from.is_empty() { None } else { from.get(rng.below(from.len() as u64) as usize) }
 }
 
 fn which(firing: &Firing) -> String {

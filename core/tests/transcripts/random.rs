@@ -11,6 +11,8 @@ mod generate;
 mod metamorphic;
 mod shrink;
 
+use campanile_testkit::seed::Rng;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::panic::{self, AssertUnwindSafe};
@@ -20,7 +22,6 @@ use std::thread;
 use crate::seed::scaled;
 use crate::transcripts::transcript::Runner;
 use crate::transcripts::transcript::audit::{Case, all_cases};
-use crate::world::Dice;
 use generate::Generator;
 
 /// The number of sequences of `make test-all`. They reach every case.
@@ -170,7 +171,7 @@ fn search(suite: Suite, first: u64, count: u64, prepare: impl Fn() + Sync) -> Fo
 }
 
 fn run(seed: u64) -> Result<BTreeSet<Case>, Failure> {
-    let (mut generator, mut dice) = (Generator::new(seed), Dice::new(!seed));
+    let (mut generator, mut rng) = (Generator::new(seed), Rng::new(!seed));
     let (mut runner, mut lines) = (silent_runner(), Vec::new());
     let result = caught(|| {
         while lines.len() < LINES {
@@ -178,7 +179,7 @@ fn run(seed: u64) -> Result<BTreeSet<Case>, Failure> {
                 lines.push(line);
                 runner.execute(&lines[lines.len() - 1]);
             }
-            if dice.one_in(10) {
+            if rng.one_in(10) {
                 runner.check_snapshot();
             }
         }

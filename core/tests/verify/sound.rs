@@ -9,11 +9,12 @@ use campanile_core::id::LogIndex;
 use campanile_core::plan::PlannerOptions;
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::{Report, Scope, Verifier};
+use campanile_testkit::seed::Rng;
 
 use crate::seed::seeds;
 use crate::verify::ledger::{Ledger, ledger_of, push_all, verify, verify_in};
 use crate::verify::wide::wide;
-use crate::world::{Dice, World, history};
+use crate::world::{World, history};
 
 fn random_ledger(seed: u64) -> Ledger {
     // Every other cluster has a very short failover grace, and a low catch-up limit.
@@ -26,8 +27,8 @@ fn random_ledger(seed: u64) -> Ledger {
     let options = if seed.is_multiple_of(2) { PlannerOptions::default() } else { hasty };
     let mut world = World::rough(seed);
     world.options = options;
-    let mut dice = Dice::new(seed);
-    world.run(&if seed.is_multiple_of(4) { history(&mut dice) } else { wide(&mut dice) });
+    let mut rng = Rng::new(seed);
+    world.run(&if seed.is_multiple_of(4) { history(&mut rng) } else { wide(&mut rng) });
     ledger_of(&world)
 }
 
@@ -52,10 +53,10 @@ fn the_verifier_accepts_valid_ledgers_and_detects_changed_rows() {
             .skipped
             .iter()
             .for_each(|(reason, count)| *reasons.entry(*reason).or_insert(0) += count);
-        let mut dice = Dice::new(seed ^ 0xbad);
+        let mut rng = Rng::new(seed ^ 0xbad);
         for _ in 0..8 {
             tried += 1;
-            undetected += u64::from(!is_found(seed, &ledger, &mut dice));
+            undetected += u64::from(!is_found(seed, &ledger, &mut rng));
         }
     }
     println!("{reasons:?}; {undetected} of {tried} cannot be detected from the ledger");
@@ -64,29 +65,29 @@ fn the_verifier_accepts_valid_ledgers_and_detects_changed_rows() {
 }
 
 /// Changes one decision at random. Returns whether the ledger can show the change.
-fn is_found(seed: u64, ledger: &Ledger, dice: &mut Dice) -> bool {
+fn is_found(seed: u64, ledger: &Ledger, rng: &mut Rng) -> bool {
     let decisions: Vec<usize> =
         (0..ledger.len()).filter(|row_index| is_decision(&ledger[*row_index].1)).collect();
     let Some(row_index) =
-        (!decisions.is_empty()).then(|| decisions[dice.below(decisions.len() as u64) as usize])
+        (!decisions.is_empty()).then(|| decisions[rng.below(decisions.len() as u64) as usize])
     else {
         return true;
     };
     let mut other = ledger.clone();
-    let how = match dice.below(3) {
+    let how = match rng.below(3) {
         0 => {
             other.remove(row_index);
             "taken out"
         }
         1 => {
-            let later = row_index + dice.below((other.len() - row_index) as u64) as usize;
+            let later = row_index + rng.below((other.len() - row_index) as u64) as usize;
             let (index, at) = (other[later].0, other[later].1.at);
             let copy = EventRow { at, ..other[row_index].1.clone() };
             other.insert(later + 1, (index, copy));
             "doubled"
         }
         _ => {
-            move_by(&mut other[row_index].1, Span::from_millis(1_000 * dice.below(3) + 1));
+            move_by(&mut other[row_index].1, Span::from_millis(1_000 * rng.below(3) + 1));
             "moved"
         }
     };

@@ -10,8 +10,8 @@ use campanile_core::definition::{
 use campanile_core::format::Since;
 use campanile_core::queue::{QueueSettings, Rate};
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::Rng;
 
-use super::Dice;
 use super::past_times::PastOperation;
 use super::values::{cron, every, request};
 
@@ -35,41 +35,41 @@ pub enum OperationKind {
 }
 
 /// Sixty operations on a few schedules and queues, in half an hour around the DST change in Berlin.
-pub fn history(dice: &mut Dice) -> Vec<UserOperation> {
+pub fn history(rng: &mut Rng) -> Vec<UserOperation> {
     let start = 1_774_745_400_000; // 2026-03-29T00:50:00Z, ten minutes before the gap
     let mut at = start;
     let mut operations = Vec::new();
     for _ in 0..60 {
-        at += dice.below(60_000) as i64;
-        let kind = match dice.below(18) {
+        at += rng.below(60_000) as i64;
+        let kind = match rng.below(18) {
             0 => OperationKind::Delete,
-            1 => OperationKind::Pause { until: dice.one_in(2).then(|| Timestamp::from_millis(at + 45_000)) },
+            1 => OperationKind::Pause { until: rng.one_in(2).then(|| Timestamp::from_millis(at + 45_000)) },
             2 | 3 => OperationKind::Resume,
-            4..=7 => OperationKind::Past(PastOperation::random(dice)),
-            8..=10 => OperationKind::Queue(Box::new(queue(dice))),
-            _ => OperationKind::Put(definition(dice)),
+            4..=7 => OperationKind::Past(PastOperation::random(rng)),
+            8..=10 => OperationKind::Queue(Box::new(queue(rng))),
+            _ => OperationKind::Put(definition(rng)),
         };
-        operations.push(UserOperation { at: Timestamp::from_millis(at), name: name(dice), kind });
+        operations.push(UserOperation { at: Timestamp::from_millis(at), name: name(rng), kind });
     }
     operations
 }
 
-fn name(dice: &mut Dice) -> ScheduleName {
-    ScheduleName::parse(&format!("job-{}", dice.below(5))).unwrap()
+fn name(rng: &mut Rng) -> ScheduleName {
+    ScheduleName::parse(&format!("job-{}", rng.below(5))).unwrap()
 }
 
-fn queue(dice: &mut Dice) -> Operation {
+fn queue(rng: &mut Rng) -> Operation {
     let request = request();
-    let name = Arc::from(QUEUES[dice.below(2) as usize]);
-    match dice.below(5) {
+    let name = Arc::from(QUEUES[rng.below(2) as usize]);
+    match rng.below(5) {
         0 => Operation::PauseQueue(PauseQueue { name, note: "".into(), request }),
         1 => Operation::ResumeQueue(ResumeQueue { name, request }),
         _ => {
-            let rate = Rate { count: 1 + dice.below(20) as u32, per: Span::from_secs(1 + dice.below(10)) };
+            let rate = Rate { count: 1 + rng.below(20) as u32, per: Span::from_secs(1 + rng.below(10)) };
             let settings = QueueSettings {
-                max_in_flight: dice.one_in(2).then(|| 1 + dice.below(4) as u32),
-                max_in_flight_per_key: 1 + dice.below(3) as u32,
-                rate: dice.one_in(2).then_some(rate),
+                max_in_flight: rng.one_in(2).then(|| 1 + rng.below(4) as u32),
+                max_in_flight_per_key: 1 + rng.below(3) as u32,
+                rate: rng.one_in(2).then_some(rate),
                 namespaces: Since::default(),
             };
             Operation::PutQueue(PutQueue { name, settings, condition: Precondition::None, request })
@@ -77,49 +77,49 @@ fn queue(dice: &mut Dice) -> Operation {
     }
 }
 
-fn definition(dice: &mut Dice) -> Arc<Definition> {
-    let specs = match dice.below(4) {
-        0 => vec![every(1 + dice.below(20))],
+fn definition(rng: &mut Rng) -> Arc<Definition> {
+    let specs = match rng.below(4) {
+        0 => vec![every(1 + rng.below(20))],
         1 => vec![cron("*/7 * * * * *", ZONE)],
         2 => vec![cron("*/1 2,3 * * *", ZONE)],
         _ => vec![every(13), cron("30 * * * * *", ZONE)],
     };
-    let in_queue = dice.one_in(2);
+    let in_queue = rng.one_in(2);
     // Firings in a queue have a deadline, so that a paused queue does not grow until the end of the run.
-    let has_deadline = in_queue || dice.one_in(4);
+    let has_deadline = in_queue || rng.one_in(4);
     let deadline =
-        if has_deadline { Deadline::After(Span::from_secs(1 + dice.below(20))) } else { Deadline::Unset };
+        if has_deadline { Deadline::After(Span::from_secs(1 + rng.below(20))) } else { Deadline::Unset };
     Arc::new(Definition {
         policy: Arc::new(Policy {
-            overlap: if dice.one_in(3) { Overlap::Skip } else { Overlap::Allow },
+            overlap: if rng.one_in(3) { Overlap::Skip } else { Overlap::Allow },
             catch_up: CatchUp::default(),
-            delivery: if dice.one_in(4) { Delivery::AtMostOnce } else { Delivery::AtLeastOnce },
-            retry: RetryPolicy { max_attempts: 1 + dice.below(3) as u32, ..RetryPolicy::default() },
+            delivery: if rng.one_in(4) { Delivery::AtMostOnce } else { Delivery::AtLeastOnce },
+            retry: RetryPolicy { max_attempts: 1 + rng.below(3) as u32, ..RetryPolicy::default() },
             deadline,
             ..Policy::default()
         }),
-        concurrency_key: dice.one_in(4).then(|| if dice.one_in(2) { "x" } else { "y" }.into()),
-        on_failure: action(dice),
-        on_success: action(dice),
-        ..Definition::new(specs, target(dice, in_queue))
+        concurrency_key: rng.one_in(4).then(|| if rng.one_in(2) { "x" } else { "y" }.into()),
+        on_failure: action(rng),
+        on_success: action(rng),
+        ..Definition::new(specs, target(rng, in_queue))
     })
 }
 
-fn target(dice: &mut Dice, in_queue: bool) -> Target {
+fn target(rng: &mut Rng, in_queue: bool) -> Target {
     if in_queue {
-        let queue = QUEUES[dice.below(2) as usize];
-        return Target::Queue(Arc::new(QueueTarget::new(queue, dice.below(3) as i8 - 1)));
+        let queue = QUEUES[rng.below(2) as usize];
+        return Target::Queue(Arc::new(QueueTarget::new(queue, rng.below(3) as i8 - 1)));
     }
     Target::Webhook(Box::new(Webhook { timeout: Span::from_secs(1), ..Webhook::new("http://receiver") }))
 }
 
 /// A follow-up action. Every world rejects a cycle in the same way.
-fn action(dice: &mut Dice) -> Option<Box<Action>> {
-    match dice.below(8) {
-        0 => Some(Box::new(Action::Trigger(name(dice)))),
+fn action(rng: &mut Rng) -> Option<Box<Action>> {
+    match rng.below(8) {
+        0 => Some(Box::new(Action::Trigger(name(rng)))),
         1 => {
-            let in_queue = dice.one_in(2);
-            Some(Box::new(Action::Notify(target(dice, in_queue))))
+            let in_queue = rng.one_in(2);
+            Some(Box::new(Action::Notify(target(rng, in_queue))))
         }
         _ => None,
     }

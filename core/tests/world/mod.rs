@@ -3,7 +3,6 @@
 
 #![allow(unreachable_pub)]
 
-mod dice;
 mod history;
 mod past_times;
 pub mod values;
@@ -22,8 +21,8 @@ use campanile_core::machine::Machine;
 use campanile_core::plan::{PauseOptions, Planner, PlannerOptions, ResumeFrom};
 use campanile_core::reply::{Rejection, Reply};
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::Rng;
 
-pub use dice::Dice;
 pub use history::{OperationKind, UserOperation, history};
 use past_times::Fired;
 use values::{leader_epoch, write_target};
@@ -34,7 +33,7 @@ pub struct World {
     pub machine: Machine,
     pub log: Vec<(LogIndex, Command)>,
     pub rows: Vec<EventRow>,
-    dice: Dice,
+    rng: Rng,
     rough: bool,
     /// The settings of the cluster. Each new leader uses the current ones.
     pub options: PlannerOptions,
@@ -56,20 +55,20 @@ pub struct World {
 
 impl World {
     pub fn calm(seed: u64) -> Self {
-        Self::new(Dice::new(seed ^ 1), false)
+        Self::new(Rng::new(seed ^ 1), false)
     }
 
     pub fn rough(seed: u64) -> Self {
-        Self::new(Dice::new(seed ^ 2), true)
+        Self::new(Rng::new(seed ^ 2), true)
     }
 
-    fn new(dice: Dice, rough: bool) -> Self {
+    fn new(rng: Rng, rough: bool) -> Self {
         Self {
             options: PlannerOptions::default(),
             machine: Machine::at_version(FormatVersion::NEWEST),
             log: Vec::new(),
             rows: Vec::new(),
-            dice,
+            rng,
             rough,
             planner: Planner::new(PlannerOptions::default()),
             now: Timestamp::EPOCH,
@@ -99,7 +98,7 @@ impl World {
     /// Advances the time. Calm mode ticks when something is due; rough mode ticks at random times and injects faults.
     fn wait_until(&mut self, at: Timestamp) {
         while self.now < at {
-            let step = if self.rough { 1 + self.dice.below(9_000) } else { 1 + self.dice.below(1_000) };
+            let step = if self.rough { 1 + self.rng.below(9_000) } else { 1 + self.rng.below(1_000) };
             self.now = (self.now + Span::from_millis(step)).min(at);
             if self.rough {
                 self.inject_fault();
@@ -111,7 +110,7 @@ impl World {
     }
 
     fn inject_fault(&mut self) {
-        match self.dice.below(12) {
+        match self.rng.below(12) {
             0 => self.become_leader(),
             1 => {
                 let image = campanile_core::snapshot::MachineSnapshot::from_machine(&self.machine);
@@ -124,14 +123,14 @@ impl World {
                 }
             }
             // The next leader's clock is behind. Its proposals still use the log time.
-            4 => self.now = self.now - Span::from_millis(self.dice.below(2_000)),
+            4 => self.now = self.now - Span::from_millis(self.rng.below(2_000)),
             _ => {}
         }
     }
 
     fn become_leader(&mut self) {
         self.term += 1;
-        let node = NodeId(1 + self.dice.below(3));
+        let node = NodeId(1 + self.rng.below(3));
         let command = self.command(leader_epoch(node, Term(self.term)));
         self.commit(command);
         self.epoch = Epoch(self.machine.applied().0);

@@ -12,9 +12,10 @@ use campanile_core::id::{RerunNumber, ScheduleUid};
 use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError, WriteTarget};
 use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::Rng;
 
+use super::World;
 use super::values::request;
-use super::{Dice, World};
 
 /// Every firing in the ledger.
 #[derive(Default)]
@@ -41,10 +42,10 @@ impl Fired {
         self.0.range(first..=last)
     }
 
-    fn any_of(&self, uid: ScheduleUid, dice: &mut Dice) -> Option<FiringId> {
+    fn any_of(&self, uid: ScheduleUid, rng: &mut Rng) -> Option<FiringId> {
         let (first, last) = (Timestamp::from_millis(0), Timestamp::NEVER);
         let count = self.between(uid, first, last).count();
-        (count > 0).then(|| self.between(uid, first, last).nth(dice.below(count as u64) as usize).copied())?
+        (count > 0).then(|| self.between(uid, first, last).nth(rng.below(count as u64) as usize).copied())?
     }
 }
 
@@ -63,7 +64,7 @@ pub enum PastOperation {
 }
 
 impl PastOperation {
-    pub fn random(dice: &mut Dice) -> Self {
+    pub fn random(rng: &mut Rng) -> Self {
         const MODES: [Overlap; 6] = [
             Overlap::Allow,
             Overlap::Skip,
@@ -72,18 +73,18 @@ impl PastOperation {
             Overlap::Replace,
             Overlap::Terminate,
         ];
-        match dice.below(6) {
-            0 => Self::SkipAhead(Span::from_millis(dice.below(30_000))),
+        match rng.below(6) {
+            0 => Self::SkipAhead(Span::from_millis(rng.below(30_000))),
             1 | 2 => Self::Rerun,
             _ => Self::Backfill {
-                reach: Span::from_millis(dice.below(600_000)),
+                reach: Span::from_millis(rng.below(600_000)),
                 plan: BackfillPlan {
                     after: Timestamp::EPOCH,
                     until: Timestamp::NEVER,
-                    refire: dice.one_in(3),
-                    overlap: MODES[dice.below(6) as usize],
-                    pace: Span::from_millis(if dice.one_in(3) { dice.below(3_000) } else { 0 }),
-                    max_in_flight: 1 + dice.below(20) as u32,
+                    refire: rng.one_in(3),
+                    overlap: MODES[rng.below(6) as usize],
+                    pace: Span::from_millis(if rng.one_in(3) { rng.below(3_000) } else { 0 }),
+                    max_in_flight: 1 + rng.below(20) as u32,
                 },
             },
         }
@@ -104,7 +105,7 @@ impl World {
             }
             PastOperation::Rerun => {
                 let uid = self.machine.named(&write_target.name).ok_or(PlanError::NoSchedule)?.uid;
-                let firing = self.fired.any_of(uid, &mut self.dice).ok_or(PlanError::NotFired)?;
+                let firing = self.fired.any_of(uid, &mut self.rng).ok_or(PlanError::NotFired)?;
                 self.planner.rerun(&self.machine, firing, FiringOverrides::default(), request(), &self.fired)
             }
             PastOperation::SkipAhead(by) => {
@@ -121,12 +122,12 @@ impl World {
                 return;
             }
             for step in steps {
-                if self.rough && self.dice.one_in(5) {
+                if self.rough && self.rng.one_in(5) {
                     self.late_steps.push(step.clone());
                 }
                 self.apply_step(&step);
             }
-            if self.rough && self.dice.one_in(3) {
+            if self.rough && self.rng.one_in(3) {
                 for step in std::mem::take(&mut self.late_steps) {
                     self.apply_step(&step);
                 }

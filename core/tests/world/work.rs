@@ -16,9 +16,10 @@ use campanile_core::id::{AttemptNumber, FencingToken, NodeId, ScheduleUid};
 use campanile_core::query;
 use campanile_core::reply::{LeaseOpsResult, LeasedFiring, Reply};
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::Rng;
 
+use super::World;
 use super::history::QUEUES;
-use super::{Dice, World};
 
 type Held = (FiringId, AttemptNumber);
 
@@ -81,7 +82,7 @@ impl World {
 
     fn begins(&mut self) -> LeaseOps {
         let (at, ttl) = (self.log_time(), Span::from_secs(2));
-        let most = if self.rough { self.dice.below(4) as usize } else { 100 };
+        let most = if self.rough { self.rng.below(4) as usize } else { 100 };
         let item = |id, attempt: AttemptNumber| BeginAttempt {
             firing: id,
             attempt: AttemptNumber(attempt.0 + 1),
@@ -102,7 +103,7 @@ impl World {
         let open: Vec<&str> = QUEUES.into_iter().filter(open).collect();
         let mut takes: Vec<LeaseFromQueue> = open.into_iter().map(|queue| self.take_of(queue)).collect();
         // A worker that received no response repeats the request.
-        if self.rough && self.dice.one_in(6) {
+        if self.rough && self.rng.one_in(6) {
             takes.extend(self.leases.last_request.as_ref().map(|(take, _)| take.clone()));
         }
         takes
@@ -114,10 +115,10 @@ impl World {
         let key = IdempotencyKey { text, fingerprint: [1; 16], keep: Span::from_secs(86_400) };
         LeaseFromQueue {
             queue: queue.into(),
-            worker: format!("w{}", self.dice.below(3)).into(),
+            worker: format!("w{}", self.rng.below(3)).into(),
             labels: WorkerLabels::new(),
-            most: if self.rough { 1 + self.dice.below(4) as u32 } else { 100 },
-            ttl: Span::from_secs(1 + self.dice.below(3)),
+            most: if self.rough { 1 + self.rng.below(4) as u32 } else { 100 },
+            ttl: Span::from_secs(1 + self.rng.below(3)),
             request: RequestMeta { origin: None, by: "worker".into(), key: Some(key) },
             handlers: Since::default(),
             namespaces: Since::default(),
@@ -140,7 +141,7 @@ impl World {
     }
 
     fn extends(&mut self) -> Vec<ExtendLease> {
-        let ttl = Span::from_secs(1 + self.dice.below(3));
+        let ttl = Span::from_secs(1 + self.rng.below(3));
         self.leases
             .slow
             .iter()
@@ -160,7 +161,7 @@ impl World {
         if !self.rough {
             return Some(report(held, AttemptResult::Succeeded, self.log_time()));
         }
-        let held = match self.dice.below(6) {
+        let held = match self.rng.below(6) {
             0 => return None,
             1 => {
                 self.leases.slow.push(held);
@@ -171,12 +172,12 @@ impl World {
             }
             _ => held,
         };
-        Some(report(held, random_result(&mut self.dice), self.log_time()))
+        Some(report(held, random_result(&mut self.rng), self.log_time()))
     }
 }
 
-fn random_result(dice: &mut Dice) -> AttemptResult {
-    match dice.below(8) {
+fn random_result(rng: &mut Rng) -> AttemptResult {
+    match rng.below(8) {
         0 => AttemptResult::Retry { not_before: None },
         1 => AttemptResult::Refused,
         2 => AttemptResult::TimedOut,

@@ -6,17 +6,14 @@ use std::{
     path::PathBuf,
     process::{Command, Stdio},
     sync::mpsc::sync_channel,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
+
+use campanile_testkit::seed::{Seed, env_number};
 
 use super::*;
 
 const DIR: &str = "CAMPANILE_LEDGER_KILL_DIR";
-
-/// Returns the number of kills per run. `KILLS=200` runs the full sweep.
-fn kills() -> u32 {
-    std::env::var("KILLS").ok().and_then(|text| text.parse().ok()).unwrap_or(20)
-}
 
 /// Does nothing unless the test below starts it as its child. Opens the ledger at the head in the `image` file,
 /// appends, syncs every 50 entries, and prints the durable index.
@@ -40,14 +37,11 @@ fn child_that_appends_until_it_is_killed() {
 
 #[test]
 fn a_killed_writer_loses_nothing_that_was_appended_and_the_chain_holds() {
-    let seed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().subsec_nanos();
-    eprintln!("seed {seed}, {} kills", kills());
+    let mut rng = Seed::from_environment().rng("kills");
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("ledger");
-    let mut random = seed;
-    for kill in 0..kills() {
-        random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-        let acknowledged = run_and_kill(dir.path(), Duration::from_micros(u64::from(random >> 16) % 60_000));
+    for kill in 0..env_number("KILLS", 20) {
+        let acknowledged = run_and_kill(dir.path(), rng.between(Duration::ZERO, Duration::from_millis(60)));
         let image = read_image(dir.path());
         let ledger = open(&path);
         assert!(ledger.head().index() >= acknowledged, "kill {kill}: {acknowledged} was acknowledged");

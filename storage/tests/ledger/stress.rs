@@ -6,9 +6,10 @@ use campanile_storage::{
     history::{History, Key, Order, Window},
     ledger::{Install, LedgerReader},
 };
+use campanile_testkit::seed::Seed;
 
 use super::*;
-use crate::random::{dice, seed, tiny_ledger_limits};
+use crate::random::{dice, tiny_ledger_limits};
 
 /// Indexes every row under one schedule.
 const KEYS: KeyExtractor = KeyExtractor {
@@ -18,7 +19,7 @@ const KEYS: KeyExtractor = KeyExtractor {
 
 #[test]
 fn readers_and_syncs_continue_beside_installs_and_retention() {
-    let seed = seed();
+    let seed = Seed::from_environment().0;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("ours");
     let options = Options { segment_bytes: 2_000, keys: KEYS, limits: tiny_ledger_limits(seed), ..SMALL };

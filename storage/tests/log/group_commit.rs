@@ -9,10 +9,11 @@ use campanile_storage::{
     StorageError,
     log::{Entry, Limits, Log, LogStore, MemoryDisk, MemoryLog, OnDurable, SledLog, Writer},
 };
+use campanile_testkit::seed::mix;
 
 use super::{entries, entry};
 use crate::log_faults::history::{self, History};
-use crate::random::{dice, mix, tiny_log_limits};
+use crate::random::{dice, tiny_log_limits};
 
 /// The results that the callbacks received, in order.
 #[derive(Clone, Default)]

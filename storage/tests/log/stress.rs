@@ -10,9 +10,10 @@ use std::{
 
 use bytes::Bytes;
 use campanile_storage::log::{Entry, Log, QueueFull, SledLog};
+use campanile_testkit::seed::Seed;
 
 use super::{entries, entry};
-use crate::random::{dice, seed, tiny_log_limits};
+use crate::random::{dice, tiny_log_limits};
 
 /// The content of the entries that are truncated again.
 const UNCOMMITTED: &str = "uncommitted";
@@ -21,7 +22,7 @@ const KEPT: u64 = 400;
 
 #[test]
 fn committed_entries_are_read_completely_beside_truncations_and_purges() {
-    let first = seed();
+    let first = Seed::from_environment().0;
     for seed in first..first + 3 {
         let dir = tempfile::tempdir().unwrap();
         let limits = tiny_log_limits(seed);

@@ -8,8 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use campanile_storage::log::{Bounds, Log, OnDurable};
-
-use crate::random::mix;
+use campanile_testkit::seed::mix;
 
 /// One write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -19,10 +19,10 @@ use campanile_core::firing::{Firing, FiringId};
 use campanile_core::format::FormatVersion;
 use campanile_core::schedule::Schedule;
 use campanile_core::time::Span;
+use campanile_testkit::seed::Rng;
 
 use crate::transcripts::transcript::verbs::firing_words;
 use crate::transcripts::transcript::{Runner, shown};
-use crate::world::Dice;
 
 /// Lines that every sequence has, with their weights.
 const BASIS: &[(u64, &str)] = &[
@@ -209,7 +209,7 @@ const PARTS: &[(&str, &str)] = &[
 
 /// Writes one sequence.
 pub(super) struct Generator {
-    dice: Dice,
+    rng: Rng,
     /// The lines of this sequence, each as often as its weight.
     lines: Vec<&'static str>,
     /// In how many of 16 cases each option occurs, by its text.
@@ -226,13 +226,13 @@ pub(super) struct Generator {
 
 impl Generator {
     pub(super) fn new(seed: u64) -> Self {
-        let mut dice = Dice::new(seed);
+        let mut rng = Rng::new(seed);
         let others =
-            LINES.iter().map(|(weight, line)| (weight * [0, 0, 1, 1, 1, 4][dice.below(6) as usize], *line));
+            LINES.iter().map(|(weight, line)| (weight * [0, 0, 1, 1, 1, 4][rng.below(6) as usize], *line));
         let all = BASIS.iter().copied().chain(others);
         let lines = all.flat_map(|(weight, line)| std::iter::repeat_n(line, weight as usize)).collect();
         Self {
-            dice,
+            rng,
             lines,
             options: BTreeMap::new(),
             weights: BTreeMap::new(),
@@ -252,7 +252,7 @@ impl Generator {
 
     fn start(&mut self, runner: &Runner) -> Option<String> {
         let versions = FormatVersion::NEWEST.0 - FormatVersion::OLDEST.0;
-        let older = if self.dice.one_in(5) { 1 + self.dice.below(versions.into()) } else { 0 };
+        let older = if self.rng.one_in(5) { 1 + self.rng.below(versions.into()) } else { 0 };
         let start = "tables (1|2|2|3|3|8)[ replies=6]\nsettings grace=(3s|10s) max-catch-up=(2|5) instants-per-tick=(3|30)\n\
             clock 12:00:00\nleader\nrefresh\nput-secret s text=one\ncalendar c dates=2026-01-02\n\
             put a/x <definition>\nput a/y <definition>\nput <name> <definition>";
@@ -267,19 +267,19 @@ impl Generator {
         if let Some(rest) = self.rest.take() {
             return self.step(rest, runner);
         }
-        match self.dice.below(2_000) {
+        match self.rng.below(2_000) {
             0 => return Some("recreate\nleader".into()),
             1 => return Some(format!("clock {}\nidle-tick", shown(runner.now() + Span::from_secs(7_300)))),
             // A proposal waits, and other commands come first.
             2..100 => {
                 let name = self.pick(runner.held.keys())?;
-                return Some(format!("apply {name}{}", if self.dice.one_in(4) { "" } else { " restamped" }));
+                return Some(format!("apply {name}{}", if self.rng.one_in(4) { "" } else { " restamped" }));
             }
             // The response was lost.
             100..160 => return self.repeat(runner),
             _ => {}
         }
-        let template = self.lines[self.dice.below(self.lines.len() as u64) as usize];
+        let template = self.lines[self.rng.below(self.lines.len() as u64) as usize];
         let line = self.step(template, runner)?;
         let is_one_command = !line.contains('\n')
             && !["clock", "leader", "restart", "steps", "back-up", "repair"]
@@ -288,8 +288,8 @@ impl Generator {
         if is_one_command && line.contains(" key=") {
             self.keyed.push(line.clone());
         }
-        Some(if is_one_command && self.dice.one_in(20) {
-            format!("hold {} {line}", self.dice.below(2))
+        Some(if is_one_command && self.rng.one_in(20) {
+            format!("hold {} {line}", self.rng.below(2))
         } else {
             line
         })
@@ -313,7 +313,7 @@ impl Generator {
             ["ping", "rerun", "cancel ", "discard", "together"].iter().any(|it| line.starts_with(it));
         let exists = |name: &str| runner.machine.by_name(Bound::Unbounded).any(|it| it.name.as_str() == name);
         let mut names = line.split(' ').filter(|word| word.contains('/') && !word.contains('='));
-        let body = if self.dice.one_in(10) { " body=1" } else { "" };
+        let body = if self.rng.one_in(10) { " body=1" } else { "" };
         (!needs_schedule || names.all(exists)).then(|| format!("{line}{body}"))
     }
 
@@ -342,18 +342,18 @@ impl Generator {
 
     fn choose(&mut self, choices: &[&'static str]) -> &'static str {
         let mut weight =
-            |choice| *self.weights.entry(choice).or_insert_with(|| [1, 1, 2, 8][self.dice.below(4) as usize]);
+            |choice| *self.weights.entry(choice).or_insert_with(|| [1, 1, 2, 8][self.rng.below(4) as usize]);
         let all: Vec<_> =
             choices.iter().flat_map(|choice| std::iter::repeat_n(*choice, weight(*choice))).collect();
-        all[self.dice.below(all.len() as u64) as usize]
+        all[self.rng.below(all.len() as u64) as usize]
     }
 
     fn has_option(&mut self, option: &'static str) -> bool {
         let often = *self
             .options
             .entry(option)
-            .or_insert_with(|| [0, 0, 0, 1, 2, 4, 8, 12][self.dice.below(8) as usize]);
-        self.dice.below(16) < often
+            .or_insert_with(|| [0, 0, 0, 1, 2, 4, 8, 12][self.rng.below(8) as usize]);
+        self.rng.below(16) < often
     }
 
     /// Returns a time, or something that exists in the state or the ledger.
@@ -365,7 +365,7 @@ impl Generator {
         let recent = || runner.rows.iter().rev().take(60).map(|(_, row)| &row.event);
         let schedules = || machine.by_name(Bound::Unbounded).map(|it| -> &Schedule { it });
         let mut millis =
-            |choices: &[u64]| Span::from_millis(choices[self.dice.below(choices.len() as u64) as usize]);
+            |choices: &[u64]| Span::from_millis(choices[self.rng.below(choices.len() as u64) as usize]);
         Some(match name {
             "now" => shown(now),
             "soon" => shown(now + millis(&[0, 1, 1, 2, 500, 1_000, 1_000, 1_000, 2_000, 3_000])),
@@ -378,12 +378,12 @@ impl Generator {
             "minute" => shown(
                 now + millis(&[60_000, 120_000]) - Span::from_millis(now.as_millis().unsigned_abs() % 60_000),
             ),
-            "large" => "1".repeat([100, 3_000][self.dice.below(2) as usize]),
+            "large" => "1".repeat([100, 3_000][self.rng.below(2) as usize]),
             "key" => {
                 self.keys += 1;
                 format!("r{}", self.keys)
             }
-            "next-version" => (machine.format_level().0 + 1 + self.dice.below(2) as u16)
+            "next-version" => (machine.format_level().0 + 1 + self.rng.below(2) as u16)
                 .min(FormatVersion::NEWEST.0)
                 .to_string(),
             "schedule" => self.pick(schedules())?.name.to_string(),
@@ -416,7 +416,7 @@ impl Generator {
 
     fn pick<T>(&mut self, items: impl Iterator<Item = T>) -> Option<T> {
         let mut items: Vec<T> = items.collect();
-        (!items.is_empty()).then(|| items.swap_remove(self.dice.below(items.len() as u64) as usize))
+        (!items.is_empty()).then(|| items.swap_remove(self.rng.below(items.len() as u64) as usize))
     }
 }
 

@@ -5,6 +5,7 @@
 use campanile_core::attempt::AttemptResult;
 use campanile_core::command::{Operation, WriteCheckpoint};
 use campanile_core::time::Span;
+use campanile_testkit::seed::Rng;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, minutely, schedule};
@@ -26,23 +27,14 @@ fn named(body: &Value) -> Vec<String> {
     items.iter().map(|item| format!("{}/{}", item["namespace"], item["name"]).replace('"', "")).collect()
 }
 
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 = campanile_core::hash::mix(self.0);
-        self.0 % end
-    }
-}
-
 /// Changes a random schedule, or lets time pass.
-async fn random_change(api: &Api, random: &mut Random) {
-    let path = format!("/v1/schedules/a/s{}", random.below(3));
-    match random.below(10) {
+async fn random_change(api: &Api, rng: &mut Rng) {
+    let path = format!("/v1/schedules/a/s{}", rng.below(3));
+    match rng.below(10) {
         0 | 1 => {
-            let mut body = schedule(&json!([{"every": format!("{}m", 1 + random.below(3))}]));
-            body["display_name"] = format!("{}", random.below(1_000)).into();
-            body["max_firings"] = if random.below(3) == 0 { json!(2) } else { Value::Null };
+            let mut body = schedule(&json!([{"every": format!("{}m", 1 + rng.below(3))}]));
+            body["display_name"] = format!("{}", rng.below(1_000)).into();
+            body["max_firings"] = if rng.below(3) == 0 { json!(2) } else { Value::Null };
             api.put(&path, &body).await;
         }
         2 => drop(api.send("DELETE", &path, &[], "").await),
@@ -54,11 +46,11 @@ async fn random_change(api: &Api, random: &mut Random) {
         5 => drop(api.post(&format!("{path}/resume"), &json!({})).await),
         6 => drop(api.post(&format!("{path}/trigger"), &json!({})).await),
         7 => {
-            let to = json!({"to": format!("2026-12-01T02:{:02}:30Z", random.below(60))});
+            let to = json!({"to": format!("2026-12-01T02:{:02}:30Z", rng.below(60))});
             drop(api.post(&format!("{path}/watermark"), &to).await);
         }
         _ => {
-            api.advance(Span::from_secs(20 + random.below(200)));
+            api.advance(Span::from_secs(20 + rng.below(200)));
             api.log.work(AttemptResult::Succeeded);
         }
     }
@@ -69,10 +61,10 @@ async fn random_change(api: &Api, random: &mut Random) {
 async fn a_response_as_of_an_entry_equals_the_response_at_that_time() {
     for seed in 1..=6 {
         println!("SEED={seed}");
-        let (api, mut random) = (Api::leader(), Random(seed));
+        let (api, mut rng) = (Api::leader(), Rng::new(seed));
         let mut states = Vec::new();
         for _ in 0..60 {
-            random_change(&api, &mut random).await;
+            random_change(&api, &mut rng).await;
             let list = api.get("/v1/schedules").await.body;
             let mut shown = Vec::new();
             for name in named(&list) {

@@ -7,6 +7,7 @@ use std::any::type_name;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use campanile_testkit::seed::mix;
 use serde::de::value::Error;
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer, MapAccess, SeqAccess,
@@ -42,7 +43,8 @@ pub(crate) struct Tracer {
     fields: Vec<Token>,
     /// True from a failure until the innermost variant is marked as absent.
     has_failed: bool,
-    dice: u64,
+    /// The number of enums so far, which seeds the choice of the next variant.
+    enums: u64,
 }
 
 impl Tracer {
@@ -207,12 +209,12 @@ impl<'de> Deserializer<'de> for &mut Tracer {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.dice = self.dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.enums += 1;
         // A large type has so many enums that nearly every run would meet an absent variant.
         let known = self.types.get(type_name::<V::Value>());
         let is_absent = |index: &usize| known.is_some_and(|shapes| matches!(shapes[*index].1, Shape::Absent));
         let present: Vec<usize> = (0..variants.len()).filter(|index| !is_absent(index)).collect();
-        let index = present.get((self.dice >> 33) as usize % present.len().max(1)).copied().unwrap_or(0);
+        let index = present.get(mix(&[self.enums]) as usize % present.len().max(1)).copied().unwrap_or(0);
         self.shape(variants, index, |tracer| visitor.visit_enum(Variant(tracer, index as u32)))
     }
 }

@@ -15,11 +15,12 @@ use campanile_core::cron::{Cron, parse_timestamp};
 use campanile_core::rrule::Rule;
 use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::seed::{Rng, env_number};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::files::{schedules, write};
-use super::generate::{DIRECTORIES, Random};
+use super::generate::{DIRECTORIES, Generator};
 use crate::cli_support::cli;
 
 const MACHINES: usize = 20;
@@ -39,19 +40,20 @@ fn generated_units_have_the_commands_users_variables_and_times_of_systemd() {
         assert!(std::env::var_os("CI").is_none(), "systemd-analyze is missing");
         return eprintln!("NOT TESTED: needs systemd-analyze");
     }
-    let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = env_number("SEED", 1);
     eprintln!("SEED={seed}");
-    let mut random = Random(seed);
-    let compared: usize = (0..MACHINES).map(|_| compare_machine(&mut random)).sum();
+    let mut generator = Generator(Rng::new(seed));
+    let compared: usize = (0..MACHINES).map(|_| compare_machine(&mut generator)).sum();
     eprintln!("{compared} of {} timers were carried over, and are equal", MACHINES * SETS_PER_MACHINE);
     assert!(compared * 10 >= MACHINES * SETS_PER_MACHINE * 9);
 }
 
 /// Returns the number of timers that were carried over.
-fn compare_machine(random: &mut Random) -> usize {
+fn compare_machine(generator: &mut Generator) -> usize {
     let (machine, flat) = (TempDir::new().unwrap(), TempDir::new().unwrap());
-    let mut files: BTreeMap<String, String> = (0..random.below(3)).map(|_| random.drop_in("")).collect();
-    files.extend((0..SETS_PER_MACHINE).flat_map(|number| random.set(&format!("s{number}"))));
+    let mut files: BTreeMap<String, String> =
+        (0..generator.below(3)).map(|_| generator.drop_in("")).collect();
+    files.extend((0..SETS_PER_MACHINE).flat_map(|number| generator.set(&format!("s{number}"))));
     write(machine.path(), &files.iter().collect::<Vec<_>>());
     let ran =
         cli(&["import", "systemd", machine.path().join(DIRECTORIES[0]).to_str().unwrap(), "--tz", "UTC"]);
@@ -74,7 +76,7 @@ fn compare_machine(random: &mut Random) -> usize {
         );
     }
     let [original, imported] = [&machine, &flat].map(|root| describe(root.path(), services.values()));
-    let start = parse_timestamp(random.pick(STARTS)).unwrap();
+    let start = parse_timestamp(generator.pick(STARTS)).unwrap();
     let times = times_of(timers.values().flat_map(|lines| values(lines, "OnCalendar: ")).collect(), start);
     for (timer, service) in &services {
         let starts =

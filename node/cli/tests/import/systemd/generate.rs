@@ -1,5 +1,7 @@
 //! Generates sets of units with templates, drop-ins and resets, and their calendar events.
 
+use campanile_testkit::seed::Rng;
+
 /// The directories of the units, in the order of their precedence.
 pub(super) const DIRECTORIES: [&str; 3] =
     ["etc/systemd/system", "run/systemd/system", "usr/lib/systemd/system"];
@@ -15,15 +17,12 @@ const SETTINGS: &str = "User=man|User=%p|User=|Group=adm|Group=|WorkingDirectory
     UMask=|TimeoutStartSec=1h 5min|TimeoutSec=90|TimeoutStartSec=0|TimeoutStartSec=|Type=|Nice=5|PrivateTmp=yes|\
     KillMode=process|KillMode=|ExecStartPre=|ExecStartPost=|ExecCondition=|ExecStopPost=|; User=comment|X-Note=1";
 
-/// A generator of random numbers (SplitMix64).
-pub(super) struct Random(pub(super) u64);
+/// Generates random units.
+pub(super) struct Generator(pub(super) Rng);
 
-impl Random {
+impl Generator {
     pub(super) fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % end as u64) as usize
+        self.0.below(end as u64) as usize
     }
 
     /// Returns an item of a list with `|` between its items.
@@ -43,14 +42,15 @@ impl Random {
     pub(super) fn set(&mut self, name: &str) -> Vec<(String, String)> {
         let instance = self.pick(r"||@db|@15-main|@a\x2db\x20c");
         let (own, template) = (format!("{name}-db-job{instance}"), format!("{name}-db-job@"));
-        let base =
-            |random: &mut Self| if instance.is_empty() || random.below(4) == 0 { &own } else { &template };
+        let base = |generator: &mut Self| {
+            if instance.is_empty() || generator.below(4) == 0 { &own } else { &template }
+        };
         let (timer, service) = (base(self), base(self));
         let head = self
             .pick("||# /etc/systemd/system/other.timer\n|\n# /lib/systemd/system/other.service\n|\u{feff}");
         let unit = self.pick("|||Unit=%N.service\nUnit=other.service\n");
-        let main = |random: &mut Self| {
-            format!("{head}{}Type=oneshot\n{}\n", random.service(), random.line("ExecStart"))
+        let main = |generator: &mut Self| {
+            format!("{head}{}Type=oneshot\n{}\n", generator.service(), generator.line("ExecStart"))
         };
         let mut files = vec![
             (format!("{}/{timer}.timer", DIRECTORIES[0]), format!("{head}{}{unit}", self.timer())),
@@ -94,29 +94,29 @@ impl Random {
     }
 
     fn service(&mut self) -> String {
-        let conditions = self.several(2, "\n", |random| random.pick_at(CONDITIONS, ',').to_owned());
-        let settings = self.several(5, "\n", |random| match random.below(8) {
-            0 => format!("ExecStart=\n{}", random.line("ExecStart")),
+        let conditions = self.several(2, "\n", |generator| generator.pick_at(CONDITIONS, ',').to_owned());
+        let settings = self.several(5, "\n", |generator| match generator.below(8) {
+            0 => format!("ExecStart=\n{}", generator.line("ExecStart")),
             1 => {
-                let key =
-                    random.pick("ExecCondition|ExecStartPre|ExecStart|ExecStartPost|ExecStop|ExecStopPost");
-                random.line(key)
+                let key = generator
+                    .pick("ExecCondition|ExecStartPre|ExecStart|ExecStartPost|ExecStop|ExecStopPost");
+                generator.line(key)
             }
             2 | 3 => format!(
                 "Environment = {}",
-                random.several(3, " ", |random| random.pick(VARIABLES).to_owned())
+                generator.several(3, " ", |generator| generator.pick(VARIABLES).to_owned())
             ),
-            _ => random.pick(SETTINGS).to_owned(),
+            _ => generator.pick(SETTINGS).to_owned(),
         });
         format!("[Unit]\n{conditions}\n\n  [Service]\n{settings}\n")
     }
 
     fn line(&mut self, key: &str) -> String {
-        let commands = self.several(2, " ; ", |random| {
-            let program = random
+        let commands = self.several(2, " ; ", |generator| {
+            let program = generator
                 .pick(r#"/bin/true|true|-/bin/true|+:/bin/true|@/bin/true name|"/opt/my job"|!!/opt/%p"#);
-            let words = random.several(4, "", |random| {
-                format!("{}{}", random.pick(" | | |\t| \\\n  |\\\n# note\n "), random.pick(WORDS))
+            let words = generator.several(4, "", |generator| {
+                format!("{}{}", generator.pick(" | | |\t| \\\n  |\\\n# note\n "), generator.pick(WORDS))
             });
             format!("{program}{words} end")
         });
@@ -159,12 +159,12 @@ impl Random {
             }
             _ => {}
         }
-        self.several(2, ",", |random| {
-            let from = first + random.below(last - first);
-            let to = from + 1 + random.below(last - from);
-            match random.below(6) {
+        self.several(2, ",", |generator| {
+            let from = first + generator.below(last - first);
+            let to = from + 1 + generator.below(last - from);
+            match generator.below(6) {
                 0 => format!("{from}..{to}"),
-                1 => format!("{from}..{to}/{}", 1 + random.below(5)),
+                1 => format!("{from}..{to}/{}", 1 + generator.below(5)),
                 _ => format!("{from:02}"),
             }
         })
