@@ -283,6 +283,11 @@ fn a_risky_default_is_noted_once_with_its_remedy() {
     let file = node.folder.path().join("d.yaml");
     std::fs::write(&file, "{name: d, specs: [{every: 1d}], target: {queue: {name: q}}}").unwrap();
     let apply = format!("apply -f {}", file.display());
+    let file = node.folder.path().join("changed.yaml");
+    let changed = "{name: d, specs: [{every: 1d}], target: {queue: {name: q}}, catch_up: {mode: latest}}";
+    std::fs::write(&file, changed).unwrap();
+    let apply_changed = format!("apply -f {}", file.display());
+    let put_changed = format!("put -f {}", file.display());
     for (line, remedy) in [
         ("create a --every 1d --command true", Some("--catch-up latest")),
         ("create b --every 1d --command true --catch-up latest --expect-duration 1h", None),
@@ -291,6 +296,9 @@ fn a_risky_default_is_noted_once_with_its_remedy() {
         ("edit a --attempt-timeout 2h", None),
         (apply.as_str(), Some("window: 12h")),
         (apply.as_str(), None),
+        (apply_changed.as_str(), Some("without a window")),
+        (apply_changed.as_str(), None),
+        (put_changed.as_str(), Some("without a window")),
     ] {
         let err = node.run(&["schedule"].into_iter().chain(line.split(' ')).collect::<Vec<_>>()).err;
         assert_eq!(err.contains(remedy.unwrap_or("note:")), remedy.is_some(), "{line}: {err}");

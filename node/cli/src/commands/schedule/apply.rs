@@ -158,8 +158,9 @@ pub(super) async fn apply(
     }
     let applied = send(client, &set, false, io).await?;
     print_applied(io, format, &applied)?;
-    let created: BTreeSet<&str> = list_in(&applied, "created").iter().filter_map(Value::as_str).collect();
-    defaults::print_for_files(io, set.documents.iter().filter(|it| created.contains(it.name.as_str())));
+    let written = list_in(&applied, "created").iter().chain(list_in(&applied, "changed"));
+    let written: BTreeSet<&str> = written.filter_map(Value::as_str).collect();
+    defaults::print_for_files(io, set.documents.iter().filter(|it| written.contains(it.name.as_str())));
     Ok(())
 }
 

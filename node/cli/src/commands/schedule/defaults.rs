@@ -1,7 +1,7 @@
 //! Notes about defaults that can lose, repeat or hide a run.
 //!
-//! They are printed once, when a schedule is created, and only about fields that the user has left out. A node cannot
-//! give them as warnings, because a stored definition does not say which of its values were chosen.
+//! They are printed when a schedule is created or its file changes, and only about fields that the user has left out. A
+//! node cannot give them as warnings, because a stored definition does not say which of its values were chosen.
 
 use std::collections::BTreeMap;
 
@@ -68,10 +68,10 @@ pub(super) fn print_for_edit(io: &mut Io<'_>, before: &Value, after: &Value) {
     }
 }
 
-/// Prints each note once for the schedules that were created from files.
-pub(super) fn print_for_files<'a>(io: &mut Io<'_>, created: impl IntoIterator<Item = &'a ScheduleManifest>) {
+/// Prints each note once for the schedules that were written from files.
+pub(super) fn print_for_files<'a>(io: &mut Io<'_>, written: impl IntoIterator<Item = &'a ScheduleManifest>) {
     let mut affected: BTreeMap<Note, Vec<&str>> = BTreeMap::new();
-    for document in created.into_iter().take(MAX_CHECKED) {
+    for document in written.into_iter().take(MAX_CHECKED) {
         for note in notes(&document.body) {
             affected.entry(note).or_default().push(document.name.as_str());
         }

@@ -48,13 +48,13 @@ async fn put_each(
 ) -> Result<(), CliError> {
     let mut first_failure: Option<ExitStatus> = None;
     let mut warnings = Vec::new();
-    let mut created = Vec::new();
+    let mut written = Vec::new();
     for document in documents {
         match put_one(client, document, condition, mode, io).await {
             Ok(response) => {
                 print_result(document, &response, mode, format, io)?;
-                if response.status == 201 {
-                    created.push(document);
+                if mode == PutMode::Real {
+                    written.push(document);
                 }
                 let found = match mode {
                     PutMode::Dry => read_as::<ScheduleDryRun>(&response.body)?.warnings,
@@ -78,7 +78,7 @@ async fn put_each(
         }
     }
     print_warnings_of_set(io, warnings);
-    defaults::print_for_files(io, created);
+    defaults::print_for_files(io, written);
     first_failure.map_or(Ok(()), |exit| Err(CliError::AlreadyReported(exit)))
 }
 
