@@ -38,8 +38,10 @@ type customer struct {
 func newShop(settings settings) *shop {
 	s := &shop{settings: settings, app: &campanile.App{Name: settings.namespace, Namespace: settings.namespace}}
 	options := campanile.TaskOptions{Description: fmt.Sprint("Release ", s.release), Retry: campanile.RetryForHours}
-	s.report = s.app.Task("report", options, s.send("report"))
 	s.remind = s.app.Task("remind", options, s.send("reminder"))
+	// After an outage, a report is sent up to 12 hours late.
+	options.CatchUp = campanile.CatchUp{Mode: "all", Window: 12 * time.Hour}
+	s.report = s.app.Task("report", options, s.send("report"))
 	return s
 }
 

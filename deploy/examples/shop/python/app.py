@@ -29,7 +29,8 @@ outbox = os.open(OUTBOX, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644) if OUTBO
 jobs = Campanile(NAMESPACE, namespace=NAMESPACE)
 
 
-@jobs.task(description=f"Release {RELEASE}", retry=RETRY_FOR_HOURS)
+# After an outage, a report is sent up to 12 hours late.
+@jobs.task(description=f"Release {RELEASE}", retry=RETRY_FOR_HOURS, catch_up={"mode": "all", "window": "12h"})
 async def report(job: Job) -> None:
     send("report", job)
 

@@ -26,7 +26,9 @@ type Answer = [status: number, body?: object];
 
 const app = new Campanile(SHOP_NAMESPACE, { namespace: SHOP_NAMESPACE, logger: new Console(process.stderr) });
 const options = { description: `Release ${SHOP_RELEASE}`, retry: retryForHours };
-const report = app.task<Customer>("report", options, (job) => send("report", job));
+// After an outage, a report is sent up to 12 hours late.
+const catchUp = { mode: "all", window: "12h" } as const;
+const report = app.task<Customer>("report", { ...options, catchUp }, (job) => send("report", job));
 const remind = app.task<Customer>("remind", options, (job) => send("reminder", job));
 
 /** Stands for sending an email. A job can run twice, so a real receiver drops a second message with the same `firing`. */
