@@ -77,8 +77,7 @@ pub struct Command {
     /// By default, there is no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_cpu_time: Option<DurationText>,
-    /// Exit codes that count as a success besides 0, such as 1 for `grep` or 24 for `rsync`. Workers of earlier releases
-    /// ignore them.
+    /// Exit codes that count as a success besides 0, such as 1 for `grep` or 24 for `rsync`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<u16>, examples(json!([1, 24])))]
     pub success_codes: Vec<u8>,
