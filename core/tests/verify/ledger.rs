@@ -25,7 +25,7 @@ pub fn ledger_of(world: &World) -> Ledger {
     rows.collect()
 }
 
-/// Verifies a ledger without patience: a due time that is not decided is missing.
+/// Verifies a ledger without a grace period: a due time that is not decided is missing.
 pub fn verify(ledger: &[(LogIndex, EventRow)]) -> Report {
     verify_in(Scope { grace_period: Span::ZERO, ..Scope::default() }, ledger)
 }

@@ -82,7 +82,7 @@ fn a_time_is_pending_before_it_is_missing_and_a_new_leader_gets_more_time() {
     story.check(s(45));
     let with = |story: &Story, until| verify_in(Scope { until, ..Scope::default() }, &story.rows).counts;
     let soon = with(&story, Some(s(45)));
-    assert_eq!((soon.missing, soon.pending), (0, 3), "20, 30 and 40 are due, and within the patience");
+    assert_eq!((soon.missing, soon.pending), (0, 3), "20, 30 and 40 are due, and within the grace period");
     story.check(s(90));
     let late = with(&story, Some(s(95)));
     assert_eq!((late.missing, late.pending), (2, 6), "20 and 30 are more than a minute ago");

@@ -1,6 +1,6 @@
 //! What people must hear of, and what must not bother them, from format version 7 on.
 //!
-//! The checks read rows and plain fields of the state. Of the code that decides, they call only the judge of health.
+//! The checks read rows and plain fields of the state. Of the code that decides, they call only `health::evaluate`.
 
 use std::collections::BTreeSet;
 
@@ -85,8 +85,8 @@ fn a_dismissal_ends_the_failure(entry: &Entry<'_>) {
         return;
     }
     let [before, after] = [entry.before, entry.after].map(|state| {
-        let judge = HealthContext { state, now: entry.after.clock(), grace_period: GRACE_PERIOD };
-        let reason = health::evaluate(judge, state.named(&dismiss.name)?)?.reason;
+        let context = HealthContext { state, now: entry.after.clock(), grace_period: GRACE_PERIOD };
+        let reason = health::evaluate(context, state.named(&dismiss.name)?)?.reason;
         matches!(reason, Reason::Failed | Reason::TooLate | Reason::Dropped).then_some(reason)
     });
     assert_eq!(after, None, "a dismissed schedule is still unhealthy");
@@ -97,7 +97,7 @@ fn a_dismissal_ends_the_failure(entry: &Entry<'_>) {
 /// If nobody takes a firing, that becomes the reason, which no filter on failures mutes.
 fn a_failure_hides_no_stop(entry: &Entry<'_>) {
     let state = entry.after;
-    let judge = HealthContext {
+    let context = HealthContext {
         state,
         now: state.clock() + LONG_GRACE_PERIOD + GRACE_PERIOD,
         grace_period: GRACE_PERIOD,
@@ -106,7 +106,7 @@ fn a_failure_hides_no_stop(entry: &Entry<'_>) {
         firing.phase == Phase::Ready && !firing.is_notification() && firing.definition.target.ping().is_none()
     });
     for schedule in waiting.filter_map(|firing| state.schedule(firing.id.uid)) {
-        let reason = health::evaluate(judge, schedule).map(|condition| condition.reason);
+        let reason = health::evaluate(context, schedule).map(|condition| condition.reason);
         assert_ne!(reason, Some(Reason::Failed), "a failure hides that work has stopped");
     }
 }

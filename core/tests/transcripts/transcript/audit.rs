@@ -295,17 +295,18 @@ let is_period = pending.any(|pending| matches!(pending.next, FollowUpAction::Joi
                 _ => {}
             }
         }
-        let judge = |now| HealthContext { state: machine, now, grace_period: GRACE_PERIOD };
+        let context = |now| HealthContext { state: machine, now, grace_period: GRACE_PERIOD };
         for schedule in machine.schedules_after(None) {
-            let condition = health::evaluate(judge(now), schedule);
+            let condition = health::evaluate(context(now), schedule);
             self.cases.extend(condition.as_ref().map(|condition| ("health", condition.reason.as_str())));
             assert!(
                 schedule.consecutive_failures == 0 || condition.is_some(),
                 "a failing schedule is healthy"
             );
             // If nothing else happens, lost work is noticed at the latest after the long grace period.
-            let is_noticed =
-                || health::evaluate(judge(now + LONG_GRACE_PERIOD + Span::from_secs(1)), schedule).is_some();
+            let is_noticed = || {
+                health::evaluate(context(now + LONG_GRACE_PERIOD + Span::from_secs(1)), schedule).is_some()
+            };
             assert!(
                 !self.have_lost_work.contains(&schedule.uid) || is_noticed(),
                 "lost work stays unnoticed"

@@ -299,7 +299,7 @@ impl Runner {
         self.refusal.take().unwrap_or_else(|| "(nothing to propose)".into())
     }
 
-    /// Asserts that the verifier finds no violation in the ledger so far. The patience is unlimited, because a script
+    /// Asserts that the verifier finds no violation in the ledger so far. The grace period is unlimited, because a script
     /// need not tick: a scheduled time that is not decided yet is not a violation.
     pub fn verify(&self) {
         let grace_period = Span::from_secs(1_000_000_000);

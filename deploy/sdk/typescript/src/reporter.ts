@@ -19,8 +19,8 @@ export interface Settled {
 /** Reports the result of a lease within `timeout` milliseconds. Rejects like `Client.request`. */
 export type Settle = (lease: string, body: object, timeout: number) => Promise<Settled>;
 
-/** The places of a worker that one request can fill with leases. */
-export interface Room {
+/** The slots of a worker that one request can fill with leases. */
+export interface Reservation {
   path(verb: "lease" | "settle"): string;
   /** The request for leases, unless the worker takes none. */
   readonly request: object | undefined;
@@ -31,7 +31,7 @@ export interface Room {
   /** The namespaces in the path. */
   readonly namespaces: readonly string[];
   readonly headers: Readonly<Record<string, string>>;
-  /** Starts these leases, and frees the other places. The caller must call it once. */
+  /** Starts these leases, and frees the other slots. The caller must call it once. */
   fill(leases: readonly LeasedFiring[]): void;
 }
 
@@ -59,7 +59,7 @@ export class Reporter {
   /** `reserve` gets the number of reports in a request. `signal` ends all requests. */
   constructor(
     private readonly client: Client,
-    private readonly reserve: (ended: number) => Room,
+    private readonly reserve: (ended: number) => Reservation,
     private readonly signal: AbortSignal,
     private readonly concurrency: number,
   ) {}
@@ -72,7 +72,7 @@ export class Reporter {
     });
   };
 
-  /** Sends after the current turn of the event loop, in which further jobs can end and reported ones free places. */
+  /** Sends after the current turn of the event loop, in which further jobs can end and reported ones free slots. */
   #flushSoon(): void {
     setImmediate(() => {
       const limit = Math.max(MIN_IN_FLIGHT, Math.floor(this.concurrency / MAX_LEASES));
@@ -84,14 +84,14 @@ export class Reporter {
 
   async #send(batch: readonly Waiting[]): Promise<void> {
     this.#inFlight += 1;
-    const room = this.reserve(batch.length);
+    const reservation = this.reserve(batch.length);
     let leases: readonly LeasedFiring[] = [];
     try {
       const reports = batch.map(({ lease, body }) => ({ lease, ...body }));
-      const body = { reports, lease: room.request, handlers: room.request && room.handlers };
+      const body = { reports, lease: reservation.request, handlers: reservation.request && reservation.handlers };
       const timeout = Math.min(...batch.map(({ until }) => until)) - performance.now();
-      const options = { ...limits(timeout, this.signal), headers: room.headers };
-      const result = await this.client.request<BatchResult>("POST", room.path("settle"), body, options);
+      const options = { ...limits(timeout, this.signal), headers: reservation.headers };
+      const result = await this.client.request<BatchResult>("POST", reservation.path("settle"), body, options);
       leases = result.leases;
       for (const { lease, resolve, reject } of batch) {
         const lost = result.lost.find((lost) => lost.lease === lease);
@@ -107,7 +107,7 @@ export class Reporter {
         else resolve(settleAlone(this.client, lease, body, left, this.signal));
       }
     }
-    room.fill(leases);
+    reservation.fill(leases);
     this.#inFlight -= 1;
     if (this.#waiting.length > 0) this.#flushSoon();
   }

@@ -13,7 +13,7 @@ import type { Logger } from "./job.js";
 import type { LeasedFiring } from "./lease.js";
 import type { Namespaces } from "./namespaces.js";
 import type { Framework } from "./registry.js";
-import { MAX_LEASES, RECHECK, Reporter, type Room } from "./reporter.js";
+import { MAX_LEASES, RECHECK, Reporter, type Reservation } from "./reporter.js";
 import { withGrace } from "./wait.js";
 import type { Watchdog } from "./watchdog.js";
 
@@ -57,9 +57,9 @@ export class Worker {
   isConnected = false;
   readonly #name = `${hostname()}/${process.pid}`;
   readonly #path: string;
-  /** The attempts that have not been reported. Each takes one place. */
+  /** The attempts that have not been reported. Each takes one slot. */
   readonly #attempts = new Set<Attempt>();
-  /** The number of places that pending requests can fill. */
+  /** The number of slots that pending requests can fill. */
   #reserved = 0;
   /** The number of requests that wait for work. */
   #polls = 0;
@@ -68,7 +68,7 @@ export class Worker {
   /** Ends the reports when the worker does not wait for them anymore. */
   readonly #abandon = new AbortController();
   readonly #reporter: Reporter;
-  /** Ends the current wait for a free place. */
+  /** Ends the current wait for a free slot. */
   #wake = () => {};
 
   /** The worker aborts `stop` itself after an error that a retry cannot fix. */
@@ -149,7 +149,7 @@ export class Worker {
     return Math.floor(concurrency > MAX_LEASES ? Math.min(wait, Math.max(ttl / 4, IDLE)) : wait);
   }
 
-  /** Waits until a place may be free or the worker is stopped. */
+  /** Waits until a slot may be free or the worker is stopped. */
   #change(): Promise<void> {
     return new Promise((resolve) => {
       this.#wake = resolve;
@@ -171,8 +171,8 @@ export class Worker {
     clearTimeout(timer);
   }
 
-  /** Reserves the free places for one request, which also reports `ended` attempts and so frees their places. */
-  #reserve(ended: number): Room {
+  /** Reserves the free slots for one request, which also reports `ended` attempts and so frees their slots. */
+  #reserve(ended: number): Reservation {
     const { ttl } = this.options;
     const [namespaces, wanted] = [this.options.namespaces.current(), this.options.handlers()];
     const handlers = wanted ?? [];
@@ -202,7 +202,7 @@ export class Worker {
     const started = performance.now();
     // The first request does not wait, so that the health is known at once.
     const wait = this.isConnected ? this.#wait : 0;
-    const room = this.#reserve(0);
+    const reservation = this.#reserve(0);
     let leases: LeasedFiring[] = [];
     // The slots stay reserved meanwhile, or they would start the next request.
     const idle = async () => {
@@ -210,19 +210,19 @@ export class Worker {
       if (rest > 0) await sleep(rest, undefined, { signal: this.stop.signal }).catch(() => {});
     };
     try {
-      if (room.request) leases = await this.#lease(room, wait);
+      if (reservation.request) leases = await this.#lease(reservation, wait);
       this.isConnected = true;
       if (leases.length === 0 && wait > 0) await idle();
     } catch (error) {
       if (this.stop.signal.aborted) return;
       const refusesBody = error instanceof ApiError && (error.code === "unknown_field" || error.status === 413);
-      if ((room.isNamed && isUnsupported(error)) || (room.handlers && refusesBody)) {
+      if ((reservation.isNamed && isUnsupported(error)) || (reservation.handlers && refusesBody)) {
         this.#unnamedUntil = performance.now() + RECHECK;
         return;
       }
-      if (!this.options.namespaces.replace(room.namespaces, error)) throw error;
+      if (!this.options.namespaces.replace(reservation.namespaces, error)) throw error;
     } finally {
-      room.fill(leases);
+      reservation.fill(leases);
     }
   }
 
@@ -241,14 +241,14 @@ export class Worker {
   }
 
   /** Only the same key recovers leases whose response was lost, so the request is repeated until a node responds. */
-  async #lease(room: Room, wait: number): Promise<LeasedFiring[]> {
-    const path = room.path("lease");
-    const body = { ...room.request, wait: `${wait}ms`, handlers: room.handlers };
+  async #lease(reservation: Reservation, wait: number): Promise<LeasedFiring[]> {
+    const path = reservation.path("lease");
+    const body = { ...reservation.request, wait: `${wait}ms`, handlers: reservation.handlers };
     const options = {
       timeout: this.options.ttl,
       nodeTimeout: wait + COMMAND_TIMEOUT,
       idempotencyKey: randomUUID(),
-      headers: room.headers,
+      headers: reservation.headers,
     };
     for (;;) {
       try {

@@ -28,7 +28,7 @@ pub struct Health {
     /// The id of the firing to look at. It can belong to `cause`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub firing: Option<String>,
-    /// Another schedule that is the cause, `namespace/name`: the first upstream with trouble, the holder of a concurrency
+    /// Another schedule that is the cause, `namespace/name`: the upstream without a success, the holder of a concurrency
     /// key, or one that does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,

@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_api::cluster::ClusterProblem as Found;
+use campanile_api::cluster as api;
 use campanile_core::command::{Operation, UpdateProblems};
 use campanile_core::problem::ClusterProblem;
 use campanile_core::time::{Span, Timestamp};
@@ -25,7 +25,9 @@ const CHECKS_TO_END: u64 = 3;
 
 /// Asks all nodes what is wrong.
 #[derive(Clone)]
-pub struct ProblemFinder(pub(crate) Arc<dyn Fn() -> BoxFuture<'static, Vec<Found>> + Send + Sync>);
+pub struct ProblemFinder(
+    pub(crate) Arc<dyn Fn() -> BoxFuture<'static, Vec<api::ClusterProblem>> + Send + Sync>,
+);
 
 impl fmt::Debug for ProblemFinder {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -100,27 +102,30 @@ impl ProblemTracker {
     }
 
     /// Counts one check. If an outage has just ended, returns its start.
-    fn check(&mut self, found: &[Found], now: Timestamp) -> Option<Timestamp> {
+    fn check(&mut self, found: &[api::ClusterProblem], now: Timestamp) -> Option<Timestamp> {
         // A lost node cannot report its other problems, so their absence does not count as a miss.
-        let lost = found.iter().filter(|problem| problem.kind == Found::NODE_LOST);
+        let lost = found.iter().filter(|problem| problem.kind == api::ClusterProblem::NODE_LOST);
         let unknown: Vec<String> = lost.map(|problem| key("", problem.node)).collect();
         for (key, tracked) in &mut self.0 {
             tracked.misses += u64::from(!unknown.iter().any(|node| key.ends_with(node)));
         }
-        for one @ Found { detail, .. } in found {
-            let problem = ClusterProblem { key: key_of(one), since: now, text: detail.as_str().into() };
+        for one in found {
+            let problem = ClusterProblem { key: key_of(one), since: now, text: one.detail.as_str().into() };
             let tracked =
                 self.0.entry(problem.key.clone()).or_insert(TrackedProblem { problem, hits: 0, misses: 0 });
             if tracked.hits < CHECKS {
-                tracked.problem.text = detail.as_str().into();
+                tracked.problem.text = one.detail.as_str().into();
             }
             (tracked.hits, tracked.misses) = (tracked.hits + 1, 0);
         }
         self.0.retain(|_, tracked| tracked.misses < CHECKS_TO_END);
         // An outage ends at the first miss, when jobs start again. One that only a single check has found is ignored,
         // because that check may have fallen into a leader change.
-        self.0.get(Found::JOBS_STOPPED).filter(|stop| stop.misses > 0)?;
-        self.0.remove(Found::JOBS_STOPPED).filter(|stop| stop.hits > 1).map(|stop| stop.problem.since)
+        self.0.get(api::ClusterProblem::JOBS_STOPPED).filter(|stop| stop.misses > 0)?;
+        self.0
+            .remove(api::ClusterProblem::JOBS_STOPPED)
+            .filter(|stop| stop.hits > 1)
+            .map(|stop| stop.problem.since)
     }
 
     /// Returns the problems that have lasted for the whole grace period, which is longer than a restart of a node.
@@ -134,7 +139,7 @@ impl ProblemTracker {
 }
 
 /// Returns the key under which the state has a problem.
-pub(super) fn key_of(found: &Found) -> Box<str> {
+pub(super) fn key_of(found: &api::ClusterProblem) -> Box<str> {
     key(&found.kind, found.node.map(|node| node.to_string()).or_else(|| found.id.clone())).into()
 }
 
@@ -151,7 +156,8 @@ mod tests {
 
     /// Returns the keys of the lasting problems after some checks that find these kinds on node 2.
     fn after(tracker: &mut ProblemTracker, checks: u64, kinds: &[&str]) -> Vec<String> {
-        let found: Vec<Found> = kinds.iter().map(|kind| Found::of_node(kind, 2, String::new())).collect();
+        let found: Vec<api::ClusterProblem> =
+            kinds.iter().map(|kind| api::ClusterProblem::of_node(kind, 2, String::new())).collect();
         (0..checks).for_each(|_| assert_eq!(tracker.check(&found, AT), None));
         tracker.lasting().into_iter().map(|problem| problem.key.into()).collect()
     }
@@ -177,7 +183,7 @@ mod tests {
 
     #[test]
     fn a_stop_that_is_too_short_for_a_message_is_still_an_outage() {
-        let stop = [Found::of_cluster(Found::JOBS_STOPPED, String::new())];
+        let stop = [api::ClusterProblem::of_cluster(api::ClusterProblem::JOBS_STOPPED, String::new())];
         let (mut tracker, later) = (ProblemTracker::default(), AT + Span::from_secs(5));
         assert_eq!([tracker.check(&stop, AT), tracker.check(&stop, later)], [None, None]);
         assert_eq!([tracker.check(&[], later), tracker.check(&[], later)], [Some(AT), None]);

@@ -244,7 +244,7 @@ fn name_schemas(schemas: &mut Schemas) {
         schemas.entry(item).or_insert(inline);
     }
     let mut position = schemas["LedgerRow"]["allOf"][1].take();
-    position["description"] = "The place of a row in the ledger.".into();
+    position["description"] = "The position of a row in the ledger.".into();
     let (mut events, mut rows) = (Vec::new(), Vec::new());
     for variant in schemas["LedgerEvent"]["oneOf"].take().as_array().into_iter().flatten() {
         let event = merged(schemas, variant);

@@ -160,9 +160,9 @@ impl Service {
 
     /// Returns the state, the time and the grace period with which this node evaluates health.
     pub fn health_context<'a>(&self, machine: &'a Machine) -> HealthContext<'a> {
-        let patience =
+        let grace_period =
             self.notifier.as_ref().map_or(health::GRACE_PERIOD, |notifier| notifier.pace.grace_period);
-        HealthContext { state: machine, now: self.now().max(machine.clock()), grace_period: patience }
+        HealthContext { state: machine, now: self.now().max(machine.clock()), grace_period }
     }
 
     /// Returns the occurrences of a definition with the current calendars.
