@@ -73,8 +73,11 @@ pub(super) fn print_work(io: &mut Io<'_>, gap: &RestoreGap) -> Result<(), CliErr
 
 /// Describes what `--run` would start. Of the scheduled `times`, only the `fires` count: `catch_up` skips the others.
 fn effect(work: &GapWork) -> String {
-    let result =
-        if work.at_most_once { "will be unknown, not started (at_most_once)" } else { "may run twice" };
+    let result = if work.at_most_once {
+        "will not start (at_most_once): unknown, unless still running"
+    } else {
+        "may run twice"
+    };
     let count = work.fires + work.timers + work.unfinished + work.backfill;
     let direct_runs =
         if work.backfill > 0 { format!("{count} (backfill: {})", work.backfill) } else { count.to_string() };
