@@ -288,19 +288,30 @@ fn a_risky_default_is_noted_once_with_its_remedy() {
     std::fs::write(&file, changed).unwrap();
     let apply_changed = format!("apply -f {}", file.display());
     let put_changed = format!("put -f {}", file.display());
+    let file = node.folder.path().join("crontab");
+    std::fs::write(&file, "PATH=/bin\n0 3 * * * /opt/dump\n").unwrap();
+    let import = format!("import crontab {} --tz UTC --apply", file.display());
     for (line, remedy) in [
         ("create a --every 1d --command true", Some("--catch-up latest")),
         ("create b --every 1d --command true --catch-up latest --expect-duration 1h", None),
         ("create c --every 10m --command true --overlap skip --attempt-timeout 1m --retry 1", None),
         ("edit a --attempt-timeout 1h", Some("--retry 1")),
         ("edit a --attempt-timeout 2h", None),
+        ("create m --manual --command true", None),
+        ("edit m --every 1d", Some("--catch-up latest")),
+        ("edit m --every 2d", None),
+        ("edit m --every 1m", Some("--overlap skip")),
+        (import.as_str(), Some("import with --attempt-timeout")),
+        (import.as_str(), None),
+        ("create z --manual --backup-to /no/such/folder", Some("create it on all nodes")),
         (apply.as_str(), Some("window: 12h")),
         (apply.as_str(), None),
         (apply_changed.as_str(), Some("without a window")),
         (apply_changed.as_str(), None),
         (put_changed.as_str(), Some("without a window")),
     ] {
-        let err = node.run(&["schedule"].into_iter().chain(line.split(' ')).collect::<Vec<_>>()).err;
+        let command = if line == import { line.to_owned() } else { format!("schedule {line}") };
+        let err = node.run(&command.split(' ').collect::<Vec<_>>()).err;
         assert_eq!(err.contains(remedy.unwrap_or("note:")), remedy.is_some(), "{line}: {err}");
     }
 }

@@ -138,6 +138,13 @@ impl ScheduleSet {
             None => (String::new(), warning),
         }
     }
+
+    /// Returns the documents that an apply with this response has created or changed.
+    fn written(&self, applied: &Value) -> Vec<&ScheduleManifest> {
+        let names = list_in(applied, "created").iter().chain(list_in(applied, "changed"));
+        let names: BTreeSet<&str> = names.filter_map(Value::as_str).collect();
+        self.documents.iter().filter(|document| names.contains(document.name.as_str())).collect()
+    }
 }
 
 pub(super) async fn apply(
@@ -158,13 +165,11 @@ pub(super) async fn apply(
     }
     let applied = send(client, &set, false, io).await?;
     print_applied(io, format, &applied)?;
-    let written = list_in(&applied, "created").iter().chain(list_in(&applied, "changed"));
-    let written: BTreeSet<&str> = written.filter_map(Value::as_str).collect();
-    defaults::print_for_files(io, set.documents.iter().filter(|it| written.contains(it.name.as_str())));
+    defaults::print_for_files(io, &set.written(&applied));
     Ok(())
 }
 
-/// Applies schedules that another command has read, and prints the result.
+/// Applies the schedules of an import, and prints the result.
 pub(crate) async fn apply_all(
     client: &Client,
     documents: Vec<ScheduleManifest>,
@@ -173,7 +178,9 @@ pub(crate) async fn apply_all(
 ) -> Result<(), CliError> {
     let set = ScheduleSet { documents, prune };
     let applied = send(client, &set, false, io).await?;
-    print_applied(io, Format::Table, &applied)
+    print_applied(io, Format::Table, &applied)?;
+    defaults::print_for_import(io, &set.written(&applied));
+    Ok(())
 }
 
 /// Returns the changes that applying the set would make.

@@ -1,13 +1,13 @@
 //! Notes about defaults that can lose, repeat or hide a run.
 //!
-//! They are printed when a schedule is created or its file changes, and only about fields that the user has left out. A
+//! They are printed when a schedule is created or changed, and only about fields that the user has left out. A
 //! node cannot give them as warnings, because a stored definition does not say which of its values were chosen.
 
 use std::collections::BTreeMap;
 
 use campanile_api::spec::Spec;
 use campanile_core::time::Span;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::connection::response::{list_in, read_as};
 use crate::importers::rhythm::shortest_interval;
@@ -50,7 +50,7 @@ const RETRIED_TIMEOUT: Note = Note {
     field: "retry: {max_attempts: 1}",
 };
 const UNNOTICED_HANG: Note = Note {
-    effect: "a run that hangs raises no alert before the next one is due; to get one sooner",
+    effect: "a run that hangs raises no alert unless it blocks a later one; to get an alert",
     flag: "--expect-duration 1h",
     field: "expect_duration: 1h",
 };
@@ -60,26 +60,52 @@ pub(super) fn print_for_flags(io: &mut Io<'_>, definition: &Value) {
     notes(definition).into_iter().for_each(|note| print_with_flag(io, note));
 }
 
-/// Prints the note for an edit that gives a command its first timeout, and keeps the default number of attempts.
+/// Prints the notes that an edit has made true. Both definitions are as the node returns them.
 pub(super) fn print_for_edit(io: &mut Io<'_>, before: &Value, after: &Value) {
-    let keeps_default = [before, after].iter().all(|stored| stored["retry"]["max_attempts"] == 5);
-    if keeps_default && !has_timeout(before) && has_timeout(after) && after["delivery"] != "at_most_once" {
-        print_with_flag(io, RETRIED_TIMEOUT);
-    }
+    let known = notes(&without_defaults(before));
+    let new = notes(&without_defaults(after)).into_iter().filter(|note| !known.contains(note));
+    new.for_each(|note| print_with_flag(io, note));
 }
 
 /// Prints each note once for the schedules that were written from files.
-pub(super) fn print_for_files<'a>(io: &mut Io<'_>, written: impl IntoIterator<Item = &'a ScheduleManifest>) {
-    let mut affected: BTreeMap<Note, Vec<&str>> = BTreeMap::new();
-    for document in written.into_iter().take(MAX_CHECKED) {
+pub(super) fn print_for_files(io: &mut Io<'_>, written: &[&ScheduleManifest]) {
+    for (Note { effect, field, .. }, names) in affected(written) {
+        io.message(&format!("note: {names}: {effect}, set `{field}`"));
+    }
+}
+
+/// Prints the note about hangs for imported schedules. The importers choose the other fields to match the old scheduler.
+pub(super) fn print_for_import(io: &mut Io<'_>, written: &[&ScheduleManifest]) {
+    if let Some(names) = affected(written).get(&UNNOTICED_HANG) {
+        io.message(&format!("note: {names}: {}, import with --attempt-timeout 1h", UNNOTICED_HANG.effect));
+    }
+}
+
+/// Returns the notes for a set, each with a phrase that names its schedules.
+fn affected(documents: &[&ScheduleManifest]) -> BTreeMap<Note, String> {
+    let mut names: BTreeMap<Note, Vec<&str>> = BTreeMap::new();
+    for document in documents.iter().take(MAX_CHECKED) {
         for note in notes(&document.body) {
-            affected.entry(note).or_default().push(document.name.as_str());
+            names.entry(note).or_default().push(document.name.as_str());
         }
     }
-    for (Note { effect, field, .. }, names) in affected {
-        let others = if names.len() > 1 { " and others" } else { "" };
-        io.message(&format!("note: {}{others}: {effect}, set `{field}`", names[0]));
+    let phrase = |names: &[&str]| format!("{}{}", names[0], if names.len() > 1 { " and others" } else { "" });
+    names.iter().map(|(note, names)| (*note, phrase(names))).collect()
+}
+
+/// Returns a stored definition as if the user had left out the fields that have a risky default.
+fn without_defaults(stored: &Value) -> Value {
+    let mut written = stored.clone();
+    for (field, is_default) in [
+        ("catch_up", stored["catch_up"] == json!({ "mode": "all", "window": "1m" })),
+        ("overlap", stored["overlap"] == "allow"),
+        ("retry", stored["retry"]["max_attempts"] == 5),
+    ] {
+        if is_default {
+            written[field] = Value::Null;
+        }
     }
+    written
 }
 
 fn print_with_flag(io: &mut Io<'_>, Note { effect, flag, .. }: Note) {

@@ -78,7 +78,7 @@ async fn put_each(
         }
     }
     print_warnings_of_set(io, warnings);
-    defaults::print_for_files(io, written);
+    defaults::print_for_files(io, &written);
     first_failure.map_or(Ok(()), |exit| Err(CliError::AlreadyReported(exit)))
 }
 
