@@ -111,7 +111,7 @@ test("a queue without a worker offers a token and a command, and that command ru
     await notice.waitFor();
     await press(page, "Add a worker for a-new-queue");
     await dialog(page)
-      .getByText(/^campanile token create a-new-queue-worker \\\s+--scope worker:a-new-queue >/)
+      .getByText(/^\(umask 077; campanile token create a-new-queue-worker \\\s+--scope worker:a-new-queue >/)
       .waitFor();
     await inspect(page, "add-worker");
     await press(page, "Create a worker token");

@@ -30,7 +30,7 @@ export function AddWorkerDialog({ queue: first, onClose }: { queue: string; onCl
             {can("admin") ? "Create it here, or" : "Ask an administrator to create it"} on the command line:
           </p>
           <CommandLine
-            text={`campanile token create ${shellWord(`${queue}-worker`)} \\\n  --scope ${shellWord(`worker:${queue}`)} > worker.token`}
+            text={`(umask 077; campanile token create ${shellWord(`${queue}-worker`)} \\\n  --scope ${shellWord(`worker:${queue}`)} > worker.token)`}
           />
         </>
       )}
