@@ -307,7 +307,7 @@ async fn a_held_cluster_repeats_only_what_the_operator_asks_for() {
         cluster.kill_all();
         let printed = restore_held(&mut cluster, &file).await;
         assert!(
-            printed.stdout.contains("may run twice") && printed.stdout.contains("not started"),
+            printed.stdout.contains("may run twice") && printed.stdout.contains("will not start"),
             "{printed}"
         );
         let before = receiver.calls();
