@@ -14,7 +14,7 @@ use campanile_api::preview::{Preview, PreviewParams, UpcomingRun, UpcomingRuns};
 use campanile_api::problem::Problem;
 use campanile_api::schedule::{LastFiring, Schedule as Shown, ScheduleStatus, state_name};
 use campanile_api::time::Rfc3339;
-use campanile_core::definition::{Definition, Target};
+use campanile_core::definition::Definition;
 use campanile_core::describe;
 use campanile_core::firing::Phase;
 use campanile_core::health::{self, Condition, HealthContext, Reason};
@@ -177,17 +177,10 @@ impl Service {
     /// Returns the view of a schedule after a write. Returns `None` after 2 seconds, so that a committed write is
     /// always answered.
     pub async fn show_written(self: &Arc<Self>, schedule: Arc<Schedule>) -> Option<Shown> {
-        let machine = self.cluster_handle().state();
-        let reads_disk = matches!(schedule.definition.target, Target::Backup(..));
-        let is_short = schedule.definition.has_frequent_times() && !reads_disk;
+        let (machine, is_short) = (self.cluster_handle().state(), schedule.definition.has_frequent_times());
         let written = schedule.clone();
-        let shown = self.run_for_write(is_short, move |service| {
-            let mut shown = service.view(&machine, &schedule, Detail::Full);
-            if let Some(warning) = lint::check_backup_directory(None, &schedule.definition) {
-                shown.status.warnings.get_or_insert_default().push(warning);
-            }
-            Ok(shown)
-        });
+        let shown =
+            self.run_for_write(is_short, move |service| Ok(service.view(&machine, &schedule, Detail::Full)));
         let mut shown = tokio::time::timeout(VIEW_TIMEOUT, shown).await.ok()?.ok()?;
         shown.status.queue_warnings =
             self.unserved_queues(written.definition.queues().filter(|_| written.is_active()).collect()).await;

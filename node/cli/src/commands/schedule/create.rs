@@ -1,5 +1,7 @@
 //! `campanile schedule create`: creates a schedule from flags.
 
+use campanile_api::diff::ScheduleDryRun;
+use campanile_api::schedule::Warning;
 use campanile_api::spec::CronFields;
 use campanile_client::draft::NewSchedule;
 use campanile_client::{ApiRequest, Client, Error, Precondition};
@@ -59,11 +61,22 @@ pub(super) async fn run(
         return print(io, format, &draft);
     }
     let request = ApiRequest::put(draft.path(), draft.to_json()).precondition(Precondition::Absent);
+    let is_backup = draft.to_json().pointer("/target/backup").is_some();
+    let missing_folder = if is_backup { check_backup_folder(client, request.clone()).await } else { None };
     let response = client.send(&request).await.map_err(|error| explain_conflict(&args.name, error))?;
     print_stored(io, format, &response.body, "created", &args.name)?;
+    print_warnings(io, args.name.as_str(), &missing_folder);
     flags::warn_of_unused_retry(&args.flags, args.name.as_str(), &response.body, io);
     defaults::print_for_flags(io, &draft.to_json());
     Ok(())
+}
+
+/// Returns the warning that the folder of a backup is missing, which only a dry run reports. Errors are left to the
+/// write that follows.
+async fn check_backup_folder(client: &Client, put: ApiRequest) -> Option<Warning> {
+    let response = client.send(&put.query("dry_run", "true")).await.ok()?;
+    let ScheduleDryRun { warnings, .. } = read_as(&response.body).ok()?;
+    warnings.into_iter().find(|warning| warning.code == "no_such_folder")
 }
 
 /// Prints what was `done` to a schedule, when it runs, and its warnings.
