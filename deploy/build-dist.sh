@@ -30,8 +30,11 @@ machine=$([[ $architecture == arm64 ]] && echo aarch64 || echo x86_64)
 install -D -m 0755 "$binary" "$wheel.data/scripts/campanile"
 deploy/build-licenses.py "$wheel.dist-info/licenses" || [[ ${CI:-} != true ]]
 printf '%s\n' "Metadata-Version: 2.4" "Name: campanile-scheduler" "Version: $wheel_version" \
-  "Summary: The program campanile, a highly available cron" "License-Expression: Apache-2.0 OR MIT" \
-  "Project-URL: Repository, https://HOST/REPO" >"$wheel.dist-info/METADATA"
+  "Summary: The binary of Campanile, a highly available job scheduler" "License-Expression: Apache-2.0 OR MIT" \
+  "Project-URL: Repository, https://HOST/REPO" "Description-Content-Type: text/markdown" "" \
+  "This package installs the binary of [Campanile](https://HOST/REPO), a distributed cron, with its node, worker and" \
+  "command line. To schedule Python functions, also install [campanile-sdk](https://pypi.org/project/campanile-sdk/)." \
+  >"$wheel.dist-info/METADATA"
 printf '%s\n' "Wheel-Version: 1.0" "Root-Is-Purelib: false" \
   "Tag: py3-none-"{manylinux_2_17,musllinux_1_2}"_$machine" >"$wheel.dist-info/WHEEL"
 "$python" -m wheel pack --dest-dir "$out" "$work/wheel" >&2
