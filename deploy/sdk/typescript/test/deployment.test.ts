@@ -63,9 +63,11 @@ test("a deployment applies once each time that it becomes current", LIMIT, async
   const { url, seen } = await proxy(t, node.url);
   const app = withJobs(application("back", url), "old");
   const count = (start: string) => seen.filter(({ path }) => path.startsWith(start)).length;
-  const claims = (more: number, from = count("/v1/applications")) =>
-    until(t, () => count("/v1/applications") >= from + more);
-  const stop = await deploy(t, app);
+  // Claims run between the changes. One that overlaps a change can see its generation early, and repeat a request.
+  const deployment = new Deployment(app.client, internals.get(app)?.registry ?? assert.fail(), QUIET);
+  const claims = async (times: number) => {
+    for (let done = 0; done < times; done++) await deployment.reconcile(t.signal);
+  };
   await claims(3);
   await withJobs(application("back", node.url), "new").apply();
   await claims(4);
@@ -74,7 +76,7 @@ test("a deployment applies once each time that it becomes current", LIMIT, async
   await application("back", node.url).client.request("PUT", seen[0]?.path ?? "", { force: true });
   await claims(3);
   assert.deepEqual([count("/v1/apply?deployment="), count("/v1/apply?only=stopped")], [2, 1]);
-  await stop();
+  await deployment.release();
 });
 
 test("deployments that disagree keep each job running and say so, until one of them ends", LIMIT, async (t) => {
