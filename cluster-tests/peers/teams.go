@@ -147,7 +147,7 @@ func (b *teamB) hang(name, host string, count int) {
 	}
 }
 
-// read repeats a request until ctx is done, also if the node limits it.
+// read repeats a request until ctx is done.
 func (b *teamB) read(ctx context.Context, clients int, path string) {
 	must(inParallel(clients, 1, clients, func(int) error {
 		for ctx.Err() == nil {
@@ -157,7 +157,7 @@ func (b *teamB) read(ctx context.Context, clients int, path string) {
 			}
 			_, err = io.Copy(io.Discard, response.Body)
 			response.Body.Close()
-			if err != nil || response.StatusCode != http.StatusOK && response.StatusCode != http.StatusTooManyRequests {
+			if err != nil || !strings.HasPrefix(response.Status, "200") {
 				return fmt.Errorf("GET %s: %s, %v", path, response.Status, err)
 			}
 		}
