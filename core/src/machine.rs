@@ -99,7 +99,7 @@ use crate::model::event::{Event, EventRow};
 use crate::model::firing::CommitPoint;
 use crate::model::idempotency::RequestMeta;
 use crate::model::reply::{Rejection, Reply};
-use crate::primitives::format::FormatVersion;
+use crate::primitives::format::{FormatVersion, Gate};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -253,10 +253,10 @@ struct ApplyContext<'a> {
 }
 
 impl ApplyContext<'_> {
-    /// Returns true if the log has reached this format version. Every change to the behaviour of a command is guarded
-    /// by this, because old nodes and old logs must get the old result.
-    fn since(&self, version: u16) -> bool {
-        self.state.format_level.0 >= version
+    /// Returns true if the log has reached the format version of this gate. Every change to the behaviour of a command
+    /// is behind one, because old nodes and old logs must get the old result.
+    fn has(&self, gate: Gate) -> bool {
+        self.state.has(gate)
     }
 
     fn capacities(&self) -> &Capacities {

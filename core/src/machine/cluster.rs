@@ -9,7 +9,7 @@ use crate::model::event::{Event, LedgerDigest, MIN_OUTAGE};
 use crate::model::idempotency::{IdempotencyCache, RequestMeta};
 use crate::model::identities::RandomId;
 use crate::model::reply::Reply;
-use crate::primitives::format::{FormatVersion, Needs};
+use crate::primitives::format::{FormatVersion, Gate, Needs};
 use crate::primitives::id::{Epoch, NodeId, Term};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -68,7 +68,7 @@ pub(super) fn start_epoch(cx: &mut ApplyContext<'_>, command: &LeaderEpoch) -> R
         ledger: command.ledger,
     });
     emit_outage(cx, command);
-    if cx.since(5) {
+    if cx.has(Gate::LeasesOutlastOutages) {
         let gap = cx.commit.at.since(command.leaderless_since.unwrap_or(cx.before));
         lease::extend_all_by(cx, gap);
     }
@@ -116,13 +116,14 @@ pub(super) fn set_format_version(cx: &mut ApplyContext<'_>, level: &FormatVersio
     if from == FormatVersion::OLDEST {
         cx.state.version_4_until = cx.commit.index;
     }
-    if from.0 == 5 {
+    let opens = |gate| !from.has(gate) && level.has(gate);
+    if from.has(Gate::Pings) && opens(Gate::ExactBlockedCount) {
         cx.state.recount_blocked();
     }
-    if from.0 < 6 && level.0 >= 6 {
+    if opens(Gate::Problems) {
         problem::adopt_reported(cx);
     }
-    if from.0 < 8 && level.0 >= 8 {
+    if opens(Gate::Incidents) {
         incident::adopt_alerts(cx);
     }
     cx.state.format_level = level;

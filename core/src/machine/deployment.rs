@@ -11,7 +11,7 @@ use crate::model::definition::ScheduleName;
 use crate::model::idempotency::RequestMeta;
 use crate::model::reply::{Rejection, Reply};
 use crate::model::task::with_handler;
-use crate::primitives::format::{Needs, Since};
+use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::time::Span;
 use crate::query;
 use crate::state::deployment::DeploymentId;
@@ -51,12 +51,12 @@ pub(super) fn claim(cx: &mut ApplyContext<'_>, command: &ClaimDeployment) -> Rep
     let is_current = runs && (command.force || !cx.state.is_superseded(deployment, now));
     if is_current {
         let (quota, kept) = (cx.quota(|sizes| sizes.applications), cx.capacities().deployments);
-        if cx.since(6) {
+        if cx.has(Gate::ProcessClaims) {
             cx.state.deployments.begin_processes(&deployment.application);
         }
         cx.state.deployments.claim(deployment, now, quota, kept);
     }
-    if cx.since(6) {
+    if cx.has(Gate::ProcessClaims) {
         let led_since = cx.state.current_leader.since;
         cx.state.deployments.set_process(
             deployment,
@@ -66,7 +66,7 @@ pub(super) fn claim(cx: &mut ApplyContext<'_>, command: &ClaimDeployment) -> Rep
             now,
         );
     }
-    if cx.since(8) {
+    if cx.has(Gate::DeploymentGenerations) {
         cx.state.deployments.update_generation(&deployment.application, &before, cx.commit.index);
     }
     Reply::Changed(is_current)

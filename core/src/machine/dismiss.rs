@@ -12,7 +12,7 @@ use crate::model::event::{DISMISS_FAILURE, DISMISS_INCIDENT, Event};
 use crate::model::idempotency::RequestMeta;
 use crate::model::reply::{Rejection, Reply};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::Needs;
+use crate::primitives::format::{Gate, Needs};
 use crate::primitives::id::ScheduleUid;
 use crate::state::MachineState;
 use crate::state::incident::{IncidentId, Member, MemberStatus, Subject};
@@ -128,7 +128,7 @@ pub(super) fn dismiss(cx: &mut ApplyContext<'_>, command: &DismissFailure) -> Re
 /// Dismisses the failure of a schedule if the discarded dead letter was its last one.
 pub(super) fn dead_letter_discarded(cx: &mut ApplyContext<'_>, uid: ScheduleUid, by: &str) {
     let is_failing = cx.state.schedule(uid).is_some_and(|schedule| schedule.consecutive_failures > 0);
-    if cx.since(7) && is_failing && !cx.state.dead_letters.has_schedule(uid) {
+    if cx.has(Gate::DiscardDismissesFailure) && is_failing && !cx.state.dead_letters.has_schedule(uid) {
         forget_failures(cx, uid, by);
     }
 }

@@ -12,7 +12,7 @@ use super::{ApplyContext, missed_work, notice};
 use crate::model::event::{BY_CATCH_UP, BY_EARLY_PING, BY_RESTORE, DropReason, Event, SkipReason};
 use crate::model::firing::Firing;
 use crate::model::follow_up::{FollowUp, FollowUpAction};
-use crate::primitives::format::{Needs, Since};
+use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::id::{Revision, ScheduleUid};
 use crate::primitives::time::Timestamp;
 use crate::state::problem::Reason;
@@ -110,7 +110,11 @@ pub(super) fn follow_up(cx: &mut ApplyContext<'_>, follow_up: &FollowUp, reason:
 
 /// Drops the result of an upstream firing whose period is unusable. Health learns of that from format version 7 on.
 pub(super) fn upstream_result(cx: &mut ApplyContext<'_>, result: &FollowUp, reason: DropReason) {
-    if cx.since(7) { follow_up(cx, result, reason) } else { emit_follow_up(cx, result, reason) }
+    if cx.has(Gate::LostFollowUpAlerts) {
+        follow_up(cx, result, reason)
+    } else {
+        emit_follow_up(cx, result, reason)
+    }
 }
 
 fn emit_follow_up(cx: &mut ApplyContext<'_>, follow_up: &FollowUp, reason: DropReason) {

@@ -19,7 +19,7 @@ use crate::model::firing::{
 };
 use crate::model::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::model::schedule::{PAUSED_AFTER_FAILURES, RecentFiring};
-use crate::primitives::format::{Needs, Since};
+use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::id::{BackfillId, Revision, ScheduleUid};
 use crate::primitives::time::Span;
 use crate::state::dead_letter::DeadLetterRecord;
@@ -51,8 +51,8 @@ pub(super) fn finish_firing(
     state: FiringResult,
 ) {
     remove(cx, firing, report, state);
-    if cx.since(5) && report.is_none() && state.is_failure() && is_unreported(firing) {
-        cx.state.add_lost(LostFiring::new(firing, state, cx.since(6)));
+    if cx.has(Gate::LateReports) && report.is_none() && state.is_failure() && is_unreported(firing) {
+        cx.state.add_lost(LostFiring::new(firing, state, cx.has(Gate::LogicalTimes)));
     }
     record_end(cx, firing, report, state);
     // Notifications do not affect the results and the overlap rule of the schedule.
@@ -69,7 +69,9 @@ pub(super) fn finish_firing(
 pub(super) fn end_for_absence(cx: &mut ApplyContext<'_>, firing: &Firing) {
     remove(cx, firing, None, FiringResult::TimedOut);
     cx.state.count_end(firing.id.uid, FiringResult::TimedOut);
-    if let Some(name) = cx.state.schedule(firing.id.uid).filter(|_| cx.since(6)).map(|it| it.name.clone()) {
+    if let Some(name) =
+        cx.state.schedule(firing.id.uid).filter(|_| cx.has(Gate::JoinsPerWorker)).map(|it| it.name.clone())
+    {
         let cause = result_of(cx, firing, name, FiringResult::TimedOut);
         add_follow_ups(cx, Vec::new(), None, cause);
     }
@@ -118,7 +120,9 @@ fn record_end(
         None if state == FiringResult::Cancelled => "".into(),
         None if state == FiringResult::Unknown && firing.lease().is_none() => MAY_HAVE_RUN.into(),
         None if firing.lease().is_some() => {
-            match worker_with_lease(firing).filter(|_| cx.since(5) && firing.deadline() > cx.commit.at) {
+            match worker_with_lease(firing)
+                .filter(|_| cx.has(Gate::LateReports) && firing.deadline() > cx.commit.at)
+            {
                 Some(worker) => lost_contact(worker).into(),
                 None => "its lease ended, and its holder had not reported".into(),
             }
@@ -143,7 +147,7 @@ fn record_end(
             error: Box::clone(&error),
             worker: firing.worker.clone(),
             timer: firing.timer.clone(),
-            chain_at: Since(firing.chain_at().filter(|_| cx.since(6))),
+            chain_at: Since(firing.chain_at().filter(|_| cx.has(Gate::LogicalTimes))),
         };
         let quota = cx.quota(|sizes| sizes.dead_letters);
         cx.state.dead_letters.enter(Arc::new(letter), quota);
@@ -173,9 +177,9 @@ fn result_of(
         attempts: firing.attempt,
         status: None,
         error: "".into(),
-        chain_at: Since(firing.chain_at().filter(|_| cx.since(5))),
+        chain_at: Since(firing.chain_at().filter(|_| cx.has(Gate::FollowUpChainTime))),
         period: Since(firing.period()),
-        worker: Since(firing.worker.as_deref().filter(|_| cx.since(6)).cloned()),
+        worker: Since(firing.worker.as_deref().filter(|_| cx.has(Gate::JoinsPerWorker)).cloned()),
         may_have_run: firing.may_have_run,
     }
 }
@@ -221,7 +225,7 @@ fn add_follow_ups(
         let cause = Arc::new(cause);
         for next in all {
             let to = match &next {
-                FollowUpAction::Trigger(name) if cx.since(7) => cx
+                FollowUpAction::Trigger(name) if cx.has(Gate::FollowUpsByUid) => cx
                     .state
                     .triggered(name, followers.and_then(|it| it.get(name)))
                     .map(|follower| follower.uid),
@@ -301,7 +305,7 @@ fn shorten(text: &mut Box<str>) {
 /// Counts the result of a firing that has just ended.
 fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult) {
     let (uid, now) = (firing.id.uid, cx.commit.at);
-    let worker = firing.worker.as_deref().filter(|_| cx.since(5));
+    let worker = firing.worker.as_deref().filter(|_| cx.has(Gate::FailuresPerWorker));
     let before = failures(cx, uid, worker);
     notice::firing_ended(cx, firing.id, worker, state, before);
     if state == FiringResult::Succeeded {
@@ -321,7 +325,7 @@ fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult)
         FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => before.saturating_add(1),
     };
     // A cancellation says nothing about the job, so it does not reset any consecutive failures.
-    let is_result = state != FiringResult::Cancelled || !cx.since(6);
+    let is_result = state != FiringResult::Cancelled || !cx.has(Gate::CancellationKeepsFailures);
     let highest = if is_result { set_failures(cx, uid, worker, after) } else { failures(cx, uid, None) };
     let limit = cx.state.update_unindexed(uid, |schedule| {
         schedule.record_result(outcome, now);

@@ -16,7 +16,7 @@ use crate::model::event::{Correction, Event};
 use crate::model::firing::{
     FiringId, FiringKind, FiringResult, MAX_ERROR_BYTES, MayHaveRun, Phase, UpstreamResult,
 };
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -51,7 +51,7 @@ pub(super) fn report(
     report: &AttemptReport,
 ) -> Option<FiringResult> {
     let is_first = cx.state.unreported.remove((id, attempt)).is_some();
-    let counted = if cx.since(5) { count(cx, id, attempt, report) } else { None };
+    let counted = if cx.has(Gate::LateReports) { count(cx, id, attempt, report) } else { None };
     let has_text = !report.output.is_empty() || !report.error.is_empty();
     if counted.is_none() && is_first && has_text {
         emit(cx, id, attempt, report, None);
@@ -126,7 +126,7 @@ fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, report: &AttemptReport,
             error,
             chain_at,
             period: Since(lost.runs_for.0.period),
-            worker: Since(lost.worker.clone().filter(|_| cx.since(6))),
+            worker: Since(lost.worker.clone().filter(|_| cx.has(Gate::JoinsPerWorker))),
             may_have_run: Since(lost.may_have_run.0.min(MayHaveRun::Unlikely)),
         };
         finish::create_follow_up(cx, (&schedule.definition, schedule.revision), None, cause);

@@ -21,7 +21,7 @@ use crate::model::firing::{Firing, FiringId, Phase};
 use crate::model::idempotency::RequestMeta;
 use crate::model::queue::{LEASE_TTL, MAX_LEASES, Namespaces, Queue};
 use crate::model::reply::{LeaseError, LeaseExtension, LeaseOpsResult, LeasedFiring, Rejection, Reply};
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::time::Span;
 use crate::query::{self, Taker};
@@ -194,7 +194,10 @@ pub(super) fn take(
         }
         // A worker runs one suspect at a time. Otherwise a firing that crashes the worker would use up the attempts of
         // all firings that are retried with it.
-        if cx.since(6) && firing.is_suspect() && cx.state.due().has_suspect(&command.worker) {
+        if cx.has(Gate::SuspectsRunAlone)
+            && firing.is_suspect()
+            && cx.state.due().has_suspect(&command.worker)
+        {
             phase::postpone(cx, firing.id, cx.commit.at + SUSPECT_WAITS, Wait::Own);
             continue;
         }
@@ -218,7 +221,11 @@ fn next_firing(cx: &ApplyContext<'_>, command: &LeaseFromQueue) -> Option<Arc<Fi
     // In a flood of timers, other firings get every second lease. The parity of the time alternates the start, so that
     // this also holds when each entry grants a single lease.
     let prefers_others = (cx.commit.at.as_millis() % 2 == 0) == cx.leases_given.is_multiple_of(2);
-    let flood = if cx.since(6) && prefers_others { cx.capacities().queued_timers } else { usize::MAX };
+    let flood = if cx.has(Gate::TimerFloodFairness) && prefers_others {
+        cx.capacities().queued_timers
+    } else {
+        usize::MAX
+    };
     let id = query::next_in_queue(cx.state, name, command.taker(), cx.commit.at, flood)?;
     let leased = queued.counts(name).leased;
     let is_open = cx.state.queue(name).is_none_or(|queue| {
@@ -241,7 +248,8 @@ fn take_token(cx: &mut ApplyContext<'_>, name: &Arc<str>) -> bool {
 pub(super) fn extend(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<LeaseExtension, LeaseError> {
     let extension = renew(cx, item)?;
     if let Some(checkpoint) = &item.checkpoint.0 {
-        let sequence = (cx.since(8) && item.sequence.0 > 0).then_some((item.attempt, item.sequence.0));
+        let sequence = (cx.has(Gate::NumberedCheckpoints) && item.sequence.0 > 0)
+            .then_some((item.attempt, item.sequence.0));
         cx.state.set_checkpoint(item.firing, checkpoint, sequence);
     }
     Ok(extension)

@@ -13,7 +13,7 @@ use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Selector};
 use crate::model::reply::{Change, Rejection, Reply};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Needs, Since};
+use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::time::Timestamp;
 use crate::query::hold::{self, Hold, Times};
 
@@ -131,7 +131,7 @@ pub(super) fn remove(cx: &mut ApplyContext<'_>, kind: MaintenanceKind, name: &st
 
 /// Ends a window that was removed or replaced. The firings that it held stop waiting, unless a freeze still holds them.
 fn release(cx: &mut ApplyContext<'_>, old: &Maintenance) {
-    if old.kind == MaintenanceKind::Freeze && old.from < cx.commit.at && cx.since(7) {
+    if old.kind == MaintenanceKind::Freeze && old.from < cx.commit.at && cx.has(Gate::RemovedFreezesKept) {
         let elapsed = Maintenance { until: old.until.min(cx.commit.at), ..old.clone() };
         cx.state.removed_freezes.insert(0, Arc::new(elapsed));
         cx.state.removed_freezes.truncate(cx.state.capacities.ended_windows);
@@ -141,7 +141,7 @@ fn release(cx: &mut ApplyContext<'_>, old: &Maintenance) {
         for firing in held.cloned().collect::<Vec<_>>() {
             phase::postpone(cx, firing.id, held_until(cx, &firing).unwrap_or(cx.commit.at), Wait::Hold);
         }
-        if cx.since(6) {
+        if cx.has(Gate::DeferredWork) {
             notice::freeze_ended(cx, old);
             defer::review(cx, |schedule| old.selector.selects(schedule));
         }

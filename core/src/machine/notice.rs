@@ -15,7 +15,7 @@ use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
 use crate::model::maintenance::{Maintenance, MaintenanceKind};
 use crate::model::reply::Reply;
 use crate::model::schedule::ScheduleState;
-use crate::primitives::format::{Needs, Since};
+use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::id::{RerunNumber, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::notice::{About, Notice, ReportedNotice};
@@ -63,10 +63,10 @@ pub(super) fn firing_ended(
             let was_missing = is_expected && expect_success(cx, uid);
             // Since version 6, the leader closes the problem when the schedule is healthy.
             if (failures > 0 || was_missing)
-                && !cx.since(6)
+                && !cx.has(Gate::Problems)
                 && let Some(notice) = problem::notice_of(cx, uid, NoticeKind::Recovered)
             {
-                let in_a_row = Since(if !cx.since(5) {
+                let in_a_row = Since(if !cx.has(Gate::FailureCountsInNotices) {
                     0
                 } else if was_missing {
                     u32::MAX
@@ -102,7 +102,7 @@ pub(super) fn output_reported(cx: &mut ApplyContext<'_>, firing: FiringId, repor
 
 /// Reports a pause that no person asked for.
 pub(super) fn paused_by_rule(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
-    if cx.since(6) {
+    if cx.has(Gate::Problems) {
         report(cx, (uid, Reason::PausedByRule), None, None, (1, 0));
     }
 }
@@ -125,7 +125,7 @@ pub(super) fn schedule_deleted(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     caught_up(cx, uid, Span::ZERO);
     missed_work::forget(cx, uid);
     let away = cx.state.schedule(uid).and_then(|schedule| cx.state.roster.away_for(schedule).next().cloned());
-    if away.is_some() && cx.since(6) {
+    if away.is_some() && cx.has(Gate::Problems) {
         add(cx, uid, NoticeKind::CaughtUp(Needs), None, away.as_ref(), 1);
     }
 }
@@ -163,7 +163,9 @@ pub(super) fn times_skipped(
     let last = Some(FiringId { uid, scheduled_at: to, run: RerunNumber(0) });
     match reason {
         SkipReason::PausedGap | SkipReason::Coalesced | SkipReason::Superseded | SkipReason::Frozen(_) => {}
-        SkipReason::TooLate if cx.since(5) => report(cx, (uid, Reason::TooLate), last, None, (count, 0)),
+        SkipReason::TooLate if cx.has(Gate::TooLateAlerts) => {
+            report(cx, (uid, Reason::TooLate), last, None, (count, 0))
+        }
         SkipReason::Overlap
         | SkipReason::TooLate
         | SkipReason::Limit
@@ -209,7 +211,7 @@ pub(super) fn report_missing(cx: &mut ApplyContext<'_>) {
             cx.state.set_success_due(uid, resumed_at);
         } else if schedule.is_some_and(|schedule| match schedule.state {
             ScheduleState::Active | ScheduleState::Errored { .. } => true,
-            ScheduleState::Paused { .. } => cx.since(6) && schedule.is_paused_by_rule(),
+            ScheduleState::Paused { .. } => cx.has(Gate::Problems) && schedule.is_paused_by_rule(),
             ScheduleState::Finished => false,
         }) {
             cx.state.set_success_due(uid, Some(Timestamp::NEVER));
@@ -247,7 +249,11 @@ fn report(
     (count, in_a_row): (u64, u32),
 ) {
     let Some(notice) = problem::notice_of(cx, uid, reason.event()) else { return };
-    let in_a_row = Since(if cx.since(5) { in_a_row } else { 0 });
+    let in_a_row = Since(if cx.has(Gate::FailureCountsInNotices) { in_a_row } else { 0 });
     let notice = Notice { firing, workers: problem::workers(cx, worker), count, in_a_row, ..notice };
-    if cx.since(6) { problem::open(cx, notice, reason, cx.commit.at) } else { problem::add(cx, notice) }
+    if cx.has(Gate::Problems) {
+        problem::open(cx, notice, reason, cx.commit.at)
+    } else {
+        problem::add(cx, notice)
+    }
 }

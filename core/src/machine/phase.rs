@@ -7,7 +7,7 @@ use super::{ApplyContext, notice};
 use crate::model::attempt::{AttemptEnd, Holder, Lease};
 use crate::model::event::Event;
 use crate::model::firing::{Firing, FiringId, Phase};
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::{AttemptNumber, FencingToken};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -33,7 +33,7 @@ pub(super) fn unblock(cx: &mut ApplyContext<'_>, id: FiringId) {
 
 /// `Ready` or `Waiting` to `Waiting`: the next attempt cannot start before `until`.
 pub(super) fn postpone(cx: &mut ApplyContext<'_>, id: FiringId, until: Timestamp, why: Wait) {
-    let is_own = why == Wait::Own && cx.since(6);
+    let is_own = why == Wait::Own && cx.has(Gate::OwnWaits);
     cx.state.change_firing(id, |firing| {
         let can_start = matches!(firing.phase, Phase::Ready | Phase::Waiting { .. });
         assert!(can_start, "{id:?} is postponed while it is {:?}", firing.phase);
@@ -55,9 +55,9 @@ pub(super) fn start_attempt(cx: &mut ApplyContext<'_>, id: FiringId, lease: Leas
         (firing.attempt, firing.has_own_wait) = (lease.attempt, Since(false));
         firing.phase = Phase::Running(lease);
     });
-    if let Some(held) =
-        held.filter(|held| *held > 0 && (!cx.since(6) || mutant::is_on(Mutant::BlockedCountKept)))
-    {
+    if let Some(held) = held.filter(|held| {
+        *held > 0 && (!cx.has(Gate::ExactBlockedCount) || mutant::is_on(Mutant::BlockedCountKept))
+    }) {
         cx.state.miscount_blocked(id.uid, held);
     }
 }
@@ -73,7 +73,7 @@ pub(super) fn extend_lease(cx: &mut ApplyContext<'_>, id: FiringId, until: Times
 
 /// `Running` to `Waiting`: the attempt has ended, and another follows at `until`.
 pub(super) fn await_retry(cx: &mut ApplyContext<'_>, id: FiringId, end: AttemptEnd, until: Timestamp) {
-    let is_own = cx.since(6);
+    let is_own = cx.has(Gate::OwnWaits);
     cx.state.change_firing(id, |firing| {
         assert!(firing.lease().is_some(), "{id:?} ends an attempt while it is {:?}", firing.phase);
         firing.last_end = Some(end);

@@ -16,7 +16,7 @@ use crate::model::event::Event;
 use crate::model::firing::{FiringId, FiringResult};
 use crate::model::maintenance::MaintenanceKind;
 use crate::model::reply::Reply;
-use crate::primitives::format::{Needs, Since};
+use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::incident::{MemberStatus, Subject};
@@ -112,7 +112,7 @@ pub(super) fn add(cx: &mut ApplyContext<'_>, notice: Notice) {
     let is_wanted = match notice.notify.as_deref() {
         // The end of a problem is always kept, because it also resolves incidents. Settings that list no events inherit
         // them, so they cannot be filtered here.
-        Some(own) if cx.since(6) => {
+        Some(own) if cx.has(Gate::Problems) => {
             !own.is_off() && (is_end || own.inherit.0 || !own.names_events() || own.selects(notice.kind))
         }
         own => own.is_none_or(|own| own.includes(notice.kind)),
@@ -220,7 +220,7 @@ fn update_cluster(cx: &mut ApplyContext<'_>, problems: &[ClusterProblem]) {
 pub(super) fn outage_ended(cx: &mut ApplyContext<'_>, from: Timestamp) {
     let to = cx.commit.at;
     cx.emit(Event::Outage { from, to });
-    if cx.since(7) && to.since(from) >= REPORTED_OUTAGE {
+    if cx.has(Gate::OutageAlerts) && to.since(from) >= REPORTED_OUTAGE {
         let length = Span::from_secs(to.since(from).as_millis() / 1_000);
         let text = format!("no jobs ran for {length}, because the cluster had no leader");
         add_for_cluster(cx, NoticeKind::ClusterProblem(Needs), &text);
@@ -237,5 +237,5 @@ pub(super) fn add_for_cluster(cx: &mut ApplyContext<'_>, kind: NoticeKind, text:
 
 /// Returns the names of workers for a notice.
 pub(super) fn workers(cx: &ApplyContext<'_>, worker: Option<&Arc<str>>) -> Since<5, Vec<Arc<str>>> {
-    Since(worker.filter(|_| cx.since(5)).cloned().into_iter().collect())
+    Since(worker.filter(|_| cx.has(Gate::FailuresPerWorker)).cloned().into_iter().collect())
 }

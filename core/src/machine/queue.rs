@@ -11,6 +11,7 @@ use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::queue::{Queue, QueuePause, QueueSettings, TokenBucket};
 use crate::model::reply::{Change, Rejection, Reply};
 use crate::model::secret::{MAX_KEEP_PREVIOUS, MAX_STORED_SECRET, MAX_STORED_SECRET_5, Secret, SecretText};
+use crate::primitives::format::Gate;
 use crate::primitives::id::LogIndex;
 use crate::primitives::time::{Span, Timestamp};
 
@@ -191,7 +192,7 @@ fn change_queue(
 }
 
 pub(super) fn put_secret(cx: &mut ApplyContext<'_>, command: &PutSecret) -> Result<Reply, Rejection> {
-    let max = if cx.since(5) { MAX_STORED_SECRET_5 } else { MAX_STORED_SECRET };
+    let max = if cx.has(Gate::GeneralSecrets) { MAX_STORED_SECRET_5 } else { MAX_STORED_SECRET };
     if !(1..=max).contains(&command.text.expose().len()) {
         return Err(Rejection::Invalid(format!("a secret must have 1-{max} bytes").into()));
     }
@@ -281,7 +282,7 @@ pub(super) fn discard(cx: &mut ApplyContext<'_>, command: &DiscardDeadLetters) -
             cx.emit(Event::DeadLetterDiscarded { firing: *firing, by: command.request.by.clone() });
             // A schedule no longer counts as failed once its last dead letter is discarded.
             dismiss::dead_letter_discarded(cx, firing.uid, &command.request.by);
-            if cx.since(5) {
+            if cx.has(Gate::DeadLettersKeepSchedule) {
                 lifecycle::remove_if_done(cx, firing.uid);
             }
         }

@@ -19,7 +19,7 @@ use crate::model::firing::{FiringResult, Phase};
 use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::reply::{Change, Rejection, Reply, TickResult, WriteResult};
 use crate::model::schedule::{PAUSED_BY_DEFINITION, Schedule, ScheduleState, ScheduleVersion};
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::{LogIndex, Revision, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::spec::Exclusion;
@@ -257,7 +257,8 @@ fn edit(
         waiting::resume(cx, uid);
     }
     // A trigger or a backfill can have its own overlap rule, which an unrelated edit must not lift.
-    let keeps_overlap = cx.since(8) && before.definition.policy.overlap == command.definition.policy.overlap;
+    let keeps_overlap = cx.has(Gate::EditKeepsOverlap)
+        && before.definition.policy.overlap == command.definition.policy.overlap;
     if command.definition.policy.overlap == Overlap::Allow && !keeps_overlap {
         release::release_all_of(cx, uid);
     }
@@ -315,7 +316,8 @@ pub(super) fn pause(cx: &mut ApplyContext<'_>, command: &PauseSchedule) -> Resul
     let schedule = cx.state.named(&command.name).cloned().ok_or(Rejection::NotFound)?;
     check(Some(&schedule), Precondition::None, command.seen)?;
     let paused = ScheduleState::Paused { note: command.note.clone(), until: command.until };
-    let keeps_longer = cx.since(5) && !command.replace.0 && schedule.is_paused_beyond(command.until);
+    let keeps_longer =
+        cx.has(Gate::LongerPauseKept) && !command.replace.0 && schedule.is_paused_beyond(command.until);
     let pauses = schedule.state != paused && !keeps_longer;
     if pauses {
         decide_before(cx, &schedule, command.before.as_ref())?;

@@ -13,7 +13,7 @@ use crate::model::firing::{Firing, FiringId, FiringResult, MayHaveRun, Phase};
 use crate::model::reply::{LeaseError, SettleResult};
 use crate::model::retry::{MAX_RETRY_AFTER, wait_after};
 use crate::model::schedule::PAUSED_AS_GONE;
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -140,7 +140,7 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
         return false;
     }
-    if cx.since(7) && ping::claim_early_run(cx.state, &firing) {
+    if cx.has(Gate::EarlyPings) && ping::claim_early_run(cx.state, &firing) {
         finish::cancel(cx, &firing, Canceller::EarlyPing);
         lifecycle::remove_if_done(cx, id.uid);
     } else if let Some(target) = firing.definition.target.ping() {
@@ -182,7 +182,7 @@ fn next_attempt(cx: &ApplyContext<'_>, firing: &Firing, end: AttemptEnd) -> Resu
             AttemptEnd::Reported(AttemptResult::NotSent) => {}
             // A worker that reports a timeout has stopped the job, so the result is not `unknown`.
             AttemptEnd::Reported(AttemptResult::TimedOut)
-                if cx.since(5) && firing.definition.target.queue().is_some() =>
+                if cx.has(Gate::WorkerTimeoutIsFinal) && firing.definition.target.queue().is_some() =>
             {
                 return Err(final_result);
             }

@@ -13,7 +13,7 @@ use crate::model::event::{Event, SkipReason};
 use crate::model::firing::{FiringId, FiringKind};
 use crate::model::reply::{Reply, TickResult};
 use crate::model::schedule::ScheduleState;
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::{AttemptNumber, LogIndex, Revision, ScheduleUid};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -97,7 +97,7 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
     let rules_current = command.rules_at == cx.state.rules_at();
     if command.stalled_for.0 > Span::ZERO {
         lease::extend_all_by(cx, command.stalled_for.0);
-        if cx.since(7) {
+        if cx.has(Gate::StallExtendsStartLimits) {
             extend_start_limits(cx, command.stalled_for.0);
         }
     }
@@ -131,7 +131,7 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
     }
     join::begin_checks(cx);
     ticked.timers = Since(timers::fire_due(cx, command.timers.0));
-    if ticked.skipped > 0 && cx.since(6) {
+    if ticked.skipped > 0 && cx.has(Gate::SkipsByReason) {
         ticked.skipped_by_reason = Since(SkipReason::ALL.map(|reason| skipped_as(cx, reason)));
     }
     Reply::TickResult(ticked)

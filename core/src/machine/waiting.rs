@@ -9,7 +9,7 @@ use super::phase::{self, Wait};
 use super::{ApplyContext, finish, missed_work};
 use crate::model::definition::CatchUp;
 use crate::model::firing::{Firing, Phase};
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::ScheduleUid;
 
 /// What a pause does with the firings that wait.
@@ -71,7 +71,9 @@ pub(super) fn keep_only_latest(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
         idle(cx, uid, |firing| firing.can_be_missed() && firing.ready_at().is_some_and(|at| at < now));
     let since =
         waiting.iter().filter_map(|firing| firing.ready_at()).chain(cx.state.roster.missed_since(uid)).min();
-    if !cx.since(8) || since.is_some_and(|since| now.since(since) > CatchUp::REPLACE_AFTER) {
+    if !cx.has(Gate::FailoverKeepsQueuedRun)
+        || since.is_some_and(|since| now.since(since) > CatchUp::REPLACE_AFTER)
+    {
         waiting.iter().for_each(|firing| cancel_missed(cx, firing));
     }
 }

@@ -17,7 +17,7 @@ use crate::model::idempotency::RequestMeta;
 use crate::model::queue::Namespaces;
 use crate::model::reply::{Rejection, Reply};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Needs, Since};
+use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::id::ScheduleUid;
 use crate::query;
 use crate::state::roster::{PermanentWorker, WorkerKey, WorkerProfile};
@@ -71,7 +71,7 @@ pub(super) struct Recipients {
 pub(super) fn update(cx: &mut ApplyContext<'_>, command: &UpdateWorkers) -> Reply {
     let group = (command.queue.clone(), command.selection.clone());
     let has_other_names = cx.state.update_live_workers(&group, &command.added, &command.removed);
-    if cx.since(7) && has_other_names && !command.removed.is_empty() {
+    if cx.has(Gate::DepartedWorkers) && has_other_names && !command.removed.is_empty() {
         end_firings_of(cx, &group, command.removed.iter().collect());
     }
     Reply::Changed(cx.state.update_live_namespaces(&group, &command.namespaces.0) || has_other_names)
@@ -109,7 +109,7 @@ pub(super) fn check_selections(
         return Ok(());
     };
     let has_handler = definition.worker_selections().any(|(_, selection)| selection.handler.0.is_some());
-    let (max, what) = match (is_of_handlers, has_handler && !cx.since(6)) {
+    let (max, what) = match (is_of_handlers, has_handler && !cx.has(Gate::HandlerLimit)) {
         (true, _) => (cx.capacities().handlers, "handlers: use another queue"),
         (false, true) => (cx.capacities().worker_selections, "handlers and worker_labels: use another queue"),
         (false, false) => (cx.capacities().worker_selections, "worker_labels: use one of them"),
@@ -208,7 +208,7 @@ pub(super) fn update_roster(cx: &mut ApplyContext<'_>, command: &UpdateRoster) -
 /// Returns true if the worker was known. An absence that was reported ends with it.
 fn forget_worker(cx: &mut ApplyContext<'_>, key: &WorkerKey) -> bool {
     if let Some(away) =
-        cx.state.roster.workers().get(key).filter(|known| known.is_away && cx.since(6)).cloned()
+        cx.state.roster.workers().get(key).filter(|known| known.is_away && cx.has(Gate::Problems)).cloned()
     {
         notify(cx, key, &away.profile, NoticeKind::CaughtUp(Needs));
     }

@@ -13,17 +13,21 @@
 //! |---|---|
 //! | field | the type [`Since<5, T>`](Since) |
 //! | command, event, or other variant | a field of the type [`Needs<5>`](Needs), at the end of the enum |
-//! | behaviour of `apply` | `if cx.since(5)` |
+//! | behaviour of `apply` | a [`Gate`], tested with `if cx.has(Gate::Name)` |
 //!
 //! A marked value cannot be encoded at an older version, so a request that uses one gets [`NeedsUpgrade`].
 //!
 //! serde cannot pass a parameter to the fields of a value, so [`FormatVersion::scope`] keeps the version in a
 //! thread-local variable while one value is encoded or decoded. Nothing else reads it.
 
+mod gate;
+
 use std::cell::Cell;
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+
+pub use gate::Gate;
 
 thread_local! {
     static VERSION: Cell<Option<FormatVersion>> = const { Cell::new(None) };
@@ -43,6 +47,11 @@ impl FormatVersion {
     /// Returns true if this program reads and writes this version.
     pub fn is_known(self) -> bool {
         (Self::OLDEST..=Self::NEWEST).contains(&self)
+    }
+
+    /// Returns true if this version has the change behind a gate.
+    pub const fn has(self, gate: Gate) -> bool {
+        self.0 >= gate.version().0
     }
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::MachineState;
 use crate::collections::fair_share::Keyed;
 use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, MayHaveRun, RunsFor};
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::time::Timestamp;
 
@@ -48,7 +48,7 @@ pub(crate) struct LostFiring {
 }
 
 impl LostFiring {
-    pub(crate) fn new(firing: &Firing, state: FiringResult, is_version_6: bool) -> Self {
+    pub(crate) fn new(firing: &Firing, state: FiringResult, has_logical_time: bool) -> Self {
         let runs_for = RunsFor { chain_at: firing.chain_at(), period: firing.period() };
         Self {
             id: firing.id,
@@ -57,7 +57,7 @@ impl LostFiring {
             state,
             worker: firing.worker.as_deref().cloned(),
             continues_until: firing.may_outlive_lease().then(|| firing.deadline()),
-            runs_for: Since(if is_version_6 { runs_for } else { RunsFor::default() }),
+            runs_for: Since(if has_logical_time { runs_for } else { RunsFor::default() }),
             may_have_run: firing.may_have_run,
         }
     }
@@ -76,7 +76,7 @@ impl MachineState {
     /// and no later attempt has started.
     pub fn continues_until(&self, firing: FiringId, attempt: AttemptNumber) -> Option<Timestamp> {
         let deadline = match self.firing(firing) {
-            _ if self.format_level.0 < 5 => None,
+            _ if !self.has(Gate::LateReports) => None,
             _ if self.may_be_orphaned(firing, attempt) => Some(Timestamp::NEVER),
             Some(live) => (live.has_lost(attempt) && live.may_outlive_lease()).then(|| live.deadline()),
             None => self.lost.get((firing, attempt))?.continues_until,

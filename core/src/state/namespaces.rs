@@ -8,6 +8,7 @@ use imbl::OrdMap;
 use super::MachineState;
 use crate::model::namespace::{Limits, Quota, Recipients, Usage};
 use crate::model::schedule::Schedule;
+use crate::primitives::format::Gate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::time::{Span, Timestamp};
 
@@ -71,7 +72,7 @@ impl MachineState {
             return quota.has_all_firings();
         }
         let Some(queue) = schedule.definition.target.queue() else { return false };
-        self.format_level.0 >= 6
+        self.has(Gate::QueueLimitPerNamespace)
             && schedule.unfinished > 0
             && self.due.queued().waiting_of(queue, schedule.name.namespace()) >= self.capacities.queued
             && self

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::MachineState;
 use crate::model::event::LedgerDigest;
-use crate::primitives::format::FormatVersion;
+use crate::primitives::format::{FormatVersion, Gate};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::Timestamp;
 
@@ -48,5 +48,10 @@ impl MachineState {
     /// Returns the format version for new commands, events and snapshots.
     pub fn format_level(&self) -> FormatVersion {
         self.format_level
+    }
+
+    /// Returns true if the log has reached the format version of this gate.
+    pub const fn has(&self, gate: Gate) -> bool {
+        self.format_level.has(gate)
     }
 }

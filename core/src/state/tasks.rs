@@ -9,6 +9,7 @@ use crate::model::definition::{Definition, ScheduleName};
 use crate::model::firing::Firing;
 use crate::model::schedule::Schedule;
 use crate::model::task::{Settings, Work, with_handler};
+use crate::primitives::format::Gate;
 use crate::primitives::id::ScheduleUid;
 
 impl MachineState {
@@ -28,7 +29,7 @@ impl MachineState {
     /// Returns true if `apply` does not prune a schedule. Before format version 6, it knows only of timers.
     pub(crate) fn is_spared(&self, uid: ScheduleUid) -> bool {
         let work = self.schedule(uid).and_then(|schedule| self.work_of(schedule));
-        work.is_some_and(|work| work == Work::Timers || self.format_level.0 >= 6)
+        work.is_some_and(|work| work == Work::Timers || self.has(Gate::TasksKeptWhileBusy))
     }
 
     /// Returns the schedule with this name, or else the task that had it.
@@ -80,7 +81,7 @@ impl MachineState {
     pub(crate) fn rename(&mut self, uid: ScheduleUid, to: &ScheduleName) {
         let Some(before) = self.schedule(uid).cloned() else { return };
         self.release_incident_name(uid);
-        if self.format_level.0 >= 7 && self.has_open_alert(uid) {
+        if self.has(Gate::IncidentNamesKept) && self.has_open_alert(uid) {
             self.problems.incident_names.0.entry(uid).or_insert_with(|| before.name.clone());
         }
         // The due index has the name beside each firing.

@@ -43,7 +43,7 @@ use campanile_api::mask::Mask;
 use campanile_api::notify::{Notify, NotifyMessage, NotifyTestResponse, NotifyTestResult, Recipients};
 use campanile_core::command::{IncidentChange, Operation, UpdateIncidents};
 use campanile_core::definition::{Channel, NotifySettings};
-use campanile_core::format::Needs;
+use campanile_core::format::{Gate, Needs};
 use campanile_core::incident::{ChannelId, IncidentId};
 use campanile_core::machine::Machine;
 use campanile_core::schedule::Schedule;
@@ -392,7 +392,7 @@ impl From<String> for SendError {
 
 /// Returns true if the format version of the cluster stores incidents. Until then, nothing flaps or shares a page.
 fn stores_incidents(machine: &Machine) -> bool {
-    machine.format_level().0 >= 8
+    machine.has(Gate::Incidents)
 }
 
 /// Splits changes into log entries.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use campanile_api::cluster as api;
 use campanile_core::command::{Operation, UpdateProblems};
+use campanile_core::format::Gate;
 use campanile_core::problem::ClusterProblem;
 use campanile_core::time::{Span, Timestamp};
 use futures_util::future::BoxFuture;
@@ -56,7 +57,7 @@ impl<O: LeaderHandle> ClusterProblemTask<O> {
 impl<O: LeaderHandle> LeaderTask for ClusterProblemTask<O> {
     async fn step(&mut self) {
         sleep(Duration::from_millis(self.grace_period.as_millis() / CHECKS)).await;
-        if self.leader_handle.state().format_level().0 < 6 {
+        if !self.leader_handle.state().has(Gate::Problems) {
             return;
         }
         let found = (self.finder.0)().await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use campanile_core::command::{IncidentChange, OpenProblem, Operation, UpdateProblems, UpdateRoster};
 use campanile_core::definition::NoticeKind;
-use campanile_core::format::Needs;
+use campanile_core::format::{Gate, Needs};
 use campanile_core::health::{Condition, HealthContext, Reason};
 use campanile_core::id::ScheduleUid;
 use campanile_core::incident::{Member, MemberStatus, Subject};
@@ -200,9 +200,9 @@ fn is_due(context: HealthContext<'_>, condition: &Condition) -> bool {
 fn commands(state: &Machine, update: UpdateProblems) -> Vec<Operation> {
     let UpdateProblems { opened, closed, muted, .. } = update;
     let opened = opened.chunks(MAX_OPENED_PER_ENTRY);
-    match state.format_level().0 {
-        ..5 => Vec::new(),
-        5 => {
+    match (state.has(Gate::Roster), state.has(Gate::Problems)) {
+        (false, _) => Vec::new(),
+        (true, false) => {
             let waits = |problem: &&OpenProblem| problem.reason.event() == NoticeKind::Waiting(Needs);
             let waiting =
                 opened.map(|part| part.iter().filter(waits).map(|problem| problem.uid).collect::<Vec<_>>());
@@ -211,7 +211,7 @@ fn commands(state: &Machine, update: UpdateProblems) -> Vec<Operation> {
                 .map(|waiting| UpdateRoster { waiting, ..UpdateRoster::default() });
             updates.map(Operation::UpdateRoster).collect()
         }
-        6.. => {
+        (true, true) => {
             let none = UpdateProblems::default;
             let opened = opened.map(|part| UpdateProblems { opened: part.to_vec(), ..none() });
             let closed = closed

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::command::{Operation, UpdateRoster, UpdateWorkers};
-use campanile_core::format::Since;
+use campanile_core::format::{Gate, Since};
 use campanile_core::machine::Machine;
 use campanile_core::query;
 use campanile_core::queue::Namespaces;
@@ -98,7 +98,7 @@ impl Tables {
         let has_workers =
             !state.queue_names_after(None, 1).is_empty() || !state.roster().workers().is_empty();
         let lists = state.every_worker_groups().cloned().collect();
-        Self { lists, has_roster: has_workers && state.format_level().0 >= 5 }
+        Self { lists, has_roster: has_workers && state.has(Gate::Roster) }
     }
 }
 
@@ -285,7 +285,7 @@ fn plan_list(state: &Machine, view: &View, group: &WorkerGroup) -> Option<Operat
     for name in live {
         let known = state.live_namespaces(group, name).cloned().unwrap_or_default();
         let served = seen.get(name).copied().flatten().map(|announced| &announced.namespaces);
-        let changed = served.filter(|served| **served != known && state.format_level().0 >= 6);
+        let changed = served.filter(|served| **served != known && state.has(Gate::WorkerNamespaces));
         let is_new = !before.contains(name);
         let size_of =
             |served: &Namespaces| name.len() + 16 + served.0.iter().map(|it| it.len() + 8).sum::<usize>();

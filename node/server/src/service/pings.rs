@@ -14,7 +14,7 @@ use campanile_api::problem::{Code, Problem};
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::{Operation, Precondition, RecordPing};
 use campanile_core::definition::ScheduleName;
-use campanile_core::format::{Needs, Since};
+use campanile_core::format::{Gate, Needs, Since};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::ping::{self, Owner, Request};
@@ -165,7 +165,7 @@ impl Service {
         };
         let is_result = report.is_some();
         // Until all nodes are upgraded, a ping counts without its id.
-        let run = run.filter(|id| !id.is_empty() && self.cluster.state().format_level().0 >= 6).map(run_hash);
+        let run = run.filter(|id| !id.is_empty() && self.cluster.state().has(Gate::PingRuns)).map(run_hash);
         self.wait_for_next_firing(uid, Request { is_result, run, at: self.now() }).await;
         let command = RecordPing { uid, report, run: Since(run), request: caller.request(), needs: Needs };
         let reply =

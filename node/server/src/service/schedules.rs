@@ -13,7 +13,7 @@ use campanile_api::schedule_commands::{TriggerRequest, overrides};
 use campanile_api::{merge_patch, parse_definition};
 use campanile_core::command::{DismissFailure, Operation, Precondition};
 use campanile_core::definition::{CatchUp, CatchUpMode, Definition, ScheduleName};
-use campanile_core::format::Needs;
+use campanile_core::format::{Gate, Needs};
 use campanile_core::machine::Machine;
 use campanile_core::plan::{FiringOverrides, PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::reply::{DecidedFiring, Reply, WriteResult};
@@ -213,7 +213,7 @@ impl Service {
 
     /// Returns false while the format has no traces. A request then loses its trace, which is better than a failure.
     pub fn stores_traces(&self) -> bool {
-        self.cluster_handle().state().format_level().0 >= 7
+        self.cluster_handle().state().has(Gate::TraceContexts)
     }
 
     /// Waits until the leader has collected the workers of a new schedule that runs on every worker.

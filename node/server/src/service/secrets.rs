@@ -9,7 +9,7 @@ use campanile_api::secret::Secret;
 use campanile_api::sign::SigningKey;
 use campanile_core::command::{DeleteSecret, Operation, Precondition, PutSecret};
 use campanile_core::definition::{Definition, Target};
-use campanile_core::format::FormatVersion;
+use campanile_core::format::Gate;
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_core::secret::SecretText;
@@ -85,7 +85,7 @@ impl Service {
         if SigningKey::parse(text.expose()).is_ok() {
             return Ok(());
         }
-        if machine.format_level() == FormatVersion::OLDEST {
+        if !machine.has(Gate::GeneralSecrets) {
             let detail =
                 "a secret that does not begin with whsec_ needs format version 5: upgrade all nodes first";
             return Err(Problem::new(Code::UpgradeRequired, detail));

@@ -12,7 +12,7 @@ use campanile_api::problem::{Code, Problem};
 use campanile_api::schedule::Warning;
 use campanile_core::command::{Command, Operation, RenameTask, RequestMeta};
 use campanile_core::definition::ScheduleName;
-use campanile_core::format::{FormatVersion, Needs, NeedsUpgrade};
+use campanile_core::format::{Gate, Needs, NeedsUpgrade};
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_core::reply::{Rejection, Reply};
@@ -91,7 +91,7 @@ fn renamed(
     to: &ScheduleName,
     at: Timestamp,
 ) -> Result<Machine, Problem> {
-    let (needed, current) = (FormatVersion(6), machine.format_level());
+    let (needed, current) = (Gate::TaskRenames.version(), machine.format_level());
     if current < needed {
         return Err(Problem::new(Code::UpgradeRequired, NeedsUpgrade { needed, current }.to_string()));
     }

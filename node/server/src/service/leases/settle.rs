@@ -19,7 +19,7 @@ use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::command::{ExtendLease, SettleAttempt};
 use campanile_core::event::AfterAttempt;
 use campanile_core::firing::FiringResult;
-use campanile_core::format::{FormatVersion, Since};
+use campanile_core::format::{Gate, Since};
 use campanile_core::machine::Machine;
 use campanile_core::reply::{LeaseError, SettleResult};
 use campanile_core::time::{Span, Timestamp};
@@ -70,7 +70,7 @@ impl Leases {
             None => self.original_ttl(lease).await?,
         };
         // Workers always send the number, so it must not make a checkpoint fail during an upgrade.
-        let sequence = sequence.filter(|_| self.replica.cluster.state().format_level() >= FormatVersion(8));
+        let sequence = sequence.filter(|_| self.replica.cluster.state().has(Gate::NumberedCheckpoints));
         let extend = ExtendLease {
             firing: lease.firing,
             attempt: lease.attempt,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use campanile_api::problem::Problem;
 use campanile_core::command::{IdempotencyKey, RequestMeta, RequestOrigin};
-use campanile_core::format::FormatVersion;
+use campanile_core::format::{FormatVersion, Gate};
 use campanile_core::idempotency::SHORT_KEEP;
 use campanile_core::reply::Fingerprint;
 use campanile_core::time::{Span, Timestamp};
@@ -73,7 +73,7 @@ impl RequestKey {
     /// Returns true if a full table can evict this key before it expires. Since format version 6, generated keys have
     /// a pool that evicts none.
     pub const fn is_evictable(&self, version: FormatVersion) -> bool {
-        matches!(self, Self::Client(_)) || version.0 < 6
+        matches!(self, Self::Client(_)) || !version.has(Gate::ShortKeyTable)
     }
 
     /// Generates a key from the time and 80 random bits, so that two keys never collide. The time comes first: keys

@@ -1,0 +1,153 @@
+//! The version gates: everything that a format version has changed in how the log is applied, or in what may be proposed.
+//!
+//! Old nodes and old logs must get the old result, so the new behaviour is behind `if cx.has(Gate::Name)`. Search for the
+//! name of a gate to find both paths. New fields and variants are marked in their types instead: search for `Since<8` and
+//! `Needs<8`. A released version never gains or loses a change.
+
+use super::FormatVersion;
+
+/// Defines [`Gate`] from a list of changes for each format version.
+macro_rules! gates {
+    ($($version:literal => { $($(#[$doc:meta])+ $name:ident,)* })*) => {
+        /// A change of behaviour that takes effect when the cluster reaches a format version.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Gate {
+            $($($(#[$doc])+ $name,)*)*
+        }
+
+        impl Gate {
+            /// Returns the first format version that has this change.
+            pub const fn version(self) -> FormatVersion {
+                match self {
+                    $($(Self::$name => FormatVersion($version),)*)*
+                }
+            }
+        }
+    };
+}
+
+gates! {
+    5 => {
+        /// A finished schedule with `after_completion: delete` is kept while it has dead letters.
+        DeadLettersKeepSchedule,
+        /// The leader records the ids of the cluster and of its disks.
+        DiskIdentities,
+        /// A notice has the number of consecutive failures.
+        FailureCountsInNotices,
+        /// With `deliver: every_worker`, each worker has its own consecutive failures, and notices name it.
+        FailuresPerWorker,
+        /// The result of a firing carries the scheduled time at which its chain of follow-ups began.
+        FollowUpChainTime,
+        /// The limit on follow-ups counts the length of one chain, and not all schedules that it reaches.
+        FollowUpDepthPerChain,
+        /// A secret can be any text, and larger than a signing key.
+        GeneralSecrets,
+        /// A worker can continue and report after its lease has ended.
+        LateReports,
+        /// The time without a working leader is added to the leases of workers.
+        LeasesOutlastOutages,
+        /// A definition records that a restricted token has written it.
+        LimitedAuthors,
+        /// A timed pause does not replace a longer one.
+        LongerPauseKept,
+        /// The ledger has the payload of a trigger, so that a re-run gets it.
+        PayloadsInLedger,
+        /// A job that runs elsewhere can report its start and its end.
+        Pings,
+        /// The leader records the permanent workers, and the schedules that wait for a worker.
+        Roster,
+        /// A time that is skipped as too late has its own alert.
+        TooLateAlerts,
+        /// With `at_most_once`, a timeout that a worker reports ends as `timed_out` instead of `unknown`.
+        WorkerTimeoutIsFinal,
+    }
+    6 => {
+        /// A cancelled firing does not change the consecutive failures.
+        CancellationKeepsFailures,
+        /// A freeze or a pause defers due times and timers until its end.
+        DeferredWork,
+        /// A blocked firing that a ping starts stops counting as blocked.
+        ExactBlockedCount,
+        /// Namespaces have quotas in the shared tables and in the memory for timers.
+        FairShares,
+        /// The handlers of a queue have their own limit, apart from that of `worker_labels`.
+        HandlerLimit,
+        /// A period of `after` keeps the result of each upstream run, and waits instead of being skipped.
+        JoinResults,
+        /// The result of a firing names its worker, so that `after` can wait for every machine.
+        JoinsPerWorker,
+        /// Firings and dead letters keep the chain time and the period that they run for.
+        LogicalTimes,
+        /// A firing records whether it waits for its own reason, which the end of a freeze does not shorten.
+        OwnWaits,
+        /// A ping is attributed to its own run.
+        PingRuns,
+        /// Missed work and open alerts are stored, and the leader opens and closes the alerts.
+        Problems,
+        /// Each process of an application has its own claim on a deployment.
+        ProcessClaims,
+        /// A queue limits the waiting firings of each namespace.
+        QueueLimitPerNamespace,
+        /// Several follow-ups of one schedule can have the same millisecond.
+        SharedFollowUpTimes,
+        /// Generated idempotency keys have their own table, which evicts none.
+        ShortKeyTable,
+        /// The reply to a tick counts the skipped times by reason.
+        SkipsByReason,
+        /// A worker runs only one firing at a time whose last attempt may have crashed a worker.
+        SuspectsRunAlone,
+        /// A task can be renamed.
+        TaskRenames,
+        /// A deployment does not prune a task with unfinished work of any kind.
+        TasksKeptWhileBusy,
+        /// In a flood of timers, other firings get every second lease.
+        TimerFloodFairness,
+        /// The list of live workers has the namespaces that each serves.
+        WorkerNamespaces,
+    }
+    7 => {
+        /// A firing ends when the ephemeral worker that it waits for has left.
+        DepartedWorkers,
+        /// Discarding the last dead letter of a schedule dismisses its failure.
+        DiscardDismissesFailure,
+        /// A ping shortly before its scheduled time counts for it, and an error names a wrong time zone.
+        EarlyPings,
+        /// A follow-up refers to its schedule by uid, so it survives a rename.
+        FollowUpsByUid,
+        /// An open alert keeps the name that its task had before a rename.
+        IncidentNamesKept,
+        /// A dropped follow-up counts as missed work, also if its schedule does not exist.
+        LostFollowUpAlerts,
+        /// A long time without a leader is reported when it has ended.
+        OutageAlerts,
+        /// The payloads of unfinished firings count against the memory for timers.
+        PayloadQuotas,
+        /// A freeze that is removed still skips the undecided times that it has covered.
+        RemovedFreezesKept,
+        /// A restore records which work is in doubt, by the origin of that work.
+        RestoreAnalysis,
+        /// A firing that could not start while the leader was stalled gets more time.
+        StallExtendsStartLimits,
+        /// Timers and triggers store the trace context of their request.
+        TraceContexts,
+    }
+    8 => {
+        /// A process chooses how long its claim on a deployment lasts.
+        ClaimTtl,
+        /// An application has a generation, which changes with its current deployment.
+        DeploymentGenerations,
+        /// An edit that leaves `overlap` alone releases no blocked firing.
+        EditKeepsOverlap,
+        /// With `catch_up.in_queue`, a newer run replaces a waiting one only after a long wait.
+        FailoverKeepsQueuedRun,
+        /// An edit that keeps the scheduled times leaves those undecided that a pause or a freeze holds.
+        HeldTimesOutlastEdits,
+        /// Incidents and their pages are stored, also those about late runs.
+        Incidents,
+        /// A delayed heartbeat cannot replace a newer checkpoint.
+        NumberedCheckpoints,
+        /// No edit repeats a period of `after` that has started, or opens one that it has dropped.
+        PeriodsOutlastEdits,
+    }
+}
