@@ -187,6 +187,9 @@ impl Machine {
     }
 
     /// Rejects commands that are not from the current leader, or whose time is before the log's time.
+    ///
+    /// The epoch is the index of the [`command::LeaderEpoch`] that a leader commits before anything else. So a command
+    /// of an earlier leader either precedes that entry, and the new leader plans from its result, or has no effect.
     fn check_proposer(&self, command: &Command) -> Result<(), Rejection> {
         let starts_epoch = matches!(command.body, Operation::LeaderEpoch(_));
         let is_stale =

@@ -1,7 +1,8 @@
 //! Leases: the right to work on an attempt.
 //!
 //! A node or worker must not start before its lease is committed. The lease names the holder and the end, and
-//! has a fencing token that receivers compare.
+//! has a fencing token that receivers compare. A leader that has been replaced cannot commit a lease, so it cannot start
+//! anything.
 //!
 //! Lease operations are batched into one log entry ([`LeaseOps`]). Changes of timers are just as frequent and small, so
 //! they share these entries.

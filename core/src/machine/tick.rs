@@ -165,7 +165,8 @@ fn skipped_as(cx: &ApplyContext<'_>, wanted: SkipReason) -> u64 {
     cx.events.iter().map(count).sum()
 }
 
-/// Fires the next scheduled time of an active schedule.
+/// Fires the next scheduled time of an active schedule, and moves its watermark there. [`decide_one`] does the same for
+/// several times, for example after a failover.
 fn fire_on_time(cx: &mut ApplyContext<'_>, item: &OnTime, rules_current: bool, ticked: &mut TickResult) {
     let current = cx.state.schedule(item.uid).is_some_and(|schedule| {
         rules_current

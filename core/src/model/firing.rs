@@ -20,7 +20,8 @@ use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::period::Period;
 
-/// Identifies a firing. The id stays the same in every attempt and on every node.
+/// Identifies a firing. The id is derived from the scheduled time, so it is the same on every node and in every attempt,
+/// and a firing exists only once even if two leaders propose it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FiringId {
     pub uid: ScheduleUid,

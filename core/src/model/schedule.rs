@@ -1,5 +1,8 @@
 //! A schedule in the replicated state: its definition, its watermark and its recent results.
 //!
+//! A schedule's progress is its watermark, and not its next run. Only times after the watermark can be decided, so a late
+//! or repeated tick changes nothing, and new time zone data cannot lose or repeat a firing.
+//!
 //! The rules that change it are in [`crate::machine`].
 
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! Tasks: schedules without times that stand for a function of an application.
 //!
 //! A task has timers, and other schedules call it by naming its handler. Both outlive a deployment. So a task stays
-//! while it has [`Work`], and a rename keeps its uid.
+//! while it has [`Work`], and a rename keeps its uid. For that reason, anything that outlives a request, such as a
+//! follow-up, refers to a schedule by its uid and not by its name.
 
 use std::sync::Arc;
 

@@ -2,6 +2,8 @@
 //!
 //! The end of an upstream firing creates a follow-up. The leader adds its period, which needs time zones, and the next
 //! tick records it here. A period stays after its firing has started, so that it starts only once.
+//!
+//! A result counts for the period of its scheduled time, and not for the one in which it arrives.
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
 //! Compares the open incidents with their pages, and plans the triggers and resolves that make them equal.
 //!
 //! A PagerDuty service sees only the schedules whose settings name it, so its page ends when those have recovered.
+//! A page is committed before it is sent, so that the next leader can resolve it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -4,9 +4,11 @@
 //!   something is due ──> plan ──> propose ──> plan the rest ──> propose ──> await the first reply ──> plan …
 //!   nothing is due   ──> sleep in short slices, or until an entry is applied
 //! ```
-//! Up to [`MAX_IN_FLIGHT`] ticks are in flight at once, for different schedules, so that planning does not wait for
-//! disks and peers. A lost, late or repeated tick is harmless, because the watermark in the state decides. After a
-//! failure the ticker plans again from the applied state. It sends no requests.
+//! Up to [`MAX_IN_FLIGHT`] ticks are in flight at once, so that planning does not wait for disks and peers. A schedule
+//! is in at most one of them, because its plan depends on the watermark that the previous tick moves.
+//!
+//! A lost, late or repeated tick is harmless, because the watermark in the state decides. After a failure, the ticker
+//! plans again from the applied state. It sends no requests.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::Pin;

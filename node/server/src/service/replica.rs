@@ -1,4 +1,6 @@
 //! This node's copy of the state, as requests read it and wait for it. All parts of the service share it.
+//!
+//! A quorum confirms each read, because a process that was suspended could believe that it is still the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
