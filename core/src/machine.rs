@@ -45,6 +45,7 @@
 // A new variant must not compile until each rule here handles it.
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
+mod alerts;
 mod backfill;
 mod bulk;
 mod calendar;
@@ -54,11 +55,9 @@ mod cycle;
 mod decide;
 mod defer;
 mod deployment;
-mod dismiss;
 mod dropped;
 mod finish;
 mod follow_up;
-mod incident;
 #[allow(clippy::wildcard_enum_match_arm, reason = "it has no rules of `apply`")]
 pub mod invariant;
 mod join;
@@ -67,13 +66,10 @@ mod lease;
 mod lifecycle;
 mod maintenance;
 mod manual;
-mod missed_work;
 mod namespace;
-mod notice;
 mod overlap;
 mod phase;
 mod ping;
-mod problem;
 mod queue;
 #[allow(clippy::wildcard_enum_match_arm, reason = "it has no rules of `apply`")]
 pub mod recreate;
@@ -105,6 +101,7 @@ use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
 use crate::state::MachineState;
 use crate::state::capacity::Capacities;
+use alerts::notice;
 use command::{Command, Operation};
 
 /// The replicated state machine. It dereferences to its [`MachineState`]; only [`Machine::apply`] changes it.

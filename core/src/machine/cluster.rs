@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyContext, incident, lease, problem};
+use super::alerts::{incident, problem};
+use super::{ApplyContext, lease};
 use crate::model::event::{Event, LedgerDigest, MIN_OUTAGE};
 use crate::model::idempotency::{IdempotencyCache, RequestMeta};
 use crate::model::identities::RandomId;

@@ -9,9 +9,10 @@
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
+use super::alerts::{dismiss, incident, notice, problem};
 use super::{
-    ApplyContext, backfill, bulk, calendar, cluster, deployment, dismiss, incident, lease, maintenance,
-    manual, namespace, notice, ping, problem, queue, restore, retention, schedule, tick, token, workers,
+    ApplyContext, backfill, bulk, calendar, cluster, deployment, lease, maintenance, manual, namespace, ping,
+    queue, restore, retention, schedule, tick, token, workers,
 };
 use crate::model::event::LedgerDigest;
 use crate::model::reply::Reply;
@@ -19,23 +20,23 @@ use crate::primitives::format::FormatVersion;
 use crate::primitives::id::Epoch;
 use crate::primitives::time::Timestamp;
 
+pub use super::alerts::dismiss::{DismissFailure, DismissIncident};
+pub use super::alerts::incident::{IncidentChange, UpdateIncidents};
+pub use super::alerts::notice::RemoveNotices;
+pub use super::alerts::problem::{OpenProblem, UpdateProblems};
 pub use super::backfill::{CancelBackfill, CreateBackfill, StepBackfill};
 pub use super::bulk::{ApplyStaged, BulkApply, StageSchedules};
 pub use super::calendar::{DeleteCalendar, NextChange, PutCalendar, RecomputeNext, SetTzdbVersion};
 pub use super::cluster::{AdmitNode, LeaderEpoch, RecordIdentities};
 pub use super::decide::{Decision, Fire};
 pub use super::deployment::{ClaimDeployment, RenameTask};
-pub use super::dismiss::{DismissFailure, DismissIncident};
 pub use super::dropped::Skip;
 pub use super::follow_up::FireFollowUp;
-pub use super::incident::{IncidentChange, UpdateIncidents};
 pub use super::lease::{BeginAttempt, BeginAttempts, ExtendLease, LeaseFromQueue, LeaseOps};
 pub use super::maintenance::{DeleteMaintenance, PutMaintenance};
 pub use super::manual::{CancelFiring, Rerun, Trigger};
 pub use super::namespace::{SetLimits, SetRecipients};
-pub use super::notice::RemoveNotices;
 pub use super::ping::RecordPing;
-pub use super::problem::{OpenProblem, UpdateProblems};
 pub use super::queue::{
     DeleteQueue, DeleteSecret, DiscardDeadLetters, PauseQueue, PutQueue, PutSecret, ReencryptSecrets,
     ReencryptedSecret, ResumeQueue,

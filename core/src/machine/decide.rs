@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::alerts::missed_work;
 use super::dropped::{self, Skip};
 use super::start::{NewFiring, admit_and_start};
-use super::{ApplyContext, maintenance, missed_work, waiting};
+use super::{ApplyContext, maintenance, waiting};
 use crate::model::definition::{Overlap, Target};
 use crate::model::event::{Event, SkipReason};
 use crate::model::firing::{FiringId, FiringKind};

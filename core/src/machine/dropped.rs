@@ -1,6 +1,6 @@
 //! Drops work: scheduled times, follow-ups and firings that will not run.
 //!
-//! No other file writes the ledger rows that say so, and each function here also informs [`super::missed_work`], on
+//! No other file writes the ledger rows that say so, and each function here also informs [`super::alerts::missed_work`], on
 //! which health is based. So a new reason to drop work cannot go unnoticed: it needs an arm in one of the matches
 //! there.
 
@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyContext, missed_work, notice};
+use super::ApplyContext;
+use super::alerts::{missed_work, notice};
 use crate::model::event::{BY_CATCH_UP, BY_EARLY_PING, BY_RESTORE, DropReason, Event, SkipReason};
 use crate::model::firing::Firing;
 use crate::model::follow_up::{FollowUp, FollowUpAction};
@@ -104,7 +105,7 @@ pub(super) fn times(
 
 /// Drops a follow-up.
 pub(super) fn follow_up(cx: &mut ApplyContext<'_>, follow_up: &FollowUp, reason: DropReason) {
-    missed_work::follow_up_dropped(cx, follow_up, reason);
+    notice::follow_up_dropped(cx, follow_up, reason);
     emit_follow_up(cx, follow_up, reason);
 }
 

@@ -6,8 +6,9 @@
 
 use std::sync::Arc;
 
+use super::alerts::notice;
 use super::dropped::{self, Canceller};
-use super::{ApplyContext, lifecycle, notice, release};
+use super::{ApplyContext, lifecycle, release};
 use crate::model::attempt::{AttemptReport, Holder, MAX_STORED_TEXT, lost_contact, tail};
 use crate::model::definition::{
     Action, AfterCompletion, CatchUp, Deadline, Definition, LEASE_WITHIN, Overlap, Policy, RetryPolicy,

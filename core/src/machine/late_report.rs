@@ -10,7 +10,8 @@
 
 use std::sync::Arc;
 
-use super::{ApplyContext, finish, lifecycle, notice, phase};
+use super::alerts::notice;
+use super::{ApplyContext, finish, lifecycle, phase};
 use crate::model::attempt::{AttemptReport, AttemptResult, tail};
 use crate::model::event::{Correction, Event};
 use crate::model::firing::{

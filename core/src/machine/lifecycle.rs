@@ -2,7 +2,8 @@
 //!
 //! All other files of the state machine can call this one; it calls only those for notices and dropped work.
 
-use super::{ApplyContext, dropped, missed_work, notice};
+use super::alerts::{missed_work, notice};
+use super::{ApplyContext, dropped};
 use crate::model::backfill::BackfillState;
 use crate::model::definition::AfterCompletion;
 use crate::model::event::{DropReason, Event};

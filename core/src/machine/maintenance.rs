@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::alerts::notice;
 use super::phase::{self, Wait};
-use super::{ApplyContext, defer, notice};
+use super::{ApplyContext, defer};
 use crate::collections::fair_share::tenant_of;
 use crate::model::event::Event;
 use crate::model::firing::Firing;

@@ -3,7 +3,8 @@
 //! Each transition asserts the phase that it leaves. No other file changes the phase of an existing firing.
 //! [`crate::machine`] has the diagram.
 
-use super::{ApplyContext, notice};
+use super::ApplyContext;
+use super::alerts::notice;
 use crate::model::attempt::{AttemptEnd, Holder, Lease};
 use crate::model::event::Event;
 use crate::model::firing::{Firing, FiringId, Phase};

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyContext, defer, dismiss, lifecycle};
+use super::alerts::dismiss;
+use super::{ApplyContext, defer, lifecycle};
 use crate::model::event::Event;
 use crate::model::firing::FiringId;
 use crate::model::idempotency::{Precondition, RequestMeta};

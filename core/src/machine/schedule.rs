@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::alerts::notice;
 use super::cycle::CycleCheck;
 use super::decide::{self, Decision};
 use super::dropped::{self, Skip};
 use super::lifecycle::{self, stamp, stop};
 use super::waiting::{self, WaitingFirings};
-use super::{ApplyContext, defer, finish, namespace, notice, release, workers};
+use super::{ApplyContext, defer, finish, namespace, release, workers};
 use crate::model::definition::{Definition, Overlap, ScheduleName};
 use crate::model::event::{Event, SkipReason};
 use crate::model::firing::{FiringResult, Phase};

@@ -3,9 +3,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::alerts::notice;
 use super::dropped::Canceller;
 use super::finish::{self, emit_attempt_ended, end_firing};
-use super::{ApplyContext, late_report, lifecycle, notice, phase, restore, waiting};
+use super::{ApplyContext, late_report, lifecycle, phase, restore, waiting};
 use crate::model::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
 use crate::model::definition::Delivery;
 use crate::model::event::AfterAttempt;

@@ -6,9 +6,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::alerts::problem;
 use super::decide::{self, Decision, Fire};
 use super::follow_up::{self, FireFollowUp};
-use super::{ApplyContext, defer, join, lease, lifecycle, problem, schedule, settle, timers};
+use super::{ApplyContext, defer, join, lease, lifecycle, schedule, settle, timers};
 use crate::model::event::{Event, SkipReason};
 use crate::model::firing::{FiringId, FiringKind};
 use crate::model::reply::{Reply, TickResult};

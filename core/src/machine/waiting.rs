@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::alerts::missed_work;
 use super::dropped::Canceller;
 use super::phase::{self, Wait};
-use super::{ApplyContext, finish, missed_work};
+use super::{ApplyContext, finish};
 use crate::model::definition::CatchUp;
 use crate::model::firing::{Firing, Phase};
 use crate::primitives::format::{Gate, Since};

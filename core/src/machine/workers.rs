@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::alerts::notice;
 use super::dropped::Refusal;
-use super::{ApplyContext, finish, lifecycle, notice, release};
+use super::{ApplyContext, finish, lifecycle, release};
 use crate::model::definition::{Definition, NoticeKind, Overlap, WorkerSelection};
 use crate::model::event::Event;
 use crate::model::firing::Firing;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::ApplyContext;
 use crate::collections::fair_share::TableQuota;
+use crate::machine::ApplyContext;
 use crate::model::definition::NoticeKind;
 use crate::model::event::Event;
 use crate::model::firing::{FiringId, FiringResult};
@@ -55,7 +55,7 @@ pub struct OpenProblem {
     pub text: Box<str>,
 }
 
-pub(super) fn update(cx: &mut ApplyContext<'_>, command: &UpdateProblems) -> Reply {
+pub(in crate::machine) fn update(cx: &mut ApplyContext<'_>, command: &UpdateProblems) -> Reply {
     for OpenProblem { uid, reason, since, firing, text } in &command.opened {
         // A user can have dismissed the problem since the leader looked.
         let member = cx.state.problems.incidents().members.get(&Subject::Schedule(*uid));
@@ -179,7 +179,7 @@ pub(super) fn close(cx: &mut ApplyContext<'_>, uid: ScheduleUid, text: Option<&s
 }
 
 /// Opens a problem for each alert that format version 5 has sent, so that its end is reported too. Reads all schedules.
-pub(super) fn adopt_reported(cx: &mut ApplyContext<'_>) {
+pub(in crate::machine) fn adopt_reported(cx: &mut ApplyContext<'_>) {
     for schedule in cx.state.schedules.clone().values() {
         let (uid, in_a_row) = (schedule.uid, schedule.consecutive_failures);
         let reported = [
@@ -217,7 +217,7 @@ fn update_cluster(cx: &mut ApplyContext<'_>, problems: &[ClusterProblem]) {
 
 /// Records that the cluster has had no working leader since `from`. Nobody could commit that at the time, so a long
 /// outage gets the notices of its start and of its end at once.
-pub(super) fn outage_ended(cx: &mut ApplyContext<'_>, from: Timestamp) {
+pub(in crate::machine) fn outage_ended(cx: &mut ApplyContext<'_>, from: Timestamp) {
     let to = cx.commit.at;
     cx.emit(Event::Outage { from, to });
     if cx.has(Gate::OutageAlerts) && to.since(from) >= REPORTED_OUTAGE {

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyContext, missed_work, notice, problem};
+use super::{missed_work, notice, problem};
+use crate::machine::ApplyContext;
 use crate::model::definition::{NoticeKind, ScheduleName};
 use crate::model::event::{DISMISS_FAILURE, DISMISS_INCIDENT, Event};
 use crate::model::idempotency::RequestMeta;
@@ -36,7 +37,7 @@ pub struct DismissIncident {
     pub needs: Needs<8>,
 }
 
-pub(super) fn dismiss_incident(cx: &mut ApplyContext<'_>, command: &DismissIncident) -> Reply {
+pub(in crate::machine) fn dismiss_incident(cx: &mut ApplyContext<'_>, command: &DismissIncident) -> Reply {
     let by = &command.request.by;
     let id = format!("{:012x}", command.incident.0);
     let mut targets = BTreeSet::<String>::new();
@@ -120,13 +121,16 @@ fn resolve_unrecorded(cx: &mut ApplyContext<'_>, subject: &Subject, worker: Opti
     }
 }
 
-pub(super) fn dismiss(cx: &mut ApplyContext<'_>, command: &DismissFailure) -> Result<Reply, Rejection> {
+pub(in crate::machine) fn dismiss(
+    cx: &mut ApplyContext<'_>,
+    command: &DismissFailure,
+) -> Result<Reply, Rejection> {
     let uid = cx.state.named(&command.name).ok_or(Rejection::NotFound)?.uid;
     Ok(Reply::Changed(forget_failures(cx, uid, &command.request.by)))
 }
 
 /// Dismisses the failure of a schedule if the discarded dead letter was its last one.
-pub(super) fn dead_letter_discarded(cx: &mut ApplyContext<'_>, uid: ScheduleUid, by: &str) {
+pub(in crate::machine) fn dead_letter_discarded(cx: &mut ApplyContext<'_>, uid: ScheduleUid, by: &str) {
     let is_failing = cx.state.schedule(uid).is_some_and(|schedule| schedule.consecutive_failures > 0);
     if cx.has(Gate::DiscardDismissesFailure) && is_failing && !cx.state.dead_letters.has_schedule(uid) {
         forget_failures(cx, uid, by);

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::ApplyContext;
+use crate::machine::ApplyContext;
 use crate::model::reply::Reply;
 use crate::primitives::format::Needs;
 use crate::state::incident::{
@@ -39,7 +39,7 @@ pub enum IncidentChange {
     Refusal(OwnedChannel, Option<RefusingChannel>),
 }
 
-pub(super) fn update(cx: &mut ApplyContext<'_>, command: &UpdateIncidents) -> Reply {
+pub(in crate::machine) fn update(cx: &mut ApplyContext<'_>, command: &UpdateIncidents) -> Reply {
     for change in &command.changes {
         let incidents = &mut cx.state.problems.incidents.0;
         match change {
@@ -95,7 +95,7 @@ fn set_member(cx: &mut ApplyContext<'_>, subject: &Subject, from: MemberStatus, 
 }
 
 /// Records which schedules have an open alert at the change to format version 8. Reads all schedules.
-pub(super) fn adopt_alerts(cx: &mut ApplyContext<'_>) {
+pub(in crate::machine) fn adopt_alerts(cx: &mut ApplyContext<'_>) {
     let state = &*cx.state;
     let open = state.schedules.values().map(|schedule| schedule.uid).filter(|uid| state.has_open_alert(*uid));
     // A deleted schedule can still have a notice.

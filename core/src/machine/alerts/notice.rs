@@ -7,11 +7,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyContext, missed_work, problem};
+use super::{missed_work, problem};
+use crate::machine::ApplyContext;
 use crate::model::attempt::AttemptReport;
 use crate::model::definition::NoticeKind;
-use crate::model::event::SkipReason;
+use crate::model::event::{DropReason, SkipReason};
 use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
+use crate::model::follow_up::FollowUp;
 use crate::model::maintenance::{Maintenance, MaintenanceKind};
 use crate::model::reply::Reply;
 use crate::model::schedule::ScheduleState;
@@ -33,7 +35,7 @@ pub struct RemoveNotices {
     pub reported: Vec<ReportedNotice>,
 }
 
-pub(super) fn remove(cx: &mut ApplyContext<'_>, command: &RemoveNotices) -> Reply {
+pub(in crate::machine) fn remove(cx: &mut ApplyContext<'_>, command: &RemoveNotices) -> Reply {
     let mut changed = false;
     for reported in &command.reported {
         changed |= cx.state.notices.remove(reported);
@@ -44,7 +46,7 @@ pub(super) fn remove(cx: &mut ApplyContext<'_>, command: &RemoveNotices) -> Repl
 
 /// Adds a notice for a firing that failed, or that succeeded after a failure. `worker` is its only worker, and
 /// `failures` the number in a row before it.
-pub(super) fn firing_ended(
+pub(in crate::machine) fn firing_ended(
     cx: &mut ApplyContext<'_>,
     firing: FiringId,
     worker: Option<&Arc<str>>,
@@ -88,7 +90,11 @@ pub(super) fn firing_ended(
 }
 
 /// Adds a notice for a firing that has printed something, if its schedule asks for that.
-pub(super) fn output_reported(cx: &mut ApplyContext<'_>, firing: FiringId, report: &AttemptReport) {
+pub(in crate::machine) fn output_reported(
+    cx: &mut ApplyContext<'_>,
+    firing: FiringId,
+    report: &AttemptReport,
+) {
     let kind = NoticeKind::Output(Needs);
     let settings = || cx.state.schedule(firing.uid)?.definition.policy.notify.as_deref();
     if !report.output.is_empty()
@@ -101,26 +107,35 @@ pub(super) fn output_reported(cx: &mut ApplyContext<'_>, firing: FiringId, repor
 }
 
 /// Reports a pause that no person asked for.
-pub(super) fn paused_by_rule(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+pub(in crate::machine) fn paused_by_rule(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     if cx.has(Gate::Problems) {
         report(cx, (uid, Reason::PausedByRule), None, None, (1, 0));
     }
 }
 
-/// Reports that the follow-up of a firing had no schedule to go to. The next success can come before the leader looks.
-pub(super) fn follow_up_lost(cx: &mut ApplyContext<'_>, firing: FiringId) {
-    report(cx, (firing.uid, Reason::FollowUpMissing), Some(firing), None, (1, 0));
+/// Records a dropped follow-up, and reports it immediately if it had no schedule to go to: the next success can come
+/// before the leader looks.
+pub(in crate::machine) fn follow_up_dropped(
+    cx: &mut ApplyContext<'_>,
+    follow_up: &FollowUp,
+    reason: DropReason,
+) {
+    let has_no_schedule = missed_work::follow_up_dropped(cx, follow_up, reason);
+    if has_no_schedule {
+        let firing = follow_up.cause.firing;
+        report(cx, (firing.uid, Reason::FollowUpMissing), Some(firing), None, (1, 0));
+    }
 }
 
 /// Clears the missed work of a schedule after a success, whose attempt `took` this long.
-pub(super) fn caught_up(cx: &mut ApplyContext<'_>, uid: ScheduleUid, took: Span) {
+pub(in crate::machine) fn caught_up(cx: &mut ApplyContext<'_>, uid: ScheduleUid, took: Span) {
     if missed_work::succeeded(cx, uid, took) {
         add(cx, uid, NoticeKind::CaughtUp(Needs), None, None, 1);
     }
 }
 
 /// Resolves all open alerts of a schedule that is about to be deleted.
-pub(super) fn schedule_deleted(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+pub(in crate::machine) fn schedule_deleted(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     problem::close(cx, uid, Some("it was deleted"));
     caught_up(cx, uid, Span::ZERO);
     missed_work::forget(cx, uid);
@@ -131,12 +146,12 @@ pub(super) fn schedule_deleted(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
 }
 
 /// Adds a notice for an attempt that runs for longer than expected.
-pub(super) fn firing_is_slow(cx: &mut ApplyContext<'_>, firing: &Firing) {
+pub(in crate::machine) fn firing_is_slow(cx: &mut ApplyContext<'_>, firing: &Firing) {
     report(cx, (firing.id.uid, Reason::Slow), Some(firing.id), firing.worker.as_deref(), (1, 0));
 }
 
 /// Adds a notice for a firing that is about to start late, unless its wait was reported. Jitter does not count.
-pub(super) fn firing_started(cx: &mut ApplyContext<'_>, firing: &Firing) {
+pub(in crate::machine) fn firing_started(cx: &mut ApplyContext<'_>, firing: &Firing) {
     let planned_at = match firing.phase {
         Phase::Waiting { until } => until,
         Phase::Ready | Phase::Running(_) | Phase::Blocked => firing.id.scheduled_at,
@@ -152,7 +167,7 @@ pub(super) fn firing_started(cx: &mut ApplyContext<'_>, firing: &Firing) {
 }
 
 /// Adds a notice for skipped times, unless a user or a newer firing is the reason. `to` is the last of them.
-pub(super) fn times_skipped(
+pub(in crate::machine) fn times_skipped(
     cx: &mut ApplyContext<'_>,
     uid: ScheduleUid,
     reason: SkipReason,
@@ -176,7 +191,7 @@ pub(super) fn times_skipped(
 }
 
 /// Starts the period of `expect_success_within` again. Returns true if the schedule was reported as missing.
-pub(super) fn expect_success(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {
+pub(in crate::machine) fn expect_success(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {
     let policy = cx.state.schedule(uid).map(|schedule| &schedule.definition.policy);
     let within = policy.and_then(|policy| policy.expect_success_within);
     let before = cx.state.set_success_due(uid, within.map(|within| cx.commit.at + within));
@@ -184,7 +199,7 @@ pub(super) fn expect_success(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> boo
 }
 
 /// Starts the period of `expect_success_within` again where it was moved behind the planned end of a freeze.
-pub(super) fn freeze_ended(cx: &mut ApplyContext<'_>, freeze: &Maintenance) {
+pub(in crate::machine) fn freeze_ended(cx: &mut ApplyContext<'_>, freeze: &Maintenance) {
     for (uid, due) in cx.state.success_due.clone() {
         if due != Timestamp::NEVER
             && cx.state.schedule(uid).is_some_and(|schedule| freeze.selector.selects(schedule))
@@ -195,7 +210,7 @@ pub(super) fn freeze_ended(cx: &mut ApplyContext<'_>, freeze: &Maintenance) {
 }
 
 /// Adds a notice for each schedule that has not succeeded in time. The next one follows after a success.
-pub(super) fn report_missing(cx: &mut ApplyContext<'_>) {
+pub(in crate::machine) fn report_missing(cx: &mut ApplyContext<'_>) {
     for _ in 0..MISSING_PER_COMMAND {
         let Some(uid) = cx.state.due().success_missing_at(cx.commit.at) else { return };
         let schedule = cx.state.schedule(uid);
@@ -224,7 +239,7 @@ pub(super) fn report_missing(cx: &mut ApplyContext<'_>) {
 }
 
 /// Adds events to the notice of a schedule.
-pub(super) fn add(
+pub(in crate::machine) fn add(
     cx: &mut ApplyContext<'_>,
     uid: ScheduleUid,
     kind: NoticeKind,

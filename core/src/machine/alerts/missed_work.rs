@@ -1,7 +1,7 @@
 //! Records the work that a schedule misses ([`MissedWork`]), until its next success. [`crate::query::health`] evaluates
 //! it.
 
-use super::{ApplyContext, notice};
+use crate::machine::ApplyContext;
 use crate::model::definition::{CatchUp, CatchUpMode};
 use crate::model::event::{DropReason, SkipReason};
 use crate::model::firing::{Firing, FiringId};
@@ -38,7 +38,7 @@ pub(super) fn times_skipped(cx: &mut ApplyContext<'_>, uid: ScheduleUid, reason:
 
 /// Records a run that a freeze has skipped, if nothing makes up for it: it was the only run of the schedule, or
 /// `catch_up` would have run it at the end of the freeze and the `next` one is far off.
-pub(super) fn time_frozen(
+pub(in crate::machine) fn time_frozen(
     cx: &mut ApplyContext<'_>,
     id: FiringId,
     freeze_end: Timestamp,
@@ -57,10 +57,10 @@ pub(super) fn time_frozen(
 }
 
 /// Records a dropped follow-up as missed work of the schedule that should have run. If that schedule does not exist, it
-/// counts against the one that named it.
-pub(super) fn follow_up_dropped(cx: &mut ApplyContext<'_>, follow_up: &FollowUp, reason: DropReason) {
+/// counts against the one that named it, and the result is true.
+pub(super) fn follow_up_dropped(cx: &mut ApplyContext<'_>, follow_up: &FollowUp, reason: DropReason) -> bool {
     if mutant::is_on(Mutant::DroppedFollowUpUnnoticed) {
-        return;
+        return false;
     }
     let Some(uid) = cx.state.follower(follow_up).map(|follower| follower.uid) else {
         // With `after`, the dependent schedule declares the dependency, so deleting it is not a loss for the upstream
@@ -71,35 +71,39 @@ pub(super) fn follow_up_dropped(cx: &mut ApplyContext<'_>, follow_up: &FollowUp,
                 follow_up.from,
                 Loss { since: cx.commit.at, count: 1, reason: Reason::FollowUpMissing },
             );
-            notice::follow_up_lost(cx, follow_up.cause.firing);
+            return true;
         }
-        return;
+        return false;
     };
     let reason = match reason {
         // A user has deleted the schedule that it follows.
-        DropReason::NoSchedule => return,
+        DropReason::NoSchedule => return false,
         DropReason::TooOld(_) => Reason::TooLate,
-        DropReason::Paused => return held(cx, uid, cx.commit.at),
+        DropReason::Paused => {
+            held(cx, uid, cx.commit.at);
+            return false;
+        }
         DropReason::Errored => Reason::Errored,
         DropReason::Overlap => Reason::Stuck,
         DropReason::NoWorker => Reason::NoWorker,
         DropReason::NamespaceLimit(_) => Reason::NamespaceLimit,
     };
     record_loss(cx, uid, Loss { since: cx.commit.at, count: 1, reason });
+    false
 }
 
 /// Records a firing that a rule has cancelled, and no user.
-pub(super) fn firing_cancelled(cx: &mut ApplyContext<'_>, firing: &Firing, reason: Reason) {
+pub(in crate::machine) fn firing_cancelled(cx: &mut ApplyContext<'_>, firing: &Firing, reason: Reason) {
     record_loss(cx, firing.id.uid, Loss { since: firing.decided.at, count: 1, reason });
 }
 
 /// Records the first scheduled time that a pause or a freeze keeps from running.
-pub(super) fn held(cx: &mut ApplyContext<'_>, uid: ScheduleUid, from: Timestamp) {
+pub(in crate::machine) fn held(cx: &mut ApplyContext<'_>, uid: ScheduleUid, from: Timestamp) {
     change(cx, uid, |missed| missed.held_from = missed.held_from.or(Some(from)));
 }
 
 /// Records the end of a pause.
-pub(super) fn resumed(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+pub(in crate::machine) fn resumed(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     change(cx, uid, |missed| missed.held_from = None);
     restart_grace_period(cx, uid);
 }
