@@ -112,7 +112,7 @@ def follow(task: str, job: Job) -> object:
         case None:
             return None
         case "return":
-            return steps["text"]
+            return steps["text"] * steps.get("repeat", 1)
         case "broken_result":
             return Unprintable()
     fail(job, steps)

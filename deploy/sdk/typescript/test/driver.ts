@@ -116,7 +116,7 @@ const operations = {
 };
 
 const endings = {
-  return: ({ text }: Script): string => text,
+  return: ({ text, repeat = 1 }: Script): string => text.repeat(repeat),
   error: ({ text }: Script): never => raise(new Error(text)),
   permanent: ({ text }: Script): never => raise(new PermanentError(text)),
   retry: ({ text, after }: Script): never => raise(new RetryError(text, after)),

@@ -93,13 +93,6 @@ raft = { heartbeat = "200ms", election_min = "1500ms", election_max = "2500ms" }
     await once(child, "exit");
   }
 
-  /** Restarts the node without the outputs of jobs, like another node of a cluster. */
-  async restartWithoutOutputs(): Promise<void> {
-    await this.kill();
-    rmSync(join(this.#folder, "data", "outputs"), { recursive: true });
-    await this.restart();
-  }
-
   async remove(): Promise<void> {
     await this.kill();
     process.off("exit", this.#killAtExit);

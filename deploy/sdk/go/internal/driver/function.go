@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"runtime"
+	"strings"
 	"time"
 
 	"example.com/campanile"
@@ -69,7 +70,7 @@ func follow(ctx context.Context, job *campanile.Job, s script) (any, error) {
 func end(job *campanile.Job, s script) (any, error) {
 	switch s.End {
 	case "return":
-		return s.Text, nil
+		return strings.Repeat(s.Text, cmp.Or(s.Repeat, 1)), nil
 	case "error":
 		return nil, errors.New(s.Text)
 	case "permanent":
