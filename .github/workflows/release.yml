@@ -3,7 +3,7 @@
 # Started by hand, it is a dry run: it tests and builds everything, and leaves the files in the artifact `release`.
 #
 # The images and the chart go to GitHub's registry, or to the one in the variable REGISTRY, with the secrets REGISTRY_USER
-# and REGISTRY_PASSWORD. PyPI and npm trust this file by its name. CONTRIBUTING.md has the set-up.
+# and REGISTRY_PASSWORD. PyPI and npm trust this file by its name. docs/development/release.md has the set-up.
 name: release
 on:
   push:

@@ -89,6 +89,6 @@ fn the_version_is_that_of_the_next_release() {
     let rows: Vec<&str> = releases.filter(|row| row.starts_with(start)).collect();
     assert!(
         matches!(rows[..], [row] if row.contains("not released yet")),
-        "set the next version; see \"Release\" in CONTRIBUTING.md: {rows:?}"
+        "set the next version; see docs/development/release.md: {rows:?}"
     );
 }

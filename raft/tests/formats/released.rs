@@ -13,7 +13,7 @@ fn only_the_newest_version_can_be_open() {
     for version in (FormatVersion::OLDEST.0..FormatVersion::NEWEST.0).map(FormatVersion) {
         assert!(
             crate::formats::RELEASED.contains(&version),
-            "freeze version {version}; see \"Release\" in CONTRIBUTING.md"
+            "freeze version {version}; see docs/development/release.md"
         );
     }
 }
