@@ -12,6 +12,7 @@ commits=(
   [5]=cc6b0c45afd369976a94f03e292ed8bb44acc338
   [6]=873bfc702c820518a32fd1bac282edac42e61f22
   [7]=2460c245749b8e582b7c4b4b0731bde9c74a0997
+  [8]=903d8f024cfb480a1a51a7a6cb1b4e47ebb18e64
 )
 read -r -a versions <<<"${RELEASES:-${!commits[*]}}"
 read -r -a languages <<<"${LANGUAGES:-python go typescript rust}"
@@ -65,7 +66,9 @@ build() {
   ((version < 6)) || wanted+=(--example driver)
   # All trees have one build folder, so that they share their compiled dependencies. Cargo would take a crate of one tree
   # for that of another, unless their profiles differ.
-  for crate in campanile campanile-{core,storage,raft,api,client,server,cli}; do
+  local crates=(campanile campanile-{core,storage,raft,api,client,server,cli})
+  ((version < 8)) || crates+=(campanile-{archive,process})
+  for crate in "${crates[@]}"; do
     wanted+=(--config="profile.$profile.package.$crate."{"codegen-units=$((20 + version))",opt-level=0,debug=false})
   done
   (cd "$cache/source" && CARGO_BUILD_BUILD_DIR=$target CARGO_INCREMENTAL=0 \

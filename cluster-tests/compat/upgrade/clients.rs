@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use campanile_cluster_tests::binary::run_to_end;
+use campanile_cluster_tests::binary::{CommandOutput, run_to_end};
 use campanile_cluster_tests::cluster::Cluster;
 use campanile_cluster_tests::frozen_program::assert_sdk_is_below;
 use campanile_cluster_tests::receiver::{self, Call};
@@ -76,17 +76,29 @@ impl OldClients {
     }
 }
 
-/// The command line verifies a backup before it keeps the file, so the old command line must refuse one with a newer
-/// format version.
-pub(crate) fn check_backup(cluster: &Cluster, is_old_version: bool) {
+/// Checks that the old command line saves a backup while the cluster still writes the format version of the release.
+pub(crate) fn check_backup(cluster: &Cluster) {
+    let (output, is_saved) = take_backup(cluster);
+    assert!(output.code == Some(0) && is_saved, "{output}");
+}
+
+/// The command line verifies a backup before it keeps the file. Up to format version 7, it must therefore refuse a backup
+/// with a newer version. Later releases verify its checksums, and save it with a warning.
+pub(crate) fn check_newer_backup(cluster: &Cluster, old_version: u16) {
+    let (output, is_saved) = take_backup(cluster);
+    let must_save = old_version >= 8;
+    assert_eq!((output.code == Some(0), is_saved), (must_save, must_save), "{output}");
+    let sentence = if must_save { "the cluster runs a newer release" } else { "start a version that reads" };
+    assert!(output.stderr.contains(sentence), "{output}");
+    println!("the old command line says about a newer backup: {}", output.stderr.lines().next().unwrap());
+}
+
+/// Returns the output of `campanile backup FILE`, and whether it has saved the file.
+fn take_backup(cluster: &Cluster) -> (CommandOutput, bool) {
     let folder = TempDir::new().unwrap();
     let file = folder.path().join("backup");
     let output = run_to_end(cluster.command(&["backup", file.to_str().unwrap()]));
-    assert_eq!((output.code == Some(0), file.exists()), (is_old_version, is_old_version), "{output}");
-    if !is_old_version {
-        assert!(output.stderr.contains("start a version that reads"), "{output}");
-        println!("the old command line refuses a backup: {}", output.stderr.lines().next().unwrap());
-    }
+    (output, file.exists())
 }
 
 /// Runs a command that must succeed on another thread. Returns all that it has printed.

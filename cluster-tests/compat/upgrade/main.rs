@@ -86,7 +86,7 @@ async fn main() {
     println!("the cluster has the id {}", upgrade.cluster.id().await);
     behavior::check(&upgrade.cluster, "upgraded", format::NEW, &upgrade.upgraded).await;
     upgrade.clients.run(&upgrade.cluster, "upgraded").await;
-    clients::check_backup(&upgrade.cluster, false);
+    clients::check_newer_backup(&upgrade.cluster, old_version);
     assert_eq!(ids_of(&upgrade.cluster).await, ids, "a node has set its data aside and joined again");
     upgrade.check_history(new).await;
 
@@ -128,7 +128,7 @@ impl Upgrade {
         format::wait_for_reports(&self.cluster, leader, self.old_version, self.upgraded.len()).await;
         behavior::check(&self.cluster, stage, self.old_version, &self.upgraded).await;
         self.clients.run(&self.cluster, stage).await;
-        clients::check_backup(&self.cluster, true);
+        clients::check_backup(&self.cluster);
         self.load.wait_for_progress().await;
         format::assert_written(&self.cluster, &[1, 2, 3], self.old_version).await;
         format::assert_equal_hashes(&self.cluster).await;

@@ -5,11 +5,15 @@
 mod version_5;
 mod version_6;
 mod version_7;
+mod version_8;
 
 use std::fs;
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use axum::Router;
+use axum::extract::State;
 use campanile_cluster_tests::api::{self, Api};
 use campanile_cluster_tests::binary::campanile;
 use campanile_cluster_tests::cluster::{Cluster, Options};
@@ -21,6 +25,7 @@ use campanile_testkit::seed::Seed;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::net::TcpListener;
 
 use crate::compat::frozen::{self, Release};
 
@@ -30,12 +35,17 @@ const FULL: &str = "snapshot-and-log";
 const PARTS: [&str; 2] = ["snapshot", "log"];
 const WITHIN: Duration = Duration::from_secs(30);
 
+/// The bodies of all alerts that have arrived, as one text.
+type Alerts = Arc<Mutex<String>>;
+
 /// A node for frozen data, and what the release answered for that data.
 struct Node {
     release: Release,
     cluster: Cluster,
     recorded: Value,
     files: TempDir,
+    /// The requests that the node has sent to PagerDuty.
+    pages: Alerts,
     is_restored: bool,
 }
 
@@ -117,6 +127,19 @@ fn write(release: Release, folder: &TempDir, name: &str) -> PathBuf {
     file
 }
 
+/// Starts a server that runs until the test ends, and returns its URL. The receiver for webhooks keeps no bodies.
+async fn receive_alerts() -> (String, Alerts) {
+    async fn receive(State(alerts): State<Alerts>, body: String) -> &'static str {
+        alerts.lock().unwrap().push_str(&body);
+        "ok"
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (url, alerts) = (format!("http://{}", listener.local_addr().unwrap()), Alerts::default());
+    let router: Router = Router::new().fallback(receive).with_state(Arc::clone(&alerts));
+    tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
+    (url, alerts)
+}
+
 impl Node {
     async fn open(release: Release, name: &str) -> Self {
         let mut node = Self::prepare(release, name).await;
@@ -127,9 +150,12 @@ impl Node {
 
     async fn prepare(release: Release, name: &str) -> Self {
         let files = release.unpack(&format!("{name}.tar.xz"));
+        // The frozen data has open pages, which must not reach the real PagerDuty.
+        let (pager, pages) = receive_alerts().await;
         // The frozen webhooks have the host 127.0.0.2, which this node must not call.
         let extra = json!({
             "egress": { "allow": ["127.0.0.1/32"] },
+            "pagerduty": { "url": format!("{pager}/enqueue") },
             "secrets": { "key_file": files.path().join("secrets.key") },
         });
         let extra = toml::Table::try_from(extra).unwrap();
@@ -140,6 +166,7 @@ impl Node {
             cluster: Cluster::prepare(options).await,
             recorded: release.json(&format!("{name}.json.xz")),
             files,
+            pages,
             is_restored: false,
         }
     }
@@ -254,6 +281,10 @@ impl Node {
             api.put(&path, &json!({ "specs": [], "target": { "webhook": webhook } })).await.unwrap();
             self.post(&format!("{path}/trigger"), json!({})).await;
             wait_for("a signed webhook", WITHIN, async || (receiver.count() >= calls).then_some(())).await;
+        }
+        // These steps come first, because those of version 5 move the clock past the end of the running leases.
+        if self.release.version >= 8 {
+            version_8::continue_work(self).await;
         }
         if self.release.version >= 5 {
             version_5::continue_work(self).await;

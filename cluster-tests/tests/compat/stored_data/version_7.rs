@@ -1,23 +1,15 @@
 //! What format version 7 has added to the state still takes effect, including open alerts and the analysis of a restore.
 
-use std::sync::{Arc, Mutex};
-
-use axum::Router;
-use axum::extract::State;
 use campanile_cluster_tests::wait::wait_for;
 use reqwest::Method;
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
 
 use super::version_6::assert_no_work;
-use super::{FULL, Node, PARTS, WITHIN};
+use super::{FULL, Node, PARTS, WITHIN, receive_alerts};
 use crate::compat::frozen;
 
 /// The trace context of the requests that the release has stored.
 const TRACEPARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
-
-/// The bodies of all alerts that have arrived, as one text.
-type Alerts = Arc<Mutex<String>>;
 
 /// This is not part of [`continue_work`], because an unsent alert is dropped after a day.
 #[tokio::test]
@@ -45,19 +37,6 @@ async fn an_unsent_output_is_delivered_and_an_open_alert_ends_under_its_former_n
             }
         }
     }
-}
-
-/// Starts a server that runs until the test ends, and returns its URL. The receiver for webhooks keeps no bodies.
-async fn receive_alerts() -> (String, Alerts) {
-    async fn receive(State(alerts): State<Alerts>, body: String) -> &'static str {
-        alerts.lock().unwrap().push_str(&body);
-        "ok"
-    }
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (url, alerts) = (format!("http://{}", listener.local_addr().unwrap()), Alerts::default());
-    let router: Router = Router::new().fallback(receive).with_state(Arc::clone(&alerts));
-    tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
-    (url, alerts)
 }
 
 /// Follows the steps of versions 5 and 6, which have moved the clock to the next day.
