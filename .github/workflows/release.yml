@@ -55,7 +55,7 @@ jobs:
         with: {fetch-depth: 0}
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - uses: actions/setup-node@v6
-        with: {node-version: 20}
+        with: {node-version: 24}
       - uses: actions/setup-go@v6
         with: {go-version: stable, cache: false}
       - run: make compat
@@ -76,7 +76,7 @@ jobs:
       - uses: actions/checkout@v6
       - run: rustup toolchain install 1.95 --profile minimal --component llvm-tools && rustup default 1.95
       - uses: actions/setup-node@v6
-        with: {node-version: 20}
+        with: {node-version: 24}
       - run: deploy/build-release.sh
       - run: make dist BINARY=target/static/campanile
       - run: deploy/tests/install_script.py target/packages
@@ -115,7 +115,7 @@ jobs:
       - uses: actions/checkout@v6
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - uses: actions/setup-node@v6
-        with: {node-version: 20}
+        with: {node-version: 24}
       - run: make ui
       - run: cargo build --profile dist --locked -p campanile --bin campanile
       - run: deploy/build-archive.sh target/dist/campanile release

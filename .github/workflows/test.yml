@@ -35,7 +35,7 @@ jobs:
         with: {persist-credentials: false}
       - run: git config --system --add safe.directory '*'
       - uses: actions/setup-node@v6
-        with: {node-version: 20}
+        with: {node-version: 24}
       - uses: actions/setup-go@v6
         with: {go-version: stable, cache: false}
       - uses: actions/cache@v5
@@ -56,5 +56,5 @@ jobs:
         with: {persist-credentials: false}
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - uses: actions/setup-node@v6
-        with: {node-version: 20}
+        with: {node-version: 24}
       - run: make test

@@ -137,7 +137,7 @@ pub(crate) fn assert_compatible(breaks: &[String]) {
 fn only_the_newest_format_version_can_be_without_frozen_files() {
     for version in FormatVersion::OLDEST.0..FormatVersion::NEWEST.0 {
         let is_frozen = releases().any(|release| release.version == version);
-        assert!(is_frozen, "freeze version {version}; see \"Release\" in CONTRIBUTING.md");
+        assert!(is_frozen, "freeze version {version}; see docs/development/release.md");
     }
 }
 

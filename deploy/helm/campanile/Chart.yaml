@@ -3,5 +3,5 @@ name: campanile
 description: A highly available cron for teams
 home: https://HOST/REPO
 type: application
-version: 0.2.0
-appVersion: 0.2.0
+version: 0.3.0
+appVersion: 0.3.0

@@ -40,22 +40,35 @@ impl Samples {
             6 => (version_6::commands(), version_6::rows()),
             7 => (version_7::commands(), Vec::new()),
             8 => (version_8::commands(), version_8::rows()),
+            9 => (Vec::new(), Vec::new()),
             _ => panic!("version {version} has no samples: add a module for them"),
         };
         Self { commands, rows, machine: None }
     }
 
-    /// Returns everything that a released version has. The open one has only what it adds, and a snapshot.
-    fn for_version(version: FormatVersion) -> Self {
-        if !RELEASED.contains(&version) {
-            return Self { machine: Some(machine::machine(version)), ..Self::added_by(version) };
-        }
-        let mut all = Self { machine: Some(machine::machine(version)), ..Self::default() };
-        for added in versions().filter(|older| *older <= version).map(Self::added_by) {
+    /// Returns what these versions add.
+    fn of_versions(versions: impl Iterator<Item = FormatVersion>) -> Self {
+        let mut all = Self::default();
+        for added in versions.map(Self::added_by) {
             all.commands.extend(added.commands);
             all.rows.extend(added.rows);
         }
         all
+    }
+
+    /// Returns the files of a version with their values. `golden.txt` has what the version adds, and a snapshot. Its
+    /// release adds `inherited.txt` for the values of older versions, which versions 5 to 7 have in the first file.
+    fn files(version: FormatVersion) -> Vec<(&'static str, Self)> {
+        let machine = Some(machine::machine(version));
+        if version.0 < 8 {
+            let all = Self::of_versions(versions().filter(|other| *other <= version));
+            return vec![("golden.txt", Self { machine, ..all })];
+        }
+        let mut files = vec![("golden.txt", Self { machine, ..Self::added_by(version) })];
+        if RELEASED.contains(&version) {
+            files.push(("inherited.txt", Self::of_versions(versions().filter(|other| *other < version))));
+        }
+        files
     }
 }
 
@@ -68,8 +81,15 @@ fn name(value: &impl std::fmt::Debug) -> String {
     format!("{value:?}").split([' ', '(', '{']).next().unwrap().to_owned()
 }
 
-fn golden_text(version: FormatVersion) -> String {
-    let (samples, mut text) = (Samples::for_version(version), String::new());
+fn files_of(
+    versions: impl IntoIterator<Item = FormatVersion>,
+) -> impl Iterator<Item = (FormatVersion, &'static str, Samples)> {
+    let files = |version| Samples::files(version).into_iter().map(move |(file, samples)| (version, file, samples));
+    versions.into_iter().flat_map(files)
+}
+
+fn golden_text(version: FormatVersion, samples: Samples) -> String {
+    let mut text = String::new();
     for command in samples.commands {
         let bytes = Proposal::encode(version, &command).unwrap();
         assert_eq!(bytes.command().unwrap(), command, "read back");
@@ -92,12 +112,12 @@ fn golden_text(version: FormatVersion) -> String {
 /// `GOLDEN_UPDATE=1` rewrites the file of the open version.
 #[test]
 fn every_command_event_and_snapshot_keeps_its_bytes() {
-    for version in versions() {
-        let text = golden_text(version);
+    for (version, file, samples) in files_of(versions()) {
+        let text = golden_text(version, samples);
         if !RELEASED.contains(&version) && std::env::var_os("GOLDEN_UPDATE").is_some() {
-            std::fs::write(data_file(version, "golden.txt"), &text).unwrap();
+            std::fs::write(data_file(version, file), &text).unwrap();
         }
-        let golden = data_text(version, "golden.txt");
+        let golden = data_text(version, file);
         for (line, expected) in text.lines().zip(golden.lines()) {
             let what = line.rsplit_once(' ').map_or(line, |(what, _)| what);
             assert!(line == expected, "{what} is encoded differently from its golden bytes");
@@ -112,10 +132,9 @@ fn every_command_event_and_snapshot_keeps_its_bytes() {
 
 #[test]
 fn the_golden_bytes_decode_to_the_same_values() {
-    for version in RELEASED {
-        let samples = Samples::for_version(version);
+    for (version, file, samples) in files_of(RELEASED) {
         let (mut commands, mut rows) = (samples.commands.into_iter(), samples.rows.into_iter());
-        for line in data_text(version, "golden.txt").lines() {
+        for line in data_text(version, file).lines() {
             let words: Vec<&str> = line.split(' ').collect();
             let bytes = unhex(words[3]);
             match words[0] {

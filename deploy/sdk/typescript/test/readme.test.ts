@@ -58,7 +58,7 @@ test("the programs of the documentation work and end after SIGTERM, and both mod
   writeFileSync(join(folder, "package.json"), "{}");
   // The tests have already built the package.
   execFileSync("npm", ["pack", "--ignore-scripts", "--silent", "--pack-destination", folder], { cwd: PACKAGE });
-  execFileSync("npm", ["install", "--offline", "--silent", "./campanile-0.2.0.tgz"], { cwd: folder });
+  execFileSync("npm", ["install", "--offline", "--silent", "./campanile-0.3.0.tgz"], { cwd: folder });
   for (const { page, name } of PROGRAMS) {
     const program = /```[jt]s\n(import .*?)```/s.exec(readFileSync(join(PACKAGE, page), "utf8"))?.[1];
     assert(program, page);

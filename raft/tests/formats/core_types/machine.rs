@@ -15,7 +15,13 @@ use super::values::{UID, at, calendar, end, name, plain, report};
 /// Returns a machine with a schedule, a waiting firing, and a failed firing with a pending follow-up and a dead letter.
 /// It also has a calendar, a paused queue, a replaced secret, a replaced token, a tzdb version and a cached reply.
 pub(crate) fn machine(version: FormatVersion) -> Machine {
-    if version.0 >= 8 {
+    if version.0 >= 9 {
+        let mut machine = machine(FormatVersion(8));
+        let upgrade = Command { at: at(60), epoch: Epoch(1), body: Operation::SetFormatVersion(version) };
+        machine.apply(LogIndex(machine.applied().0 + 1), &upgrade);
+        return machine;
+    }
+    if version.0 == 8 {
         return super::version_8::upgrade(machine(FormatVersion(7)));
     }
     let mut machine = Machine::at_version(version);

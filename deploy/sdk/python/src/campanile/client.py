@@ -24,7 +24,7 @@ from .deadline import Deadline
 from .health_check import PROBE_TIMEOUT, HealthCheck, UnhealthyError
 from .pool import Pool, Response, exchange
 
-VERSION = "0.2.0"
+VERSION = "0.3.0"
 RESPONSE_TIMEOUT = 10.0
 """Seconds in which a node answers a write, also if it forwards the write to the leader."""
 FIRST_WAIT, LONGEST_WAIT = 0.1, 2.0
