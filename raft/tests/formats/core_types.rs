@@ -84,7 +84,8 @@ fn name(value: &impl std::fmt::Debug) -> String {
 fn files_of(
     versions: impl IntoIterator<Item = FormatVersion>,
 ) -> impl Iterator<Item = (FormatVersion, &'static str, Samples)> {
-    let files = |version| Samples::files(version).into_iter().map(move |(file, samples)| (version, file, samples));
+    let files =
+        |version| Samples::files(version).into_iter().map(move |(file, samples)| (version, file, samples));
     versions.into_iter().flat_map(files)
 }
 
