@@ -14,7 +14,8 @@ SHELL       := bash -euo pipefail
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
 .PHONY: help demo ui check fix test test-all sdks adapters compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
-.PHONY: check-macos test-portable test-waiting test-computing test-long test-docs test-dashboard test-rest test-slow test-real-clock program optimized
+.PHONY: check-macos test-gate test-nightly test-short test-failover test-dashboard test-new-seeds test-computing test-long test-slow
+.PHONY: test-docs test-real-clock test-waiting test-portable test-binaries program optimized
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -100,18 +101,29 @@ test: demo-setup ui
 
 test-all:
 	@FULL_SUITE=1 $(MAKE) test TEST_PROFILE=optimized WITH=
-	@$(MAKE) test-rest
-
-# What `test` leaves out. First two lanes compute. Then the steps with real clocks have the machine to
-# themselves. WITH=check adds the linters.
-test-rest: test-setup optimized
-	@$(CARGO) test --locked --profile optimized $(SUITES) --no-run
 ifneq ($(T),)
-	@.ci/steps "test-computing test-long test-slow test-real-clock test-waiting"
+	@$(MAKE) test-binaries
+	@.ci/steps "test-short test-failover test-computing test-long test-slow test-real-clock test-waiting"
 else
-	@SHORT=1 .ci/steps "test-long" "test-computing test-slow test-docs test-publishing $(WITH)" \
-		--then "test-real-clock test-waiting test-dashboard sdks adapters test-portable"
+	@$(MAKE) test-gate WITH=
+	@$(MAKE) test-nightly
 endif
+
+# In both parts, two lanes compute first. Then the steps with real clocks have the machine to themselves.
+#
+# What every commit must pass, in addition to `test`. Its seeds are fixed. WITH=check adds the linters.
+test-gate: test-binaries
+	@.ci/steps "test-short" $(if $(WITH),"$(WITH)") --then "test-failover test-dashboard sdks"
+
+# All other tests, with new seeds. SEED_BASE repeats those of an earlier run.
+test-nightly: test-binaries
+	@export SEED_BASE=$${SEED_BASE:-$$(date +%s)}; export PROPTEST_RNG_SEED=$$SEED_BASE; \
+	echo "SEED_BASE=$$SEED_BASE repeats the seeds of this run"; \
+	SHORT=1 .ci/steps "test-long test-docs test-publishing" "test-computing test-slow" \
+		--then "test-new-seeds test-real-clock test-waiting adapters test-portable"
+
+test-binaries: test-setup optimized
+	@$(CARGO) test --locked --profile optimized $(SUITES) --no-run
 
 # .config/nextest.toml divides the tests among the steps.
 NEXTEST := $(CARGO) nextest run --locked --cargo-profile optimized $(if $(T),--no-tests pass $(T))
@@ -123,6 +135,15 @@ ALL     := LONG=1 $(NEXTEST) $(SUITES) --run-ignored all
 optimized: demo-setup ui
 	@$(CARGO) build --locked --profile optimized --workspace --bin campanile --example driver
 
+test-short: test-setup ui
+	$(call timed,short simulation and released logs,$(ALL) --profile short)
+
+test-failover: test-setup ui
+	$(call timed,failovers of real processes,$(ALL) --profile failover)
+
+test-new-seeds: test-setup ui
+	$(call timed,quick suite with new seeds,FULL_SUITE=1 TEST_PROFILE=optimized .ci/quick-tests)
+
 test-computing: test-setup ui
 	$(call timed,tests that compute,$(ALL) --profile computing)
 
@@ -130,7 +151,7 @@ test-long: test-setup ui
 	$(call timed,long tests,$(ALL) --profile long)
 
 test-waiting: test-setup ui
-	$(call timed,real processes,$(ALL) --profile waiting)
+	$(call timed,other faults of real processes,$(ALL) --profile waiting)
 
 test-slow: test-setup ui
 	$(call timed,slow tests,$(IGNORED) --profile slow)

@@ -46,6 +46,10 @@ jobs:
     uses: ./.github/workflows/test.yml
     with: {x86-only: true}
 
+  nightly:
+    needs: version
+    uses: ./.github/workflows/nightly.yml
+
   compat:
     needs: version
     runs-on: ubuntu-24.04
@@ -165,7 +169,7 @@ jobs:
   # All jobs that publish follow this one, so its condition keeps a dry run from publishing.
   publish:
     if: github.event_name == 'push'
-    needs: [test, compat, collect]
+    needs: [test, nightly, compat, collect]
     runs-on: ubuntu-24.04
     permissions: {contents: write}
     steps:

@@ -47,6 +47,22 @@ jobs:
         if: failure()
         with: {name: "logs-${{ matrix.machine }}", path: target/*.log, overwrite: true}
 
+  # The oldest Node.js that the SDK supports.
+  node-20:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+        with: {persist-credentials: false}
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - uses: actions/setup-node@v6
+        with: {node-version: 20}
+      - run: make program
+      - run: npm ci && npm test
+        working-directory: deploy/sdk/typescript
+        env:
+          CAMPANILE_BINARY: ${{ github.workspace }}/target/debug/campanile
+
   macos:
     if: ${{ !inputs.x86-only }}
     runs-on: macos-15

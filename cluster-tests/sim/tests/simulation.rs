@@ -6,14 +6,14 @@ use std::ops::Range;
 
 use campanile_sim::fault::FaultKind;
 use campanile_sim::run::{RunConfig, RunReport, run};
-use campanile_testkit::seed::env_number;
+use campanile_testkit::seed::{self, env_number};
 
 /// Number of seeds that run twice to compare their traces. `make determinism` runs ten.
 const SAME_SEEDS: u64 = 2;
 /// The seeds that every run checks.
 const SHORT: Range<u64> = 11..13;
 const LONG: Range<u64> = 13..21;
-/// Number of additional seeds that change with every run. `FRESH_SEEDS` overrides it.
+/// Number of additional seeds that change with every nightly run. `FRESH_SEEDS` overrides it.
 const FRESH: u64 = 10;
 /// Duration of these runs in virtual minutes.
 const MINUTES: u64 = 3;
@@ -98,8 +98,7 @@ fn a_run_closes_the_files_of_its_killed_nodes() {
 
 #[test]
 fn long_random_faults_violate_no_invariant() {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
-    let first = env_number("SEED", now.as_millis() as u64);
+    let first = env_number("SEED", seed::base().max(LONG.end));
     println!("fresh seeds from {first} on (SEED={first} repeats them)");
     assert_no_violation(LONG.chain(first..first + env_number("FRESH_SEEDS", FRESH)));
 }

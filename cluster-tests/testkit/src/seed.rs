@@ -4,7 +4,7 @@
 //! plan, but may not fail again. Bugs that are found this way get a transcript test in `core`.
 
 use std::fmt;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::{RngCore, SeedableRng};
@@ -14,11 +14,10 @@ use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 pub struct Seed(pub u64);
 
 impl Seed {
-    /// Reads `SEED`, or takes the current time, and prints the seed. Panics if `SEED` is not a number.
+    /// Reads `SEED`, or takes [`base`], and prints the seed. Panics if `SEED` is not a number.
     #[allow(clippy::print_stderr, reason = "the output of a failed test must contain its seed")]
     pub fn from_environment() -> Self {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let seed = Self(env_number("SEED", now.as_millis() as u64));
+        let seed = Self(env_number("SEED", base()));
         eprintln!("{seed}");
         seed
     }
@@ -33,6 +32,12 @@ impl fmt::Display for Seed {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "seed {0} (SEED={0} repeats the plan)", self.0)
     }
+}
+
+/// Returns the seed of tests that are given none. It is fixed, so that a commit fails only for what it has changed.
+/// `make test-nightly` sets a new one with `SEED_BASE`.
+pub fn base() -> u64 {
+    env_number("SEED_BASE", 1)
 }
 
 /// Reads a number from an environment variable. Panics if the value is not a number, since the test would otherwise

@@ -11,7 +11,7 @@ mod generate;
 mod metamorphic;
 mod shrink;
 
-use campanile_testkit::seed::Rng;
+use campanile_testkit::seed::{self, Rng};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -24,7 +24,7 @@ use crate::transcripts::transcript::Runner;
 use crate::transcripts::transcript::audit::{Case, all_cases};
 use generate::Generator;
 
-/// The number of sequences of `make test-all`. They reach every case.
+/// The number of fixed sequences of `make test-nightly`. They reach every case.
 const SEQUENCES: u64 = 1_000;
 /// The lines of one sequence.
 const LINES: usize = 300;
@@ -86,13 +86,17 @@ fn the_check_of_a_period_that_an_edit_has_dropped_opens_no_period() {
     (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
 }
 
-/// Asserts that the sequences pass. Returns their number, and the cases that they have reached.
+/// Asserts that the sequences pass, and some new ones in a nightly run. Returns the number of the fixed ones, and the cases
+/// that they have reached.
 fn check(suite: Suite) -> (u64, BTreeSet<Case>) {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let first = number("SEED").unwrap_or(1);
     let count = number("SEQUENCES").unwrap_or(if number("SEED").is_some() { 1 } else { scaled(SEQUENCES) });
     println!("SEED={first} SEQUENCES={count}");
-    let Found { cases, failures } = search(suite, first, count, || ());
+    let Found { cases, mut failures } = search(suite, first, count, || ());
+    if seed::base() > count && number("SEED").is_none() {
+        failures.extend(search(suite, seed::base(), count / 4, || ()).failures);
+    }
     let scripts: String = failures.values().map(Failure::to_string).collect();
     assert!(
         failures.is_empty(),

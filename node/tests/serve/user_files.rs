@@ -2,13 +2,13 @@
 
 #![allow(clippy::print_stderr)]
 
-use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
 
 use campanile_cli::ExitStatus;
 use campanile_client::Token;
 use campanile_server::config::{ServeArgs, load_from};
 use campanile_testkit::ports::free_port;
+use campanile_testkit::seed::Seed;
 use campanile_testkit::tls::TestCa;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -94,9 +94,7 @@ fn flow_style(value: &Value) -> String {
 
 #[test]
 fn any_payload_arrives_after_apply_from_yaml_an_export_and_a_second_apply() {
-    let seed =
-        std::env::var("SEED").map_or_else(|_| RandomState::new().hash_one(0), |seed| seed.parse().unwrap());
-    eprintln!("SEED={seed}");
+    let seed = Seed::from_environment().0;
     let mut runner = TestRunner::new(Config { rng_seed: RngSeed::Fixed(seed), ..Config::default() });
     let count = std::env::var("PROPTEST_CASES").map_or(150, |count| count.parse().unwrap());
     let payloads: Vec<Value> =

@@ -7,7 +7,7 @@ set -euo pipefail
 sdk=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 target=$(realpath -m "$sdk/../../../target")
 CAMPANILE_BINARY=$(realpath "${CAMPANILE_BINARY:-$target/debug/campanile}")
-export CAMPANILE_BINARY SEED=${SEED:-$RANDOM} npm_config_audit=false npm_config_fund=false npm_config_loglevel=error
+export CAMPANILE_BINARY SEED=${SEED:-$((${SEED_BASE:-$RANDOM} % 32768))} npm_config_audit=false npm_config_fund=false npm_config_loglevel=error
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
 run() { node --test --test-reporter=spec "$@"; }

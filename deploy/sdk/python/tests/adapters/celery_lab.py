@@ -22,7 +22,7 @@ def wait_for(what: str, check: Callable[[], Value | None]) -> Value:
 
 
 def seeded() -> random.Random:
-    seed = int(os.environ.get("SEED") or random.randrange(2**32))
+    seed = int(os.environ.get("SEED") or os.environ.get("SEED_BASE") or random.randrange(2**32))
     print(f"SEED={seed}")
     return random.Random(seed)
 
