@@ -22,6 +22,10 @@ MAKEFLAGS   += --no-print-directory
 # .ci/setup installs cargo-deny and cargo-nextest into target/tools. The tests of power cuts need programs from sbin.
 export PATH := $(CURDIR)/target/tools/bin:$(PATH):/usr/sbin:/sbin:/usr/local/go/bin
 
+ifdef SEED_BASE
+export PROPTEST_RNG_SEED := $(SEED_BASE)
+endif
+
 # Sizes of the long runs. The test suites use their own, smaller ones.
 KILLS ?= 200
 CUTS  ?= 30
@@ -117,7 +121,7 @@ test-gate: test-binaries
 
 # All other tests, with new seeds. SEED_BASE repeats those of an earlier run.
 test-nightly: test-binaries
-	@export SEED_BASE=$${SEED_BASE:-$$(date +%s)}; export PROPTEST_RNG_SEED=$$SEED_BASE; \
+	@export SEED_BASE=$${SEED_BASE:-$$(date +%s)}; \
 	echo "SEED_BASE=$$SEED_BASE repeats the seeds of this run"; \
 	SHORT=1 .ci/steps "test-long test-docs test-publishing" "test-computing test-slow" \
 		--then "test-new-seeds test-real-clock test-waiting adapters test-portable"

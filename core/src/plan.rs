@@ -81,15 +81,15 @@ impl Planner {
 
     /// Returns everything that is due at `now`, in a bounded batch, or `None`. Call it again after the batch
     /// is applied, because more can be due.
-    ///
-    /// The scheduled times of a schedule are computed from its replicated watermark, so a new leader needs nothing from
-    /// the old one: it finds every time that no committed tick has decided.
     pub fn tick(&mut self, state: &MachineState, now: Timestamp) -> Option<Tick> {
         self.tick_without(state, now, &BTreeSet::new())
     }
 
     /// Like [`Planner::tick`], without the schedules in `taken`, which another tick decides that is not
     /// applied yet. Schedules are independent, so both ticks can be in progress at the same time.
+    ///
+    /// The scheduled times of a schedule are computed from its replicated watermark, so a new leader needs nothing from
+    /// the old one: it finds every time that no committed tick has decided.
     pub fn tick_without(
         &mut self,
         state: &MachineState,
