@@ -53,6 +53,10 @@ class FakeNode(ThreadingHTTPServer):
         }
         self.requests: list[tuple[str, dict[str, Any], str]] = []
         self.paths: list[str] = []
+        self.preferences: list[str | None] = []
+        """The header `Prefer` of each request for work."""
+        self.lease_headers: list[dict[str, str]] = []
+        """Further headers of the next responses to such requests."""
         self.tokens: list[str | None] = []
         self.ports: list[int] = []
         """The port of the client in each request."""
@@ -106,6 +110,8 @@ class _Handler(BaseHTTPRequestHandler):
     def _record(self, kind: str) -> None:
         self.server.paths.append(self.path)
         body = json.loads(self.rfile.read(int(self.headers["content-length"])))
+        if kind == "lease":
+            self.server.preferences.append(self.headers["prefer"])
         self.server.requests.append((kind, body, self.headers["idempotency-key"]))
         while kind == self.server.hanging and self.server.hangs.is_set():
             self.server.is_hanging.set()
@@ -125,10 +131,13 @@ class _Handler(BaseHTTPRequestHandler):
         answers = self.server.answers[kind]
         status, answer = answers.pop(0) if len(answers) > 1 else answers[0]
         text = json.dumps(answer).encode()
+        headers = self.server.lease_headers.pop(0) if kind == "lease" and self.server.lease_headers else {}
         # A worker that stops closes its connections.
         with suppress(ConnectionError):
             self.send_response(status)
             self.send_header("content-length", str(len(text)))
+            for name, value in headers.items():
+                self.send_header(name, value)
             self.end_headers()
             self.wfile.write(text)
 

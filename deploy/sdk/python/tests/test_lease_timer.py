@@ -1,11 +1,32 @@
 """The end of a lease by the clock of the worker."""
 
-from campanile.lease_timer import LeaseTimer
+import time
+from collections.abc import Callable
+
+import pytest
+
+from campanile import Job
+from campanile.lease_clock import CLOCK, LeaseClock, continuous_time
+from campanile.lease_timer import LeaseTimer, Ttl
+from fake_node import LEASED, UNAVAILABLE
+from test_cluster import wait_until
+from test_worker import StartNode, run_once, wait_for_stop
+
+Jump = Callable[[float], None]
 
 
-def lease_until(deadline: str) -> LeaseTimer:
-    """Returns a lease of 60 seconds, requested at 100 and received at 120."""
-    return LeaseTimer({"started_at": "2026-12-01T03:00:00Z", "deadline": f"2026-12-01T{deadline}Z"}, 60, 100, 120)
+@pytest.fixture
+def jump(monkeypatch: pytest.MonkeyPatch) -> Jump:
+    """Returns a function that moves only the continuous clock, as a suspension does."""
+    jumps: list[float] = []
+    monkeypatch.setattr("campanile.lease_clock.continuous_time", lambda: continuous_time() + sum(jumps))
+    monkeypatch.setattr(CLOCK, "_state", CLOCK._state)
+    return jumps.append
+
+
+def lease_until(deadline: str, ttl: Ttl = 60) -> LeaseTimer:
+    """Returns a lease that was requested at 100 and received at 120."""
+    return LeaseTimer({"started_at": "2026-12-01T03:00:00Z", "deadline": f"2026-12-01T{deadline}Z"}, ttl, 100, 120)
 
 
 def test_a_lease_counts_from_its_request_and_heartbeats_extend_it() -> None:
@@ -21,3 +42,51 @@ def test_a_deadline_counts_from_the_response_and_heartbeats_do_not_extend_it() -
     assert (timer.end, timer.reason()) == (130, "the deadline has passed")
     timer.renew(125)
     assert timer.end == 130
+
+
+def test_an_automatic_ttl_grows_with_the_age_of_the_job_but_only_when_a_heartbeat_succeeds() -> None:
+    timer = lease_until("04:00:00", "auto")
+    assert [timer.ttl_at(120 + age) for age in (1, 30.9, 600)] == [6, 30, 60]
+    assert (timer.end, timer.next_heartbeat) == (106, 101)
+    timer.retry_heartbeat(140)
+    assert (timer.end, timer.next_heartbeat) == (106, 141)
+    timer.renew(150)
+    assert (timer.end, timer.next_heartbeat) == (180, 155)
+
+
+def test_an_automatic_ttl_starts_short_but_a_request_waits_as_long_as_usual(fake_node: StartNode, jump: Jump) -> None:
+    node = fake_node(lease=[(200, [{**LEASED, "may_outlive_lease": True}]), (200, [])])
+
+    def work(job: Job) -> None:
+        jump(600)
+        wait_until(lambda: {"ttl": "60s"} in node.bodies("heartbeat"))
+
+    run_once(work, node, ttl="auto")
+    assert (node.bodies("lease")[0]["ttl"], node.bodies("lease")[0]["wait"]) == ("6s", "20s")
+    assert node.bodies("settle")[0]["outcome"] == "succeeded"
+
+
+def test_only_forward_jumps_count_as_a_suspension(jump: Jump) -> None:
+    clock = LeaseClock()
+    for seconds, suspended in [(0, 0), (-3600, 0), (90, 90), (-30, 90), (10, 100)]:
+        jump(seconds)
+        assert clock.suspended() == pytest.approx(suspended, abs=5)
+
+
+def test_without_a_boot_clock_the_wall_clock_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(time, "CLOCK_BOOTTIME", raising=False)
+    assert time.time() <= continuous_time() <= time.time()
+
+
+def test_a_job_stops_when_the_machine_wakes_up_after_the_end_of_its_lease(fake_node: StartNode, jump: Jump) -> None:
+    node = fake_node(heartbeat=[UNAVAILABLE])
+
+    def work(job: Job) -> None:
+        # This request shows that the threads of the lease already wait.
+        wait_until(lambda: len(node.tokens) > 1)
+        jump(3600)
+        wait_for_stop(job)
+
+    run_once(work, node, ttl=3600)
+    report = node.bodies("settle")[0]
+    assert (report["outcome"], report["error"]) == ("timed_out", "no heartbeat succeeded before the lease ended")

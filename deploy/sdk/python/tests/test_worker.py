@@ -13,6 +13,7 @@ from unittest.mock import ANY
 import pytest
 
 from campanile import ApiError, Campanile, Client, Failed, Job, Retry, UnavailableError
+from campanile.lease_timer import Ttl
 from fake_node import LEASE_LOST, LEASED, NO_ROUTE, RENEWED, STOP, UNAVAILABLE, FakeNode
 from lab import BINARY
 from test_cluster import TEST_TIMEOUT, TTL, wait_until
@@ -20,7 +21,7 @@ from test_cluster import TEST_TIMEOUT, TTL, wait_until
 StartNode = Callable[..., FakeNode]
 
 
-def run_once(function: Callable[[Job], object], *nodes: FakeNode, ttl: float = 30) -> None:
+def run_once(function: Callable[[Job], object], *nodes: FakeNode, ttl: Ttl = 30) -> None:
     """Runs a worker until its first job has ended. With the default ttl, a slow machine repeats no report."""
     app = Campanile("app", [node.url for node in nodes], concurrency=1, ttl=ttl)
 

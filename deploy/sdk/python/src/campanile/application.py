@@ -23,6 +23,7 @@ from .deployment import Changes, Deployment
 from .fork import reset_after_fork
 from .job import Job
 from .job_logging import logs_captured
+from .lease_timer import Ttl
 from .memory_client import MemoryClient
 from .namespaces import ServedNamespaces
 from .run_job import EventLoop
@@ -47,8 +48,10 @@ class Campanile:
     `name` identifies the application in the cluster: its schedules have the label `application` with this value, and
     its queue has this name. `endpoints`, `token` and `ssl_context` are those of `Client`. `concurrency` is the number
     of jobs of one queue that run at the same time in this process. If the process dies, its jobs start again after
-    `ttl` seconds, from 1 to 3600. This process gets only the jobs of `namespaces`. `["*"]` means all. The default
-    is `namespace`, those of the declared jobs and tasks, and the schedules that the application has created elsewhere.
+    `ttl` seconds, from 1 to 3600. With `ttl="auto"`, that time is the age of each job, from 6 to 60 seconds.
+
+    This process gets only the jobs of `namespaces`. `["*"]` means all. The default is `namespace`, those of the
+    declared jobs and tasks, and the schedules that the application has created elsewhere.
 
     `namespace` is that of all names without one. After a stop, jobs that still run after `drain_within` seconds are
     interrupted and tried again elsewhere; by default there is no limit. Calls of tasks and of `schedules` give up after
@@ -63,7 +66,7 @@ class Campanile:
         *,
         ssl_context: ssl.SSLContext | None = None,
         concurrency: int = 10,
-        ttl: float = 60.0,
+        ttl: Ttl = 60.0,
         namespaces: Sequence[str] = (),
         namespace: str = "default",
         drain_within: float | None = None,

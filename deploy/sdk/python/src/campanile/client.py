@@ -131,6 +131,8 @@ class Call:
         if isinstance(body, bytes) and not isinstance(body, Json):
             self.content_type = "application/octet-stream"
         self.headers = headers or {}
+        self.response_headers: http.client.HTTPMessage | None = None
+        """Those of the successful response."""
         self.timeout = timeout
         """Seconds in which one node must answer."""
         self.key = uuid.uuid4().hex
@@ -139,6 +141,10 @@ class Call:
         self._connection: http.client.HTTPConnection | None = None
         self._lock = threading.Lock()
         """Keeps `abort` from closing a connection that the next call uses."""
+
+    def response_header(self, name: str) -> str | None:
+        """Returns a header of the successful response."""
+        return self.response_headers.get(name) if self.response_headers else None
 
     def abort(self) -> None:
         """Ends the retries and closes the connection, so that the node stops waiting for work."""
@@ -291,6 +297,7 @@ class Client:
         self.outage = None
         if isinstance(answer, ApiError):
             raise answer
+        call.response_headers = response.headers
         return answer
 
 

@@ -25,7 +25,8 @@ from .client import (
     UnavailableError,
     is_lease_lost,
 )
-from .lease_timer import LeaseTimer
+from .lease_clock import CLOCK
+from .lease_timer import LeaseTimer, Ttl
 from .output import JobOutput, OutputUpload
 
 logger = logging.getLogger("campanile")
@@ -38,6 +39,9 @@ WATCH_DELAY = 0.5
 
 WATCH_WAIT = 20
 """Seconds for which a node waits for a cancellation before it answers."""
+
+SUSPENSION_CHECK = 1.0
+"""Seconds within which a suspension of the machine is noticed after its end."""
 
 LAST_UPLOAD = 5.0
 """Seconds for the upload of the rest of the output before the report."""
@@ -61,18 +65,18 @@ class Lease:
         self,
         client: Client,
         leased: Mapping[str, Any],
-        ttl: float,
+        ttl: Ttl,
         sent: float,
         *,
         output: JobOutput,
         stop: Callable[[], None],
         alarms: Alarms,
     ) -> None:
-        """Takes a granted lease. `sent` is the time of the request. `stop` is called when the job must stop."""
+        """Takes a granted lease. `sent` is the `CLOCK` time of its request. `stop` asks the job to stop."""
         self.name = f"{leased['schedule']} {leased['firing']}, attempt {leased['attempt']}"
         self._client = client
         self._path = f"/v1/leases/{leased['lease']}"
-        self._timer = LeaseTimer(leased, ttl, sent, time.monotonic())
+        self._timer = LeaseTimer(leased, ttl, sent, CLOCK.now())
         self._output = output
         self._upload: OutputUpload | None = None
         """Most jobs are short and print little, and need none."""
@@ -127,13 +131,14 @@ class Lease:
         self._renew()
 
     def _renew(self) -> None:
-        while not self._closed.wait(max(0.0, self._timer.next_heartbeat - time.monotonic())):
+        while not self._closed.wait(min(self._timer.next_heartbeat - time.monotonic(), SUSPENSION_CHECK)):
             now = time.monotonic()
-            self._heartbeat(self._timer.end if now < self._timer.end else now + RESPONSE_TIMEOUT)
+            if now >= self._timer.next_heartbeat:
+                self._heartbeat(self._timer.end if now < self._timer.end else now + RESPONSE_TIMEOUT)
 
     def _expire(self) -> None:
         """Stops the job when its time is up, even while a heartbeat waits for its response."""
-        while not self._closed.wait(min(self._timer.stop_at - time.monotonic(), threading.TIMEOUT_MAX)):
+        while not self._closed.wait(min(self._timer.stop_at - time.monotonic(), SUSPENSION_CHECK)):
             if time.monotonic() >= self._timer.stop_at:
                 self._expired = True
                 self._lose(self._timer.reason())
@@ -165,11 +170,12 @@ class Lease:
 
     def _extend(self, fields: Mapping[str, Any], until: float, aborted: threading.Event | None) -> bool:
         """Sends a heartbeat with further fields. Returns true if the job must stop."""
-        sent = time.monotonic()
+        sent = CLOCK.now()
+        has_ended = time.monotonic() >= self._timer.end
         # Leave time to try other nodes.
-        timeout = min(max(self._timer.ttl / 6, 0.5), RESPONSE_TIMEOUT if sent < self._timer.end else LONGEST_WAIT)
+        timeout = min(max(self._timer.ttl / 6, 0.5), LONGEST_WAIT if has_ended else RESPONSE_TIMEOUT)
         # A node counts the bytes of a checkpoint as they are sent, so letters must not be escaped.
-        fields = {"ttl": duration_text(timedelta(seconds=self._timer.ttl)), **fields}
+        fields = {"ttl": duration_text(timedelta(seconds=self._timer.ttl_at(sent))), **fields}
         body = Json(json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode())
         headers = {"prefer": f"sequence={next(self._sequence)}"} if "checkpoint" in fields else None
         call = Call("POST", f"{self._path}/heartbeat", body, timeout, aborted, headers=headers)
@@ -179,7 +185,7 @@ class Lease:
             if is_lease_lost(error):
                 self._lose(str(error))
             # After any other error the lease is valid until its end, and the error may be temporary.
-            self._timer.next_heartbeat = time.monotonic() + min(self._timer.ttl / 6, 1.0)
+            self._timer.retry_heartbeat(CLOCK.now())
             raise
         self._timer.renew(sent)
         if response["stop"] and not self._closed.is_set():
@@ -234,7 +240,7 @@ class Lease:
             logger.warning("%s: the lease is lost, stopping the job: %s", self.name, reason)
             self._stop()
 
-    def finish(self, outcome: str, error: str, delay: timedelta | None) -> dict[str, str]:
+    def finish(self, outcome: str, error: str, delay: timedelta | None) -> dict[str, Any]:
         """Uploads the rest of the output, and returns the report of the result.
 
         After the lease was lost, the report only stores the output, and tells readers that it is complete.
@@ -257,7 +263,7 @@ class Lease:
         """Returns the time until which a worker that stops tries to report."""
         return max(time.monotonic() + LAST_REPORT, 0 if self._lost else self._timer.end)
 
-    def settle(self, report: dict[str, str], shutdown: threading.Event) -> str:
+    def settle(self, report: dict[str, Any], shutdown: threading.Event) -> str:
         """Sends a report alone until a node answers, or the worker stops. Returns the state of the attempt."""
         while True:
             try:
@@ -266,7 +272,7 @@ class Lease:
                 if shutdown.is_set():
                     raise
 
-    def _report(self, report: dict[str, str], until: float) -> str:
+    def _report(self, report: dict[str, Any], until: float) -> str:
         timeout = report_timeout(until)
         path = f"{self._path}/settle"
         try:
@@ -274,6 +280,9 @@ class Lease:
         except ApiError as error:
             if is_lease_lost(error):
                 raise
+            if error.code == "unknown_field" and "refused" in report:
+                # An old node counts a refusal as an attempt.
+                return self._report({name: value for name, value in report.items() if name != "refused"}, until)
             # The cluster does not accept the texts. Report at least the outcome.
             logger.warning("%s: the output was rejected: %s", self.name, error)
             answer = self._client.send(Call("POST", path, {"outcome": report["outcome"]}, timeout), until)

@@ -1,14 +1,24 @@
-"""Measures the remaining time of a lease with the monotonic clock of this process. No wall clock has to be correct.
+"""Measures the remaining time of a lease with the clock of this process. No wall clock has to be correct.
 
 The duration of a lease counts from before the request, so the timer never ends after the real lease. The deadline
 counts from the response: no other attempt follows it, and a node can wait for work longer than the time until it.
+
+An automatic ttl is the age of the job, within limits. The timer uses the ttl of the last heartbeat that has succeeded,
+because only that one is known to have extended the lease.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any
+from typing import Any, Literal
+
+from .lease_clock import CLOCK
+
+Ttl = float | Literal["auto"]
+
+MIN_AUTO_TTL, MAX_AUTO_TTL = 6.0, 60.0
+"""Seconds. The minimum outlasts the time in which a worker leaves a failed node."""
 
 
 def parse_time(text: str) -> datetime:
@@ -16,30 +26,60 @@ def parse_time(text: str) -> datetime:
     return datetime.fromisoformat(text.replace("Z", "+00:00"))
 
 
+def first_ttl(ttl: Ttl) -> float:
+    """Returns the seconds that a request for work asks for."""
+    return MIN_AUTO_TTL if ttl == "auto" else ttl
+
+
 class LeaseTimer:
-    """The end of a lease. All times are seconds of `time.monotonic`."""
+    """The end of a lease. It takes times of `CLOCK`, and returns times of `time.monotonic`, with which threads wait.
 
-    end: float
-    stop_at: float
-    """When the job must stop: at the end of the lease, or at the deadline if the job may outlive its lease."""
-    next_heartbeat: float
+    A suspension of the machine therefore brings forward the times that it returns.
+    """
 
-    def __init__(self, leased: Mapping[str, Any], ttl: float, sent: float, received: float) -> None:
+    def __init__(self, leased: Mapping[str, Any], ttl: Ttl, sent: float, received: float) -> None:
         """Starts the timer of a lease for `ttl` seconds, from the times of its request and its response."""
-        self.ttl = ttl
+        self.ttl = first_ttl(ttl)
+        self._has_auto_ttl = ttl == "auto"
+        self._received = received
         self.may_outlive = bool(leased.get("may_outlive_lease"))
         left = parse_time(leased["deadline"]) - parse_time(leased["started_at"])
         self._deadline = received + left.total_seconds()
         self.renew(sent)
 
+    @property
+    def end(self) -> float:
+        """When the lease ends."""
+        return self._end - CLOCK.suspended()
+
+    @property
+    def stop_at(self) -> float:
+        """When the job must stop: at the end of the lease, or at the deadline if the job may outlive its lease."""
+        return (self._deadline if self.may_outlive else self._end) - CLOCK.suspended()
+
+    @property
+    def next_heartbeat(self) -> float:
+        """When the next heartbeat is due."""
+        return self._next_heartbeat - CLOCK.suspended()
+
+    def ttl_at(self, now: float) -> float:
+        """Returns the seconds that a heartbeat asks for at this time."""
+        if not self._has_auto_ttl:
+            return self.ttl
+        return min(max(int(now - self._received), MIN_AUTO_TTL), MAX_AUTO_TTL)
+
     def renew(self, sent: float) -> None:
         """Extends the lease after a successful heartbeat that was sent at the time `sent`."""
-        self.end = min(sent + self.ttl, self._deadline)
-        self.stop_at = self._deadline if self.may_outlive else self.end
-        self.next_heartbeat = sent + self.ttl / 3
+        self.ttl = self.ttl_at(sent)
+        self._end = min(sent + self.ttl, self._deadline)
+        self._next_heartbeat = sent + self.ttl / (6 if self._has_auto_ttl else 3)
+
+    def retry_heartbeat(self, now: float) -> None:
+        """Plans the next heartbeat after one that has failed."""
+        self._next_heartbeat = now + min(self.ttl / 6, 1.0)
 
     def reason(self) -> str:
         """Returns why the job must stop at `stop_at`."""
-        if self.stop_at == self._deadline:
+        if self.may_outlive or self._end == self._deadline:
             return "the deadline has passed"
         return "no heartbeat succeeded before the lease ended"

@@ -19,7 +19,7 @@ class ServedNamespaces:
         own = [sorted({default, *declared}), sorted(declared), []]
         self._choices = [names for names in own if len(names) <= MAX_NAMESPACES]
         self._support = Support()
-        self.headers = {} if listed else {"prefer": "include-owned"}
+        self.preferences = [] if listed else ["include-owned"]
 
     def names(self) -> Sequence[str]:
         """Returns the namespaces for the next request. Without any, the token decides."""

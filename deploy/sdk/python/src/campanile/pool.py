@@ -43,6 +43,7 @@ class Response(NamedTuple):
     body: bytes
     is_identified: bool
     """True if it has the header that every response of a running node has."""
+    headers: http.client.HTTPMessage
 
 
 class Pool:
@@ -156,7 +157,8 @@ def exchange(
     connection.response_class = respond  # type: ignore[assignment]
     connection.request(*request)
     with connection.getresponse() as response:
-        return Response(response.status, response.read(), "campanile-applied-index" in response.headers)
+        is_identified = "campanile-applied-index" in response.headers
+        return Response(response.status, response.read(), is_identified, response.headers)
 
 
 class _Reader(io.RawIOBase):

@@ -13,6 +13,7 @@ from typing import Any
 from .batcher import Batcher
 from .client import ApiError, Call, Client, Json, Support, UnavailableError, is_unsupported
 from .lease import LAST_REPORT, report_timeout
+from .lease_clock import CLOCK
 from .pending import Pending
 
 MAX_REPORTS = 100
@@ -26,7 +27,7 @@ class Reported:
     state: str | ApiError | None = None
     """The state of the attempt, or why the report does not count. `None` if it must be sent alone."""
     next: tuple[Mapping[str, Any], float] | None = None
-    """A lease for the slot of the job that has ended, and the time of its request."""
+    """A lease for the slot of the job that has ended, and the `CLOCK` time of its request."""
 
 
 class Reports:
@@ -54,7 +55,7 @@ class Reports:
         return self._batcher.submit(Pending(lease, body, until)).wait(math.inf)
 
     def _send(self, reports: list[Pending[Reported]]) -> None:
-        sent = time.monotonic()
+        sent = CLOCK.now()
         try:
             answer = self._exchange(reports)
         except ApiError as error:

@@ -8,11 +8,13 @@ import os
 import socket
 import threading
 import time
+import uuid
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import cache
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -30,6 +32,8 @@ from .client import (
 )
 from .job import Detached, Failed, Job, Retry, read_job
 from .lease import WATCH_DELAY, Lease, duration_text
+from .lease_clock import CLOCK
+from .lease_timer import MAX_AUTO_TTL, Ttl, first_ttl
 from .namespaces import ServedNamespaces
 from .reports import Reported, Reports
 from .run_job import EventLoop, JobRun
@@ -54,6 +58,9 @@ SIGN_OFF_TIMEOUT = 2.0
 """Seconds for each of the last requests: the repeat of an aborted request for work, and the sign-off."""
 UNKNOWN_DELAY = timedelta(seconds=30)
 """The wait before the next attempt of a job that this process does not know."""
+ASK_AGAIN = "ask-again"
+"""With this preference, a request that has waited gets no leases, because its worker may have died since. The node
+tells the worker to send a new request instead."""
 
 
 @dataclass
@@ -66,7 +73,7 @@ class QueueWorker:
     functions: Mapping[str, Callable[[Job], object]]
     """The function of each task by its handler, and of each job by `namespace/name`."""
     concurrency: int
-    ttl: float
+    ttl: Ttl
     drain_within: float | None
     event_loop: EventLoop
     stop: threading.Event
@@ -78,7 +85,10 @@ class QueueWorker:
         self._slots = threading.Semaphore(self.concurrency)
         self._request: Call | None = None
         self._handlers = Support()
-        self._reports = Reports(self.client, self._report_request, self.stop, self.namespaces.headers)
+        preferences = [*self.namespaces.preferences, ASK_AGAIN, f"process={_process_id(os.getpid())}"]
+        self._headers = {"prefer": ", ".join(preferences)}
+        self._shares_name = False
+        self._reports = Reports(self.client, self._report_request, self.stop, self._headers)
         self._alarms = Alarms(WATCH_DELAY)
         self._runs: set[JobRun] = set()
         self._is_interrupted = False
@@ -134,7 +144,7 @@ class QueueWorker:
         while free < MAX_LEASES and self._slots.acquire(blocking=False):
             free += 1
         try:
-            sent = time.monotonic()
+            sent = CLOCK.now()
             for leased in [] if self.stop.is_set() else self._lease(free, sent):
                 threading.Thread(target=self._use_slot, args=(leased, sent), daemon=True).start()
                 free -= 1
@@ -155,18 +165,20 @@ class QueueWorker:
         return path, {"lease": self._order(free), **handlers}
 
     def _order(self, free: int) -> dict[str, Any]:
-        return {"worker": self._name, "max": free, "ttl": duration_text(timedelta(seconds=self.ttl))}
+        return {"worker": self._name, "max": free, "ttl": duration_text(timedelta(seconds=first_ttl(self.ttl)))}
 
     def _lease(self, free: int, sent: float) -> list[dict[str, Any]]:
-        # The timer of a lease starts before the wait. At least two thirds of it are then left.
-        wait = min(MAX_WAIT, self.ttl / 3)
+        # The timer of a lease starts before the wait. At least two thirds of it are then left. An automatic ttl
+        # would make an idle worker ask every two seconds, so its maximum counts here.
+        wait = min(MAX_WAIT, (MAX_AUTO_TTL if self.ttl == "auto" else self.ttl) / 3)
         namespaces = self.namespaces.names()
         path, handlers = self._route("lease")
         body = {**self._order(free), "wait": duration_text(timedelta(seconds=wait)), **handlers}
-        self._request = Call("POST", path, body, wait + RESPONSE_TIMEOUT, headers=self.namespaces.headers)
+        self._request = Call("POST", path, body, wait + RESPONSE_TIMEOUT, headers=self._headers)
         try:
             # Only the same key recovers leases whose response was lost, so the call is repeated until a node responds.
             leases: list[dict[str, Any]] = self.client.send(self._request, math.inf)
+            self._note_shared_name(self._request.response_header("campanile-shared-name") == "true")
         except UnavailableError:
             leases = self._recover(self._request)
         except ApiError as error:
@@ -176,10 +188,16 @@ class QueueWorker:
             elif not self.namespaces.fall_back(namespaces, error):
                 raise
             return []
-        if not leases:
-            self.stop.wait(sent + IDLE - time.monotonic())
+        if not leases and self._request.response_header("preference-applied") != ASK_AGAIN:
+            self.stop.wait(sent + IDLE - CLOCK.now())
         # A lease above the requested number would have no slot. It ends by itself.
         return leases[:free]
+
+    def _note_shared_name(self, shares_name: bool) -> None:
+        if shares_name and not self._shares_name:
+            remedy = "give each machine its own host name"
+            logger.warning("queue %s: another process works under the same name %s; %s", self.queue, self._name, remedy)
+        self._shares_name = shares_name
 
     def _recover(self, aborted: Call) -> list[dict[str, Any]]:
         """Returns the leases that were on their way when the stop closed the connection of a request."""
@@ -204,7 +222,8 @@ class QueueWorker:
 
     def _run_job(self, leased: Mapping[str, Any], sent: float) -> Reported:
         job = read_job(leased)
-        run = JobRun(self._function_of(job, leased.get("handler")), job, self.event_loop)
+        function = self._function_of(job, leased.get("handler"))
+        run = JobRun(function, job, self.event_loop)
         lease = Lease(self.client, leased, self.ttl, sent, output=job.output, stop=run.stop, alarms=self._alarms)
         if not lease.may_start():
             return Reported()
@@ -221,13 +240,19 @@ class QueueWorker:
             return Reported()
         finally:
             self._runs.remove(run)
-        return self._report(lease, leased["lease"], lease.finish(outcome.name, outcome.error, outcome.delay))
+        report = lease.finish(outcome.name, outcome.error, outcome.delay)
+        if function is _reject_unknown and report["outcome"] == "retry":
+            # Nothing has started, so another worker can get the firing without the loss of an attempt.
+            report["refused"] = True
+        return self._report(lease, leased["lease"], report)
 
-    def _report(self, lease: Lease, lease_id: str, report: dict[str, str]) -> Reported:
+    def _report(self, lease: Lease, lease_id: str, report: dict[str, Any]) -> Reported:
         reported = Reported()
         state: str | CampanileError
         try:
-            reported = self._reports.send(lease_id, report, lease.report_until())
+            # A batch has no field for a refusal.
+            if "refused" not in report:
+                reported = self._reports.send(lease_id, report, lease.report_until())
             state = reported.state or lease.settle(report, self.stop)
         except CampanileError as error:
             state = error
@@ -242,6 +267,12 @@ class QueueWorker:
         if job.kind == "notification":
             return _reject_notification
         return self.functions.get(handler or job.schedule, _reject_unknown)
+
+
+@cache
+def _process_id(pid: int) -> str:
+    """Returns a random id that tells this process from another one with the same name. A fork gets a new one."""
+    return uuid.uuid4().hex
 
 
 def _reject_notification(job: Job) -> None:
