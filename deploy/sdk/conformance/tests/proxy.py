@@ -22,6 +22,8 @@ class Proxy(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.respond = lambda _path, forward: forward()
         self.paths = []
+        self.bodies = []
+        """The path and the body of each request."""
         self.closed = threading.Event()
         threading.Thread(target=self.serve_forever, daemon=True).start()
         for end in (self.server_close, self.shutdown, self.closed.set):
@@ -49,6 +51,7 @@ class Handler(BaseHTTPRequestHandler):
                 return response.status, dict(response.headers), response.read()
 
         self.server.paths.append(self.path)
+        self.server.bodies.append((self.path, body))
         if (response := self.server.respond(self.path, forward)) is SILENCE:
             self.server.closed.wait()
             self.close_connection = True
