@@ -56,7 +56,7 @@ type App struct {
 	// Concurrency is the number of jobs that run at the same time from each queue. The default is 10.
 	Concurrency int
 	// TTL is the duration of a lease without a heartbeat, between one second and one hour. If a process dies, its jobs
-	// start again after this time. The default is one minute.
+	// start again after this time. The default is one minute. With [AutoTTL], it grows with the age of each job.
 	TTL time.Duration
 	// Namespaces limits this process to the jobs of these namespaces. The default is Namespace, those of the declared
 	// jobs and tasks, and the schedules that the application has created elsewhere. An empty list that is not nil means

@@ -47,12 +47,15 @@ type settleRequest struct {
 	Output     string `json:"output,omitempty"`
 	Error      string `json:"error,omitempty"`
 	RetryAfter string `json:"retry_after,omitempty"`
+	// Refused is true if no function has started, so another worker can get the firing without the loss of an attempt. A
+	// batch has no such field.
+	Refused bool `json:"refused,omitempty"`
 }
 
 // handle runs the job of a lease that was requested at the time sent, and reports its result. The end of working limits
 // only the retries of the report.
 func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
-	l.timer = newLeaseTimer(l, w.ttl, sent, time.Now())
+	l.timer = newLeaseTimer(l, w.ttl, sent, w.clock.now())
 	ctx := context.WithoutCancel(working)
 	held, lose := context.WithCancelCause(ctx)
 	defer lose(nil)
@@ -64,15 +67,17 @@ func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 		return
 	}
 
-	stopHeartbeats := startAfter(held, time.Until(l.timer.nextCheck()), func(ctx context.Context) {
+	firstCheck := min(w.clock.until(l.timer.nextCheck()), suspensionCheck)
+	stopHeartbeats := startAfter(held, firstCheck, func(ctx context.Context) {
 		w.keep(ctx, l, cancelJob, lose)
 	})
 	stopWatching := startAfter(held, watchDelay, func(ctx context.Context) { w.watch(ctx, l, cancelJob, lose) })
 	var checkpointsSent atomic.Uint32
 	l.store = func(ctx context.Context, checkpoint json.RawMessage) error {
-		return w.storeCheckpoint(ctx, l.ID, checkpoint, checkpointsSent.Add(1))
+		return w.storeCheckpoint(ctx, l, checkpoint, checkpointsSent.Add(1))
 	}
 	finishUpload := w.startUpload(ctx, l)
+	isRefused := w.handlers.of(&l.Job) == nil || errors.Is(context.Cause(jobCtx), ErrShutdown)
 	started := time.Now()
 	err := call(jobCtx, w.handler(&l.Job), &l.Job)
 	took := time.Since(started)
@@ -81,15 +86,16 @@ func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 	stopHeartbeats()
 	stopWatching()
 	// Most of the lease must be left for the report.
-	uploadTime := min(time.Until(l.timer.end)/4, lastUploadTime)
+	uploadTime := min(w.clock.until(l.timer.end)/4, lastUploadTime)
 	if lost := context.Cause(held); stopped != nil && lost != nil {
-		stopped, uploadTime, l.timer.end = lost, lastUploadTime, time.Now()
+		stopped, uploadTime, l.timer.end = lost, lastUploadTime, w.clock.now()
 	}
 	if errors.Is(stopped, ErrShutdown) {
 		// The cluster has not asked for the stop, so the result counts like any other.
 		stopped = nil
 	}
 	report := newReport(&l.Job, err, stopped)
+	report.Refused = isRefused && report.Outcome == "retry"
 	finishUpload(uploadTime)
 	if w.drained.Err() != nil {
 		// A pending request for work could take the next attempt, which would be cancelled at once.
@@ -174,10 +180,10 @@ func call(ctx context.Context, handler Handler, job *Job) error {
 
 // confirm sends a heartbeat before the job starts, if one is due. This is usual after a long wait for work.
 func (w *worker) confirm(ctx context.Context, l *lease, cancelJob context.CancelCauseFunc) error {
-	if time.Now().Before(l.timer.nextHeartbeat) {
+	if w.clock.now().Before(l.timer.nextHeartbeat) {
 		return nil
 	}
-	stop, err := w.heartbeat(ctx, l, time.Now().Add(tryTimeout))
+	stop, err := w.heartbeat(ctx, l, w.clock.now().Add(tryTimeout))
 	if stop {
 		cancelJob(ErrCancelled)
 	}
@@ -187,7 +193,7 @@ func (w *worker) confirm(ctx context.Context, l *lease, cancelJob context.Cancel
 // keep extends the lease until ctx is done or the lease is lost.
 func (w *worker) keep(ctx context.Context, l *lease, cancelJob, lose context.CancelCauseFunc) {
 	for ctx.Err() == nil {
-		sleep(ctx, time.Until(l.timer.nextCheck()))
+		w.clock.sleepUntil(ctx, l.timer.nextCheck())
 		stop, err := w.heartbeat(ctx, l, l.timer.stopAt())
 		switch {
 		case ctx.Err() != nil:
@@ -222,22 +228,22 @@ func (w *worker) watch(ctx context.Context, l *lease, cancelJob, lose context.Ca
 }
 
 // heartbeat extends the lease, and reports whether the job must stop. It repeats the request until a node answers, or
-// until the given time.
+// until the given time of the [leaseClock].
 func (w *worker) heartbeat(ctx context.Context, l *lease, until time.Time) (stop bool, err error) {
-	ctx, cancel := context.WithDeadline(ctx, until)
+	ctx, cancel := w.clock.withDeadline(ctx, until)
 	defer cancel()
 	for {
-		sent := time.Now()
-		end, timeout := l.timer.end, shareOf(w.ttl)
+		sent := w.clock.now()
+		end, timeout := l.timer.end, shareOf(l.timer.ttl)
 		if !sent.Before(end) {
 			end, timeout = sent.Add(tryTimeout), min(timeout, longestWait)
 		}
-		tries, cancelTries := context.WithDeadline(ctx, end)
+		tries, cancelTries := context.WithTimeout(ctx, end.Sub(sent))
 		var answer struct{ Stop bool }
 		err := w.client.send(tries, request{
 			method:     http.MethodPost,
 			path:       "/v1/leases/" + l.ID + "/heartbeat",
-			body:       map[string]string{"ttl": durationText(w.ttl)},
+			body:       map[string]string{"ttl": durationText(l.timer.ttlAt(sent))},
 			tryTimeout: timeout,
 			onFailure:  w.onFailure,
 		}, &answer)
@@ -287,11 +293,11 @@ func newReport(job *Job, err, stopped error) settleRequest {
 
 // settle reports the result until a node answers, or working is done.
 func (w *worker) settle(working context.Context, l *lease, report settleRequest, wasStopped bool) error {
-	for canShare := !wasStopped; ; canShare = false {
-		left := max(time.Until(l.timer.end), reportTime)
+	for canShare := !wasStopped && !report.Refused; ; canShare = false {
+		left := max(w.clock.until(l.timer.end), reportTime)
 		// A job that was asked to stop can still succeed, but only within its lease.
 		if wasStopped && report.Outcome == "succeeded" {
-			if left = time.Until(l.timer.end); left <= 0 {
+			if left = w.clock.until(l.timer.end); left <= 0 {
 				report.Outcome, left = "cancelled", reportTime
 			}
 		}
@@ -312,6 +318,11 @@ func (w *worker) settle(working context.Context, l *lease, report settleRequest,
 		}, nil)
 		isUnanswered := err != nil && ctx.Err() != nil
 		cancel()
+		if report.Refused && hasCode(err, "unknown_field") {
+			// An old node does not know refusals.
+			report.Refused = false
+			continue
+		}
 		if !isUnanswered || working.Err() != nil {
 			return err
 		}

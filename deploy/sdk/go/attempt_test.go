@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -73,5 +74,29 @@ func TestNoErrorOfAHandlerCrashesTheWorker(t *testing.T) {
 		if got := app.Call(context.Background(), &Job{Schedule: "default/job"}); got.Outcome != test.want {
 			t.Errorf("%s: %s, %v", name, got.Outcome, got.Err)
 		}
+	}
+}
+
+func TestJobWithoutAFunctionIsRefusedAloneAndAgainWithoutTheFieldForAnOldNode(t *testing.T) {
+	var accepted atomic.Pointer[settleRequest]
+	var wasRefused atomic.Bool
+	client := &Client{Endpoints: []string{serve(t, func(w http.ResponseWriter, r *http.Request) {
+		var report settleRequest
+		json.NewDecoder(r.Body).Decode(&report)
+		switch {
+		case strings.HasPrefix(r.URL.Path, "/v1/queues/"):
+			t.Error("the refusal is in a batch")
+		case report.Refused:
+			wasRefused.Store(true)
+			http.Error(w, `{"code": "unknown_field"}`, http.StatusUnprocessableEntity)
+		case strings.HasSuffix(r.URL.Path, "/settle"):
+			accepted.Store(&report)
+		}
+	})}}
+	w := &worker{namespaces: &servedNamespaces{}, client: client, ttl: time.Hour, drained: context.Background()}
+	w.handle(context.Background(), granted(time.Hour), time.Now())
+	report := accepted.Load()
+	if !wasRefused.Load() || report == nil || report.Outcome != "retry" || !strings.Contains(report.Error, "no function") {
+		t.Error(wasRefused.Load(), report)
 	}
 }

@@ -36,13 +36,13 @@ func (j *Job) SaveCheckpoint(ctx context.Context, value any) error {
 
 // storeCheckpoint sends a heartbeat beside those that keep the lease. The sequence number lets the cluster ignore a
 // copy of the request that arrives after a later checkpoint.
-func (w *worker) storeCheckpoint(ctx context.Context, lease string, checkpoint json.RawMessage, sequence uint32) error {
+func (w *worker) storeCheckpoint(ctx context.Context, l *lease, checkpoint json.RawMessage, sequence uint32) error {
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	err := w.client.send(ctx, request{
 		method:     http.MethodPost,
-		path:       "/v1/leases/" + lease + "/heartbeat",
-		body:       map[string]any{"ttl": durationText(w.ttl), "checkpoint": checkpoint},
+		path:       "/v1/leases/" + l.ID + "/heartbeat",
+		body:       map[string]any{"ttl": durationText(l.timer.ttlAt(w.clock.now())), "checkpoint": checkpoint},
 		tryTimeout: tryTimeout,
 		prefer:     fmt.Sprintf("sequence=%d", sequence),
 	}, nil)

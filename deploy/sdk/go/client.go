@@ -114,6 +114,8 @@ type request struct {
 	prefer string
 	// onFailure, if set, is called each time that all endpoints have failed.
 	onFailure func(error)
+	// onSuccess, if set, gets the header of the successful response.
+	onSuccess func(http.Header)
 }
 
 // repeatable returns the request with the usual time limit of a try, and a new key if it writes.
@@ -249,6 +251,9 @@ func (c *Client) try(ctx context.Context, index int, r request, body []byte, res
 		state.hasIdentified.Store(c.HTTPClient == nil)
 	} else if state.hasIdentified.Load() || len(answer) > 0 && string(answer) != readyText && !json.Valid(answer) {
 		return foreignResponse(endpoint, response.StatusCode)
+	}
+	if r.onSuccess != nil {
+		r.onSuccess(response.Header)
 	}
 	if result == nil || len(answer) == 0 {
 		return nil

@@ -2,14 +2,35 @@ package campanile
 
 import "time"
 
-// longestLease is longer than any lease or deadline. It is small enough to add to any time.
-const longestLease = 366 * 24 * time.Hour
+// AutoTTL is a value for [App.TTL]. A lease then lasts as long as its job has already run, but at least 6 and at most 60
+// seconds. So a short job starts again soon after its process has died, and a long one survives a longer outage.
+const AutoTTL time.Duration = -2
 
-// A leaseTimer tracks the end of a lease with the monotonic clock of this process. No wall clock has to be correct.
+const (
+	// longestLease is longer than any lease or deadline. It is small enough to add to any time.
+	longestLease = 366 * 24 * time.Hour
+	// minAutoTTL leaves a worker enough time to move from a failed node to another one.
+	minAutoTTL = 6 * time.Second
+	maxAutoTTL = time.Minute
+)
+
+// ttlAtAge returns the duration to ask for when a job has run this long. setting is a duration or [AutoTTL].
+func ttlAtAge(setting, age time.Duration) time.Duration {
+	if setting != AutoTTL {
+		return setting
+	}
+	return min(max(age.Truncate(time.Second), minAutoTTL), maxAutoTTL)
+}
+
+// A leaseTimer tracks the end of a lease in the times of a [leaseClock]. No wall clock has to be correct.
 //
 // The duration of the lease counts from before the request, so the timer never ends after the real lease. The deadline
 // counts from the response: no other attempt follows it, and a node can wait for work longer than the time until it.
 type leaseTimer struct {
+	// setting is a duration or [AutoTTL].
+	setting  time.Duration
+	received time.Time
+	// ttl is that of the last request that has succeeded, because only that one is known to have extended the lease.
 	ttl           time.Duration
 	mayOutlive    bool
 	end           time.Time
@@ -20,15 +41,24 @@ type leaseTimer struct {
 // newLeaseTimer returns the timer of a lease that was requested for ttl at the time sent, and received at received.
 func newLeaseTimer(l *lease, ttl time.Duration, sent, received time.Time) leaseTimer {
 	left := min(max(l.Deadline.Sub(l.StartedAt), 0), longestLease)
-	timer := leaseTimer{ttl: ttl, mayOutlive: l.MayOutlive, deadline: received.Add(left)}
+	timer := leaseTimer{setting: ttl, received: received, mayOutlive: l.MayOutlive, deadline: received.Add(left)}
 	timer.renew(sent)
 	return timer
 }
 
+// ttlAt returns the duration that a heartbeat asks for at this time. Any goroutine can call it.
+func (t *leaseTimer) ttlAt(now time.Time) time.Duration {
+	return ttlAtAge(t.setting, now.Sub(t.received))
+}
+
 // renew extends the lease after a successful heartbeat that was sent at the time sent.
 func (t *leaseTimer) renew(sent time.Time) {
+	t.ttl = t.ttlAt(sent)
 	t.end = earlier(sent.Add(t.ttl), t.deadline)
 	t.nextHeartbeat = sent.Add(t.ttl / 3)
+	if t.setting == AutoTTL {
+		t.nextHeartbeat = sent.Add(t.ttl / 6)
+	}
 }
 
 // stopAt returns when the job must stop: at the end of the lease, or at the deadline if the job may outlive its lease.

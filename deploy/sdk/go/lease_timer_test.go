@@ -52,3 +52,22 @@ func TestLeaseWithoutADeadlineEndsAfterItsTTL(t *testing.T) {
 		t.Errorf("the lease ends after %v", timer.end.Sub(sent))
 	}
 }
+
+func TestAutomaticTTLGrowsWithTheAgeOfTheJobButOnlyWhenAHeartbeatSucceeds(t *testing.T) {
+	start := time.Now()
+	timer := newLeaseTimer(granted(time.Hour), AutoTTL, start, start)
+	for age, want := range map[time.Duration]time.Duration{
+		time.Second: 6 * time.Second, 30500 * time.Millisecond: 30 * time.Second, time.Hour: time.Minute,
+	} {
+		if got := timer.ttlAt(start.Add(age)); got != want {
+			t.Error(age, got)
+		}
+	}
+	if end, next := timer.end.Sub(start), timer.nextHeartbeat.Sub(start); end != 6*time.Second || next != time.Second {
+		t.Errorf("end %v, next heartbeat %v", end, next)
+	}
+	timer.renew(start.Add(30 * time.Second))
+	if end, next := timer.end.Sub(start), timer.nextHeartbeat.Sub(start); end != time.Minute || next != 35*time.Second {
+		t.Errorf("end %v, next heartbeat %v", end, next)
+	}
+}

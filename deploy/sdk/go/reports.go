@@ -136,7 +136,7 @@ func (w *worker) sendReports(working context.Context, batch []*queuedReport) {
 	ctx, reserved := context.WithoutCancel(working), len(batch)
 	if working.Err() == nil {
 		reserved += w.slots.take(maxLeases - reserved)
-		body.Lease = &leaseRequest{Worker: w.name, Max: reserved, TTL: durationText(w.ttl)}
+		body.Lease = &leaseRequest{Worker: w.name, Max: reserved, TTL: durationText(ttlAtAge(w.ttl, 0))}
 		body.Handlers = inBody
 		// A retry must not take leases long after the worker was stopped.
 		var cancel context.CancelFunc
@@ -150,14 +150,14 @@ func (w *worker) sendReports(working context.Context, batch []*queuedReport) {
 		Lost   []struct{ Lease, Detail string }
 		Leases []*lease
 	}
-	sent := time.Now()
+	sent := w.clock.now()
 	err := w.client.send(ctx, request{
 		method:     http.MethodPost,
 		path:       w.path("settle", w.namespaces.names(), inPath),
 		body:       body,
 		key:        newKey(),
-		prefer:     w.namespaces.prefer,
-		tryTimeout: shareOf(until.Sub(sent)),
+		prefer:     w.prefer(),
+		tryTimeout: shareOf(time.Until(until)),
 		grace:      signOffTime,
 		onFailure:  w.onFailure,
 	}, &answer)

@@ -30,7 +30,13 @@ const (
 	lastReportTime = 2 * time.Second
 	// fallbackTime is how long a worker does without a feature that a node has rejected.
 	fallbackTime = 10 * time.Second
+	// askAgain is the preference with which a worker offers to repeat a request that has waited, and so to show that it is
+	// alive before it gets a lease.
+	askAgain = "ask-again"
 )
+
+// processID tells this process from another one that uses the same name.
+var processID = sync.OnceValue(newKey)
 
 // A worker runs the jobs of one queue.
 type worker struct {
@@ -39,8 +45,9 @@ type worker struct {
 	namespaces  *servedNamespaces
 	name        string
 	concurrency int
-	ttl         time.Duration
-	handlers    handlers
+	// ttl is a duration or [AutoTTL].
+	ttl      time.Duration
+	handlers handlers
 	// handlerNames selects the firings that the worker asks for. If it is empty, the worker takes all.
 	handlerNames []string
 	// drained ends when running jobs must stop for the shutdown.
@@ -55,6 +62,9 @@ type worker struct {
 	jobs                         sync.WaitGroup
 	reports                      reportQueue
 	withoutNames, withoutBatches fallback
+	clock                        leaseClock
+	// sharesName is true while the nodes say that another process uses the same name.
+	sharesName atomic.Bool
 }
 
 // A fallback remembers that a node does not support a feature. It expires, because nodes are upgraded.
@@ -158,26 +168,28 @@ func (w *worker) run(ctx context.Context) error {
 		go func() {
 			defer polls.Done()
 			defer w.slots.endPoll()
-			leases, sent, err := w.poll(polling, reserved, wait)
+			result, err := w.poll(polling, reserved, wait)
 			if err != nil {
 				firstFailure.Do(func() { failure = err })
 				stopPolling()
 			}
-			if len(leases) == 0 && wait > 0 {
+			if len(result.leases) == 0 && wait > 0 && !result.mustAskAgain {
 				// The slots stay reserved meanwhile, or they would start the next request.
-				sleep(polling, time.Until(sent.Add(idleWait)))
+				w.clock.sleepUntil(polling, result.sent.Add(idleWait))
 			}
-			w.start(ctx, leases, sent, reserved)
+			w.start(ctx, result.leases, result.sent, reserved)
 		}()
 	}
 }
 
 // wait returns how long a request waits for work. A lease that arrives a third of the ttl after its request needs a
-// heartbeat before its job starts. Of several requests, one would often be that old, so they end earlier.
+// heartbeat before its job starts. Of several requests, one would often be that old, so they end earlier. An automatic
+// ttl would make an idle worker ask every two seconds, so its maximum counts here.
 func (w *worker) wait() time.Duration {
-	wait := min(pollWait, w.ttl/3)
+	ttl := ttlAtAge(w.ttl, maxAutoTTL)
+	wait := min(pollWait, ttl/3)
 	if w.concurrency > maxLeases {
-		return min(wait, max(w.ttl/4, idleWait))
+		return min(wait, max(ttl/4, idleWait))
 	}
 	return wait
 }
@@ -250,36 +262,69 @@ func (w *worker) path(action string, namespaces, handlers []string) string {
 	return path
 }
 
-// poll requests at most count leases until a node responds or ctx is done. The leases are as old as the returned time.
-func (w *worker) poll(ctx context.Context, count int, wait time.Duration) ([]*lease, time.Time, error) {
+// prefer returns the header Prefer of a request for leases.
+func (w *worker) prefer() string {
+	preferences := askAgain + ", process=" + processID()
+	if w.namespaces.prefer == "" {
+		return preferences
+	}
+	return w.namespaces.prefer + ", " + preferences
+}
+
+// A pollResult is the response to a request for leases.
+type pollResult struct {
+	leases []*lease
+	// sent is the time of the request on the [leaseClock]. The leases count from it.
+	sent time.Time
+	// mustAskAgain is true if the node has work for the next request.
+	mustAskAgain bool
+}
+
+// poll requests at most count leases until a node responds or ctx is done.
+func (w *worker) poll(ctx context.Context, count int, wait time.Duration) (pollResult, error) {
 	ctx, cancel := withGrace(ctx, stopGrace)
 	defer cancel()
 	for {
-		sent, namespaces := time.Now(), w.namespaces.names()
+		result := pollResult{sent: w.clock.now()}
+		namespaces := w.namespaces.names()
+		ttl := durationText(ttlAtAge(w.ttl, 0))
 		inPath, inBody := w.names()
 		// Only the same key recovers leases whose response was lost, so the request is repeated until a node responds.
 		r := request{
 			method:     http.MethodPost,
 			path:       w.path("lease", namespaces, inPath),
-			body:       leaseRequest{Worker: w.name, Max: count, TTL: durationText(w.ttl), Wait: durationText(wait), Handlers: inBody},
+			body:       leaseRequest{Worker: w.name, Max: count, TTL: ttl, Wait: durationText(wait), Handlers: inBody},
 			key:        newKey(),
-			prefer:     w.namespaces.prefer,
+			prefer:     w.prefer(),
 			tryTimeout: wait + tryTimeout,
 			onFailure:  w.onFailure,
+			onSuccess: func(header http.Header) {
+				result.mustAskAgain = header.Get("Preference-Applied") == askAgain
+				w.noteSharedName(header.Get("Campanile-Shared-Name") == "true")
+			},
 		}
-		var leases []*lease
-		err := w.client.send(ctx, r, &leases)
+		err := w.client.send(ctx, r, &result.leases)
 		switch {
 		case err == nil:
 			w.health.answered()
-			return leases, sent, nil
+			return result, nil
 		case ctx.Err() != nil:
-			return w.recoverLeases(r), sent, nil
+			result.leases = w.recoverLeases(r)
+			return result, nil
 		case len(inPath)+len(inBody) > 0 && isUnsupported(err), len(inBody) > 0 && isInvalid(err):
 			w.withoutNames.start()
 		case !w.namespaces.fallBack(namespaces, err):
-			return nil, sent, err
+			return pollResult{sent: result.sent}, err
 		}
+	}
+}
+
+// noteSharedName warns when another process begins to use the name of this worker.
+func (w *worker) noteSharedName(isShared bool) {
+	wasShared := w.sharesName.Swap(isShared)
+	if isShared && !wasShared {
+		w.client.logger().Warn("another process works under the same name: give each machine its own host name",
+			"queue", w.queue, "name", w.name)
 	}
 }
 

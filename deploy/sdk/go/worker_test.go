@@ -175,3 +175,52 @@ func TestReportsWaitForJobsThatAreAboutToStart(t *testing.T) {
 	w.countStarting(ctx, -1)
 	await(t, "one request with both reports", func() bool { return batchSize.Load() == 2 })
 }
+
+func TestWorkerAsksAgainWithoutAPause(t *testing.T) {
+	t.Parallel()
+	var requests atomic.Int64
+	work(t, appWithNode(t, 1, doNothing, func(w http.ResponseWriter, r *http.Request) {
+		if got := r.Header.Get("Prefer"); got != "include-owned, ask-again, process="+processID() {
+			t.Error(got)
+		}
+		requests.Add(1)
+		w.Header().Set("Preference-Applied", "ask-again")
+		fmt.Fprint(w, "[]")
+	}))
+	// With a pause after each, these would take longer than await waits.
+	await(t, "50 requests", func() bool { return requests.Load() >= 50 })
+}
+
+func TestSharedNameIsLoggedOnceEachTimeItAppears(t *testing.T) {
+	var isShared atomic.Bool
+	app := appWithNode(t, 1, doNothing, func(w http.ResponseWriter, _ *http.Request) {
+		if isShared.Load() {
+			w.Header().Set("Campanile-Shared-Name", "true")
+		}
+	})
+	var log strings.Builder
+	app.Client.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	w := app.worker("shop", context.Background())
+	for _, shared := range []bool{false, true, true, false, true} {
+		isShared.Store(shared)
+		w.poll(context.Background(), 1, 0)
+	}
+	if strings.Count(log.String(), "same name") != 2 {
+		t.Error(log.String())
+	}
+}
+
+func TestAutomaticTTLAsksForAShortLeaseAndWaitsLong(t *testing.T) {
+	var asked atomic.Pointer[leaseRequest]
+	app := appWithNode(t, 1, doNothing, func(_ http.ResponseWriter, r *http.Request) {
+		var request leaseRequest
+		json.NewDecoder(r.Body).Decode(&request)
+		asked.Store(&request)
+	})
+	app.TTL = AutoTTL
+	w := app.worker("shop", context.Background())
+	w.poll(context.Background(), 1, w.wait())
+	if got := asked.Load(); got.TTL != "6s0ms" || got.Wait != "20s0ms" {
+		t.Error(got)
+	}
+}

@@ -24,6 +24,20 @@ func (m millis) duration() time.Duration {
 	return time.Duration(m)*time.Millisecond + time.Duration((m-millis(int64(m)))*1e6)
 }
 
+// A ttl is a duration of the protocol, or "auto".
+type ttl time.Duration
+
+func (t *ttl) UnmarshalJSON(text []byte) error {
+	if string(text) == `"auto"` {
+		*t = ttl(campanile.AutoTTL)
+		return nil
+	}
+	var given millis
+	err := json.Unmarshal(text, &given)
+	*t = ttl(given.duration())
+	return err
+}
+
 type declaration struct {
 	Name          string
 	Formerly      []string
@@ -52,7 +66,8 @@ type request struct {
 	Tasks, Jobs                      []declaration
 	Memory, Follow                   bool
 	Concurrency                      int
-	TTL, By                          millis
+	TTL                              ttl
+	By                               millis
 	DrainWithin                      millis `json:"drain_within"`
 	Timeout                          *millis
 	Timers                           []timer
@@ -172,7 +187,7 @@ func open(r request) (err error) {
 		}
 	}()
 	app = &campanile.App{
-		Name: r.App, Namespace: r.Namespace, Concurrency: r.Concurrency, TTL: r.TTL.duration(),
+		Name: r.App, Namespace: r.Namespace, Concurrency: r.Concurrency, TTL: time.Duration(r.TTL),
 		DrainWithin: r.DrainWithin.duration(),
 	}
 	tasks = map[string]*campanile.Task{}
