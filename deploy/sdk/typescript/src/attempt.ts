@@ -6,7 +6,8 @@ import { type Client, COMMAND_TIMEOUT, DEFAULT_TIMEOUT, MAX_DELAY, shutdownTimeo
 import { ApiError, hasCode, isLeaseLost, messageOf, UnavailableError } from "./errors.js";
 import { execute, type JobHandler, type Report } from "./execute.js";
 import { JobStopped, type Logger, type StopReason } from "./job.js";
-import { type LeasedFiring, LeaseTimer } from "./lease.js";
+import { type LeasedFiring, LeaseTimer, type Ttl } from "./lease.js";
+import { leaseNow, SUSPENSION_CHECK } from "./lease-clock.js";
 import { errorText, JobOutput, OutputUpload } from "./output.js";
 import { type Settle, settleAlone } from "./reporter.js";
 
@@ -40,7 +41,7 @@ export class Attempt {
   #sequence = 0;
 
   /**
-   * `sent` is the time of `performance.now()` before the lease was requested for `ttl` milliseconds.
+   * `sent` is the time of `leaseNow()` before the lease was requested for `ttl`.
    *
    * An uninterruptible function, such as a method of NestJS, runs to its end anyway. So it keeps its lease through an
    * outage, and it has succeeded whenever it returns.
@@ -49,7 +50,7 @@ export class Attempt {
     private readonly client: Client,
     private readonly leased: LeasedFiring,
     private readonly logger: Logger,
-    ttl: number,
+    ttl: Ttl,
     sent: number,
     private readonly settle: Settle = (lease, body, timeout) => settleAlone(client, lease, body, timeout),
     private readonly isUninterruptible = false,
@@ -59,7 +60,7 @@ export class Attempt {
       isUninterruptible ? { ...leased, may_outlive_lease: true } : leased,
       ttl,
       sent,
-      performance.now(),
+      leaseNow(),
     );
   }
 
@@ -67,7 +68,7 @@ export class Attempt {
   async run(handler: JobHandler, shutdown: AbortSignal): Promise<void> {
     try {
       // After a long poll, check that the lease still exists before the job starts.
-      const now = performance.now();
+      const now = leaseNow();
       if (now >= this.#timer.nextHeartbeat) {
         await this.#heartbeat(now + COMMAND_TIMEOUT).catch((error: unknown) => {
           if (isLeaseLost(error) || !this.leased.may_outlive_lease) throw error;
@@ -89,7 +90,7 @@ export class Attempt {
         return await upload.finish(0);
       }
       // Most of the lease must be left for the report.
-      await upload.finish(this.#lost ? MIN_REPORT_TIME : (this.#timer.end - performance.now()) / 4);
+      await upload.finish(this.#lost ? MIN_REPORT_TIME : (this.#timer.end - leaseNow()) / 4);
       await this.#settle(report, shutdown);
     } catch (error) {
       if (this.#lost === undefined) this.logger.warn(`${this.#name}: the attempt does not count: ${messageOf(error)}`);
@@ -111,9 +112,10 @@ export class Attempt {
     return `${this.leased.schedule} ${this.leased.firing}, attempt ${this.leased.attempt}`;
   }
 
-  /** Milliseconds until the next heartbeat is due, or the job must stop. */
+  /** Milliseconds until the next heartbeat is due, the job must stop, or it is time to look for a suspension. */
   get #untilCheck(): number {
-    return Math.max(0, Math.min(this.#timer.nextHeartbeat, this.#timer.stopAt) - performance.now());
+    const left = Math.min(this.#timer.nextHeartbeat, this.#timer.stopAt) - leaseNow();
+    return Math.max(0, Math.min(left, SUSPENSION_CHECK));
   }
 
   /** Never rejects. */
@@ -143,23 +145,31 @@ export class Attempt {
   /** Sends heartbeats until the job has ended. If the lease is lost, stops the job. Never rejects. */
   async #keepLease(): Promise<void> {
     const [timer, { signal }] = [this.#timer, this.#ended];
+    if (signal.aborted) return;
+    // The timeout of a pending heartbeat does not count a suspension.
+    const checking = setInterval(() => this.#stopIfOver(leaseNow()), SUSPENSION_CHECK);
+    signal.addEventListener("abort", () => clearInterval(checking));
     while (!signal.aborted) {
       try {
-        const now = performance.now();
-        if (now >= timer.stopAt) {
-          if (timer.endsAtDeadline()) return this.#lose("deadline", "the deadline has passed");
-          return this.#lose("expired", "no heartbeat succeeded before the lease ended");
-        }
-        await this.#heartbeat(now < timer.end ? timer.end : Math.min(now + COMMAND_TIMEOUT, timer.stopAt));
+        const now = leaseNow();
+        this.#stopIfOver(now);
+        if (signal.aborted) return;
+        if (now >= timer.nextHeartbeat)
+          await this.#heartbeat(now < timer.end ? timer.end : Math.min(now + COMMAND_TIMEOUT, timer.stopAt));
       } catch (error) {
         if (signal.aborted) return;
         if (isLeaseLost(error)) return this.#lose("lease_lost", messageOf(error));
         // Retry after every other error, even a missing permission: the lease is valid until its end.
-        if (!(error instanceof UnavailableError))
-          timer.nextHeartbeat = performance.now() + Math.min(timer.ttl / 20, 1_000);
+        if (!(error instanceof UnavailableError)) timer.nextHeartbeat = leaseNow() + Math.min(timer.ttl / 20, 1_000);
       }
       await sleep(this.#untilCheck, undefined, { signal }).catch(() => {});
     }
+  }
+
+  #stopIfOver(now: number): void {
+    if (now < this.#timer.stopAt) return;
+    if (this.#timer.endsAtDeadline()) this.#lose("deadline", "the deadline has passed");
+    else this.#lose("expired", "no heartbeat succeeded before the lease ended");
   }
 
   /** Stops the job as soon as a node knows that it must stop, without waiting for the next heartbeat. Never rejects. */
@@ -181,7 +191,7 @@ export class Attempt {
 
   async #save(checkpoint: unknown): Promise<void> {
     try {
-      await this.#heartbeat(performance.now() + DEFAULT_TIMEOUT, checkpoint);
+      await this.#heartbeat(leaseNow() + DEFAULT_TIMEOUT, checkpoint);
     } catch (error) {
       if (isLeaseLost(error)) this.#lose("lease_lost", messageOf(error));
       if (this.#ended.signal.aborted)
@@ -194,13 +204,13 @@ export class Attempt {
   /** Extends the lease. Retries until a node responds, or until the given time. */
   async #heartbeat(until: number, checkpoint?: unknown): Promise<void> {
     const { ttl, end } = this.#timer;
-    const sent = performance.now();
+    const sent = leaseNow();
     const { signal } = this.#ended;
     // Leave time to try other nodes.
     const nodeTimeout = Math.min(Math.max(ttl / 6, 500), sent < end ? COMMAND_TIMEOUT : MAX_DELAY);
     const headers: Record<string, string> = checkpoint === undefined ? {} : { prefer: `sequence=${++this.#sequence}` };
     const options = { timeout: until - sent, nodeTimeout, idempotencyKey: null, signal, headers };
-    const body = { ttl: `${ttl}ms`, checkpoint };
+    const body = { ttl: `${this.#timer.ttlAt(sent)}ms`, checkpoint };
     this.#obey(await this.client.request("POST", this.#path("heartbeat"), body, options));
     this.#timer.renew(sent);
   }
@@ -227,7 +237,7 @@ export class Attempt {
       report = { outcome: this.#lost.reason === "lease_lost" ? "cancelled" : "timed_out", error: this.#lost.message };
     }
     for (;;) {
-      const left = this.#lost ? 0 : this.#timer.end - performance.now();
+      const left = this.#lost ? 0 : this.#timer.end - leaseNow();
       // A job that was asked to stop can still succeed, but only within its lease.
       const needsLease = !isFinal && this.#stop.signal.aborted && report.outcome === "succeeded";
       if (needsLease && left <= 0) report = { outcome: "cancelled" };

@@ -37,9 +37,9 @@ export interface WorkOptions {
   readonly concurrency?: number;
   /**
    * Milliseconds after which another worker can start a job if this process dies, 1,000 to 3,600,000. The default is
-   * 60,000.
+   * 60,000. With `auto`, it is the time that the job has already run, from 6 to 60 seconds.
    */
-  readonly ttl?: number;
+  readonly ttl?: number | "auto";
   /** Stops the worker when it aborts. The default is to stop at the first SIGTERM or SIGINT. */
   readonly signal?: AbortSignal;
   /**
@@ -217,8 +217,8 @@ export class Campanile {
 export function limitsOf(options: WorkOptions): Pick<WorkerOptions, "concurrency" | "ttl" | "drainWithin"> {
   const { concurrency = 10, ttl = 60_000, drainWithin } = options;
   if (!(Number.isInteger(concurrency) && concurrency >= 1)) throw new RangeError("concurrency must be at least 1");
-  if (!(Number.isInteger(ttl) && ttl >= 1_000 && ttl <= 3_600_000)) {
-    throw new RangeError("ttl must be from 1,000 to 3,600,000 milliseconds");
+  if (ttl !== "auto" && !(Number.isInteger(ttl) && ttl >= 1_000 && ttl <= 3_600_000)) {
+    throw new RangeError('ttl must be from 1,000 to 3,600,000 milliseconds, or "auto"');
   }
   if (drainWithin !== undefined && !(drainWithin >= 0 && drainWithin <= 86_400_000)) {
     throw new RangeError("drainWithin must be from 0 to 86,400,000 milliseconds");

@@ -28,6 +28,8 @@ const SIZE_LIMITS = [413, 414, 431];
 export const CREDENTIALS = Symbol("credentials");
 /** The key of an internal option, with which a client reads its token and certificates only at its first request. */
 export const LAZY = Symbol("lazy");
+/** The key of an internal option of a request: a function that gets the headers of the successful response. */
+export const ON_HEADERS = Symbol("onHeaders");
 
 export interface ClientOptions {
   /**
@@ -62,6 +64,10 @@ export interface RequestOptions {
   readonly signal?: AbortSignal;
   /** Further headers, with names in lower case, such as `if-match`. */
   readonly headers?: Readonly<Record<string, string>>;
+}
+
+interface InternalOptions extends RequestOptions {
+  readonly [ON_HEADERS]?: (headers: http.IncomingHttpHeaders) => void;
 }
 
 /** A time in which no node has processed a request. */
@@ -135,9 +141,11 @@ export class Client {
       if (remaining <= 0) break;
       try {
         const response = await this.#sendWithToken(endpoint, call, Math.min(nodeTimeout, remaining), signal);
+        const result = read(endpoint, response);
         this.#preferred = index;
         this.#outage = undefined;
-        return response as T;
+        (options as InternalOptions)[ON_HEADERS]?.(response.headers);
+        return result as T;
       } catch (error) {
         if (error instanceof ApiError) this.#outage = undefined;
         if (!(error instanceof TemporaryError)) throw error;
@@ -176,7 +184,7 @@ export class Client {
   }
 
   /** Sends a request to one node. Repeats it if the node rejects the token, and the file has another one. */
-  async #sendWithToken(endpoint: EndpointState, call: Call, timeout: number, signal?: AbortSignal): Promise<unknown> {
+  async #sendWithToken(endpoint: EndpointState, call: Call, timeout: number, signal?: AbortSignal): Promise<Response> {
     const credentials = this.#credentials();
     const { token } = credentials;
     const headers = { ...call.headers, ...(token && { authorization: `Bearer ${token}` }) };
@@ -185,7 +193,7 @@ export class Client {
       credentials.token = tokenOf(await readFile(this.#tokenFile, "utf8").catch(() => "")) || credentials.token;
       if (credentials.token !== token) return this.#sendWithToken(endpoint, call, timeout, signal);
     }
-    return read(endpoint, response);
+    return response;
   }
 }
 
@@ -224,6 +232,7 @@ interface EndpointState {
 interface Response {
   readonly status: number;
   readonly text: string;
+  readonly headers: http.IncomingHttpHeaders;
   /** True if it has the header that every response of a running node has. */
   readonly isIdentified: boolean;
 }
@@ -302,7 +311,8 @@ function exchange(endpoint: string, call: Call, signal: AbortSignal): Promise<Re
       response.on("error", reject);
       response.on("end", () => {
         const isIdentified = "campanile-applied-index" in response.headers;
-        resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString("utf8"), isIdentified });
+        const text = Buffer.concat(chunks).toString("utf8");
+        resolve({ status: response.statusCode ?? 0, text, headers: response.headers, isIdentified });
       });
     });
     request.on("error", reject);

@@ -6,7 +6,7 @@ import type { StoreCheckpoint } from "./checkpoint.js";
 import { withOutput } from "./console.js";
 import { durationText } from "./duration.js";
 import { messageOf } from "./errors.js";
-import { Job, JobStopped, type Logger, PermanentError, RetryError } from "./job.js";
+import { Job, JobStopped, type Logger, PermanentError, Refusal, RetryError } from "./job.js";
 import type { LeasedFiring } from "./lease.js";
 import type { JobOutput } from "./output.js";
 import { inSpan } from "./tracing.js";
@@ -18,6 +18,8 @@ export interface Report {
   outcome: "succeeded" | "failed" | "retry" | "cancelled" | "timed_out";
   error?: string;
   retry_after?: string;
+  /** No function of the application has started. */
+  refused?: true;
 }
 
 /** Never rejects, whatever the function throws. */
@@ -30,6 +32,7 @@ export async function execute(
   store: StoreCheckpoint,
 ): Promise<Report> {
   const job = new Job(leased, signal, output, logger, store);
+  if (isShutdown(signal)) return { ...failure(signal.reason, job, output), refused: true };
   try {
     signal.throwIfAborted();
     const result = await withOutput(output, () => inSpan(leased, () => handler(job)));
@@ -56,6 +59,7 @@ function failure(error: unknown, job: Job, output: JobOutput): Report {
     } else if (error instanceof RetryError) {
       report.error = String(error.message);
       if (error.after != null) report.retry_after = durationText(error.after);
+      if (error instanceof Refusal) report.refused = true;
     } else {
       report.error = String(messageOf(error));
       // The stack and the causes.

@@ -44,6 +44,9 @@ export class RetryError extends Error {
   }
 }
 
+/** This process cannot start the job. Another one can get the firing without the loss of an attempt. */
+export class Refusal extends RetryError {}
+
 /**
  * Why a job must stop:
  *

@@ -34,8 +34,20 @@ export interface LeasedFiring {
   readonly inherits_trace?: boolean;
 }
 
+/** The milliseconds for which a lease lasts without a heartbeat, or `auto` for the age of its job. */
+export type Ttl = number | "auto";
+
+/** Leaves a worker enough time to move from a failed node to another one. */
+const MIN_AUTO_TTL = 6_000;
+const MAX_AUTO_TTL = 60_000;
+
+/** Returns the milliseconds of a new lease, and the most that a heartbeat asks for. */
+export function ttlRange(ttl: Ttl): { readonly min: number; readonly max: number } {
+  return ttl === "auto" ? { min: MIN_AUTO_TTL, max: MAX_AUTO_TTL } : { min: ttl, max: ttl };
+}
+
 /**
- * Tracks the end of a lease. All times are milliseconds of `performance.now()`, so no wall clock has to be correct.
+ * Tracks the end of a lease. All times are milliseconds of `leaseNow()`, so no wall clock has to be correct.
  *
  * The duration of a lease is measured from the time before the request. The lease therefore ends here before another
  * worker can get the firing. The deadline is measured from the response, because there is no other attempt after it.
@@ -46,24 +58,33 @@ export class LeaseTimer {
   /** When the job must stop: at the end of the lease, or at the deadline if the job may outlive its lease. */
   stopAt = 0;
   nextHeartbeat = 0;
+  /** That of the last request that has succeeded, because only that one is known to have extended the lease. */
+  ttl = 0;
   readonly #deadline: number;
 
-  /** Starts the timer of a lease for `ttl`, from the times of its request and its response. */
+  /** Starts the timer of a lease for `setting`, from the times of its request and its response. */
   constructor(
     private readonly leased: Pick<LeasedFiring, "started_at" | "deadline" | "may_outlive_lease">,
-    readonly ttl: number,
+    private readonly setting: Ttl,
     sent: number,
-    received: number,
+    private readonly received: number,
   ) {
     this.#deadline = received + Date.parse(leased.deadline) - Date.parse(leased.started_at);
     this.renew(sent);
   }
 
+  /** Returns the milliseconds that a heartbeat asks for at this time. */
+  ttlAt(now: number): number {
+    const { min, max } = ttlRange(this.setting);
+    return Math.min(Math.max(Math.floor((now - this.received) / 1_000) * 1_000, min), max);
+  }
+
   /** Extends the lease after a successful heartbeat that was sent at the time `sent`. */
   renew(sent: number): void {
+    this.ttl = this.ttlAt(sent);
     this.end = Math.min(sent + this.ttl, this.#deadline);
     this.stopAt = this.leased.may_outlive_lease ? this.#deadline : this.end;
-    this.nextHeartbeat = sent + this.ttl / 3;
+    this.nextHeartbeat = sent + this.ttl / (this.setting === "auto" ? 6 : 3);
   }
 
   /** Returns true if `stopAt` is the deadline of the firing, which heartbeats cannot extend. */

@@ -17,7 +17,8 @@ export class Namespaces {
   /** Each choice replaces the one before if the cluster rejects that. An empty one means all that the token allows. */
   private constructor(
     private readonly choices: readonly (readonly string[])[],
-    readonly headers: Readonly<Record<string, string>> = {},
+    /** Values for the header `Prefer`. */
+    readonly preferences: readonly string[] = [],
   ) {}
 
   static listed(namespaces: readonly string[]): Namespaces {
@@ -33,7 +34,7 @@ export class Namespaces {
       logger.warn(`${application} has over ${MAX_NAMESPACES} namespaces, so it takes jobs of all; limit its token`);
     }
     // The node adds the schedules that the application has created in other namespaces.
-    return new Namespaces([...choices, []], { prefer: "include-owned" });
+    return new Namespaces([...choices, []], ["include-owned"]);
   }
 
   current(): readonly string[] {

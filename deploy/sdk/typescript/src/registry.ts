@@ -5,7 +5,7 @@ import { isGeneratorFunction } from "node:util/types";
 import type { WorkOptions } from "./campanile.js";
 import type { Connection } from "./connection.js";
 import type { JobHandler } from "./execute.js";
-import { RetryError } from "./job.js";
+import { Refusal } from "./job.js";
 import type { Definition } from "./schedule.js";
 
 /** What the test mode and the adapter for NestJS need of each application. */
@@ -67,7 +67,7 @@ export class Registry {
     // A notification about the end of a run has the name of that run's schedule, but is not a run of it.
     const declared = kind === "notification" ? undefined : this.functions.get(selector);
     // Another process of the application can have a newer version with this job.
-    if (!declared) throw new RetryError(`${this.application} has no function for ${selector} (${kind})`, "30s");
+    if (!declared) throw new Refusal(`${this.application} has no function for ${selector} (${kind})`, "30s");
     return declared(job);
   };
 }

@@ -1,7 +1,7 @@
 /** Sends the results that are ready together in one request, which also takes new leases. */
 
 import { type Client, COMMAND_TIMEOUT, type RequestOptions } from "./client.js";
-import { ApiError, isUnsupported, UnavailableError } from "./errors.js";
+import { ApiError, hasCode, isUnsupported, UnavailableError } from "./errors.js";
 import type { LeasedFiring } from "./lease.js";
 
 /** Maximum number of leases in one response, and of reports in one request. */
@@ -66,7 +66,8 @@ export class Reporter {
 
   readonly settle: Settle = (lease, body, timeout) => {
     const now = performance.now();
-    if (now < this.#aloneUntil) return settleAlone(this.client, lease, body, timeout, this.signal);
+    // A batch has no field for a refusal.
+    if (now < this.#aloneUntil || "refused" in body) return settleAlone(this.client, lease, body, timeout, this.signal);
     return new Promise((resolve, reject) => {
       if (this.#waiting.push({ lease, body, until: now + timeout, resolve, reject }) === 1) this.#flushSoon();
     });
@@ -114,14 +115,21 @@ export class Reporter {
 }
 
 /** Reports the result of one lease in a request of its own. */
-export function settleAlone(
+export async function settleAlone(
   client: Client,
   lease: string,
   body: object,
   timeout: number,
   signal?: AbortSignal,
 ): Promise<Settled> {
-  return client.request("POST", `/v1/leases/${lease}/settle`, body, limits(timeout, signal));
+  try {
+    return await client.request("POST", `/v1/leases/${lease}/settle`, body, limits(timeout, signal));
+  } catch (error) {
+    if (!("refused" in body && hasCode(error, "unknown_field"))) throw error;
+    // An old node does not know refusals.
+    const { refused: _, ...rest } = body;
+    return settleAlone(client, lease, rest, timeout, signal);
+  }
 }
 
 /** Leaves time to try other nodes. */

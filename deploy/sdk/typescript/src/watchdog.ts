@@ -6,40 +6,45 @@ import { type MessagePort, Worker as Thread } from "node:worker_threads";
 import { type Client, CREDENTIALS } from "./client.js";
 import { messageOf } from "./errors.js";
 import type { Logger } from "./job.js";
+import { type Ttl, ttlRange } from "./lease.js";
 
 /** Milliseconds after which a blocked process counts as hung, and loses its leases. */
 const MAX_BLOCKED = 600_000;
 
 /** The last sign of life of the main thread. */
 interface Message {
-  readonly leases: readonly string[];
+  /** Each lease with the milliseconds for which its job has run. */
+  readonly leases: readonly (readonly [string, number])[];
   readonly token: string;
 }
 
 interface Settings {
   readonly endpoints: readonly string[];
   readonly tls: AgentOptions;
+  /** The milliseconds of a new lease. */
   readonly ttl: number;
+  readonly maxTtl: number;
   readonly maxBlocked: number;
 }
 
 export class Watchdog {
-  readonly #leases = new Set<string>();
+  /** The start of each job, as `performance.now()`, by its lease. */
+  readonly #leases = new Map<string, number>();
   #thread: Thread | undefined;
   #timer: NodeJS.Timeout | undefined;
   #hasFailed = false;
 
   constructor(
     private readonly client: Client,
-    private readonly ttl: number,
+    private readonly ttl: Ttl,
     private readonly logger: Logger,
   ) {}
 
   /** Protects a lease until the returned function is called. The first call starts the thread. */
   protect(lease: string): () => void {
-    this.#leases.add(lease);
+    this.#leases.set(lease, performance.now());
     this.#post();
-    this.#timer ??= setInterval(() => this.#post(), this.ttl / 10).unref();
+    this.#timer ??= setInterval(() => this.#post(), ttlRange(this.ttl).min / 10).unref();
     return () => {
       this.#leases.delete(lease);
       this.#post();
@@ -56,9 +61,12 @@ export class Watchdog {
   #post(): void {
     if (this.#hasFailed) return;
     const { endpoints, tls, token } = this.client[CREDENTIALS]();
+    const { min, max } = ttlRange(this.ttl);
+    const now = performance.now();
+    const leases = Array.from(this.#leases, ([lease, started]) => [lease, now - started] as const);
     try {
-      this.#thread ??= this.#start({ endpoints, tls, ttl: this.ttl, maxBlocked: MAX_BLOCKED });
-      this.#thread.postMessage({ leases: [...this.#leases], token } satisfies Message);
+      this.#thread ??= this.#start({ endpoints, tls, ttl: min, maxTtl: max, maxBlocked: MAX_BLOCKED });
+      this.#thread.postMessage({ leases, token } satisfies Message);
     } catch (error) {
       this.#fail(error);
     }
@@ -82,7 +90,7 @@ export class Watchdog {
 
   #fail(error: unknown): void {
     this.#hasFailed = true;
-    const risk = `a job that blocks the event loop for ${this.ttl / 2} ms can run twice; raise ttl if one does`;
+    const risk = `a job that blocks the event loop for ${ttlRange(this.ttl).min / 2} ms can run twice; raise ttl if one does`;
     this.logger.warn(`no thread extends the leases (${messageOf(error)}), so ${risk}`);
   }
 }
@@ -93,7 +101,7 @@ export class Watchdog {
  */
 function extendLeases(
   port: MessagePort,
-  { endpoints, tls, ttl, maxBlocked }: Settings,
+  { endpoints, tls, ttl, maxTtl, maxBlocked }: Settings,
   http: typeof import("node:http"),
   https: typeof import("node:https"),
 ): void {
@@ -112,12 +120,13 @@ function extendLeases(
     };
     // Heartbeats can be repeated, so asking all nodes replaces a failover.
     for (const endpoint of endpoints) {
-      for (const lease of last.leases) {
+      for (const [lease, age] of last.leases) {
+        const asked = Math.min(Math.max(Math.floor((age + blocked) / 1_000) * 1_000, ttl), maxTtl);
         const options = { ...tls, method: "POST", headers, signal: AbortSignal.timeout(ttl) };
         (endpoint.startsWith("https:") ? https : http)
           .request(`${endpoint}/v1/leases/${lease}/heartbeat`, options, (response) => response.resume())
           .on("error", () => {})
-          .end(`{"ttl":"${ttl}ms"}`);
+          .end(`{"ttl":"${asked}ms"}`);
       }
     }
   }, ttl / 5);

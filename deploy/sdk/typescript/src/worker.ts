@@ -2,15 +2,17 @@
 
 import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
+import type { IncomingHttpHeaders } from "node:http";
 import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Attempt } from "./attempt.js";
-import { type Client, COMMAND_TIMEOUT, query, shutdownTimeout } from "./client.js";
+import { type Client, COMMAND_TIMEOUT, ON_HEADERS, query, shutdownTimeout } from "./client.js";
 import { ApiError, isUnsupported, UnavailableError } from "./errors.js";
 import type { JobHandler } from "./execute.js";
 import type { Logger } from "./job.js";
-import type { LeasedFiring } from "./lease.js";
+import { type LeasedFiring, type Ttl, ttlRange } from "./lease.js";
+import { leaseNow } from "./lease-clock.js";
 import type { Namespaces } from "./namespaces.js";
 import type { Framework } from "./registry.js";
 import { MAX_LEASES, RECHECK, Reporter, type Reservation } from "./reporter.js";
@@ -31,6 +33,10 @@ const INTERRUPT_GRACE = 1_000;
 const MAX_IN_PATH = 100;
 /** Maximum number of handlers in the body of a request. A worker with more names none. */
 const MAX_HANDLERS = 5_000;
+/** Offers to repeat a request that has waited, and so to show that the worker is alive before it gets a lease. */
+const ASK_AGAIN = "ask-again";
+/** Tells this process from another one that uses the same name. */
+const PROCESS_ID = randomUUID();
 
 export interface WorkerOptions {
   readonly queue: string;
@@ -42,8 +48,7 @@ export interface WorkerOptions {
   readonly handlers: () => readonly string[] | undefined;
   /** Maximum number of jobs at the same time. */
   readonly concurrency: number;
-  /** Milliseconds until a lease ends without a heartbeat. */
-  readonly ttl: number;
+  readonly ttl: Ttl;
   /** Maximum milliseconds to wait for the running jobs after the stop. */
   readonly drainWithin: number | undefined;
   readonly logger: Logger;
@@ -65,6 +70,8 @@ export class Worker {
   #polls = 0;
   /** Until this time, requests name no handlers, because a node was too old for them. */
   #unnamedUntil = 0;
+  /** True while the nodes say that another process uses the same name. */
+  #sharesName = false;
   /** Ends the reports when the worker does not wait for them anymore. */
   readonly #abandon = new AbortController();
   readonly #reporter: Reporter;
@@ -141,10 +148,12 @@ export class Worker {
 
   /**
    * Milliseconds for which a request waits for work. A lease that arrives a third of the ttl after its request needs a
-   * heartbeat before its job starts. Of several requests, one would often be that old, so they end earlier.
+   * heartbeat before its job starts. Of several requests, one would often be that old, so they end earlier. An automatic
+   * ttl would make an idle worker ask every two seconds, so its maximum counts here.
    */
   get #wait(): number {
-    const { ttl, concurrency } = this.options;
+    const { concurrency } = this.options;
+    const ttl = ttlRange(this.options.ttl).max;
     const wait = Math.min(MAX_WAIT, ttl / 3);
     return Math.floor(concurrency > MAX_LEASES ? Math.min(wait, Math.max(ttl / 4, IDLE)) : wait);
   }
@@ -173,7 +182,7 @@ export class Worker {
 
   /** Reserves the free slots for one request, which also reports `ended` attempts and so frees their slots. */
   #reserve(ended: number): Reservation {
-    const { ttl } = this.options;
+    const ttl = ttlRange(this.options.ttl).min;
     const [namespaces, wanted] = [this.options.namespaces.current(), this.options.handlers()];
     const handlers = wanted ?? [];
     const max = this.stop.signal.aborted ? 0 : Math.min(this.#free + ended, MAX_LEASES);
@@ -182,14 +191,14 @@ export class Worker {
     const isNamed = handlers.length <= MAX_HANDLERS && performance.now() >= this.#unnamedUntil;
     const inPath = isNamed && handlers.length <= MAX_IN_PATH;
     // The leases are measured from here.
-    const sent = performance.now();
+    const sent = leaseNow();
     return {
       path: (verb) => `${this.#path}/${verb}${query({ namespace: namespaces, handler: inPath ? handlers : [] })}`,
       request: wanted && max > 0 ? { worker: this.#name, max, ttl: `${ttl}ms` } : undefined,
       handlers: isNamed && !inPath ? handlers : undefined,
       isNamed,
       namespaces,
-      headers: this.options.namespaces.headers,
+      headers: { prefer: [...this.options.namespaces.preferences, ASK_AGAIN, `process=${PROCESS_ID}`].join(", ") },
       fill: (leases) => {
         this.#reserved -= reserved;
         for (const leased of leases) void this.#start(leased, sent);
@@ -209,10 +218,15 @@ export class Worker {
       const rest = IDLE - (performance.now() - started);
       if (rest > 0) await sleep(rest, undefined, { signal: this.stop.signal }).catch(() => {});
     };
+    let mustAskAgain = false;
+    const onHeaders = (headers: IncomingHttpHeaders) => {
+      mustAskAgain = headers["preference-applied"] === ASK_AGAIN;
+      this.#noteSharedName(headers["campanile-shared-name"] === "true");
+    };
     try {
-      if (reservation.request) leases = await this.#lease(reservation, wait);
+      if (reservation.request) leases = await this.#lease(reservation, wait, onHeaders);
       this.isConnected = true;
-      if (leases.length === 0 && wait > 0) await idle();
+      if (leases.length === 0 && wait > 0 && !mustAskAgain) await idle();
     } catch (error) {
       if (this.stop.signal.aborted) return;
       const refusesBody = error instanceof ApiError && (error.code === "unknown_field" || error.status === 413);
@@ -224,6 +238,17 @@ export class Worker {
     } finally {
       reservation.fill(leases);
     }
+  }
+
+  /** Warns when another process begins to use the name of this worker. */
+  #noteSharedName(isShared: boolean): void {
+    const wasShared = this.#sharesName;
+    this.#sharesName = isShared;
+    if (!isShared || wasShared) return;
+    const { logger, queue } = this.options;
+    logger.warn(
+      `queue ${queue}: another process works under the same name, ${this.#name}; give each machine its own host name`,
+    );
   }
 
   async #start(leased: LeasedFiring, sent: number): Promise<void> {
@@ -241,14 +266,19 @@ export class Worker {
   }
 
   /** Only the same key recovers leases whose response was lost, so the request is repeated until a node responds. */
-  async #lease(reservation: Reservation, wait: number): Promise<LeasedFiring[]> {
+  async #lease(
+    reservation: Reservation,
+    wait: number,
+    onHeaders: (headers: IncomingHttpHeaders) => void,
+  ): Promise<LeasedFiring[]> {
     const path = reservation.path("lease");
     const body = { ...reservation.request, wait: `${wait}ms`, handlers: reservation.handlers };
     const options = {
-      timeout: this.options.ttl,
+      timeout: ttlRange(this.options.ttl).max,
       nodeTimeout: wait + COMMAND_TIMEOUT,
       idempotencyKey: randomUUID(),
       headers: reservation.headers,
+      [ON_HEADERS]: onHeaders,
     };
     for (;;) {
       try {

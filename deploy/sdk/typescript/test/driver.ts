@@ -53,7 +53,7 @@ interface Request extends Declaration, TimerFields {
   jobs?: Declaration[];
   memory?: boolean;
   concurrency?: number;
-  ttl?: number;
+  ttl?: number | "auto";
   drain_within?: number;
   task: string;
   key: string;

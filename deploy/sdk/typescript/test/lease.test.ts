@@ -30,3 +30,11 @@ test("a job that may outlive its lease stops at its deadline", () => {
   const lease = new LeaseTimer(leased, TTL, 0, 0);
   assert.deepEqual([lease.end, lease.stopAt, lease.endsAtDeadline()], [60_000, 3_600_000, true]);
 });
+
+test("an automatic ttl grows with the age of the job, but only when a heartbeat succeeds", () => {
+  const lease = new LeaseTimer({ started_at: "2026-12-01T03:00:00Z", deadline: "2026-12-01T04:00:00Z" }, "auto", 0, 0);
+  assert.deepEqual([lease.ttlAt(1_000), lease.ttlAt(30_500), lease.ttlAt(600_000)], [6_000, 30_000, 60_000]);
+  assert.deepEqual([lease.end, lease.nextHeartbeat], [6_000, 1_000]);
+  lease.renew(30_000);
+  assert.deepEqual([lease.end, lease.nextHeartbeat], [60_000, 35_000]);
+});

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { type Campanile, limitsOf, type WorkOptions } from "../campanile.js";
 import { messageOf } from "../errors.js";
-import { type Logger, RetryError } from "../job.js";
+import { type Logger, Refusal } from "../job.js";
 import { type Framework, internals } from "../registry.js";
 import { fullName } from "../schedule.js";
 import { Calls } from "./calls.js";
@@ -214,7 +214,7 @@ export class Runner {
     this.app.job(name, options, async (job) => {
       // Since the request for leases, the timer can have been stopped, or a new deployment can have resumed the schedule.
       const hasOthers = standIn.isDisabled && (await this.#internals.findsOtherDeployments());
-      if (!standIn.takesFirings(hasOthers)) throw new RetryError(`${method.name} is stopped in this replica`, 0);
+      if (!standIn.takesFirings(hasOthers)) throw new Refusal(`${method.name} is stopped in this replica`, 0);
       return this.#calls.forJob(method, job);
     });
     this.#standIns.set(schedule, standIn);

@@ -33,8 +33,11 @@ export interface CampanileModuleOptions extends CampanileOptions, Pick<WorkOptio
   readonly acceptClockChanges?: boolean;
   /** Maximum number of methods that run at the same time in one replica. The default is 100. */
   readonly concurrency?: number;
-  /** Milliseconds after which another replica can run the methods of a dead one. The default is 10,000. */
-  readonly ttl?: number;
+  /**
+   * Milliseconds after which another replica can run the methods of a dead one. The default is 10,000. With `auto`, it is
+   * the time that a method has already run, from 6 to 60 seconds.
+   */
+  readonly ttl?: number | "auto";
 }
 
 /** The class for `useClass` and `useExisting` of `forRootAsync`. */

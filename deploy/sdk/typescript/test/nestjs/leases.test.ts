@@ -54,13 +54,15 @@ test("a method keeps its lease through an outage, and one that returns in it has
   }
 });
 
-test("a method that blocks the event loop for longer than the ttl keeps its lease", LIMIT, async (t) => {
-  const { providers } = exclusive(() => execFileSync("sleep", ["12"]));
-  const { app } = await start(t, { imports: scheduling("blocked", node.url, { ttl: 8_000 }), providers });
-  const firing = await app.schedules.trigger("work");
-  await until(t, async () => (await progress(app, firing)).startsWith("succeeded"));
-  assert.equal(await progress(app, firing), "succeeded,succeeded");
-});
+for (const ttl of [8_000, "auto"] as const) {
+  test(`a method that blocks the event loop for longer than the ttl ${ttl} keeps its lease`, LIMIT, async (t) => {
+    const { providers } = exclusive(() => execFileSync("sleep", ["12"]));
+    const { app } = await start(t, { imports: scheduling(`blocked-${ttl}`, node.url, { ttl }), providers });
+    const firing = await app.schedules.trigger("work");
+    await until(t, async () => (await progress(app, firing)).startsWith("succeeded"));
+    assert.equal(await progress(app, firing), "succeeded,succeeded");
+  });
+}
 
 test("a replica that gets the next attempt of its own call does not call the method again", LIMIT, async (t) => {
   const { url } = await proxy(t, node.url, ({ path }) =>
