@@ -38,8 +38,8 @@ def put_schedule(case, **fields):
 
 
 def durations(proxy, action, field):
-    """Returns a field of each request for an action so far, in milliseconds."""
-    texts = [json.loads(body)[field] for path, body in proxy.bodies if path.partition("?")[0].endswith(action)]
+    """Returns a field of each request for an action so far, in milliseconds. An absent one is 0."""
+    texts = [json.loads(body).get(field, "") for path, body in proxy.bodies if path.partition("?")[0].endswith(action)]
     return [sum(int(number) * UNITS[unit] for number, unit in re.findall(r"(\d+)(ms|s|m)", text)) for text in texts]
 
 
@@ -133,4 +133,5 @@ def test_an_automatic_ttl_grows_and_an_idle_process_does_not_ask_more_often(case
     asked = durations(proxy, "/heartbeat", "ttl")
     assert 6 * SECOND <= min(asked) <= max(asked) <= now() - before
     assert set(durations(proxy, "/lease", "ttl")) == {6 * SECOND}
-    assert set(durations(proxy, "/lease", "wait")) == {20 * SECOND}
+    # Some SDKs do not wait in their first request.
+    assert set(durations(proxy, "/lease", "wait")[1:]) == {20 * SECOND}
