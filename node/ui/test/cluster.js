@@ -119,7 +119,7 @@ allow = ["127.0.0.0/8"]
   /** Starts a worker. */
   startWorker(name, ...args) {
     const endpoints = this.nodes.flatMap(({ url }) => ["--endpoint", url]);
-    this.run(name, ["worker", "--name", name, ...endpoints, "--token-file", this.#file("admin.token"), ...args]);
+    return this.run(name, ["worker", "--name", name, ...endpoints, "--token-file", this.#file("admin.token"), ...args]);
   }
 
   /** Starts the binary in the folder of the cluster. It ends with the cluster at the latest. */

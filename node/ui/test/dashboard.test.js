@@ -7,6 +7,7 @@ import "./teams.js";
 import "./access.js";
 import "./actions.js";
 import "./waiting.js";
+import "./workers.js";
 import "./timers.js";
 import "./health.js";
 import "./holds.js";

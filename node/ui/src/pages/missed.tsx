@@ -35,7 +35,7 @@ const ADVICE: Record<string, string> = {
   limit: "Run them now if the work is still needed.",
   superseded: "Run them now if the work is still needed.",
   backlog: "Check the host of the webhook.",
-  no_worker: "Start a worker for this queue.",
+  no_worker: "Start a worker for this queue, or resume one that is paused.",
   not_taken: "Check that a worker of this queue is running and has a free slot.",
   frozen: "Run them now if the work is still needed.",
   namespace_limit: "Raise the quota of the namespace in Settings, or find out why its firings are waiting.",

@@ -21,9 +21,13 @@ type Worker = Api["Worker"];
 
 const namespacesText = ({ namespaces }: Queue | Worker) => namespaces?.join(", ") || "All";
 const isAway = ({ state }: Worker) => state === "away";
+const workerPath = ({ queue, name }: Worker) => `/v1/queues/${queue}/workers/${encodeURIComponent(name)}`;
 
+/** Counts the workers that can take the firings of a queue. */
 const countWorkers = ({ name }: Queue, workers: Worker[] | undefined) =>
-  workers?.filter((worker) => worker.queue === name && !isAway(worker)).length;
+  workers?.filter((worker) => worker.queue === name && !isAway(worker) && !worker.paused).length;
+const hasPausedWorker = (queue: string, workers: Worker[] | undefined) =>
+  workers?.some((worker) => worker.queue === queue && worker.paused);
 
 /** The most queues without a worker that have a notice. The table has all. */
 const NOTICES = 3;
@@ -60,7 +64,10 @@ export function QueuesPage() {
           status="failed"
           action={<Button onClick={() => setAdding(name)}>Add a worker for {name}</Button>}
         >
-          <strong>Queue {name} has no worker.</strong> {plural(depth, "firing is", "firings are")} waiting.
+          <strong>
+            Queue {name} has no worker{hasPausedWorker(name, workers.data?.items) && " in service"}.
+          </strong>{" "}
+          {plural(depth, "firing is", "firings are")} waiting.
         </Notice>
       ))}
       <Card title="Workers" actions={add}>
@@ -76,9 +83,11 @@ export function QueuesPage() {
 }
 
 /** Returns what keeps a queue from working, if there is something. */
-function stateOf({ paused, depth, next_available_at: next }: Queue, workers: number | undefined): [Status, string] {
+function stateOf(queue: Queue, workers: Worker[] | undefined): [Status, string] {
+  const { name, paused, depth, next_available_at: next } = queue;
   if (paused) return ["paused", "Paused"];
-  if (workers === 0) return [depth > 0 ? "failed" : "planned", "No worker"];
+  if (countWorkers(queue, workers) === 0)
+    return [depth > 0 ? "failed" : "planned", hasPausedWorker(name, workers) ? "No worker in service" : "No worker"];
   if (depth > 0 && !next) return ["late", "Limit reached"];
   return ["ok", "Ready"];
 }
@@ -87,7 +96,6 @@ type Action = { kind: "pause" | "limits" | "reset"; queue: Queue };
 
 function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Queue"]>>; workers?: Worker[] }) {
   const [action, setAction] = useState<Action>();
-  const workersOf = (queue: Queue) => countWorkers(queue, workers);
   const done = (text: string) => {
     toast(text);
     return list.reload();
@@ -146,7 +154,7 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
               {
                 title: "State",
                 cell: (queue) => {
-                  const [status, label] = stateOf(queue, workersOf(queue));
+                  const [status, label] = stateOf(queue, workers);
                   return <StatusText status={status}>{label}</StatusText>;
                 },
               },
@@ -167,7 +175,7 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
                 title: "Rate limit",
                 cell: ({ rate }) => (rate ? `${count(rate.count)} per ${periodText(rate.per)}` : "No limit"),
               },
-              { title: "Workers", class: "number", cell: (queue) => workersOf(queue) ?? "–" },
+              { title: "Workers", class: "number", cell: (queue) => countWorkers(queue, workers) ?? "–" },
               {
                 title: "",
                 cell: (queue) => owns(queue.name) && <Menu label={`Actions for ${queue.name}`} items={menu(queue)} />,
@@ -219,8 +227,7 @@ function Workers({
   const firingsOf = (worker: string) =>
     running.filter(({ attempts }) => (attempts.at(-1)?.holder as { worker?: string } | undefined)?.worker === worker);
   const forget = async (name: string) => {
-    for (const { queue } of byName.get(name)?.filter(isAway) ?? [])
-      await send("POST", `/v1/queues/${queue}/workers/${encodeURIComponent(name)}/forget`);
+    for (const worker of byName.get(name)?.filter(isAway) ?? []) await send("POST", `${workerPath(worker)}/forget`);
     toast(`Worker ${name} forgotten`);
     await reload();
   };
@@ -233,10 +240,16 @@ function Workers({
         columns={[
           {
             title: "Worker",
-            cell: ([name, [first]]) => (
+            cell: ([name, queues]) => (
               <>
                 <strong>{name}</strong>
-                <small>{first?.client}</small>
+                <small>{queues[0]?.client}</small>
+                {queues.some(({ shared_name: isShared }) => isShared) && (
+                  <>
+                    <StatusText status="late">Same name twice</StatusText>
+                    <small>Several processes use this name and count as one worker. Give each its own name.</small>
+                  </>
+                )}
               </>
             ),
           },
@@ -280,12 +293,17 @@ function Workers({
           },
           {
             title: "",
-            cell: ([name, queues]) =>
-              queues.some(isAway) && (
-                <Button needs="operate" label={`Forget ${name}`} onClick={() => setForgotten(name)}>
-                  Forget
-                </Button>
-              ),
+            class: "buttons",
+            cell: ([name, queues]) => (
+              <>
+                {queues.some(isAway) && (
+                  <Button needs="operate" label={`Forget ${name}`} onClick={() => setForgotten(name)}>
+                    Forget
+                  </Button>
+                )}
+                <PauseButtons name={name} queues={queues} reload={reload} />
+              </>
+            ),
           },
         ]}
       >
@@ -311,14 +329,54 @@ function Workers({
   );
 }
 
+/** Pauses or resumes a worker in all its queues. It has both buttons if it is paused in only some of them. */
+function PauseButtons({ name, queues, reload }: { name: string; queues: Worker[]; reload: () => Promise<void> }) {
+  const change = async (action: "pause" | "resume") => {
+    for (const worker of queues) await send("POST", `${workerPath(worker)}/${action}`);
+    toast(action === "pause" ? `Worker ${name} paused. Its running jobs continue.` : `Worker ${name} resumed`);
+    await reload();
+  };
+  return (
+    <>
+      {queues.some(({ paused }) => !paused) && (
+        <Button once needs="operate" label={`Pause ${name}`} action={() => change("pause")}>
+          Pause
+        </Button>
+      )}
+      {queues.some(({ paused }) => paused) && (
+        <Button once needs="operate" label={`Resume ${name}`} action={() => change("resume")}>
+          Resume
+        </Button>
+      )}
+    </>
+  );
+}
+
 /** `queues` has the worker once for each of its queues. */
 function WorkerState({ queues }: { queues: Worker[] }) {
   const away = queues.filter(isAway).map(({ queue }) => queue);
+  const paused = queues.filter((worker) => worker.paused);
+  const pause = paused[0]?.paused;
+  const pauseDetail = pause && (
+    <>
+      {paused.length < queues.length && `in ${paused.map(({ queue }) => queue).join(", ")} `}
+      by {pause.by} <Ago at={pause.since} />
+    </>
+  );
   if (away.length > 0) {
     return (
       <>
         <StatusText status="failed">Away</StatusText>
         {away.length < queues.length && <small>from {away.join(", ")}</small>}
+        {pauseDetail && <small>Paused {pauseDetail}</small>}
+      </>
+    );
+  }
+  if (pauseDetail) {
+    return (
+      <>
+        <StatusText status="paused" />
+        <small>{pauseDetail}</small>
       </>
     );
   }

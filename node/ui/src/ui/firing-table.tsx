@@ -22,7 +22,7 @@ export const SKIP_REASONS: Record<string, string> = {
   limit: "More than 1,000 runs were missed",
   superseded: "A user skipped ahead",
   backlog: "Too many runs were waiting for an unresponsive host",
-  no_worker: "No worker was connected",
+  no_worker: "No worker was in service",
   frozen: "A freeze held the schedule",
   namespace_limit: "The namespace had reached its quota of firings",
 };

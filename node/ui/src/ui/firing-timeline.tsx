@@ -30,13 +30,21 @@ interface Step {
   isNow?: boolean;
 }
 
-export function outcomeOf({ outcome, status }: Api["Attempt"]): string {
+/** Returns true if a worker could not start the job and left it to another one. That is not a failure of the job. */
+const isRefusal = ({ outcome, holder }: Api["Attempt"]) => outcome === "not_sent" && "worker" in holder;
+
+export function outcomeOf(attempt: Api["Attempt"]): string {
+  const { outcome, status } = attempt;
   if (!outcome) return "Running";
+  if (isRefusal(attempt)) return "Refused before it started";
   return status ? `${OUTCOMES[outcome] ?? outcome} · HTTP ${status}` : (OUTCOMES[outcome] ?? outcome);
 }
 
-export const attemptStatus = ({ outcome }: Api["Attempt"]): Status =>
-  !outcome ? "running" : outcome === "succeeded" ? "ok" : outcome === "cancelled" ? "cancelled" : "failed";
+export function attemptStatus(attempt: Api["Attempt"]): Status {
+  const { outcome } = attempt;
+  if (isRefusal(attempt)) return "missed";
+  return !outcome ? "running" : outcome === "succeeded" ? "ok" : outcome === "cancelled" ? "cancelled" : "failed";
+}
 
 function stepsOf(firing: Firing, latency: Api["LatencyStep"][]): Step[] {
   const causeOf = (to: string, attempt: number | null) => latency.find((step) => step.to === to && (step.attempt ?? null) === attempt)?.cause;

@@ -19,6 +19,12 @@ const firing = (id: string, text: string) => <a href={firingHref(id)}>{text}</a>
 const until = (at: string | null | undefined) => at && `until ${dateTime(at)}`;
 const page = (name: string, text: string) => <a href={`#/${name}`}>{text}</a>;
 
+const RECORDED_ACTIONS: Record<string, string> = {
+  dismiss_incident: "Dismissed the incident",
+  pause_worker: "Paused worker",
+  resume_worker: "Resumed worker",
+};
+
 const SENTENCES: { [Type in Row["type"]]?: (row: Extract<Row, { type: Type }>, names: Names) => Sentence } = {
   defined: ({ uid, revision, schedule: name }, names) => [revision === 1 ? "Created" : "Changed", schedule(uid, { [uid]: name, ...names }), revision > 1 && `revision ${revision}`],
   deleted: ({ uid }, names) => ["Deleted", names[uid] ?? `a schedule (uid ${uid})`],
@@ -53,7 +59,7 @@ const SENTENCES: { [Type in Row["type"]]?: (row: Extract<Row, { type: Type }>, n
   period_assigned: ({ firing: id, period }) => ["Set the period of", firing(id, "a firing"), `${dateTime(period.from)} ${until(period.until)}`],
   restored: ({ from, held }) => ["Restored the backup of", dateTime(from), held && "held until a user releases it"],
   restore_released: ({ skipped }) => ["Released the restored cluster", undefined, skipped && "the work since the backup is skipped"],
-  action_recorded: ({ action, target }) => (action === "dismiss_failure" ? ["Dismissed the failure of", <a href={scheduleHref(target)}>{target}</a>] : [action === "dismiss_incident" ? "Dismissed the incident" : operationText(action), target]),
+  action_recorded: ({ action, target }) => (action === "dismiss_failure" ? ["Dismissed the failure of", <a href={scheduleHref(target)}>{target}</a>] : [RECORDED_ACTIONS[action] ?? operationText(action), target]),
 };
 
 /** The operations that a user can filter by, with their names in the API. */
@@ -78,6 +84,8 @@ export const OPERATIONS: Record<string, string> = {
   delete_queue: "Reset a queue",
   pause_queue: "Pause a queue",
   resume_queue: "Resume a queue",
+  pause_worker: "Pause a worker",
+  resume_worker: "Resume a worker",
   forget_worker: "Forget a worker",
   put_secret: "Save a secret",
   delete_secret: "Delete a secret",
