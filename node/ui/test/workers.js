@@ -87,7 +87,7 @@ test("an attempt that a worker has refused is not shown as a failure", LIMIT, as
   await cluster.api("POST", `/v1/leases/${second.lease}/settle`, { outcome: "succeeded" });
   await withPage({ path: `firings/${id}` }, async (page) => {
     await page.getByText("Timeline", { exact: true }).click();
-    const step = page.getByRole("listitem").filter({ hasText: "Refused before it started" });
+    const step = page.getByRole("listitem").filter({ hasText: "Refused before anything ran" });
     await step.getByText(refusal.error).waitFor();
     assert.equal(await step.locator(".failed").count(), 0);
   });

@@ -36,7 +36,7 @@ const isRefusal = ({ outcome, holder }: Api["Attempt"]) => outcome === "not_sent
 export function outcomeOf(attempt: Api["Attempt"]): string {
   const { outcome, status } = attempt;
   if (!outcome) return "Running";
-  if (isRefusal(attempt)) return "Refused before it started";
+  if (isRefusal(attempt)) return "Refused";
   return status ? `${OUTCOMES[outcome] ?? outcome} · HTTP ${status}` : (OUTCOMES[outcome] ?? outcome);
 }
 
@@ -63,7 +63,7 @@ function stepsOf(firing: Firing, latency: Api["LatencyStep"][]): Step[] {
     const { number, started_at, sent_at, settled_at, error } = attempt;
     steps.push({ title: `Attempt ${number} started`, detail: `on ${holderOf(attempt)}`, at: Date.parse(started_at), status: "waiting", cause: causeOf("attempt_started", number) });
     if (sent_at && "node" in attempt.holder) steps.push({ title: "Request sent", at: Date.parse(sent_at), status: "waiting", cause: causeOf("sent", number) });
-    if (settled_at) steps.push({ title: outcomeOf(attempt), detail: `after attempt ${number}`, at: Date.parse(settled_at), status: attemptStatus(attempt), cause: error ?? causeOf("attempt_ended", number) });
+    if (settled_at) steps.push({ title: outcomeOf(attempt), detail: isRefusal(attempt) ? "before anything ran" : `after attempt ${number}`, at: Date.parse(settled_at), status: attemptStatus(attempt), cause: error ?? causeOf("attempt_ended", number) });
   }
   return steps;
 }
