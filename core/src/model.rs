@@ -15,6 +15,7 @@ pub mod idempotency;
 pub mod identities;
 pub mod maintenance;
 pub mod namespace;
+pub mod placement;
 pub mod queue;
 pub mod reply;
 pub mod retry;

@@ -57,12 +57,31 @@ pub(crate) fn next_in_queue(
     now: Timestamp,
     flood: usize,
 ) -> Option<FiringId> {
-    let (namespaces, accepts) = served(state, name, Some(taker));
-    state.due().queued().next_ready(name, taker.0, now, flood, Served { namespaces, accepts: &accepts })
+    with_served(state, name, Some(taker), now, |served| {
+        state.due().queued().next_ready(name, taker.0, now, flood, served)
+    })
+}
+
+/// The maximum number of firings that [`ready_for`] reads.
+const READY_READ: usize = 1_000;
+
+/// Returns the firing that a worker leases next, and about how many are ready for it.
+pub fn ready_for<'a>(
+    state: &'a MachineState,
+    name: &Arc<str>,
+    taker: Taker<'_>,
+    now: Timestamp,
+) -> Option<(&'a Arc<Firing>, usize)> {
+    let next = state.firing(next_in_queue(state, name, taker, now, usize::MAX)?)?;
+    let queued = state.due().queued();
+    let count = with_served(state, name, Some(taker), now, |served| {
+        queued.count_ready(name, taker.0, now, served, READY_READ)
+    });
+    Some((next, count.unwrap_or(queued.counts(name).waiting as usize)))
 }
 
 /// Returns when a firing of a queue can be leased, by this worker or by any. `None` if that first needs a change of the
-/// state.
+/// state, or the end of the time in which the firings avoid the worker.
 pub fn queue_opens_at(
     state: &MachineState,
     name: &Arc<str>,
@@ -70,9 +89,13 @@ pub fn queue_opens_at(
     now: Timestamp,
 ) -> Option<Timestamp> {
     let worker = taker.map(|(worker, _)| worker);
-    let (namespaces, accepts) = served(state, name, taker);
-    let at =
-        state.due().queued().next_ready_at(name, worker, Served { namespaces, accepts: &accepts })?.max(now);
+    if worker.is_some_and(|worker| state.roster().pause_of(name, worker.name).is_some()) {
+        return None;
+    }
+    let at = with_served(state, name, taker, now, |served| {
+        state.due().queued().next_ready_at(name, worker, served)
+    });
+    let at = at?.max(now);
     let Some(queue) = state.queue(name) else { return Some(at) };
     let leased = state.due().queued().counts(name).leased;
     if queue.paused.is_some() || queue.settings.max_in_flight.is_some_and(|max| leased >= max) {
@@ -111,31 +134,30 @@ pub fn next_functions(
     taker: Taker<'_>,
     now: Timestamp,
 ) -> Vec<Box<str>> {
-    let (namespaces, accepts) = served(state, queue, Some(taker));
-    let firings = state.due().queued().firsts_of_functions(
-        queue,
-        taker.0,
-        now,
-        Served { namespaces, accepts: &accepts },
-    );
+    let firings = with_served(state, queue, Some(taker), now, |served| {
+        state.due().queued().firsts_of_functions(queue, taker.0, now, served).collect::<Vec<_>>()
+    });
     let mut seen = BTreeSet::new();
-    let functions = firings.filter_map(|id| function_of(state, id)).filter(|name| seen.insert(*name));
+    let functions =
+        firings.into_iter().filter_map(|id| function_of(state, id)).filter(|name| seen.insert(*name));
     functions.take(LOGGED_HANDLERS).map(Into::into).collect()
 }
 
 /// Returns the handler of a firing, or else the name of its schedule.
-fn function_of(state: &MachineState, id: FiringId) -> Option<&str> {
+pub fn function_of(state: &MachineState, id: FiringId) -> Option<&str> {
     let handler = state.firing(id)?.definition.target.queue_target()?.handler();
     handler.or_else(|| Some(state.schedule(id.uid)?.name.as_str()))
 }
 
-/// Returns the fields of a [`Served`]: both a queue and a worker must serve the namespace of a firing, and the worker
-/// must have its function and accept its owner.
-fn served<'a>(
-    state: &'a MachineState,
+/// Calls `read` with the firings that a worker is served: both the queue and the worker must serve the namespace of a
+/// firing, and the worker must have its function and accept its owner.
+fn with_served<T>(
+    state: &MachineState,
     queue: &str,
-    taker: Option<Taker<'a>>,
-) -> (&'a [Box<str>], impl Fn(FiringId) -> bool + use<'a>) {
+    taker: Option<Taker<'_>>,
+    now: Timestamp,
+    read: impl FnOnce(Served<'_>) -> T,
+) -> T {
     let of_queue = state.queue(queue).map(|queue| &queue.settings.namespaces.0);
     let (worker, of_worker) = taker.unzip();
     let accepts = move |id| {
@@ -148,7 +170,13 @@ fn served<'a>(
             })
     };
     let namespaces = of_worker.into_iter().chain(of_queue).find(|served| !served.is_all());
-    (namespaces.map_or(&[], |served| &served.0), accepts)
+    let avoids =
+        |id| worker.zip(state.firing(id)).is_some_and(|(worker, firing)| firing.avoids(worker.name, now));
+    read(Served {
+        namespaces: namespaces.map_or(&[], |served| &served.0),
+        accepts: &accepts,
+        avoids: &avoids,
+    })
 }
 
 /// What keeps workers from leasing the firings of a definition, although they may be there.

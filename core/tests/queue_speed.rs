@@ -90,7 +90,7 @@ impl Backlog {
             if leased.is_empty() {
                 break;
             }
-            let settle = |firing, attempt| SettleAttempt { firing, attempt, report: report(self.now) };
+            let settle = |firing, attempt| SettleAttempt::new(firing, attempt, report(self.now));
             let settles = leased.iter().map(|it| settle(it.firing, it.lease.attempt)).collect();
             self.commit(Operation::LeaseOps(LeaseOps::settle(settles)));
             took.push(started.elapsed().as_secs_f64() * 1e6 / leased.len() as f64);
@@ -108,7 +108,7 @@ impl Backlog {
             let attempt = AttemptNumber(1);
             let item = |firing| BeginAttempt { firing, attempt, ttl: Span::from_secs(60) };
             let begin = LeaseOps::begin(Holder::Node(NodeId(1)), ids.iter().copied().map(item).collect());
-            let settle = |firing| SettleAttempt { firing, attempt, report: report(self.now) };
+            let settle = |firing| SettleAttempt::new(firing, attempt, report(self.now));
             let settles = LeaseOps::settle(ids.iter().copied().map(settle).collect());
             let started = Stopwatch::start();
             self.commit(Operation::LeaseOps(begin));

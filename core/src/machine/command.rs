@@ -49,7 +49,7 @@ pub use super::tick::{OnTime, PauseEnd, Tick};
 pub use super::timers::ChangeTimers;
 pub use super::token::{CreateToken, DeleteToken, RecordAction, RotateToken};
 pub use super::waiting::WaitingFirings;
-pub use super::workers::{ForgetWorker, UpdateRoster, UpdateWorkers};
+pub use super::workers::{ForgetWorker, PauseWorker, ResumeWorker, UpdateRoster, UpdateWorkers};
 pub use crate::model::idempotency::{IdempotencyKey, Origin, Precondition, RequestMeta, RequestOrigin};
 pub use crate::model::schedule::ScheduleVersion;
 pub use crate::model::timer::{SetTimer, TimerChange, When};
@@ -226,6 +226,10 @@ operations! {
     UpdateIncidents(UpdateIncidents) by leader => incident::update;
     /// Closes an incident.
     DismissIncident(DismissIncident) by user => dismiss::dismiss_incident;
+    /// Takes a worker out of service.
+    PauseWorker(PauseWorker) by user => workers::pause;
+    /// Ends the pause of a worker.
+    ResumeWorker(ResumeWorker) by user => workers::resume;
 }
 
 #[cfg(test)]

@@ -384,8 +384,11 @@ fn set_failures(cx: &mut ApplyContext<'_>, uid: ScheduleUid, worker: Option<&Arc
         cx.state.roster.retain_failures(uid, |_| false);
         return count;
     };
-    let current = cx.state.workers_of(&schedule.definition).cloned().unwrap_or_default();
-    cx.state.roster.retain_failures(uid, |name| current.contains(name));
+    let listed = cx.state.workers_of(&schedule.definition).cloned().unwrap_or_default();
+    let failing = cx.state.roster.failures_of(uid).map(|(name, _)| name);
+    let paused: Vec<_> =
+        failing.filter(|name| cx.state.is_paused_for(&schedule.definition, name)).cloned().collect();
+    cx.state.roster.retain_failures(uid, |name| listed.contains(name) && !paused.contains(name));
     cx.state.roster.set_failures(uid, worker, count);
     cx.state.roster.failures_of(uid).map(|(_, count)| count).max().unwrap_or(0)
 }

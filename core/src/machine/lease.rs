@@ -31,7 +31,7 @@ use crate::state::due::WorkerRef;
 /// How long a [suspect](Firing::is_suspect) waits after a worker that runs another one has asked for it.
 const SUSPECT_WAITS: Span = Span::from_millis(250);
 
-/// The time that workers get at least after an outage, to find the new leader.
+/// The time that workers get at least after a long outage, to find the new leader.
 pub(super) const AFTER_OUTAGE: Span = Span::from_secs(10);
 
 /// Requests leases on attempts for one holder.
@@ -181,6 +181,9 @@ pub(super) fn take(
         let Reply::Leased(leased) = reply else { return Err(Rejection::KeyReused) };
         return Ok(leased);
     }
+    if cx.state.roster.pause_of(&command.queue, &command.worker).is_some() {
+        return Ok(Vec::new());
+    }
     let ttl = command.ttl.clamp(LEASE_TTL.0, LEASE_TTL.1);
     let max = command.most.min(MAX_LEASES);
     let mut leased = Vec::new();
@@ -283,7 +286,16 @@ fn renew(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<LeaseExtension
 
 /// Extends the leases of all workers by a time without a leader, in which they could not do so themselves.
 pub(super) fn extend_all_by(cx: &mut ApplyContext<'_>, gap: Span) {
-    let at_least = cx.commit.at + if gap > MIN_OUTAGE { AFTER_OUTAGE } else { Span::ZERO };
+    // The backoff of workers grows with the outage. After an election, a longer time would only delay the jobs of a
+    // worker that has died together with the leader.
+    let grace = match gap > MIN_OUTAGE {
+        true if cx.has(Gate::ProportionalOutageGrace) => {
+            Span::from_millis(2 * gap.min(AFTER_OUTAGE).as_millis())
+        }
+        true => AFTER_OUTAGE,
+        false => Span::ZERO,
+    };
+    let at_least = cx.commit.at + grace.min(AFTER_OUTAGE);
     let is_of_worker =
         |id| cx.state.firing(id).is_some_and(|firing| firing.definition.target.queue().is_some());
     for (until, id) in cx.state.due().leases().filter(|(_, id)| is_of_worker(*id)).collect::<Vec<_>>() {

@@ -8,6 +8,7 @@ use super::alerts::notice;
 use crate::model::attempt::{AttemptEnd, Holder, Lease};
 use crate::model::event::Event;
 use crate::model::firing::{Firing, FiringId, Phase};
+use crate::model::placement::Placement;
 use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::{AttemptNumber, FencingToken};
 use crate::primitives::mutant::{self, Mutant};
@@ -73,11 +74,18 @@ pub(super) fn extend_lease(cx: &mut ApplyContext<'_>, id: FiringId, until: Times
 }
 
 /// `Running` to `Waiting`: the attempt has ended, and another follows at `until`.
-pub(super) fn await_retry(cx: &mut ApplyContext<'_>, id: FiringId, end: AttemptEnd, until: Timestamp) {
+pub(super) fn await_retry(
+    cx: &mut ApplyContext<'_>,
+    id: FiringId,
+    end: AttemptEnd,
+    until: Timestamp,
+    placement: Option<Box<Placement>>,
+) {
     let is_own = cx.has(Gate::OwnWaits);
     cx.state.change_firing(id, |firing| {
         assert!(firing.lease().is_some(), "{id:?} ends an attempt while it is {:?}", firing.phase);
         firing.last_end = Some(end);
+        firing.placement = Since(placement);
         wait(firing, until, is_own);
     });
 }

@@ -10,6 +10,7 @@ use crate::model::attempt::{AttemptReport, Holder};
 use crate::model::firing::{Firing, FiringId, FiringKind, Phase};
 use crate::model::idempotency::RequestMeta;
 use crate::model::maintenance::MaintenanceKind;
+use crate::model::placement::Alternative;
 use crate::model::reply::{LeasedFiring, Rejection, Reply};
 use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::id::{RerunNumber, ScheduleUid};
@@ -61,6 +62,7 @@ pub(super) fn record(cx: &mut ApplyContext<'_>, command: &RecordPing) -> Result<
             cx,
             firing.id,
             Some(&AttemptReport { sent_at: lease.started_at, ..report.clone() }),
+            Alternative::None,
         );
     }
     Ok(Reply::Leased(vec![LeasedFiring { firing: firing.id, lease }]))

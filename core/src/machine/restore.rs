@@ -27,6 +27,7 @@ use crate::model::event::{BY_RESTORE, Event};
 use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, MayHaveRun};
 use crate::model::idempotency::RequestMeta;
 use crate::model::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Selector};
+use crate::model::placement::Alternative;
 use crate::model::queue::LEASE_TTL;
 use crate::model::reply::{Rejection, Reply, SettleResult};
 use crate::primitives::format::{Needs, Since};
@@ -268,7 +269,7 @@ fn adopt(
         let ttl = until.since(now).clamp(Span::from_secs(10), LEASE_TTL.1);
         phase::grant(cx, firing, Holder::Worker(Arc::from(SURVIVING_WORKER)), ttl);
         if report.is_some() {
-            settle::end_attempt(cx, firing.id, report);
+            settle::end_attempt(cx, firing.id, report, Alternative::None);
         }
     } else {
         end_as_unknown(cx, firing, attempt);

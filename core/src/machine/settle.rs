@@ -11,6 +11,7 @@ use crate::model::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
 use crate::model::definition::Delivery;
 use crate::model::event::AfterAttempt;
 use crate::model::firing::{Firing, FiringId, FiringResult, MayHaveRun, Phase};
+use crate::model::placement::Alternative;
 use crate::model::reply::{LeaseError, SettleResult};
 use crate::model::retry::{MAX_RETRY_AFTER, wait_after};
 use crate::model::schedule::PAUSED_AS_GONE;
@@ -27,6 +28,15 @@ pub struct SettleAttempt {
     /// The attempt. Rejected unless it is the running one.
     pub attempt: AttemptNumber,
     pub report: AttemptReport,
+    /// Which other worker could run the next attempt. If there is one, [`AttemptResult::NotSent`] is a refusal.
+    pub alternative: Since<9, Alternative>,
+}
+
+impl SettleAttempt {
+    /// Creates a report after which any worker or node can start the next attempt.
+    pub fn new(firing: FiringId, attempt: AttemptNumber, report: AttemptReport) -> Self {
+        Self { firing, attempt, report, alternative: Since::default() }
+    }
 }
 
 /// Applies a report. A repeated report gets the same reply while the firing waits for its retry. [`late_report`]
@@ -36,12 +46,12 @@ pub(super) fn settle(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Result<
         return Ok(SettleResult::Retry(until));
     }
     match running(cx, item.firing, item.attempt) {
-        Ok(_) => Ok(end_attempt(cx, item.firing, Some(&item.report))),
+        Ok(_) => Ok(end_attempt(cx, item.firing, Some(&item.report), item.alternative.0)),
         Err(LeaseError::OtherAttempt)
             if mutant::is_on(Mutant::SettleWithoutFencing)
                 && cx.state.firing(item.firing).is_some_and(|firing| firing.lease().is_some()) =>
         {
-            Ok(end_attempt(cx, item.firing, Some(&item.report)))
+            Ok(end_attempt(cx, item.firing, Some(&item.report), item.alternative.0))
         }
         Err(error) => restore::report(cx, item)
             .or_else(|| {
@@ -63,7 +73,12 @@ fn is_repeated_report(cx: &ApplyContext<'_>, item: &SettleAttempt) -> Option<Tim
 }
 
 /// Ends an expired lease. Returns `false` if it has time left or the attempt is not running.
-pub(super) fn end_lease(cx: &mut ApplyContext<'_>, id: FiringId, attempt: AttemptNumber) -> bool {
+pub(super) fn end_lease(
+    cx: &mut ApplyContext<'_>,
+    id: FiringId,
+    attempt: AttemptNumber,
+    alternative: Alternative,
+) -> bool {
     let is_expired = running(cx, id, attempt).is_ok_and(|until| until <= cx.commit.at);
     if is_expired {
         let ping =
@@ -72,7 +87,7 @@ pub(super) fn end_lease(cx: &mut ApplyContext<'_>, id: FiringId, attempt: Attemp
             let error = format!("the job started, and sent no result within {}", ping.grace);
             own_report(AttemptResult::TimedOut, lease.started_at, &error)
         });
-        end_attempt(cx, id, report.as_ref());
+        end_attempt(cx, id, report.as_ref(), alternative);
     }
     is_expired
 }
@@ -100,14 +115,18 @@ pub(super) fn end_attempt(
     cx: &mut ApplyContext<'_>,
     id: FiringId,
     report: Option<&AttemptReport>,
+    alternative: Alternative,
 ) -> SettleResult {
     let Some(firing) = cx.state.firing(id).cloned() else {
         return SettleResult::End(FiringResult::Cancelled);
     };
     let end = report.map_or(AttemptEnd::LeaseEnded, |report| AttemptEnd::Reported(report.result));
-    match next_attempt(cx, &firing, end) {
+    let is_refusal = end == AttemptEnd::Reported(AttemptResult::NotSent)
+        && alternative != Alternative::None
+        && firing.replaceable_worker().is_some();
+    match next_attempt(cx, &firing, end, is_refusal) {
         Ok(at) => {
-            phase::await_retry(cx, id, end, at);
+            phase::await_retry(cx, id, end, at, firing.next_placement(alternative, is_refusal, at));
             emit_attempt_ended(cx, &firing, report, AfterAttempt::Retry { at });
             SettleResult::Retry(at)
         }
@@ -155,8 +174,14 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
     true
 }
 
-/// Returns the time of the next attempt, or the result if there is none.
-fn next_attempt(cx: &ApplyContext<'_>, firing: &Firing, end: AttemptEnd) -> Result<Timestamp, FiringResult> {
+/// Returns the time of the next attempt, or the result if there is none. After a refusal, nothing has run, so another
+/// worker can start immediately, whatever the retry policy says.
+fn next_attempt(
+    cx: &ApplyContext<'_>,
+    firing: &Firing,
+    end: AttemptEnd,
+    is_refusal: bool,
+) -> Result<Timestamp, FiringResult> {
     let policy = &firing.definition.policy;
     let final_result = match end {
         AttemptEnd::Reported(AttemptResult::Succeeded) => return Err(FiringResult::Succeeded),
@@ -207,7 +232,10 @@ fn next_attempt(cx: &ApplyContext<'_>, firing: &Firing, end: AttemptEnd) -> Resu
     if end == AttemptEnd::LeaseEnded && restore::is_skipped(cx, firing) {
         return Err(FiringResult::Cancelled);
     }
-    if firing.attempt.0 >= policy.retry.max_attempts {
+    if is_refusal && cx.commit.at < firing.deadline() {
+        return Ok(cx.commit.at);
+    }
+    if firing.counted_attempts() >= policy.retry.max_attempts {
         return Err(final_result);
     }
     // A worker stops at the deadline by its own clock, which can be slightly early.
@@ -227,7 +255,8 @@ fn next_attempt(cx: &ApplyContext<'_>, firing: &Firing, end: AttemptEnd) -> Resu
 
 fn retry_at(cx: &ApplyContext<'_>, firing: &Firing, end: AttemptEnd) -> Timestamp {
     let now = cx.commit.at;
-    let by_policy = now + wait_after(&firing.definition.policy.retry, firing.id, firing.attempt);
+    let attempt = AttemptNumber(firing.counted_attempts());
+    let by_policy = now + wait_after(&firing.definition.policy.retry, firing.id, attempt);
     let AttemptEnd::Reported(AttemptResult::Retry { not_before: Some(requested) }) = end else {
         return by_policy;
     };

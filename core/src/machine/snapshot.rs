@@ -24,6 +24,7 @@ use crate::model::idempotency::CachedReply;
 use crate::model::identities::Identities;
 use crate::model::maintenance::{Maintenance, Windows};
 use crate::model::namespace::{Limits, Recipients};
+use crate::model::placement::Placement;
 use crate::model::queue::Queue;
 use crate::model::schedule::Schedule;
 use crate::model::secret::Secret;
@@ -142,6 +143,7 @@ struct LiveFiring {
     trace: Since<7, Option<Box<TraceContext>>>,
     checkpoint: Since<7, Option<Box<str>>>,
     checkpoint_sequence: Since<8, (AttemptNumber, u32)>,
+    placement: Since<9, Option<Box<Placement>>>,
     phase: Phase,
 }
 
@@ -394,6 +396,7 @@ impl LiveFiring {
             trace: firing.trace.clone(),
             checkpoint: firing.checkpoint.clone(),
             checkpoint_sequence: firing.checkpoint_sequence,
+            placement: firing.placement.clone(),
             phase: firing.phase.clone(),
         }
     }
@@ -431,6 +434,7 @@ impl LiveFiring {
             trace: self.trace,
             checkpoint: self.checkpoint,
             checkpoint_sequence: self.checkpoint_sequence,
+            placement: self.placement,
             phase,
         }
     }

@@ -149,6 +149,7 @@ pub(super) fn start_as(
         trace: Since(trace.map(Box::new)),
         checkpoint: Since(None),
         checkpoint_sequence: Since::default(),
+        placement: Since(None),
         phase,
     };
     let mut from = now.max(id.scheduled_at + delay);

@@ -12,6 +12,7 @@ use super::follow_up::{self, FireFollowUp};
 use super::{ApplyContext, defer, join, lease, lifecycle, schedule, settle, timers};
 use crate::model::event::{Event, SkipReason};
 use crate::model::firing::{FiringId, FiringKind};
+use crate::model::placement::Alternative;
 use crate::model::reply::{Reply, TickResult};
 use crate::model::schedule::ScheduleState;
 use crate::primitives::format::{Gate, Since};
@@ -42,6 +43,8 @@ pub struct Tick {
     pub stalled_for: Since<5, Span>,
     /// The maximum number of timers to fire. The state says which ones are due.
     pub timers: Since<5, u32>,
+    /// For each of `lease_ends`, which other worker could run the next attempt. The list can be shorter.
+    pub alternatives: Since<9, Vec<Alternative>>,
 }
 
 impl Tick {
@@ -103,8 +106,9 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
         }
     }
     // Leases end first, so that an ended run does not block a scheduled time of the same tick.
-    for (firing, attempt) in &command.lease_ends {
-        if !settle::end_lease(cx, *firing, *attempt) {
+    for (index, (firing, attempt)) in command.lease_ends.iter().enumerate() {
+        let alternative = command.alternatives.0.get(index).copied().unwrap_or_default();
+        if !settle::end_lease(cx, *firing, *attempt, alternative) {
             ticked.stale += 1;
         }
     }

@@ -1,7 +1,7 @@
 //! What the leader observes about workers, and which of them get a firing.
 //!
 //! There are two lists: the live workers, for schedules with `deliver: every_worker`, and the roster of permanent
-//! workers, whose absence and return are reported.
+//! workers, whose absence and return are reported. Users can also pause a worker, which takes it out of service.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::model::schedule::Schedule;
 use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::id::ScheduleUid;
 use crate::query;
-use crate::state::roster::{PermanentWorker, WorkerKey, WorkerProfile};
+use crate::state::roster::{PausedWorker, PermanentWorker, WorkerKey, WorkerProfile};
 use crate::state::{WorkerGroup, group_of};
 
 /// Changes the list of live workers that schedules with `deliver: every_worker` use. The leader knows from all
@@ -54,12 +54,30 @@ pub struct UpdateRoster {
     pub needs: Needs<5>,
 }
 
-/// Forgets a permanent worker. It is known again if it asks for work.
+/// Forgets a permanent or paused worker. It is known again if it asks for work.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForgetWorker {
     pub worker: WorkerKey,
     pub request: RequestMeta,
     pub needs: Needs<5>,
+}
+
+/// Takes a worker out of service. Its running attempts continue, but it gets no new ones.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PauseWorker {
+    pub worker: WorkerKey,
+    /// See [`PausedWorker::profile`].
+    pub profile: WorkerProfile,
+    pub request: RequestMeta,
+    pub needs: Needs<9>,
+}
+
+/// Ends the pause of a worker.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResumeWorker {
+    pub worker: WorkerKey,
+    pub request: RequestMeta,
+    pub needs: Needs<9>,
 }
 
 /// The workers that get a firing of one scheduled time.
@@ -146,6 +164,7 @@ pub(super) fn recipients(
 }
 
 /// Returns the listed workers that serve the namespace of a schedule: those that are present, and those that are away.
+/// Paused workers are in neither list.
 fn by_presence(cx: &ApplyContext<'_>, schedule: &Schedule) -> (Vec<Arc<str>>, Vec<Arc<str>>) {
     let known = |name: &Arc<str>| {
         let queue = schedule.definition.target.queue()?;
@@ -157,6 +176,7 @@ fn by_presence(cx: &ApplyContext<'_>, schedule: &Schedule) -> (Vec<Arc<str>>, Ve
         let served = group.as_ref().and_then(|group| cx.state.live_namespaces(group, name));
         served.is_none_or(|served| served.includes(schedule.name.namespace()))
             && known(name).is_none_or(|worker| worker.profile.serves(schedule))
+            && !cx.state.is_paused_for(&schedule.definition, name)
     };
     let serving = listed.filter(serves);
     serving.cloned().partition(|name| known(name).is_none_or(|worker| !worker.is_away))
@@ -224,14 +244,42 @@ fn notify(cx: &mut ApplyContext<'_>, (queue, name): &WorkerKey, profile: &Worker
 }
 
 pub(super) fn forget(cx: &mut ApplyContext<'_>, command: &ForgetWorker) -> Result<Reply, Rejection> {
-    if !forget_worker(cx, &command.worker) {
+    let was_paused = cx.state.roster.resume(&command.worker);
+    if !forget_worker(cx, &command.worker) && !was_paused {
         return Err(Rejection::NotFound);
     }
-    let ((queue, name), by) = (&command.worker, command.request.by.clone());
-    cx.emit(Event::ActionRecorded {
-        action: "forget_worker".into(),
-        target: format!("{queue}/{name}").into(),
-        by,
-    });
+    record(cx, "forget_worker", &command.worker, &command.request);
     Ok(Reply::Deleted(true))
+}
+
+pub(super) fn pause(cx: &mut ApplyContext<'_>, command: &PauseWorker) -> Result<Reply, Rejection> {
+    if cx.state.roster.paused().contains_key(&command.worker) {
+        return Ok(Reply::Changed(false));
+    }
+    let pause = PausedWorker {
+        profile: command.profile.clone(),
+        by: command.request.by.clone(),
+        since: cx.commit.at,
+    };
+    let quota = cx.quota(|sizes| sizes.permanent_workers);
+    if !cx.state.roster.pause(command.worker.clone(), pause, quota) {
+        return Err(Rejection::Limit(
+            "too many workers are paused; resume those that no longer exist".into(),
+        ));
+    }
+    record(cx, "pause_worker", &command.worker, &command.request);
+    Ok(Reply::Changed(true))
+}
+
+pub(super) fn resume(cx: &mut ApplyContext<'_>, command: &ResumeWorker) -> Reply {
+    let was_paused = cx.state.roster.resume(&command.worker);
+    if was_paused {
+        record(cx, "resume_worker", &command.worker, &command.request);
+    }
+    Reply::Changed(was_paused)
+}
+
+fn record(cx: &mut ApplyContext<'_>, action: &str, (queue, name): &WorkerKey, request: &RequestMeta) {
+    let target = format!("{queue}/{name}").into();
+    cx.emit(Event::ActionRecorded { action: action.into(), target, by: request.by.clone() });
 }

@@ -13,6 +13,7 @@ use super::attempt::{AttemptEnd, Lease};
 use super::definition::{
     CatchUpMode, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, SEND_WITHIN, ScheduleName, Target,
 };
+use super::placement::Placement;
 use super::trace::TraceContext;
 use crate::primitives::format::{Needs, Since};
 use crate::primitives::id::{AttemptNumber, BackfillId, Epoch, LogIndex, RerunNumber, Revision, ScheduleUid};
@@ -229,6 +230,8 @@ pub struct Firing {
     pub checkpoint: Since<7, Option<Box<str>>>,
     /// The attempt and the sequence number of the last checkpoint that had a number.
     pub checkpoint_sequence: Since<8, (AttemptNumber, u32)>,
+    /// The workers that its next attempt avoids.
+    pub placement: Since<9, Option<Box<Placement>>>,
     pub phase: Phase,
 }
 
@@ -403,7 +406,7 @@ impl Firing {
     /// Returns true if it is for a time of the schedule, has not started, and `catch_up` applies to its wait.
     pub(crate) fn can_be_missed(&self) -> bool {
         self.definition.policy.catch_up.in_queue.0
-            && self.attempt.0 == 0
+            && self.counted_attempts() == 0
             && matches!(self.kind, FiringKind::Scheduled | FiringKind::CatchUp)
             && self.definition.target.queue().is_some()
     }
@@ -447,7 +450,7 @@ impl Firing {
     /// report. A single crash is not enough, because that would slow down the retries of all firings that were running
     /// with it.
     pub fn is_suspect(&self) -> bool {
-        let ended = self.attempt.0 - u32::from(self.lease().is_some());
+        let ended = self.counted_attempts() - u32::from(self.lease().is_some());
         ended > 1 && self.last_end == Some(AttemptEnd::LeaseEnded) && self.definition.handler().is_some()
     }
 

@@ -57,6 +57,8 @@ pub enum Mutant {
     CommitBeforeEntries,
     /// A read of the log lacks the entries that the cache evicts meanwhile. Storage has its own switch.
     ShortLogRead,
+    /// A retry goes to any worker, also to the one on which it has just failed.
+    RetryIgnoresWorker,
     /// Health does not learn of a follow-up that is dropped.
     DroppedFollowUpUnnoticed,
     /// Timers fire in a freeze, and while their queue is paused.
@@ -76,7 +78,7 @@ pub enum Mutant {
 }
 
 impl Mutant {
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 26] = [
         Self::NoDuplicateRefusal,
         Self::NoEpochCheck,
         Self::MarkBeforeCommit,
@@ -94,6 +96,7 @@ impl Mutant {
         Self::OwnKeysEvicted,
         Self::CommitBeforeEntries,
         Self::ShortLogRead,
+        Self::RetryIgnoresWorker,
         Self::DroppedFollowUpUnnoticed,
         Self::TimerFiresInHold,
         Self::PeriodForgetsFailure,
@@ -131,6 +134,7 @@ impl Mutant {
             Self::LaterRetryInDoubt => "later-retry-in-doubt",
             Self::PayloadsNotCounted => "payloads-not-counted",
             Self::FollowUpByName => "follow-up-by-name",
+            Self::RetryIgnoresWorker => "retry-ignores-worker",
             Self::StallCancelsQueued => "stall-cancels-queued",
         }
     }

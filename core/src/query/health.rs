@@ -449,7 +449,7 @@ fn due_since(firing: &Firing) -> Timestamp {
 }
 
 fn failed_attempts(firing: &Firing) -> u64 {
-    u64::from(firing.attempt.0) - u64::from(firing.lease().is_some())
+    u64::from(firing.counted_attempts()) - u64::from(firing.lease().is_some())
 }
 
 /// Returns true for one firing of each scheduled time. Triggers and timers are left out, because it is normal for them

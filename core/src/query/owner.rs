@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Taker, served};
+use super::{Taker, with_served};
 use crate::model::definition::ScheduleName;
 use crate::model::firing::FiringId;
 use crate::model::queue::Namespaces;
@@ -14,6 +14,7 @@ use crate::model::schedule::Schedule;
 use crate::model::task::{APPLICATION, OWNER};
 use crate::primitives::time::Timestamp;
 use crate::state::MachineState;
+use crate::state::due::Served;
 
 /// The namespace to which a schedule belongs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,7 +74,6 @@ pub fn next_namespaces(
     now: Timestamp,
     max: usize,
 ) -> Namespaces {
-    let (_, is_served) = served(state, queue, Some(taker));
     let schedule = |id: FiringId| state.schedule(id.uid);
     // Another team must not make the application run its payload just by naming the handler.
     let is_trusted = |it: &Arc<Schedule>| {
@@ -86,8 +86,11 @@ pub fn next_namespaces(
             && allowed.includes(namespace)
             && !schedule(first).is_some_and(|it| has_local_task(state, it))
     };
-    let accepts = |id| is_served(id) && schedule(id).is_some_and(is_trusted);
-    let firsts = state.due().queued().firsts_of_namespaces(queue, worker, now, &is_searched, &accepts);
+    let firsts = with_served(state, queue, Some(taker), now, |served| {
+        let accepts = |id| (served.accepts)(id) && schedule(id).is_some_and(is_trusted);
+        let trusted = Served { accepts: &accepts, ..served };
+        state.due().queued().firsts_of_namespaces(queue, worker, now, &is_searched, trusted)
+    });
     let further: BTreeSet<&str> =
         firsts.filter_map(schedule).map(|it| it.name.namespace()).take(max).collect();
     Namespaces(worker.owners.iter().cloned().chain(further.into_iter().map(Into::into)).collect())

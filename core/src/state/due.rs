@@ -360,6 +360,7 @@ fn with_owner(key: QueueKey, id: FiringId, schedules: &Schedules) -> QueueKey {
 fn requirement_of(firing: &Firing, target: &QueueTarget) -> Option<Requirement> {
     match &firing.worker {
         Some(worker) => Some(Requirement::Name((**worker).clone())),
+        None if firing.placement.0.is_some() => Some(Requirement::Avoiding(target.workers.clone())),
         None => target.workers.clone().map(Requirement::Labels),
     }
 }

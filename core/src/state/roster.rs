@@ -1,4 +1,4 @@
-//! The permanent workers of the cluster, and what the state knows about workers for each schedule.
+//! The permanent and the paused workers of the cluster, and what the state knows about workers for each schedule.
 //!
 //! A permanent worker is a machine that is expected to stay. The leader records when it appears, when it stops asking
 //! for work and when it returns. So each change is reported once, also across a failover.
@@ -12,6 +12,7 @@ use crate::collections::fair_share::{Shares, TableQuota, tenant_of};
 use crate::model::definition::WorkerLabels;
 use crate::model::queue::Namespaces;
 use crate::model::schedule::Schedule;
+use crate::primitives::format::Since;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::time::Timestamp;
 
@@ -49,6 +50,21 @@ pub struct PermanentWorker {
     pub since: Timestamp,
 }
 
+/// A worker that a user has taken out of service. It gets no leases until it is resumed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PausedWorker {
+    /// What it could run when it was paused. The worker itself can be gone when someone asks.
+    pub profile: WorkerProfile,
+    pub by: Box<str>,
+    pub since: Timestamp,
+}
+
+/// Returns `HOST/*` for a worker named `HOST/PROCESS`. The process of an application has a new name after each restart, so
+/// a pause of this name applies to all of them.
+pub fn all_of_host(name: &str) -> Option<Arc<str>> {
+    name.split_once('/').map(|(host, _)| format!("{host}/*").into())
+}
+
 /// See the module documentation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Roster {
@@ -63,6 +79,9 @@ pub struct Roster {
     missed: OrdMap<ScheduleUid, Timestamp>,
     /// The failures in a row of each worker, for schedules with `deliver: every_worker`.
     failures: OrdMap<(ScheduleUid, Arc<str>), u32>,
+    paused: OrdMap<WorkerKey, Arc<PausedWorker>>,
+    /// Derived: the paused workers of each tenant.
+    paused_shares: Shares<WorkerKey>,
 }
 
 /// A [`Roster`] in a snapshot.
@@ -72,6 +91,7 @@ pub(crate) struct RosterSnapshot {
     reported: Vec<ScheduleUid>,
     missed: Vec<(ScheduleUid, Timestamp)>,
     failures: Vec<((ScheduleUid, Arc<str>), u32)>,
+    paused: Since<9, Vec<(WorkerKey, Arc<PausedWorker>)>>,
 }
 
 impl Roster {
@@ -115,6 +135,47 @@ impl Roster {
         self.away_for(schedule)
             .filter_map(|name| Some(self.workers.get(&(queue.clone(), name.clone()))?.since))
             .max()
+    }
+
+    /// Returns all paused workers, by queue and name.
+    pub fn paused(&self) -> &OrdMap<WorkerKey, Arc<PausedWorker>> {
+        &self.paused
+    }
+
+    /// Returns the paused workers of a queue.
+    pub fn paused_in<'a>(
+        &'a self,
+        queue: &'a Arc<str>,
+    ) -> impl Iterator<Item = (&'a Arc<str>, &'a PausedWorker)> {
+        let from_queue = self.paused.range((queue.clone(), Arc::from(""))..);
+        from_queue
+            .take_while(move |((other, _), _)| other == queue)
+            .map(|((_, name), pause)| (name, &**pause))
+    }
+
+    /// Returns the pause of a worker: its own, or that of [its host](all_of_host).
+    pub fn pause_of(&self, queue: &Arc<str>, name: &Arc<str>) -> Option<&PausedWorker> {
+        if self.paused.is_empty() {
+            return None;
+        }
+        let find = |name| self.paused.get(&(queue.clone(), name));
+        find(name.clone()).or_else(|| find(all_of_host(name)?)).map(|pause| &**pause)
+    }
+
+    /// Pauses a worker. Returns false if its tenant is at its quota.
+    pub(crate) fn pause(&mut self, key: WorkerKey, pause: PausedWorker, quota: TableQuota) -> bool {
+        if !self.paused_shares.admits(tenant_of(&key.0), quota) {
+            return false;
+        }
+        self.paused_shares.insert(tenant_of(&key.0), key.clone());
+        self.paused.insert(key, Arc::new(pause));
+        true
+    }
+
+    /// Returns true if the worker was paused.
+    pub(crate) fn resume(&mut self, key: &WorkerKey) -> bool {
+        self.paused_shares.remove(tenant_of(&key.0), key);
+        self.paused.remove(key).is_some()
     }
 
     /// Returns true if the wait of a schedule for a worker was reported, and has not ended.
@@ -204,13 +265,20 @@ impl Roster {
             reported: self.reported.iter().copied().collect(),
             missed: self.missed.clone().into_iter().collect(),
             failures: self.failures.clone().into_iter().collect(),
+            paused: Since(self.paused.clone().into_iter().collect()),
         }
     }
 
-    pub(crate) fn restore(RosterSnapshot { workers, reported, missed, failures }: RosterSnapshot) -> Self {
+    pub(crate) fn restore(
+        RosterSnapshot { workers, reported, missed, failures, paused }: RosterSnapshot,
+    ) -> Self {
         let mut shares = Shares::default();
         workers.iter().for_each(|(key, _)| shares.insert(tenant_of(&key.0), key.clone()));
+        let mut paused_shares = Shares::default();
+        paused.0.iter().for_each(|(key, _)| paused_shares.insert(tenant_of(&key.0), key.clone()));
         Self {
+            paused: paused.0.into_iter().collect(),
+            paused_shares,
             shares,
             away: workers.iter().filter(|(_, worker)| worker.is_away).map(|(key, _)| key.clone()).collect(),
             workers: workers.into_iter().collect(),

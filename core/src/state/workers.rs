@@ -25,6 +25,11 @@ pub(crate) fn group_of(definition: &Definition) -> Option<WorkerGroup> {
 }
 
 impl MachineState {
+    /// Returns true if a worker is paused in the queue of a definition.
+    pub fn is_paused_for(&self, definition: &Definition, worker: &Arc<str>) -> bool {
+        definition.target.queue().is_some_and(|queue| self.roster.pause_of(queue, worker).is_some())
+    }
+
     /// Returns the groups of workers that get one firing each. The leader keeps their lists up to date.
     pub fn every_worker_groups(&self) -> impl Iterator<Item = &WorkerGroup> {
         let groups = self.worker_groups.keys();

@@ -215,7 +215,7 @@ impl Simulation {
         let result = if self.rng.one_in(3) { retry } else { AttemptResult::Succeeded };
         let report =
             AttemptReport { result, sent_at: self.now, status: None, error: "".into(), output: "".into() };
-        let settle = SettleAttempt { firing: item.id, attempt, report };
+        let settle = SettleAttempt::new(item.id, attempt, report);
         let settled = self.work(LeaseOps::settle(vec![settle])).settled[0];
         match settled {
             Ok(SettleResult::Retry(at)) if item.leased => {

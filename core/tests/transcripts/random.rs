@@ -126,6 +126,7 @@ fn random_sequences_find_the_known_bugs() {
         (Mutant::LaterRetryInDoubt, "a restore has ended work that cannot have run"),
         (Mutant::PayloadsNotCounted, "a namespace has exceeded its bytes"),
         (Mutant::FollowUpByName, "a rename has lost a follow-up"),
+        (Mutant::RetryIgnoresWorker, "a retry has gone to the same worker"),
         (Mutant::StallCancelsQueued, "while the leader was stalled"),
     ];
     let mut missed = Vec::new();

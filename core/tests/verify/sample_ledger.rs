@@ -129,7 +129,7 @@ impl Story {
             output: "".into(),
         };
         let settles =
-            ids.into_iter().map(|(firing, attempt)| SettleAttempt { firing, attempt, report: report(at) });
+            ids.into_iter().map(|(firing, attempt)| SettleAttempt::new(firing, attempt, report(at)));
         self.commit(at, Operation::LeaseOps(LeaseOps::settle(settles.collect())));
     }
 

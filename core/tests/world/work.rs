@@ -188,7 +188,7 @@ fn random_result(rng: &mut Rng) -> AttemptResult {
 
 fn report((firing, attempt): Held, result: AttemptResult, sent_at: Timestamp) -> SettleAttempt {
     let report = AttemptReport { result, sent_at, status: None, error: "".into(), output: "".into() };
-    SettleAttempt { firing, attempt, report }
+    SettleAttempt::new(firing, attempt, report)
 }
 
 /// Returns the attempts that began, by node or by lease request. A repeated request can return leases that are over.

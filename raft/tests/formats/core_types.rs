@@ -11,6 +11,7 @@ mod version_5;
 mod version_6;
 mod version_7;
 mod version_8;
+mod version_9;
 
 use std::fmt::Write as _;
 
@@ -40,7 +41,7 @@ impl Samples {
             6 => (version_6::commands(), version_6::rows()),
             7 => (version_7::commands(), Vec::new()),
             8 => (version_8::commands(), version_8::rows()),
-            9 => (Vec::new(), Vec::new()),
+            9 => (version_9::commands(), version_9::rows()),
             _ => panic!("version {version} has no samples: add a module for them"),
         };
         Self { commands, rows, machine: None }

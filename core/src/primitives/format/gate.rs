@@ -147,7 +147,15 @@ gates! {
         Incidents,
         /// A delayed heartbeat cannot replace a newer checkpoint.
         NumberedCheckpoints,
+        /// The worker of an application also leases the schedules in other namespaces that call its tasks.
+        OwnedLeases,
         /// No edit repeats a period of `after` that has started, or opens one that it has dropped.
         PeriodsOutlastEdits,
+    }
+    9 => {
+        /// After a short outage, a short lease is extended in proportion, and not to ten seconds.
+        ProportionalOutageGrace,
+        /// An attempt avoids the workers that have failed or refused its firing, and a worker can be paused.
+        WorkerPlacement,
     }
 }

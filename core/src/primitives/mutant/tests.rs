@@ -106,7 +106,7 @@ impl World {
             error: "".into(),
             output: "".into(),
         };
-        let item = SettleAttempt { firing: self.firing().id, attempt: AttemptNumber(attempt), report };
+        let item = SettleAttempt::new(self.firing().id, AttemptNumber(attempt), report);
         match self.commit(at, Operation::LeaseOps(LeaseOps::settle(vec![item]))) {
             Reply::LeaseOpsResult(result) => result.settled[0],
             other => panic!("unexpected reply to a report: {other:?}"),

@@ -9,6 +9,9 @@
 //! [`crate::state::MAX_WORKER_SELECTIONS`] requirements for labels, and
 //! [`crate::state::MAX_HANDLERS`] with a handler.
 //!
+//! Firings that [avoid some workers](crate::model::placement) are in groups of their own. So a worker that must skip many of
+//! them can give up after [`MAX_SKIPPED`], and still finds all other firings.
+//!
 //! In each group, the firings of timers have their own order. So a lease can find the others behind a flood of timers.
 //!
 //! Each order exists once more by namespace, and for firings without a handler by schedule. So a worker for some
@@ -27,6 +30,9 @@ use crate::primitives::time::Timestamp;
 
 /// The maximum number of functions of a worker in one log entry.
 pub const LOGGED_HANDLERS: usize = 100;
+
+/// The maximum number of firings that a search reads in one order, if they all avoid the worker.
+const MAX_SKIPPED: usize = 256;
 
 /// Sorts before the key of every firing.
 const FIRST: SortKey = (
@@ -58,11 +64,25 @@ pub struct Served<'a> {
     pub namespaces: &'a [Box<str>],
     /// Returns true for a selected firing.
     pub accepts: &'a dyn Fn(FiringId) -> bool,
+    /// Returns true for a selected firing that waits for another worker.
+    pub avoids: &'a dyn Fn(FiringId) -> bool,
 }
 
 impl Served<'_> {
     /// Selects all firings.
-    pub const ALL: Self = Self { namespaces: &[], accepts: &|_| true };
+    pub const ALL: Self = Self { namespaces: &[], accepts: &|_| true, avoids: &|_| false };
+
+    /// Returns the first of these firings that the worker can lease.
+    fn first(&self, firings: impl Iterator<Item = SortKey>) -> Option<SortKey> {
+        firings
+            .filter(|(_, _, id)| (self.accepts)(*id))
+            .take(MAX_SKIPPED)
+            .find(|(_, _, id)| !(self.avoids)(*id))
+    }
+
+    fn includes(&self, id: FiringId) -> bool {
+        (self.accepts)(id) && !(self.avoids)(id)
+    }
 }
 
 /// The firings of one group that can be leased next.
@@ -84,8 +104,10 @@ type Owner = Option<ScheduleName>;
 /// Returns true if a worker with functions selects the firings of this group by the names of their schedules.
 fn is_by_name(group: &Group) -> bool {
     match group.as_deref() {
-        None => true,
-        Some(Requirement::Labels(selection)) => selection.handler.0.is_none(),
+        None | Some(Requirement::Avoiding(None)) => true,
+        Some(Requirement::Labels(selection) | Requirement::Avoiding(Some(selection))) => {
+            selection.handler.0.is_none()
+        }
         Some(Requirement::Name(_)) => false,
     }
 }
@@ -109,6 +131,8 @@ fn names_for<'a>(worker: Option<WorkerRef<'a>>, served: Served<'a>, group: &Grou
 pub(super) enum Requirement {
     /// The worker must have the labels and the handler of the selection.
     Labels(Arc<WorkerSelection>),
+    /// Like `Labels`, or no condition, for firings that avoid some workers.
+    Avoiding(Option<Arc<WorkerSelection>>),
     /// The worker must have this name.
     Name(Arc<str>),
 }
@@ -394,12 +418,7 @@ impl QueueIndex {
         for (group, orders) in self.groups_for(queue, Some(worker)) {
             let names = names_for(Some(worker), served, group);
             let first = |order: &Order, best: Option<SortKey>| {
-                order
-                    .firsts(names, served.accepts)
-                    .into_iter()
-                    .filter(|(_, at, _)| *at <= now)
-                    .chain(best)
-                    .min()
+                order.firsts(names, served).into_iter().filter(|(_, at, _)| *at <= now).chain(best).min()
             };
             (timer, other) = (first(&orders.timers, timer), first(&orders.others, other));
             timers += orders.timers.len();
@@ -419,9 +438,24 @@ impl QueueIndex {
     ) -> Option<Timestamp> {
         self.groups_for(queue, worker)
             .flat_map(|(group, orders)| [(group, &orders.timers), (group, &orders.others)])
-            .flat_map(|(group, order)| order.firsts(names_for(worker, served, group), served.accepts))
+            .flat_map(|(group, order)| order.firsts(names_for(worker, served, group), served))
             .map(|(_, at, _)| at)
             .min()
+    }
+
+    /// Returns how many firings a worker can lease at `now`. `None` if that takes reading more than `limit`.
+    pub(crate) fn count_ready(
+        &self,
+        queue: &str,
+        worker: WorkerRef<'_>,
+        now: Timestamp,
+        served: Served<'_>,
+        limit: usize,
+    ) -> Option<usize> {
+        let orders =
+            self.groups_for(queue, Some(worker)).flat_map(|(_, orders)| [&orders.timers, &orders.others]);
+        let ready: Vec<FiringId> = orders.flat_map(|order| order.ready(now)).take(limit + 1).collect();
+        (ready.len() <= limit).then(|| ready.into_iter().filter(|id| served.includes(*id)).count())
     }
 
     /// Returns firings that a worker can lease at `now`, in their order. The first of each function is among them.
@@ -437,8 +471,8 @@ impl QueueIndex {
             for order in [&orders.timers, &orders.others] {
                 let names = names_for(Some(worker), served, group);
                 sort_keys.extend(match is_by_name(group) && order.len() <= names.len() {
-                    true => order.all(served.accepts),
-                    false => order.firsts(names, served.accepts),
+                    true => order.all(served),
+                    false => order.firsts(names, served),
                 });
             }
         }
@@ -455,13 +489,13 @@ impl QueueIndex {
         worker: WorkerRef<'_>,
         now: Timestamp,
         is_searched: &dyn Fn(&str, FiringId) -> bool,
-        accepts: &dyn Fn(FiringId) -> bool,
+        served: Served<'_>,
     ) -> impl Iterator<Item = FiringId> + use<> {
         let mut sort_keys = Vec::new();
         for (_, orders) in self.groups_for(queue, Some(worker)).filter(|(group, _)| !is_by_name(group)) {
             for order in [&orders.timers, &orders.others] {
                 for (name, _) in order.names().filter(|(name, (_, _, id))| is_searched(name, *id)) {
-                    sort_keys.extend(order.firsts_of(name.clone(), accepts));
+                    sort_keys.extend(order.firsts_of(name.clone(), served));
                 }
             }
         }
@@ -478,7 +512,9 @@ impl QueueIndex {
         let groups = self.order.get(queue);
         let is_named = |group: &Group| matches!(group.as_deref(), Some(Requirement::Name(_)));
         let is_met = move |group: &Group| match (group.as_deref(), worker) {
-            (Some(Requirement::Labels(selection)), Some(worker)) => worker.meets(selection),
+            (Some(Requirement::Labels(selection) | Requirement::Avoiding(Some(selection))), Some(worker)) => {
+                worker.meets(selection)
+            }
             _ => true,
         };
         // Requirements for a name come last, and the worker has only one.
@@ -518,27 +554,35 @@ impl Order {
         names.for_each(|name| drop(self.by_name.remove(&(SmolStr::from(name), sort_key))));
     }
 
-    /// Returns all accepted firings.
-    fn all(&self, accepts: &dyn Fn(FiringId) -> bool) -> Vec<SortKey> {
-        self.all.iter().copied().filter(|(_, _, id)| accepts(*id)).collect()
+    /// Returns all served firings.
+    fn all(&self, served: Served<'_>) -> Vec<SortKey> {
+        self.all.iter().copied().filter(|(_, _, id)| served.includes(*id)).collect()
     }
 
-    /// Returns some accepted firings, among them the first of each priority. Unless `names` is empty, each accepted
-    /// firing must have one of them, and no others are read.
-    fn firsts(&self, names: &[Box<str>], accepts: &dyn Fn(FiringId) -> bool) -> Vec<SortKey> {
-        let is_accepted = |(_, _, id): &SortKey| accepts(*id);
+    /// Returns some served firings, among them the first of each priority. Unless `names` is empty, each served firing
+    /// must have one of them, and no others are read.
+    fn firsts(&self, names: &[Box<str>], served: Served<'_>) -> Vec<SortKey> {
         if names.is_empty() || self.len() <= names.len() {
-            return by_priority(|from| self.all.range(from..).copied().find(is_accepted)).collect();
+            return by_priority(|from| served.first(self.all.range(from..).copied())).collect();
         }
-        names.iter().flat_map(|name| self.firsts_of(SmolStr::from(&**name), accepts)).collect()
+        names.iter().flat_map(|name| self.firsts_of(SmolStr::from(&**name), served)).collect()
     }
 
-    /// Returns the first accepted firing of each priority that has a name.
-    fn firsts_of(&self, name: SmolStr, accepts: &dyn Fn(FiringId) -> bool) -> impl Iterator<Item = SortKey> {
+    /// Returns the first served firing of each priority that has a name.
+    fn firsts_of(&self, name: SmolStr, served: Served<'_>) -> impl Iterator<Item = SortKey> {
         by_priority(move |from| {
             let own = self.by_name.range((name.clone(), from)..).take_while(|(other, _)| *other == name);
-            own.map(|(_, sort_key)| *sort_key).find(|(_, _, id)| accepts(*id))
+            served.first(own.map(|(_, sort_key)| *sort_key))
         })
+    }
+
+    /// Returns the firings of any worker that are ready at `now`.
+    fn ready(&self, now: Timestamp) -> impl Iterator<Item = FiringId> {
+        let firsts = by_priority(|from| self.all.range(from..).next().copied());
+        let ready = firsts.flat_map(move |first| {
+            self.all.range(first..).take_while(move |(priority, at, _)| *priority == first.0 && *at <= now)
+        });
+        ready.map(|(_, _, id)| *id)
     }
 
     /// Returns each name with its first firing.
@@ -695,7 +739,7 @@ mod tests {
                 firing == id(1_000)
             };
             let worker = WorkerRef { name: &name, labels: &labels, handlers: &handlers, owners: &[] };
-            let served = Served { namespaces: &namespaces, accepts: &accepts };
+            let served = Served { namespaces: &namespaces, accepts: &accepts, ..Served::ALL };
             assert_eq!(
                 queued.next_ready(&"q".into(), worker, at(2_000), usize::MAX, served),
                 Some(id(1_000))

@@ -127,6 +127,13 @@ const LINES: &[(u64, &str)] = &[
         "roster (<queue>|<queue>|<owned>) (present=(w|v,u)[ has=gpu][ namespace=a]|away=(w|v)|forgotten=w|(waiting|served)=<schedule>)",
     ),
     (1, "forget-worker <queue> (w|v)<request>"),
+    (2, "(pause-worker|resume-worker|resume-worker) (<queue>|<queue>|<owned>) (w|v)<request>"),
+    (1, "(pause-worker|resume-worker) <queue> host/*\ntake <queue> worker=host/(1|2) ttl=5s"),
+    (
+        4,
+        "<take>\n\nsettle <last-attempt> (not-sent|not-sent|retry|broken) present=(w,v|w,v,u)\nclock <soon>\n<take>",
+    ),
+    (1, "clock <later>\ntick present=(w|w,v|w,v,u)"),
     // Secrets, tokens and namespaces
     (1, "put-secret (s|t|u|<owned>) text=(one|two)[ keep=5s]<condition><request>"),
     (
@@ -171,7 +178,7 @@ const PARTS: &[(&str, &str)] = &[
         "take",
         "take <queue> worker=(w|w|v|u)[ has=gpu][ namespace=a](||| owner=(a|b))[ handlers=(h|a/x)][ max=(2|9)][ ttl=5s]<request>",
     ),
-    ("settle", "settle <attempt> <result>[ output=text]"),
+    ("settle", "settle <attempt> <result>[ output=text][ present=(w|w,v|w,v,u)]"),
     (
         "result",
         "(ok|ok|ok|ok|retry[ not-before=<later>]|timeout|refused|refused|gone|not-sent|stopped|broken)",

@@ -23,6 +23,7 @@ use strum::VariantNames;
 use super::alerts::Alerts;
 use super::attempt_input::AttemptInput;
 use super::latest::Latest;
+use super::placement::Placements;
 use super::recovery::Recovery;
 use super::rules::Rules;
 use super::tasks::FollowUpTargets;
@@ -49,6 +50,7 @@ pub struct Audit {
     follow_up_targets: FollowUpTargets,
     attempt_input: AttemptInput,
     latest: Latest,
+    placements: Placements,
     pub cases: BTreeSet<Case>,
     /// The ids of the sets that were staged.
     pub staged: Vec<LogIndex>,
@@ -133,6 +135,7 @@ impl Audit {
         self.follow_up_targets.check(entry);
         self.attempt_input.check(entry);
         self.latest.check(entry);
+        self.placements.check(entry);
         shares::check(entry);
         incidents::check(entry);
         self.note_cases(entry);

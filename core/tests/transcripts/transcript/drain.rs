@@ -72,6 +72,9 @@ fn end_holds(machine: &Machine) -> Vec<String> {
     let freezes = machine.windows().iter().filter(|window| window.kind == MaintenanceKind::Freeze);
     let mut lines: Vec<String> = freezes.map(|freeze| format!("delete-freeze {}", freeze.name)).collect();
     lines.extend(machine.queues().map(|(name, _)| format!("delete-queue {name}")));
+    lines.extend(
+        machine.roster().paused().keys().map(|(queue, name)| format!("resume-worker {queue} {name}")),
+    );
     lines.extend(machine.quotas().keys().map(|name| format!("limit {name}")));
     let unknown = machine.every_worker_groups().filter(|group| machine.live_workers(group).is_none());
     lines.extend(

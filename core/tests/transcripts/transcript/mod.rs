@@ -10,6 +10,7 @@ mod latest;
 mod notices;
 mod orders;
 mod past_times;
+mod placement;
 mod queues;
 mod recovery;
 mod restore;

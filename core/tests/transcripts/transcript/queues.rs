@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use campanile_core::command::{
     DeleteQueue, DeleteSecret, DiscardDeadLetters, ExtendLease, ForgetWorker, LeaseFromQueue, LeaseOps,
-    Operation, PauseQueue, PutQueue, PutSecret, ReencryptSecrets, ReencryptedSecret, ResumeQueue,
-    UpdateRoster, UpdateWorkers,
+    Operation, PauseQueue, PauseWorker, PutQueue, PutSecret, ReencryptSecrets, ReencryptedSecret,
+    ResumeQueue, ResumeWorker, UpdateRoster, UpdateWorkers,
 };
 use campanile_core::dead_letter::DeadLetterRecord;
 use campanile_core::definition::{
@@ -41,6 +41,17 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
         "workers" => Operation::UpdateWorkers(workers(words)),
         "roster" => Operation::UpdateRoster(roster(runner, words)),
         "forget-worker" => Operation::ForgetWorker(ForgetWorker {
+            worker: (name(), words.word(2).into()),
+            request: request(),
+            needs: Needs,
+        }),
+        "pause-worker" => Operation::PauseWorker(PauseWorker {
+            worker: (name(), words.word(2).into()),
+            profile: WorkerProfile::default(),
+            request: request(),
+            needs: Needs,
+        }),
+        "resume-worker" => Operation::ResumeWorker(ResumeWorker {
             worker: (name(), words.word(2).into()),
             request: request(),
             needs: Needs,

@@ -21,6 +21,7 @@ use campanile_core::format::{FormatVersion, Since};
 use campanile_core::id::{AttemptNumber, LogIndex, NodeId, RerunNumber};
 use campanile_core::identities::RandomId;
 use campanile_core::machine::Machine;
+use campanile_core::model::placement::Alternative;
 use campanile_core::plan::{PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::query;
 use campanile_core::spec::IfExcluded;
@@ -38,7 +39,10 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
     match words.verb() {
         "tick" => {
             let stalled_for = Since(words.value("stalled").map_or(Span::ZERO, span));
-            runner.planner.tick(&runner.machine, at).map(|tick| Operation::Tick(Tick { stalled_for, ..tick }))
+            let tick = runner.planner.tick(&runner.machine, at)?;
+            let ended = tick.lease_ends.iter().filter(|_| words.value("present").is_some());
+            let alternatives = Since(ended.map(|(firing, _)| alternative(runner, words, *firing)).collect());
+            Some(Operation::Tick(Tick { stalled_for, alternatives, ..tick }))
         }
         "compare-ledger" => {
             let index = runner.machine.applied();
@@ -291,7 +295,20 @@ fn settle(runner: &Runner, words: &Words) -> Operation {
         output: words.value("output").unwrap_or("").into(),
     };
     let firing = firing(runner, words);
-    Operation::LeaseOps(LeaseOps::settle(vec![SettleAttempt { firing, attempt: attempt(words), report }]))
+    let alternative = Since(alternative(runner, words, firing));
+    Operation::LeaseOps(LeaseOps::settle(vec![SettleAttempt {
+        firing,
+        attempt: attempt(words),
+        report,
+        alternative,
+    }]))
+}
+
+/// `present=w,v` names the matching workers that the proposer has found.
+fn alternative(runner: &Runner, words: &Words, firing: FiringId) -> Alternative {
+    let names = words.value("present").into_iter().flat_map(|names| names.split(','));
+    let present: Vec<Arc<str>> = names.map(Arc::from).collect();
+    runner.machine.firing(firing).map_or(Alternative::None, |firing| firing.alternative(present.iter()))
 }
 
 pub fn attempt(words: &Words) -> AttemptNumber {

@@ -47,7 +47,7 @@ fn delete() -> DeleteSchedule {
 fn work() -> LeaseOps {
     let (firing, attempt, ttl) = (firing(), AttemptNumber(1), Span::from_secs(60));
     LeaseOps {
-        settles: vec![SettleAttempt { firing, attempt, report: report() }],
+        settles: vec![SettleAttempt::new(firing, attempt, report())],
         extends: vec![ExtendLease {
             firing,
             attempt,
@@ -133,6 +133,7 @@ pub(crate) fn commands() -> Vec<Command> {
             pause_ends: vec![PauseEnd { uid: ScheduleUid(UID), until: at(40), decision: decision() }],
             overdue: vec![firing()],
             stalled_for: Since::default(),
+            alternatives: Since::default(),
             chains: vec![FireFollowUp {
                 id: FollowUpId { index: LogIndex(9), place: 1 },
                 scheduled_at: Some(at(70)),

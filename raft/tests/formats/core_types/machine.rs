@@ -16,10 +16,7 @@ use super::values::{UID, at, calendar, end, name, plain, report};
 /// It also has a calendar, a paused queue, a replaced secret, a replaced token, a tzdb version and a cached reply.
 pub(crate) fn machine(version: FormatVersion) -> Machine {
     if version.0 >= 9 {
-        let mut machine = machine(FormatVersion(8));
-        let upgrade = Command { at: at(60), epoch: Epoch(1), body: Operation::SetFormatVersion(version) };
-        machine.apply(LogIndex(machine.applied().0 + 1), &upgrade);
-        return machine;
+        return super::version_9::upgrade(machine(FormatVersion(8)));
     }
     if version.0 == 8 {
         return super::version_8::upgrade(machine(FormatVersion(7)));
@@ -53,11 +50,7 @@ pub(crate) fn machine(version: FormatVersion) -> Machine {
         Operation::PauseQueue(PauseQueue { name: "told".into(), note: "n".into(), request: plain() }),
         trigger(failed.scheduled_at),
         Operation::LeaseOps(LeaseOps::begin(Holder::Node(NodeId(2)), vec![item])),
-        Operation::LeaseOps(LeaseOps::settle(vec![SettleAttempt {
-            firing: failed,
-            attempt: AttemptNumber(1),
-            report: refused,
-        }])),
+        Operation::LeaseOps(LeaseOps::settle(vec![SettleAttempt::new(failed, AttemptNumber(1), refused)])),
         trigger(at(13)),
         Operation::CompareLedger(end()),
         Operation::WriteCheckpoint(WriteCheckpoint { after: None, most: 9 }),

@@ -91,7 +91,7 @@ pub(super) fn state(first: LogIndex) -> Vec<Operation> {
         Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() }),
         Operation::LeaseOps(LeaseOps { extends: vec![extend], ..LeaseOps::default() }),
         Operation::RecordRestore(restore()),
-        Operation::LeaseOps(LeaseOps::settle(vec![SettleAttempt { firing: ended, attempt, report }])),
+        Operation::LeaseOps(LeaseOps::settle(vec![SettleAttempt::new(ended, attempt, report)])),
     ]
 }
 

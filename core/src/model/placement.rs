@@ -1,0 +1,130 @@
+//! Placement: which worker gets an attempt, among those that match its firing.
+//!
+//! Workers ask for work, so a broken one, which fails everything immediately, asks most often. Two rules keep one machine
+//! from deciding the fate of a queue:
+//!
+//! - **The next attempt avoids the workers that have failed or refused the firing,** for at most [`AVOID_FOR`], while
+//!   another one is present. If that other one exists, a refusal does not count as an attempt.
+//! - **A worker gets only its [`share`]** of the ready firings while others are idle.
+//!
+//! Only the nodes know which workers are present. So the node that proposes the end of an attempt calls
+//! [`Firing::alternative`], and the log has the result.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::attempt::Holder;
+use super::firing::Firing;
+use crate::primitives::mutant::{self, Mutant};
+use crate::primitives::time::{Span, Timestamp};
+
+/// How long an attempt waits for another worker, which may be busy, before any worker can lease it.
+pub const AVOID_FOR: Span = Span::from_secs(60);
+/// The maximum number of workers that a firing avoids. After that many refusals, the next one is a failure.
+const MAX_AVOIDED_WORKERS: usize = 100;
+
+/// Which other worker could run the next attempt of a firing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Alternative {
+    /// No other matching worker is present, or all of them have refused it.
+    #[default]
+    None,
+    /// Only workers on which it has failed before.
+    Tried,
+    /// A worker that has neither failed nor refused it.
+    Untried,
+}
+
+/// The workers that the next attempt of a firing avoids.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Placement {
+    /// The workers on which an attempt has failed.
+    pub failed_on: Vec<Arc<str>>,
+    /// The workers that could not start it.
+    pub refused_by: Vec<Arc<str>>,
+    /// From this time on, they can lease it again.
+    pub until: Timestamp,
+    /// The number of attempts that were refused, and do not count against `retry.max_attempts`.
+    pub refusals: u32,
+}
+
+impl Placement {
+    fn names(&self, worker: &str) -> bool {
+        self.failed_on.iter().chain(&self.refused_by).any(|name| **name == *worker)
+    }
+}
+
+impl Firing {
+    /// Returns the number of attempts that count against `retry.max_attempts`, including a running one.
+    pub fn counted_attempts(&self) -> u32 {
+        self.attempt.0 - self.placement.0.as_ref().map_or(0, |placement| placement.refusals)
+    }
+
+    /// Returns true if the firing waits for another worker than this one.
+    pub fn avoids(&self, worker: &str, now: Timestamp) -> bool {
+        self.placement.0.as_ref().is_some_and(|placement| now < placement.until && placement.names(worker))
+            && !mutant::is_on(Mutant::RetryIgnoresWorker)
+    }
+
+    /// Returns the worker of the running attempt, unless the firing is only for that worker.
+    pub fn replaceable_worker(&self) -> Option<&Arc<str>> {
+        match &self.lease()?.holder {
+            Holder::Worker(name) if self.worker.is_none() => Some(name),
+            Holder::Worker(_) | Holder::Node(_) => None,
+        }
+    }
+
+    /// Returns the best alternative to the worker of the running attempt, given the matching workers that are present.
+    pub fn alternative<'a>(&self, present: impl Iterator<Item = &'a Arc<str>>) -> Alternative {
+        let Some(holder) = self.replaceable_worker() else { return Alternative::None };
+        let placement = self.placement.0.as_deref().cloned().unwrap_or_default();
+        if placement.refused_by.len() >= MAX_AVOIDED_WORKERS {
+            return Alternative::None;
+        }
+        let others = present.filter(|name| *name != holder && !placement.refused_by.contains(name));
+        let classify = |name: &Arc<str>| match placement.names(name) {
+            true => Alternative::Tried,
+            false => Alternative::Untried,
+        };
+        others.map(classify).max().unwrap_or_default()
+    }
+
+    /// Returns the placement of the next attempt, which can start `at` this time, when the running one ends.
+    pub(crate) fn next_placement(
+        &self,
+        alternative: Alternative,
+        is_refusal: bool,
+        at: Timestamp,
+    ) -> Option<Box<Placement>> {
+        let holder = self.replaceable_worker()?;
+        let mut placement = self.placement.0.clone().unwrap_or_default();
+        placement.failed_on.retain(|name| name != holder && alternative == Alternative::Untried);
+        placement.refused_by.retain(|name| name != holder);
+        if is_refusal {
+            placement.refusals += 1;
+            placement.refused_by.push(holder.clone());
+        } else if alternative != Alternative::None {
+            placement.failed_on.push(holder.clone());
+        }
+        for names in [&mut placement.failed_on, &mut placement.refused_by] {
+            names.drain(..names.len().saturating_sub(MAX_AVOIDED_WORKERS));
+        }
+        if *placement == (Placement { until: placement.until, ..Placement::default() }) {
+            return None;
+        }
+        // A retry on a worker that has failed is better than none, so half of the remaining time is left for it.
+        let is_overtaken_at = self.next_scheduled_at.filter(|_| self.definition.policy.retry.until_next);
+        let limit = is_overtaken_at.unwrap_or(Timestamp::NEVER).min(self.deadline());
+        let has_limit = limit != Timestamp::NEVER && !placement.failed_on.is_empty();
+        let wait = if has_limit { Span::from_millis(limit.since(at).as_millis() / 2) } else { AVOID_FOR };
+        placement.until = at + wait.min(AVOID_FOR);
+        Some(placement)
+    }
+}
+
+/// Returns how many of the `ready` firings one of the `idle` workers leases, so that firings which are due together are
+/// spread over them.
+pub fn share(ready: usize, idle: usize) -> usize {
+    ready.div_ceil(idle.max(1)).max(1)
+}

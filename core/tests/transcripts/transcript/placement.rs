@@ -1,0 +1,120 @@
+//! Checks which worker gets an attempt, and how many attempts a firing gets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use campanile_core::attempt::{AttemptResult, Holder};
+use campanile_core::command::Operation;
+use campanile_core::definition::{Deadline, Delivery};
+use campanile_core::event::{AfterAttempt, Event};
+use campanile_core::firing::{FiringId, FiringResult, MayHaveRun};
+use campanile_core::model::placement::Alternative;
+use campanile_core::time::{Span, Timestamp};
+
+use super::audit::Entry;
+
+/// How long a retry waits for another worker, according to the manual.
+const BOUNDED_WAIT: Span = Span::from_secs(60);
+
+#[derive(Default, Clone)]
+pub struct Placements {
+    /// As `queue/name`.
+    paused: BTreeSet<Box<str>>,
+    /// The worker that the next attempt of a firing must not go to, and until when.
+    avoided: BTreeMap<FiringId, (Arc<str>, Timestamp)>,
+    /// The attempts that have ended, without those that another worker has taken over after a refusal.
+    counted: BTreeMap<FiringId, u32>,
+}
+
+impl Placements {
+    pub fn check(&mut self, entry: &Entry<'_>) {
+        for row in entry.rows {
+            match &row.event {
+                Event::ActionRecorded { action, target, .. } => match &**action {
+                    "pause_worker" => _ = self.paused.insert(target.clone()),
+                    "resume_worker" | "forget_worker" => _ = self.paused.remove(target),
+                    _ => {}
+                },
+                Event::AttemptStarted { firing, lease } => {
+                    let avoided = self.avoided.remove(firing);
+                    let (Holder::Worker(worker), Some(live)) = (&lease.holder, entry.before.firing(*firing))
+                    else {
+                        continue;
+                    };
+                    let queue = live.definition.target.queue().map_or("", |queue| queue);
+                    let name = format!("{queue}/{worker}");
+                    let covers = |paused: &str| {
+                        paused.strip_suffix('*').map_or(name == paused, |host| name.starts_with(host))
+                    };
+                    assert!(
+                        !self.paused.iter().any(|paused| covers(paused)),
+                        "a paused worker has got a lease"
+                    );
+                    assert!(
+                        avoided.is_none_or(|(name, until)| name != *worker || row.at >= until),
+                        "a retry has gone to the same worker although another was present"
+                    );
+                }
+                Event::AttemptEnded { firing, report, outcome, .. } => {
+                    self.attempt_ended(entry, *firing, report.as_ref().map(|report| report.result), *outcome);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn attempt_ended(
+        &mut self,
+        entry: &Entry<'_>,
+        id: FiringId,
+        result: Option<AttemptResult>,
+        outcome: AfterAttempt,
+    ) {
+        let Some(firing) = entry.before.firing(id) else { return };
+        let Some(Holder::Worker(worker)) = firing.lease().map(|lease| &lease.holder) else { return };
+        let (policy, has_other) =
+            (&firing.definition.policy, has_alternative(entry, id) && firing.worker.is_none());
+        let is_refusal = has_other && result == Some(AttemptResult::NotSent);
+        let counted = self.counted.entry(id).or_default();
+        *counted += u32::from(!is_refusal);
+        match outcome {
+            AfterAttempt::Retry { at } => {
+                assert!(is_refusal || *counted < policy.retry.max_attempts, "a firing has too many attempts");
+                let may_repeat =
+                    policy.delivery == Delivery::AtLeastOnce || result == Some(AttemptResult::NotSent);
+                assert!(may_repeat, "at most once work is retried");
+                // With a time limit, the wait is shorter.
+                let has_limit = matches!(policy.deadline, Deadline::After(_)) || policy.retry.until_next;
+                if has_other && !has_limit {
+                    self.avoided.insert(id, (worker.clone(), at + BOUNDED_WAIT));
+                }
+            }
+            AfterAttempt::End { state, .. } => {
+                let is_in_doubt = firing.may_have_run.0 != MayHaveRun::No;
+                let is_late = firing.deadline() <= entry.command.at;
+                assert!(
+                    !is_refusal || state != FiringResult::Failed || is_in_doubt || is_late,
+                    "a refusal has failed a firing"
+                );
+            }
+        }
+    }
+}
+
+/// Returns true if the proposer has found another worker for the running attempt of a firing.
+fn has_alternative(entry: &Entry<'_>, id: FiringId) -> bool {
+    let running = entry.before.firing(id).map(|firing| firing.attempt);
+    let found = match &entry.command.body {
+        Operation::LeaseOps(batch) => batch
+            .settles
+            .iter()
+            .find(|it| it.firing == id && Some(it.attempt) == running)
+            .map(|it| it.alternative.0),
+        Operation::Tick(tick) => {
+            let mut ended = tick.lease_ends.iter().zip(&tick.alternatives.0);
+            ended.find(|(end, _)| end.0 == id && Some(end.1) == running).map(|(_, alternative)| *alternative)
+        }
+        _ => None,
+    };
+    found.is_some_and(|alternative| alternative != Alternative::None)
+}

@@ -1,0 +1,63 @@
+//! Commands and a state with everything that format version 9 adds.
+
+use campanile_core::command::{Command, Operation, PauseWorker, ResumeWorker};
+use campanile_core::event::EventRow;
+use campanile_core::format::{FormatVersion, Needs, Since};
+use campanile_core::id::{Epoch, LogIndex};
+use campanile_core::machine::Machine;
+use campanile_core::model::placement::Alternative;
+use campanile_core::queue::Namespaces;
+use campanile_core::reply::Reply;
+use campanile_core::roster::WorkerProfile;
+
+use super::values::{at, plain};
+
+pub(super) fn commands() -> Vec<Command> {
+    let resume = ResumeWorker { worker: ("q".into(), "w".into()), request: plain(), needs: Needs };
+    let new = [pause_worker(), Operation::ResumeWorker(resume)].map(|body| Command {
+        at: at(1),
+        epoch: Epoch(1),
+        body,
+    });
+    super::commands::commands().into_iter().filter_map(with_new_fields).chain(new).collect()
+}
+
+pub(super) fn rows() -> Vec<EventRow> {
+    Vec::new()
+}
+
+/// Fills the state of this version, starting with a machine of version 8.
+pub(super) fn upgrade(mut machine: Machine) -> Machine {
+    apply(&mut machine, Operation::SetFormatVersion(FormatVersion(9)));
+    apply(&mut machine, pause_worker());
+    machine
+}
+
+fn apply(machine: &mut Machine, body: Operation) -> Reply {
+    let index = LogIndex(machine.applied().0 + 1);
+    let (reply, _) = machine.apply(index, &Command { at: at(60), epoch: Epoch(1), body });
+    assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
+    reply
+}
+
+fn pause_worker() -> Operation {
+    let profile = WorkerProfile {
+        labels: [("gpu".into(), "yes".into())].into(),
+        namespaces: Namespaces(vec!["a".into()]),
+    };
+    Operation::PauseWorker(PauseWorker {
+        worker: ("q".into(), "w".into()),
+        profile,
+        request: plain(),
+        needs: Needs,
+    })
+}
+
+fn with_new_fields(mut command: Command) -> Option<Command> {
+    match &mut command.body {
+        Operation::LeaseOps(batch) => batch.settles.first_mut()?.alternative = Since(Alternative::Untried),
+        Operation::Tick(tick) => tick.alternatives = Since(vec![Alternative::Tried, Alternative::None]),
+        _ => return None,
+    }
+    Some(command)
+}
