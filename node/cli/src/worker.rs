@@ -18,6 +18,7 @@ mod env;
 mod fork_server;
 mod launcher;
 mod limits;
+mod manage;
 mod messages;
 mod os_limits;
 mod platform;
@@ -40,23 +41,17 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use campanile_api::command::DEFAULT_QUEUE;
-use campanile_api::worker::Worker;
+use campanile_api::lease::DEFAULT_TTL;
 use campanile_client::worker::Options;
-use campanile_client::{ApiRequest, Client};
 use campanile_core::time::Span;
 use campanile_process::telemetry::{self, Log, LogFormat};
-use clap::{Args, Subcommand};
-use percent_encoding::percent_encode_byte;
+use clap::Args;
 use rustix::process::geteuid;
-use serde_json::json;
 
-use crate::connection::response::read_as;
-use crate::connection::{connect, connect_worker, duration, print_list};
-use crate::input::args::{self, Connect, Output};
+use crate::connection::{connect_worker, duration};
+use crate::input::args::{self, Connect};
 use crate::terminal::error::{self, CliError};
-use crate::terminal::format::{self, joined, key_values, optional, shown};
 use crate::terminal::io::Io;
-use crate::terminal::table::{Column, TableSpec};
 use archive::OutputArchive;
 use messages::Settings;
 use printer::Printer;
@@ -67,6 +62,7 @@ use users::AllowedUsers;
 
 pub use dev::DevWorker;
 pub use env::{ENV_VARIABLES, EnvVariable};
+pub(crate) use manage::{WorkerCommand, run_subcommand};
 
 /// Maximum number of commands of schedules at the same time, by default.
 const PARALLEL_COMMANDS: usize = 20;
@@ -112,9 +108,10 @@ pub struct WorkerArgs {
     /// Take only jobs of this namespace (repeatable) [default: all namespaces that the token allows]
     #[arg(long = "namespace", value_name = "NAME", value_parser = args::segment)]
     namespaces: Vec<String>,
-    /// Lease duration: if this machine is lost, its jobs are retried elsewhere after this long
-    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = args::span)]
-    ttl: Span,
+    /// Lease duration: if this machine is lost, its jobs are retried elsewhere after this long. With `auto`, a lease grows
+    /// with the age of its job, from 6s to 60s
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = ttl)]
+    ttl: Ttl,
     /// Time between SIGTERM and SIGKILL when a command is stopped
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = args::span)]
     grace: Span,
@@ -157,32 +154,6 @@ pub struct WorkerArgs {
     pub(crate) command: Vec<OsString>,
 }
 
-/// Subcommands of `campanile worker`.
-#[derive(Debug, Clone, Subcommand)]
-pub(crate) enum WorkerCommand {
-    /// List the workers that were active in the last 10 minutes, and expected workers that are offline (away)
-    #[command(visible_alias = "list")]
-    Ls {
-        #[command(flatten)]
-        output: Output,
-        /// Only workers of this queue
-        #[arg(short, long, value_name = "QUEUE", value_parser = args::segment)]
-        queue: Option<String>,
-        /// Maximum number of results [default: all]
-        #[arg(long, value_name = "N")]
-        limit: Option<u64>,
-    },
-    /// Forget an offline worker that will not return
-    Forget {
-        /// Name of the worker
-        #[arg(value_name = "NAME")]
-        name: String,
-        /// Forget the worker only in this queue [default: all its queues]
-        #[arg(short, long, value_name = "QUEUE", value_parser = args::segment)]
-        queue: Option<String>,
-    },
-}
-
 fn help() -> String {
     let width = ENV_VARIABLES.iter().map(|variable| variable.name.len()).max().unwrap_or_default();
     let rows =
@@ -195,6 +166,20 @@ fn concurrency(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(number) if (1..=MAX).contains(&number) => Ok(number),
         _ => Err(format!("must be from 1 to {MAX}")),
+    }
+}
+
+/// The value of `--ttl`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Ttl {
+    Fixed(Span),
+    Auto,
+}
+
+fn ttl(text: &str) -> Result<Ttl, String> {
+    match text {
+        "auto" => Ok(Ttl::Auto),
+        _ => args::span(text).map(Ttl::Fixed).map_err(|hint| format!("{hint}, or auto")),
     }
 }
 
@@ -227,14 +212,15 @@ fn run(args: &WorkerArgs) -> Result<(), CliError> {
         Program::OfSchedule(_) => PARALLEL_COMMANDS,
     });
     let name = args.name.clone().unwrap_or_else(host_name);
-    let (ttl, labels): (_, BTreeMap<String, String>) =
-        (duration(args.ttl), args.labels.iter().cloned().collect());
+    let ttl = duration(if let Ttl::Fixed(ttl) = args.ttl { ttl } else { DEFAULT_TTL });
+    let labels: BTreeMap<String, String> = args.labels.iter().cloned().collect();
     let options = |queue| Options { concurrency, ttl, labels: labels.clone(), ..Options::new(queue, &name) };
     let plan = Plan {
         client: connect_worker(&args.connect)?,
         queues: args.queues.iter().map(options).collect(),
         namespaces: args.namespaces.clone(),
         is_permanent: !args.ephemeral,
+        has_auto_ttl: args.ttl == Ttl::Auto,
         detaches: args.detach,
         drain_within: args.drain_within.map(duration),
         settings: Settings {
@@ -283,57 +269,4 @@ fn program(args: &WorkerArgs) -> Result<Program, CliError> {
 /// Returns the name of this machine. It stays the same when the worker is started again.
 fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
-}
-
-static WORKERS: TableSpec<Worker> = TableSpec {
-    plural: "workers",
-    columns: &[
-        Column::new("NAME", |worker: &Worker| shown(&worker.name)),
-        Column::new("QUEUE", |worker: &Worker| shown(&worker.queue)),
-        Column::new("STATE", |worker: &Worker| shown(&worker.state)),
-        Column::new("NAMESPACES", |worker: &Worker| joined(&worker.namespaces, "all")).minor(2),
-        Column::new("LABELS", |worker: &Worker| shown(&key_values(&worker.labels))).minor(3).prose(),
-        Column::new("RUNNING", |worker: &Worker| shown(&worker.running)),
-        Column::new("SEEN {zone}", |worker: &Worker| shown(&worker.last_seen_at)).minor(4),
-        Column::new("CLIENT", |worker: &Worker| optional(worker.client.as_ref())).minor(1),
-    ],
-    name: |worker| shown(&worker.name),
-};
-
-pub(crate) async fn run_subcommand(
-    connection: &Connect,
-    command: WorkerCommand,
-    io: &mut Io<'_>,
-) -> Result<(), CliError> {
-    let client = connect(connection)?;
-    let list = |queue| ApiRequest::get("/v1/workers").query_if("queue", queue);
-    match command {
-        WorkerCommand::Ls { output, queue, limit } => {
-            print_list(&client, list(queue), limit, &WORKERS, output.format, io).await
-        }
-        WorkerCommand::Forget { name, queue } => forget(&client, list(queue), &name, io).await,
-    }
-}
-
-/// Forgets the worker with this name in each queue of the list in which it is away.
-async fn forget(client: &Client, list: ApiRequest, name: &str, io: &mut Io<'_>) -> Result<(), CliError> {
-    let (mut pages, mut queues) = (client.pages(list, None), Vec::new());
-    while let Some(workers) = pages.next().await? {
-        let workers: Vec<Worker> = read_as(&workers.into())?;
-        let away = workers.iter().filter(|worker| worker.name == name && worker.state == "away");
-        queues.extend(away.map(|worker| shown(&worker.queue)));
-    }
-    let shown = format::escape_control(name);
-    if queues.is_empty() {
-        let hint = "`campanile worker ls` lists the workers; one is away a minute after it has stopped";
-        return Err(CliError::failed(format!("no worker with the name {shown} is away"), hint));
-    }
-    let encoded: String = name.bytes().map(percent_encode_byte).collect();
-    for queue in queues {
-        client
-            .send(&ApiRequest::post(format!("/v1/queues/{queue}/workers/{encoded}/forget"), json!({})))
-            .await?;
-        writeln!(io.out, "forgot {shown} in queue {queue}")?;
-    }
-    Ok(())
 }

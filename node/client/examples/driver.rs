@@ -99,7 +99,9 @@ impl Driver {
         if let Some(concurrency) = request["concurrency"].as_u64() {
             app = app.with_concurrency(concurrency as usize);
         }
-        if let Some(ttl) = duration(&request["ttl"]) {
+        if request["ttl"] == "auto" {
+            app = app.with_auto_ttl();
+        } else if let Some(ttl) = duration(&request["ttl"]) {
             app = app.with_ttl(ttl);
         }
         if let Some(limit) = duration(&request["drain_within"]) {

@@ -117,6 +117,7 @@ pub struct App {
     taken: BTreeMap<String, ScheduleName>,
     /// The options of the worker of each queue.
     worker: Options,
+    has_auto_ttl: bool,
     served_namespaces: Option<Vec<String>>,
     drain_within: Option<Duration>,
 }
@@ -143,6 +144,7 @@ impl App {
     fn with_backend(name: String, backend: Backend) -> Self {
         Self {
             worker: Options { concurrency: CONCURRENCY, ..Options::new(&name, work::worker_name()) },
+            has_auto_ttl: false,
             name,
             namespace: "default".into(),
             link: Arc::new(Link::new(backend)),
@@ -171,6 +173,14 @@ impl App {
     #[must_use]
     pub fn with_ttl(mut self, ttl: Duration) -> Self {
         self.worker.ttl = ttl;
+        self.has_auto_ttl = false;
+        self
+    }
+
+    /// Lets each lease grow with the age of its job; see [`Worker::with_auto_ttl`](crate::worker::Worker::with_auto_ttl).
+    #[must_use]
+    pub fn with_auto_ttl(mut self) -> Self {
+        self.has_auto_ttl = true;
         self
     }
 

@@ -1,9 +1,11 @@
 //! Requests to the API. A request is a value, so that it can be sent more than once.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use reqwest::Method;
+use reqwest::header::HeaderMap;
 use serde_json::Value;
 
 /// A request to the API.
@@ -23,6 +25,8 @@ pub struct ApiRequest {
     pub(super) prefer: Option<String>,
     /// Replaces the `User-Agent` of the client.
     pub(super) user_agent: Option<&'static str>,
+    /// Receives the headers of the successful response. The released `ApiResponse` cannot get a field for them.
+    pub(super) response_headers: Option<Arc<OnceLock<HeaderMap>>>,
 }
 
 #[derive(Debug, Clone)]
@@ -107,6 +111,7 @@ impl ApiRequest {
             last_event: None,
             prefer: None,
             user_agent: None,
+            response_headers: None,
         }
     }
 

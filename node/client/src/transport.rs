@@ -65,7 +65,11 @@ impl Client {
         if is_text && !headers.contains_key(APPLIED_INDEX) && json(&bytes).is_string() {
             return Err(TryError::Foreign(status.as_u16()));
         }
-        Ok(api_response(status, &headers, if is_text { text(&bytes) } else { json(&bytes) }))
+        let response = api_response(status, &headers, if is_text { text(&bytes) } else { json(&bytes) });
+        if let Some(receiver) = &call.response_headers {
+            let _ = receiver.set(headers);
+        }
+        Ok(response)
     }
 
     /// Sends a request whose response is read as a stream. The response must start within `limit`, but can take

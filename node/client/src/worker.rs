@@ -6,8 +6,9 @@
 //! ```
 //! A job with [`LeasedFiring::may_outlive_lease`] continues while the cluster cannot be reached, and its outcome is
 //! reported later. Any other job is cancelled shortly before its lease can end. The worker measures each lease with
-//! its monotonic clock, starting before the request was sent, so no wall clock has to be correct. If the whole
-//! process stalls, [`LeasedFiring::fencing_token`] protects the data: everything that the job writes to should
+//! its monotonic clock, starting before the request was sent and including any time in which the machine was suspended,
+//! so no wall clock has to be correct. If the whole process stalls,
+//! [`LeasedFiring::fencing_token`] protects the data: everything that the job writes to should
 //! compare it.
 //!
 //! Outcomes that are ready together are reported in one request, which also leases firings for their slots.
@@ -65,6 +66,7 @@ mod poll;
 mod renew;
 mod report;
 mod run_job;
+mod suspension;
 
 /// The parts of a worker, for `campanile worker`, which holds each lease in another process. They can change in any
 /// release.
@@ -234,6 +236,14 @@ impl Worker {
     #[must_use]
     pub fn with_permanence(mut self, is_permanent: bool) -> Self {
         self.poller.is_permanent = is_permanent;
+        self
+    }
+
+    /// Lets each lease grow with the age of its job, from 6 s to 60 s, instead of using [`Options::ttl`]. So a short job that
+    /// must not overlap continues within seconds when this machine dies, and a long one still survives a long outage.
+    #[must_use]
+    pub fn with_auto_ttl(mut self) -> Self {
+        self.poller.has_auto_ttl = true;
         self
     }
 

@@ -3,4 +3,5 @@
 pub mod handle;
 pub mod leadership;
 pub mod peer;
+pub mod worker_directory;
 pub(crate) mod worker_registry;

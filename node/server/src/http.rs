@@ -250,6 +250,8 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(queues: resume),
         routes!(workers: list),
         routes!(workers: sign_off),
+        routes!(workers: pause),
+        routes!(workers: resume),
         routes!(workers: forget),
         routes!(leases: lease),
         routes!(leases: watch),

@@ -30,6 +30,7 @@ use crate::alerting::{self, Notifier, OutputReader, Pace, ProblemFinder, Sender}
 use crate::auth::secret_cipher::SecretCipher;
 use crate::clock::Clock;
 use crate::cluster::leadership::LeaderHandle;
+use crate::cluster::worker_directory::WorkerDirectory;
 use crate::disk::guard::{DiskGuard, DiskLevel};
 use crate::fitness::FitnessSource;
 use crate::history::HistoryStore;
@@ -68,6 +69,8 @@ pub struct LeaderContext {
     /// Finds the workers. With `None`, no absence is noticed, and schedules with `deliver: every_worker` stay
     /// undecided.
     pub workers: Option<WorkerFinder>,
+    /// Finds other workers for the firings whose lease expires. With `None`, any worker can take the next attempt.
+    pub directory: Option<Arc<WorkerDirectory>>,
     /// Finds the problems of the cluster itself. With `None`, none is reported.
     pub problems: Option<ProblemFinder>,
     /// Pauses the ticker and the backfills while the disk has too little space.
@@ -126,7 +129,8 @@ impl LeaderTasks {
         let end = stop.stop.child_token();
         let tasks = TaskTracker::new();
         let ticker =
-            Ticker::new(leader_handle.clone(), context.clock, context.plan, Arc::clone(&context.metrics));
+            Ticker::new(leader_handle.clone(), context.clock, context.plan, Arc::clone(&context.metrics))
+                .with_workers(context.directory.clone());
         let refresher = NextRunRefresher::new(leader_handle.clone(), context.clock, context.plan);
         let backfills = BackfillTask::new(
             leader_handle.clone(),

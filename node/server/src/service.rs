@@ -78,7 +78,7 @@ use crate::alerting::Notifier;
 use crate::auth::secret_cipher::SecretCipher;
 use crate::clock::Now;
 use crate::cluster::handle::ClusterHandle;
-use crate::cluster::worker_registry::WorkerRegistry;
+use crate::cluster::worker_directory::WorkerDirectory;
 use crate::disk::guard::DiskGuard;
 use crate::disk::output_store::OutputStore;
 use crate::egress::EgressPolicy;
@@ -149,7 +149,7 @@ pub struct Service {
     /// A queue of its own, so that millions of new timers do not delay heartbeats.
     timer_commands: LeaseCommands,
     staged_timers: Semaphore,
-    workers: Arc<WorkerRegistry>,
+    pub(crate) workers: Arc<WorkerDirectory>,
     egress: Option<Arc<EgressPolicy>>,
     verify_permit: verify::VerifyPermit,
     pub(crate) large_requests: bulk::LargeRequests,
@@ -170,7 +170,7 @@ impl Service {
         let ServiceParts { metrics, egress, outputs, notifier, disk, secret_cipher } = parts;
         let history = history.with_clock(clock.clone());
         let (short_reads, writes) = (BlockingQueue::new(MAX_SHORT_READS), BlockingQueue::new(MAX_WRITES));
-        let (workers, stopping) = (Arc::<WorkerRegistry>::default(), CancellationToken::new());
+        let (workers, stopping) = (Arc::new(WorkerDirectory::new(cluster.clone())), CancellationToken::new());
         let replica = Arc::new(Replica {
             cluster: cluster.clone(),
             clock: clock.clone(),

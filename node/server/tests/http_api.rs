@@ -31,6 +31,7 @@ mod openapi;
 mod outages;
 mod output;
 mod overview;
+mod placement;
 mod queue_namespaces;
 mod queues;
 mod repairs;

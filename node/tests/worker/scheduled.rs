@@ -140,6 +140,7 @@ fn a_worker_runs_commands_only_as_allowed_users() {
     for (lease, (command, outcome, error)) in settled.iter().zip(&cases) {
         let result = lease.result();
         assert!(result.0 == *outcome && result.1.starts_with(error), "{command}: {result:?}");
+        assert_eq!(lease.settled.as_ref().unwrap()["refused"] == true, *outcome == "failed", "{command}");
     }
     assert_eq!(settled[0].output(), "nobody\n");
 }

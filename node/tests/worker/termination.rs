@@ -175,3 +175,33 @@ fn an_idle_worker_ends_at_once() {
     let answered = queue.wait("the state", |state| Some(state.answered_polls));
     assert_eq!(answered, 0, "the worker waited for the end of its request");
 }
+
+#[test]
+fn a_command_that_a_shutdown_reaches_first_is_retried_whatever_its_exit_status() {
+    for trap in ["", "trap 'exit 0' TERM; "] {
+        let held = Held::new();
+        let (queue, _node, _process) =
+            run_one(&[], json!({"command": {"run": format!("{trap}{}", held.line())}}));
+        let (command, supervisor) = held.started(1);
+        // The supervisor is stopped, so that the order does not depend on the speed of this machine.
+        signal(&supervisor, "STOP");
+        signal(&command, "TERM");
+        assert!(wait_for(|| !is_running(&command)), "{command} is still running");
+        signal(&supervisor, "TERM");
+        signal(&supervisor, "CONT");
+        assert_eq!(queue.settled(1)[0].result().0, "retry", "{trap}");
+    }
+}
+
+#[test]
+fn an_automatic_ttl_starts_at_six_seconds() {
+    let held = Held::new();
+    let (queue, _node, _process) = run_one(&["--ttl", "auto"], json!({"command": {"run": held.line()}}));
+    let left = queue.wait("a heartbeat", |state| {
+        let lease = state.leases.first().filter(|lease| lease.beats > 0)?;
+        Some(lease.until.saturating_duration_since(Instant::now()))
+    });
+    assert!(left < Duration::from_secs(30), "{left:?}");
+    held.release();
+    assert_eq!(queue.settled(1)[0].result().0, "succeeded");
+}

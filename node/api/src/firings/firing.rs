@@ -176,6 +176,20 @@ pub struct Attempt {
     pub output: Option<String>,
 }
 
+impl Attempt {
+    /// Returns true if its worker could not start it, and has left the firing to another one.
+    pub fn is_refusal(&self) -> bool {
+        self.outcome.as_deref() == Some("not_sent") && matches!(self.holder, LeaseHolder::Worker(_))
+    }
+}
+
+impl Firing {
+    /// Returns the number of its attempts, without [refusals](Attempt::is_refusal).
+    pub fn counted_attempts(&self) -> usize {
+        self.attempts.iter().filter(|attempt| !attempt.is_refusal()).count()
+    }
+}
+
 /// The node or worker that has the lease of an attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]

@@ -40,6 +40,11 @@ pub const MAX_TTL: Span = Span::from_secs(3600);
 pub const DEFAULT_TTL: Span = Span::from_secs(60);
 /// The maximum time that a lease request waits for work.
 pub const MAX_WAIT: Span = Span::from_secs(60);
+/// The value of `Prefer` with which a worker offers to repeat a lease request, and of `Preference-Applied` in a response that
+/// asks it to.
+pub const ASK_AGAIN: &str = "ask-again";
+/// The header of a response to a worker whose name another process uses too.
+pub const SHARED_NAME: &str = "campanile-shared-name";
 
 /// Leases firings from a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
@@ -274,6 +279,11 @@ pub struct SettleWithStart {
     /// the lease and this report. The default is the start of the lease.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Rfc3339>,
+    /// True if this worker could not start the work, so that nothing has run. If another matching worker is present, that
+    /// one gets the firing, even with `at_most_once`, and this attempt does not count. Otherwise `outcome` applies.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    pub refused: bool,
 }
 
 /// The state of a firing after its attempt was settled.
@@ -338,7 +348,16 @@ impl FromJson for SettleWithStart {
     fn from_json(json: Json<'_>) -> Option<Self> {
         json.object(|fields| {
             let (result, started_at) = (SettleRequest::read(fields), fields.read("started_at"));
-            Some(Self { result: result?, started_at })
+            let refused = fields.read("refused").unwrap_or_default();
+            let result = result?;
+            if refused && !matches!(result.outcome, SettleOutcome::Failed | SettleOutcome::Retry) {
+                fields.add_error(
+                    "refused",
+                    "is only allowed with the outcomes \"failed\" and \"retry\"",
+                    "leave it out",
+                );
+            }
+            Some(Self { result, started_at, refused })
         })
     }
 }

@@ -26,7 +26,7 @@ pub struct Worker {
     pub running: u32,
     /// When the worker last asked for work or extended a lease.
     pub last_seen_at: Rfc3339,
-    /// `ready`, `busy` (full or draining), or `away` (a permanent worker that has stopped asking for work).
+    /// `ready`, `busy` (full or draining), `paused`, or `away` (a permanent worker that has stopped asking for work).
     #[serde(default)]
     pub state: String,
     /// Whether the worker is expected to stay, so that its absence is reported.
@@ -35,6 +35,21 @@ pub struct Worker {
     /// The namespaces that the worker serves. Empty for all.
     #[serde(default)]
     pub namespaces: Vec<String>,
+    /// Who has paused the worker, and when. Left out unless it is paused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused: Option<WorkerPause>,
+    /// True if several live processes use this name. The cluster treats them as one worker, so give each its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared_name: bool,
+}
+
+/// The pause of a worker.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WorkerPause {
+    /// The user who has paused it.
+    pub by: String,
+    /// When the pause began.
+    pub since: Rfc3339,
 }
 
 impl FromJson for DeliverTo {

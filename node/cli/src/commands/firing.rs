@@ -498,7 +498,7 @@ pub(super) static FIRINGS: TableSpec<Firing> = TableSpec {
         Column::new("STATE", state).prose(),
         Column::new("KIND {text}", kind).minor(1),
         Column::new("LATE", lateness).minor(3).keep_if(|firing| late_by(firing) >= NOTABLY_LATE_MS),
-        Column::new("ATTEMPTS", |firing: &Firing| shown(&firing.attempts.len())).minor(2),
+        Column::new("ATTEMPTS", |firing: &Firing| shown(&firing.counted_attempts())).minor(2),
         Column::new("FIRING", |firing: &Firing| shown(&firing.id)).minor(4),
         Column::new("REASON", reason).prose(),
     ],
@@ -578,6 +578,7 @@ fn awaits_output(firing: &Firing) -> bool {
 pub(super) fn attempt_result(attempt: &Attempt) -> String {
     let outcome = match attempt.outcome.as_deref() {
         None => "running",
+        _ if attempt.is_refusal() => "refused to start it",
         // Workers report `failed`. `refused` is the word for a receiver that rejects a webhook permanently.
         Some("refused") if is_by_worker(attempt) => "failed",
         Some(outcome) => outcome,
@@ -612,6 +613,7 @@ fn overview(firing: &Firing, is_wide: bool) -> Vec<(&'static str, String)> {
         ("State", state(firing)),
         ("Reason", optional(firing.reason.as_ref())),
         ("Error", optional(firing.error.as_ref().filter(|error| firing.reason.as_ref() != Some(error)))),
+        ("Hint", optional(hint(firing))),
         ("Kind", shown(&firing.kind)),
         ("Worker", optional(firing.worker.as_ref())),
         ("Timer {text}", optional(firing.timer.as_ref())),
@@ -627,6 +629,13 @@ fn overview(firing: &Firing, is_wide: bool) -> Vec<(&'static str, String)> {
     ];
     rows.extend(firing.attempts.iter().map(|attempt| ("Attempt", attempt_line(attempt))));
     rows.into_iter().filter(|(_, text)| text != format::NOTHING).collect()
+}
+
+/// Returns a likely cause of a failure that leaves no message.
+fn hint(firing: &Firing) -> Option<&'static str> {
+    let error = firing.attempts.last()?.error.as_deref()?;
+    (error == "killed by signal 9")
+        .then_some("the kernel sends signal 9 when memory runs out; see `dmesg` on that machine")
 }
 
 /// Describes a decision, with its leader if that is known.

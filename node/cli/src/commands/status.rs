@@ -2,7 +2,7 @@
 //! incidents, which this command prints.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_api::cluster::{Cluster, ClusterProblem};
 use campanile_api::health::Health;
@@ -13,6 +13,7 @@ use campanile_api::page::Page;
 use campanile_api::problem::Code;
 use campanile_api::restore::RestoreGap;
 use campanile_api::time::Rfc3339;
+use campanile_api::worker::Worker;
 use campanile_client::{ApiRequest, Client};
 use campanile_core::event::BY_RESTORE;
 use campanile_core::health::Reason;
@@ -61,6 +62,11 @@ struct Status {
     /// The active freezes. They are intended, so they change neither `jobs_run` nor the exit code.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     freezes: Vec<Maintenance>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    paused_workers: Vec<String>,
+    /// The names that several live workers use.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    shared_worker_names: Vec<String>,
     /// For scripts, and for the table view if the node has no incidents.
     attention: Vec<Item>,
     incidents: Vec<Incident>,
@@ -167,8 +173,14 @@ async fn read(client: &Client, namespace: Option<&str>, io: &mut Io<'_>) -> Resu
         Err(error) if has_code(&error, Code::NotFound) => Incidents::default(),
         response => read_as(&response?.body)?,
     };
+    let (paused_workers, shared_worker_names) = match jobs_run {
+        Some(false) => (Vec::new(), Vec::new()),
+        _ => tokio::join!(workers_with(client, "paused"), workers_with(client, "shared_name")),
+    };
     let Incidents { items: incidents, more: more_incidents } = open;
     Ok(Status {
+        paused_workers,
+        shared_worker_names,
         jobs_run,
         summary,
         schedules: overview.schedules,
@@ -177,6 +189,14 @@ async fn read(client: &Client, namespace: Option<&str>, io: &mut Io<'_>) -> Resu
         incidents,
         more_incidents,
     })
+}
+
+/// Returns the names of the workers that have a flag of the list. It ignores errors, such as that of an older release.
+async fn workers_with(client: &Client, flag: &'static str) -> Vec<String> {
+    let response = client.try_once(&ApiRequest::get("/v1/workers").query(flag, &true)).await.ok();
+    let workers = response.and_then(|response| read_as::<Page<Worker>>(&response.body).ok());
+    let names: BTreeSet<String> = workers.into_iter().flat_map(|page| page.items).map(|it| it.name).collect();
+    names.into_iter().collect()
 }
 
 /// Returns the freezes that now apply to a namespace, or to any. The hold after a restore has its own item.
@@ -306,6 +326,7 @@ fn print(io: &mut Io<'_>, status: &Status, namespace: Option<&str>) -> std::io::
         let healthy = total.saturating_sub(unhealthy + held);
         writeln!(io.out, "Schedules: {healthy} healthy, {unhealthy} unhealthy, {held} held.")?;
         print_freezes(io, &status.freezes)?;
+        print_workers(io, status)?;
         writeln!(io.out)?;
         if status.attention.is_empty() && status.incidents.is_empty() {
             writeln!(io.out, "Nothing needs attention.")?;
@@ -340,6 +361,26 @@ fn print_freezes(io: &mut Io<'_>, freezes: &[Maintenance]) -> std::io::Result<()
     }
     if freezes.len() > MAX_NAMED {
         writeln!(io.out, "and {} more\n  $ campanile freeze ls", freezes.len() - MAX_NAMED)?;
+    }
+    Ok(())
+}
+
+fn print_workers(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
+    for (workers, before, after) in [
+        (&status.paused_workers, "Paused workers", ""),
+        (
+            &status.shared_worker_names,
+            "Several workers have the same name",
+            " They count as one: give each its own with --name.",
+        ),
+    ] {
+        if !workers.is_empty() {
+            let line = io.wrapped(&escape_control(&format!(
+                "{before}: {}.{after}",
+                names(workers, workers.len() as u64)
+            )));
+            writeln!(io.out, "{line}")?;
+        }
     }
     Ok(())
 }

@@ -87,6 +87,7 @@ async fn run_commands(client: Client, log: Log, node_ended: &CancellationToken) 
         queues: vec![options],
         namespaces: Vec::new(),
         is_permanent: false,
+        has_auto_ttl: false,
         detaches: false,
         drain_within: Some(Duration::ZERO),
         settings,

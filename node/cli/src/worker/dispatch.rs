@@ -161,7 +161,7 @@ impl Dispatcher {
 }
 
 fn unusable(why: &str) -> Outcome {
-    Outcome::retry(format!("the supervisor of the command cannot be started: {why}"))
+    Outcome::retry(format!("the supervisor of the command cannot be started: {why}")).refused()
 }
 
 /// The supervisor keeps the lease and reports by itself. For this worker, that is the same as a lost lease.

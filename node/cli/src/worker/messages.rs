@@ -63,6 +63,7 @@ pub(super) struct Setup {
 pub(super) struct Assignment {
     leased: Arc<LeasedFiring>,
     ttl: Duration,
+    has_auto_ttl: bool,
     /// The times of the request and the response, by the monotonic clock of the machine.
     sent: Duration,
     received: Duration,
@@ -124,6 +125,7 @@ impl Assignment {
         Self {
             leased: grant.leased.clone(),
             ttl: grant.ttl,
+            has_auto_ttl: grant.has_auto_ttl,
             sent: reading(grant.sent),
             received: reading(grant.received),
             endpoint,
@@ -134,10 +136,10 @@ impl Assignment {
 }
 
 impl From<Assignment> for Grant {
-    fn from(Assignment { leased, ttl, sent, received, .. }: Assignment) -> Self {
+    fn from(Assignment { leased, ttl, has_auto_ttl, sent, received, .. }: Assignment) -> Self {
         let now = Instant::now();
         let instant = |at: Duration| now.checked_sub(monotonic().saturating_sub(at)).unwrap_or(now);
-        Self { leased, ttl, sent: instant(sent), received: instant(received) }
+        Self { leased, ttl, has_auto_ttl, sent: instant(sent), received: instant(received) }
     }
 }
 

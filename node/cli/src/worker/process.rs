@@ -19,7 +19,7 @@ use campanile_core::time::Span;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::cgroup::Cgroup;
@@ -41,6 +41,8 @@ const NOT_STARTED: i32 = 127;
 const SIGNALS: i32 = 128;
 /// The exit code of a command that has exceeded a limit: that of SIGKILL.
 const OVER_LIMIT: i32 = SIGNALS + 9;
+/// A machine that shuts down signals all processes within this time, in any order.
+const SHUTDOWN_SKEW: Duration = Duration::from_millis(250);
 /// Time for reading the rest of the output of a stopped command. It can have passed the pipe to another process.
 const LAST_OUTPUT: Duration = Duration::from_secs(2);
 
@@ -85,24 +87,26 @@ enum StopCause {
 
 impl Runner {
     /// Starts the command of a firing.
-    /// Returns what to report if it cannot be started.
+    /// Returns what to report if it cannot be started. That is a refusal, because another worker may be able to.
     pub(super) async fn start(&self, leased: &LeasedFiring) -> Result<Running, Ending> {
         let (program, retry_on) = (&self.settings.program, leased.retry_on.as_ref());
         if let Some(why) = program.refusal(leased) {
-            return Err(Outcome::failed(why).into());
+            return Err(Outcome::failed(why).refused().into());
         }
         let (command, account) =
-            program.command(leased).await.map_err(|why| failure(NOT_STARTED, why, retry_on))?;
+            program.command(leased).await.map_err(|why| failure(NOT_STARTED, why, retry_on).refused())?;
         let name = command.get_program().to_owned();
         self.spawn(command, account.as_ref()).map_err(|error| {
             let why = format!("{} cannot be started: {}", name.display(), os_limits::explain(&error));
             match (program, error.kind()) {
                 // The reason can be temporary, such as a lack of processes.
-                (_, io::ErrorKind::WouldBlock | io::ErrorKind::OutOfMemory) => Outcome::retry(why).into(),
-                (Program::OfSchedule(_), _) => failure(NOT_STARTED, why, retry_on).into(),
+                (_, io::ErrorKind::WouldBlock | io::ErrorKind::OutOfMemory) => {
+                    Outcome::retry(why).refused().into()
+                }
+                (Program::OfSchedule(_), _) => failure(NOT_STARTED, why, retry_on).refused().into(),
                 // This ends the worker, and another one can run the command.
                 (Program::Fixed { .. }, _) => {
-                    Ending { spawn_error: Some(why.clone()), ..Outcome::retry(why).into() }
+                    Ending { spawn_error: Some(why.clone()), ..Outcome::retry(why).refused().into() }
                 }
             }
         })
@@ -152,12 +156,18 @@ impl Runner {
             job.output().clone(),
             archive,
         )));
+        let began = Instant::now();
         let ended = tokio::select! {
             biased;
             status = ended(&mut tree, &mut reader) => limits.hit_in_kernel().map(StopCause::Limit).map_or(Ok(status), Err),
             cause = self.wait_for_stop_cause(holder, &limits) => Err(cause),
         };
         let cause = match ended {
+            Ok(status)
+                if timeout(shutdown_wait(status, began.elapsed()), self.orders.requested()).await.is_ok() =>
+            {
+                StopCause::Worker
+            }
             Ok(status) => {
                 let success_codes = leased.command.as_ref().map_or(&[][..], |command| &command.success_codes);
                 return (outcome(status, success_codes, leased.retry_on.as_ref()).into(), None);
@@ -260,6 +270,17 @@ async fn ended(tree: &mut Tree, reader: &mut AbortOnDropHandle<()>) -> ExitStatu
         _ = reader => status,
         never = collect => never,
     }
+}
+
+/// Returns how long a supervisor waits for its own signal after a command has ended, before it believes the exit status.
+///
+/// A shutdown can reach the command first, and a command that handles SIGTERM can exit with any code, even 0. Waiting in full
+/// after every command would limit each slot to four a second. So unless the status shows SIGTERM, the wait is at most a
+/// tenth of the command's duration.
+fn shutdown_wait(status: ExitStatus, duration: Duration) -> Duration {
+    const SIGTERM: i32 = 15;
+    let shows_sigterm = status.signal() == Some(SIGTERM) || status.code() == Some(SIGNALS + SIGTERM);
+    if shows_sigterm { SHUTDOWN_SKEW } else { (duration / 10).min(SHUTDOWN_SKEW) }
 }
 
 fn outcome(status: ExitStatus, success_codes: &[u8], retry_on: Option<&RetryOnCodes>) -> Outcome {

@@ -32,6 +32,7 @@ pub(super) struct Plan {
     pub(super) queues: Vec<Options>,
     pub(super) namespaces: Vec<String>,
     pub(super) is_permanent: bool,
+    pub(super) has_auto_ttl: bool,
     /// True if a signal leaves the commands to their supervisors.
     pub(super) detaches: bool,
     /// Commands that still run this long after the start of the shutdown are stopped.
@@ -62,6 +63,7 @@ pub(super) async fn work(plan: Plan, shutdown: &ShutdownSignals) -> Result<(), C
         cgroups = spawner.has_cgroups(),
         "worker started"
     );
+    log_unusual_umask();
     let running = async {
         spawner.prepare().await;
         let done = join_all(
@@ -95,9 +97,19 @@ pub(super) async fn work(plan: Plan, shutdown: &ShutdownSignals) -> Result<(), C
     if shutdown.has_interrupted() { Err(CliError::AlreadyReported(ExitStatus::Failed)) } else { Ok(()) }
 }
 
+/// Commands inherit the umask, so an imported crontab line can create files with other permissions than under cron.
+fn log_unusual_umask() {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let umask = status.lines().find_map(|line| line.strip_prefix("Umask:")).map(str::trim);
+    if let Some(umask) = umask.filter(|umask| *umask != "0022") {
+        tracing::info!(umask, "commands inherit this umask, while cron usually has 0022");
+    }
+}
+
 fn workers(plan: &Plan) -> Result<Vec<Worker>, Error> {
     let worker = |options: &Options| {
         let worker = Worker::new(plan.client.with_timeout(plan.client.timeout()), options.clone())?;
+        let worker = if plan.has_auto_ttl { worker.with_auto_ttl() } else { worker };
         Ok(worker.with_namespaces(&plan.namespaces).with_permanence(plan.is_permanent))
     };
     plan.queues.iter().map(worker).collect()

@@ -118,8 +118,9 @@ async fn serve(socket: UnixStream, prepared: Prepared) -> io::Result<()> {
     let holder = Holder::new(supervisor.client.clone(), &assignment.into(), supervisor.runner.settings.grace);
     tokio::select! {
         biased;
-        () = supervisor.run(&holder) => {}
+        // First, so that a signal counts before the end of a command that has got it too.
         () = supervisor.follow_orders(channel, signals) => {}
+        () = supervisor.run(&holder) => {}
         never = holder.track_overdue(|is_overdue| supervisor.set_overdue(is_overdue)) => match never {},
     }
     supervisor.runner.cgroup.iter().for_each(Cgroup::remove);
@@ -191,15 +192,16 @@ impl<'a> Supervisor<'a> {
     /// Runs the command and reports its outcome.
     async fn run(&self, holder: &Holder) {
         let (leased, orders) = (holder.job().leased(), &self.runner.orders);
-        let started = tokio::select! {
+        let may_start = tokio::select! {
             biased;
-            may_start = holder.start() => may_start,
-            () = orders.requested() => false,
+            () = orders.requested() => None,
+            may_start = holder.start() => Some(may_start),
         };
-        if !started {
-            return self.events.send(&Event::Reported(JobResult::Lost));
-        }
-        let running = holder.hold(self.runner.start(leased)).await;
+        let running = match may_start {
+            Some(true) => holder.hold(self.runner.start(leased)).await,
+            Some(false) => return self.events.send(&Event::Reported(JobResult::Lost)),
+            None => Err(Outcome::retry("the worker was stopped before the command started").refused().into()),
+        };
         let started_at = running.as_ref().ok().map(|running| running.started_at);
         let first = running.as_ref().ok().and_then(|running| running.first);
         self.events.send(&Event::Started(first));

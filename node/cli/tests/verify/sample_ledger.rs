@@ -208,7 +208,7 @@ fn settled(item: &BeginAttempt, sent_at: Timestamp) -> SettleAttempt {
         error: "".into(),
         output: "".into(),
     };
-    SettleAttempt { firing: item.firing, attempt: item.attempt, report }
+    SettleAttempt::new(item.firing, item.attempt, report)
 }
 
 fn write_target(name: &str) -> WriteTarget {

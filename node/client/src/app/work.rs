@@ -105,6 +105,7 @@ fn workers(app: &App) -> Result<Vec<Worker>, Error> {
     let worker = |(queue, handlers): (&str, Vec<&str>)| {
         let options = Options { queue: queue.to_owned(), ..app.worker.clone() };
         let worker = Worker::new(client.with_timeout(client.timeout()), options)?.with_handlers(handlers);
+        let worker = if app.has_auto_ttl { worker.with_auto_ttl() } else { worker };
         let worker = match &app.served_namespaces {
             Some(listed) => worker.with_namespaces(listed),
             None => worker.with_own_namespaces(app.own_namespaces()),
@@ -187,7 +188,8 @@ impl Dispatcher {
         let selector = job.leased().handler.as_ref().unwrap_or(&job.leased().schedule);
         let Some(function) = self.functions.get(selector) else {
             return Outcome::retry(format!("this worker has no function for {selector}"))
-                .retry_after(UNKNOWN_DELAY);
+                .retry_after(UNKNOWN_DELAY)
+                .refused();
         };
         let _running = self.link.status.count_job();
         let outcome = self.dropping.run_until_cancelled(function.call(job)).await;

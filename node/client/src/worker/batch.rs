@@ -17,6 +17,7 @@ use super::holder::Holder;
 use super::lease_timer::Grant;
 use super::poll::{NewFeature, Poller};
 use super::report::{Attempt, FIRST_TIMEOUT, JobResult, MAX_ROUND, conclude};
+use super::suspension::SuspensionWatch;
 use super::{MAX_CONCURRENCY, Outcome};
 use crate::ApiRequest;
 use crate::error::describe;
@@ -88,6 +89,10 @@ impl Reporter {
     }
 
     async fn send(&self, attempt: &Attempt, outcome: &Outcome) -> Option<Reply> {
+        // A batch has no field for a refusal.
+        if outcome.is_refused {
+            return None;
+        }
         let report = LeaseReport { lease: attempt.lease.parse().ok()?, result: outcome.request().clone() };
         let (reply, replied) = oneshot::channel();
         self.0
@@ -109,7 +114,7 @@ impl Sender {
     async fn run(self: Arc<Self>) {
         while let Some(reports) = self.collect().await {
             // Leases are not renewed while their reports wait.
-            let until = reports[0].since + self.poller.options.ttl / 3;
+            let until = reports[0].since + self.poller.ttl() / 3;
             if self.batches.is_usable() && Instant::now() < until {
                 self.send(reports, until).await;
             }
@@ -138,7 +143,8 @@ impl Sender {
         batch.reports = reports.iter().map(|waiting| waiting.report.clone()).collect();
         batch.lease = self.may_lease().then(|| self.poller.lease_request(reports.len(), Duration::ZERO));
         let Ok(call) = client.batch_call(&options.queue, &batch) else { return };
-        let (call, sent) = (self.poller.with_selection(call), Instant::now());
+        let (call, sent, suspension) =
+            (self.poller.with_selection(call), Instant::now(), SuspensionWatch::start());
         let response = tokio::select! {
             biased;
             response = self.repeat(call, batch.lease.is_some(), until) => response,
@@ -148,7 +154,7 @@ impl Sender {
         let Some(SettleBatchResult { settled, lost, leases, .. }) = response else { return };
         let mut settled: HashMap<_, _> =
             settled.into_iter().map(|settled| ((settled.firing.clone(), settled.attempt), settled)).collect();
-        let (mut leases, received) = (leases.into_iter(), Instant::now());
+        let (mut leases, sent) = (leases.into_iter(), suspension.correct(sent));
         for Waiting { report, firing, reply, .. } in reports {
             let lost = || lost.iter().find(|lost| lost.lease.parse() == Ok(report.lease));
             let result = settled.remove(&(firing, report.lease.attempt.0)).map(Ok);
@@ -156,7 +162,7 @@ impl Sender {
             // The new entry exists before the old one ends, so the poller never sees the slot as free.
             let next = leases.next().map(|leased| {
                 let entry = attempts.enter(&leased.firing, leased.attempt, true);
-                (Grant { leased: Arc::new(leased), ttl: options.ttl, sent, received }, entry)
+                (self.poller.grant(leased, sent), entry)
             });
             let _ = reply.send(Reply { result, next });
         }

@@ -212,6 +212,9 @@ pub struct Outcome {
     has_unstopped_processes: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) started_at: Option<Rfc3339>,
+    /// True if nothing has started.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_refused: bool,
 }
 
 /// Reads and writes a report, which the API crate reads only as a request.
@@ -264,7 +267,7 @@ impl Outcome {
     fn new(outcome: SettleOutcome, error: String) -> Self {
         let report =
             SettleRequest { outcome, output: String::new(), error: bounded(error), retry_after: None };
-        Self { report, has_unstopped_processes: false, started_at: None }
+        Self { report, has_unstopped_processes: false, started_at: None, is_refused: false }
     }
 
     /// Adds output to the end of [`Job::output`]. Its last lines are also reported with the outcome, instead of
@@ -303,6 +306,14 @@ impl Outcome {
         Self { started_at, ..self }
     }
 
+    /// Marks a failure as a refusal: this worker has started nothing, so another one gets the firing without the loss of an
+    /// attempt. Only for `campanile worker` and for applications.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn refused(self) -> Self {
+        Self { is_refused: true, ..self }
+    }
+
     /// Adds to the error that processes of the attempt could not be stopped, and makes the failure permanent, because a
     /// retry would run beside them. Only for `campanile worker`.
     #[doc(hidden)]
@@ -323,6 +334,7 @@ impl Outcome {
     pub(super) fn after(mut self, stop: StopReason) -> Self {
         if stop.is_lost() && !self.has_unstopped_processes {
             (self.report.outcome, self.report.retry_after) = (SettleOutcome::TimedOut, None);
+            self.is_refused = false;
             if self.report.error.is_empty() {
                 stop.as_str().clone_into(&mut self.report.error);
             }

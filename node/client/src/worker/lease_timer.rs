@@ -3,7 +3,11 @@
 //! The local wall clock is not used, only differences between timestamps of the node. The time until the next
 //! heartbeat counts from before the request, so the timer never ends after the real lease. The deadline counts
 //! from the response: no other attempt follows it, and a long poll can last longer than the time until it.
+//!
+//! An automatic ttl is the age of the job, within [`AUTO_TTL`]. The timer always uses the ttl of the last heartbeat that
+//! has succeeded, because only that one is known to have extended the lease.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +15,7 @@ use campanile_core::time::Timestamp;
 use tokio::time::Instant;
 
 use super::StopReason;
+use super::suspension::earlier;
 use campanile_api::lease::{HeartbeatResponse, LeasedFiring};
 
 /// A lease as the worker got it.
@@ -20,12 +25,17 @@ pub struct Grant {
     pub leased: Arc<LeasedFiring>,
     /// The duration that the worker asked for.
     pub ttl: Duration,
+    /// True if heartbeats ask for more as the job gets older.
+    pub has_auto_ttl: bool,
     /// The time of the request.
     pub sent: Instant,
     /// The time of the response.
     pub received: Instant,
 }
 
+/// The range of an automatic ttl. Exclusive work survives 7/12 of it without a heartbeat, and the minimum makes that longer
+/// than the time in which a worker leaves a failed node.
+pub(super) const AUTO_TTL: RangeInclusive<Duration> = Duration::from_secs(6)..=Duration::from_secs(60);
 /// Longer than any lease or deadline, and small enough to add to any `Instant`.
 const FAR_FUTURE: Duration = Duration::from_secs(366 * 86_400);
 /// Maximum time by which exclusive work ends before its lease.
@@ -35,6 +45,8 @@ const MARGIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LeaseTimer {
     ttl: Duration,
+    /// The start of the job, if its ttl is automatic.
+    grows_since: Option<Instant>,
     end: Instant,
     deadline: Instant,
     /// Time from the start to the deadline.
@@ -50,31 +62,42 @@ pub(super) struct LeaseTimer {
 impl LeaseTimer {
     /// Creates the timer of a lease, for work that needs `grace` to stop.
     pub(super) fn new(grant: &Grant, grace: Duration) -> Self {
-        let Grant { ref leased, ttl, sent, received } = *grant;
+        let Grant { ref leased, ttl, has_auto_ttl, sent, received } = *grant;
+        let grows_since = has_auto_ttl.then_some(received);
         let time_limit = between(leased.started_at.0, leased.deadline.0);
         let (deadline, grace) = (received + time_limit, (!leased.may_outlive_lease).then_some(grace));
         let (end, next_heartbeat, latest_start) = (deadline, sent, received);
-        let mut timer = Self { ttl, end, deadline, time_limit, grace, next_heartbeat, latest_start };
+        let mut timer =
+            Self { ttl, grows_since, end, deadline, time_limit, grace, next_heartbeat, latest_start };
         timer.extend(leased.until.0 < leased.deadline.0, sent, received);
         timer
     }
 
     /// Extends the lease after a successful heartbeat, sent at the time `sent`.
     pub(super) fn renew(&mut self, response: &HeartbeatResponse, sent: Instant) {
+        self.ttl = self.ttl_at(sent);
         self.extend(response.until < response.deadline, sent, sent);
+    }
+
+    /// Counts a time in which the monotonic clock has stood still.
+    pub(super) fn count_suspension(&mut self, suspended: Duration) {
+        for at in [&mut self.end, &mut self.deadline, &mut self.next_heartbeat, &mut self.latest_start] {
+            *at = earlier(*at, suspended);
+        }
     }
 
     /// Sets the end. If the deadline has shortened the lease, its end is the deadline.
     fn extend(&mut self, is_full: bool, sent: Instant, from: Instant) {
         self.end = if is_full { (sent + self.ttl).min(self.deadline) } else { self.deadline };
-        self.next_heartbeat = sent + self.ttl / 3;
+        self.next_heartbeat = sent + self.ttl / if self.grows_since.is_some() { 6 } else { 3 };
         let length = self.deadline.saturating_duration_since(from).min(self.ttl);
         self.latest_start = self.end.checked_sub(length / 4).unwrap_or(from);
     }
 
-    /// Returns the duration of the lease after a heartbeat.
-    pub(super) fn ttl(&self) -> Duration {
-        self.ttl
+    /// Returns the duration that a heartbeat asks for at this time.
+    pub(super) fn ttl_at(&self, now: Instant) -> Duration {
+        let Some(since) = self.grows_since else { return self.ttl };
+        Duration::from_secs(now.duration_since(since).as_secs()).clamp(*AUTO_TTL.start(), *AUTO_TTL.end())
     }
 
     /// Returns true if a heartbeat must confirm the lease before the job starts: it is due, or the timer has
@@ -167,7 +190,10 @@ mod tests {
     }
 
     fn timer(leased: &LeasedFiring, ttl: Duration, sent: Instant, received: Instant) -> LeaseTimer {
-        LeaseTimer::new(&Grant { leased: Arc::new(leased.clone()), ttl, sent, received }, 10 * SECOND)
+        LeaseTimer::new(
+            &Grant { leased: Arc::new(leased.clone()), ttl, has_auto_ttl: false, sent, received },
+            10 * SECOND,
+        )
     }
 
     fn heartbeat(until: &str, deadline: &str) -> HeartbeatResponse {
@@ -240,5 +266,17 @@ mod tests {
         assert_eq!(timer(&endless, TTL, sent, sent).end(), sent + TTL);
         let over = timer(&leased("03:00:00", "02:59:00", "02:59:00"), TTL, sent, sent);
         assert_eq!(over.end(), sent);
+    }
+
+    #[test]
+    fn an_automatic_ttl_grows_with_the_age_of_the_job_but_only_when_a_heartbeat_succeeds() {
+        let (start, leased) = (Instant::now(), Arc::new(leased("12:00:00", "12:00:06", "23:00:00")));
+        let grant = Grant { leased, ttl: 6 * SECOND, has_auto_ttl: true, sent: start, received: start };
+        let mut timer = LeaseTimer::new(&grant, 10 * SECOND);
+        assert_eq!([1, 30, 600].map(|age| timer.ttl_at(start + age * SECOND).as_secs()), [6, 30, 60]);
+        assert_eq!(timer.stop_at() - timer.next_heartbeat(), SECOND * 7 / 2);
+        assert_eq!(timer.end(), start + 6 * SECOND);
+        timer.renew(&heartbeat("12:01:00", "23:00:00"), start + 30 * SECOND);
+        assert_eq!((timer.next_heartbeat(), timer.end()), (start + 35 * SECOND, start + 60 * SECOND));
     }
 }

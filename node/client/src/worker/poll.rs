@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use campanile_core::state;
@@ -11,14 +11,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::attempts::Attempts;
 use super::contact::Contact;
-use super::lease_timer::Grant;
+use super::lease_timer::{AUTO_TTL, Grant};
+use super::suspension::SuspensionWatch;
 use super::{Options, span};
 use crate::error::describe;
 use crate::lease::{read, sign_off_call};
 use crate::request::RequestBody;
 use crate::retry::Backoff;
 use crate::{ApiRequest, Client, Error};
-use campanile_api::lease::{LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_LEASES};
+use campanile_api::lease::{ASK_AGAIN, LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_LEASES, SHARED_NAME};
 use campanile_api::time::DurationText;
 
 /// How long to wait for a pending lease request after `stop`. In a busy queue the node may be granting
@@ -39,6 +40,9 @@ const FEATURE_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Maximum time for each of the last requests: the repeat of an abandoned lease request, and the sign-off.
 const SIGN_OFF_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Tells this process from another one that uses the same name.
+static PROCESS_ID: LazyLock<String> = LazyLock::new(|| crate::random_key().unwrap_or_default());
+
 /// Sends the requests of a worker that concern its queue.
 #[derive(Debug)]
 pub(super) struct Poller {
@@ -52,9 +56,12 @@ pub(super) struct Poller {
     pub(super) handlers: Vec<String>,
     pub(super) contact: Contact,
     pub(super) is_permanent: bool,
+    pub(super) has_auto_ttl: bool,
     pub(super) user_agent: Option<&'static str>,
     /// True after a node has responded to a lease request.
     was_accepted: AtomicBool,
+    /// True while the node says that another process uses the same name.
+    shares_name: AtomicBool,
     permanence: NewFeature,
     handler_filter: NewFeature,
     namespace_filter: NewFeature,
@@ -83,6 +90,13 @@ struct Request {
     call: ApiRequest,
     /// Time of the first try, and start of the lease timers.
     sent: Instant,
+    suspension: SuspensionWatch,
+}
+
+impl Request {
+    fn response_header(&self, name: &str) -> Option<&str> {
+        self.call.response_headers.as_ref()?.get()?.get(name)?.to_str().ok()
+    }
 }
 
 impl Poller {
@@ -96,6 +110,8 @@ impl Poller {
             handlers: Vec::new(),
             contact: Contact::default(),
             is_permanent: false,
+            has_auto_ttl: false,
+            shares_name: AtomicBool::new(false),
             user_agent: None,
             was_accepted: AtomicBool::new(false),
             permanence: NewFeature::default(),
@@ -146,7 +162,7 @@ impl Poller {
                     if backoff.has_waited() {
                         tracing::info!(queue = self.options.queue, "the cluster responds again");
                     }
-                    return Ok(self.grants(leases, free, request.sent, stop).await);
+                    return Ok(self.grants(leases, free, &request, stop).await);
                 }
                 Some(Err(error)) => error,
             };
@@ -251,22 +267,40 @@ impl Poller {
 
     fn request(&self, free: usize, wait: Duration) -> Result<Request, Error> {
         let call = self.client.lease_call(&self.options.queue, &self.lease_request(free, wait))?;
-        Ok(Request { call: self.with_selection(call), sent: Instant::now() })
+        let call = ApiRequest { response_headers: Some(Arc::default()), ..self.with_selection(call) };
+        Ok(Request { call, sent: Instant::now(), suspension: SuspensionWatch::start() })
     }
 
     /// Returns the body of a request for `free` leases.
     pub(super) fn lease_request(&self, free: usize, wait: Duration) -> LeaseRequest {
         let max = u32::try_from(free).unwrap_or(MAX_LEASES).min(MAX_LEASES);
-        let (ttl, wait) = (DurationText(span(self.options.ttl)), DurationText(span(wait)));
+        let (ttl, wait) = (DurationText(span(self.ttl())), DurationText(span(wait)));
         let (worker, labels) = (self.options.name.clone(), self.options.labels.clone());
         LeaseRequest { worker, max, ttl, wait, labels }
+    }
+
+    /// Returns the duration of a new lease.
+    pub(super) fn ttl(&self) -> Duration {
+        if self.has_auto_ttl { *AUTO_TTL.start() } else { self.options.ttl }
+    }
+
+    /// Returns a lease that has just arrived, for a request of the time `sent`.
+    pub(super) fn grant(&self, leased: LeasedFiring, sent: Instant) -> Grant {
+        Grant {
+            leased: Arc::new(leased),
+            ttl: self.ttl(),
+            has_auto_ttl: self.has_auto_ttl,
+            sent,
+            received: Instant::now(),
+        }
     }
 
     /// Adds the user agent, the permanence, and the filters for namespaces and handlers to a request.
     pub(super) fn with_selection(&self, mut call: ApiRequest) -> ApiRequest {
         call.user_agent = self.user_agent;
         let own = self.own_namespaces().first().filter(|_| self.namespace_filter.is_usable()).cloned();
-        call.prefer = own.is_some().then(|| "include-owned".to_owned());
+        let owned = if own.is_some() { "include-owned, " } else { "" };
+        call.prefer = Some(format!("{owned}{ASK_AGAIN}, process={}", *PROCESS_ID));
         let namespaces = self.namespaces.iter().chain(own.iter().flatten());
         let mut call = namespaces.fold(call, |call, namespace| call.query("namespace", namespace));
         if self.handlers.len() <= state::MAX_HANDLERS && self.handler_filter.is_usable() {
@@ -308,9 +342,11 @@ impl Poller {
     }
 
     /// Returns how long a request waits for work. A lease that arrives a third of the ttl after its request needs a
-    /// heartbeat before its job starts. Of several requests, one would often be that old, so they end earlier.
+    /// heartbeat before its job starts. Of several requests, one would often be that old, so they end earlier. An automatic
+    /// ttl would make an idle worker ask every two seconds, so its maximum counts here.
     fn wait(&self) -> Duration {
         let Options { wait, ttl, concurrency, .. } = self.options;
+        let ttl = if self.has_auto_ttl { *AUTO_TTL.end() } else { ttl };
         let wait = wait.min(ttl / 3);
         if concurrency > MAX_LEASES as usize { wait.min(MIN_POLL_INTERVAL.max(ttl / 4)) } else { wait }
     }
@@ -336,22 +372,26 @@ impl Poller {
         &self,
         leases: Vec<LeasedFiring>,
         free: usize,
-        sent: Instant,
+        request: &Request,
         stop: &CancellationToken,
     ) -> Option<Vec<Grant>> {
         self.was_accepted.store(true, Ordering::Relaxed);
-        if leases.is_empty() {
-            until_stopped(stop, sleep(MIN_POLL_INTERVAL.saturating_sub(sent.elapsed()))).await?;
+        let shares_name = request.response_header(SHARED_NAME).is_some();
+        let has_warned = self.shares_name.swap(shares_name, Ordering::Relaxed);
+        if shares_name && !has_warned {
+            let Options { queue, name, .. } = &self.options;
+            tracing::warn!(
+                queue,
+                name,
+                "another process works under the same name: give each worker its own"
+            );
         }
-        let (ttl, received) = (self.options.ttl, Instant::now());
+        if leases.is_empty() && request.response_header("preference-applied") != Some(ASK_AGAIN) {
+            until_stopped(stop, sleep(MIN_POLL_INTERVAL.saturating_sub(request.sent.elapsed()))).await?;
+        }
+        let sent = request.suspension.correct(request.sent);
         // A node must not return more leases than requested. Extra leases expire.
-        Some(
-            leases
-                .into_iter()
-                .take(free)
-                .map(|leased| Grant { leased: Arc::new(leased), ttl, sent, received })
-                .collect(),
-        )
+        Some(leases.into_iter().take(free).map(|leased| self.grant(leased, sent)).collect())
     }
 }
 

@@ -1,13 +1,14 @@
 //! Renews a lease with heartbeats, and says when its work must stop.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::lease_timer::{Grant, LeaseTimer};
+use super::suspension::SuspensionWatch;
 use super::{StopReason, span};
 use crate::error::describe;
 use crate::lease::{heartbeat_call, read, watch_call};
@@ -22,6 +23,8 @@ const WATCH_DELAY: Duration = Duration::from_millis(400);
 const WATCH_WAIT: Duration = Duration::from_secs(30);
 /// Time until the next such request after a node has rejected one. Nodes of older releases do not know it.
 const WATCH_PAUSE: Duration = Duration::from_secs(60);
+/// How soon a suspension of the machine is noticed after its end.
+const SUSPENSION_CHECK: Duration = Duration::from_millis(500);
 /// Maximum duration of one round over all nodes.
 const MAX_ROUND: Duration = Duration::from_secs(60);
 
@@ -32,16 +35,25 @@ pub(super) struct LeaseRenewer {
     pub(super) leased: Arc<LeasedFiring>,
     pub(super) timer: watch::Sender<LeaseTimer>,
     pub(super) stop: watch::Sender<Option<StopReason>>,
+    /// The suspension that `timer` has not counted yet.
+    suspension: Mutex<SuspensionWatch>,
 }
 
 impl LeaseRenewer {
     /// Creates the renewer of a lease, for work that needs `grace` to stop.
     pub(super) fn new(client: Arc<Client>, grant: &Grant, grace: Duration) -> Self {
         let timer = watch::Sender::new(LeaseTimer::new(grant, grace));
-        Self { client, leased: grant.leased.clone(), timer, stop: watch::Sender::new(None) }
+        let suspension = Mutex::new(SuspensionWatch::start());
+        Self { client, leased: grant.leased.clone(), timer, stop: watch::Sender::new(None), suspension }
     }
 
     pub(super) fn timer(&self) -> LeaseTimer {
+        let mut suspension = self.suspension.lock().unwrap_or_else(PoisonError::into_inner);
+        let suspended = suspension.suspended();
+        if !suspended.is_zero() {
+            *suspension = SuspensionWatch::start();
+            self.timer.send_modify(|timer| timer.count_suspension(suspended));
+        }
         *self.timer.borrow()
     }
 
@@ -51,10 +63,10 @@ impl LeaseRenewer {
         std::future::pending().await
     }
 
-    /// Waits for a time of the timer, which heartbeats can postpone.
+    /// Waits for a time of the timer, which heartbeats can postpone, and a suspension can bring forward.
     pub(super) async fn reached(&self, time: fn(&LeaseTimer) -> Instant) {
         while Instant::now() < time(&self.timer()) {
-            sleep_until(time(&self.timer())).await;
+            sleep_until(time(&self.timer()).min(Instant::now() + SUSPENSION_CHECK)).await;
         }
     }
 
@@ -70,7 +82,7 @@ impl LeaseRenewer {
         tokio::pin!(watching);
         loop {
             tokio::select! {
-                () = sleep_until(self.timer().next_heartbeat()) => {}
+                () = self.reached(LeaseTimer::next_heartbeat) => {}
                 () = &mut watching => watching.set(self.watch()),
             }
             if !self.heartbeat().await {
@@ -114,10 +126,12 @@ impl LeaseRenewer {
     pub(super) async fn renew(&self) -> Result<HeartbeatResponse, Error> {
         let (firing, mut backoff) = (&self.leased.firing, Backoff::default());
         loop {
-            let sent = Instant::now();
-            match self.send_heartbeat().await {
+            let (sent, suspension) = (Instant::now(), SuspensionWatch::start());
+            match self.send_heartbeat(sent).await {
                 Ok(response) => {
-                    self.timer.send_modify(|timer| timer.renew(&response, sent));
+                    let mut timer = self.timer();
+                    timer.renew(&response, suspension.correct(sent));
+                    self.timer.send_replace(timer);
                     return Ok(response);
                 }
                 Err(error) if error.is_lease_lost() => return Err(error),
@@ -128,9 +142,9 @@ impl LeaseRenewer {
         }
     }
 
-    async fn send_heartbeat(&self) -> Result<HeartbeatResponse, Error> {
+    async fn send_heartbeat(&self, now: Instant) -> Result<HeartbeatResponse, Error> {
         let timer = self.timer();
-        let request = HeartbeatRequest { ttl: Some(DurationText(span(timer.ttl()))) };
+        let request = HeartbeatRequest { ttl: Some(DurationText(span(timer.ttl_at(now)))) };
         let call = heartbeat_call(&self.leased.lease, &request)?
             .attempt_timeout(timer.attempt_timeout().min(self.client.rpc_timeout()));
         read(&self.client.send_to_each(&call, (Instant::now() + MAX_ROUND).into_std()).await?)
@@ -151,5 +165,37 @@ impl LeaseRenewer {
         } else if is_new {
             tracing::info!(firing, attempt, "cancellation requested");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use serde_json::json;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::{ClientTls, Endpoint, Options};
+
+    #[tokio::test(start_paused = true)]
+    async fn exclusive_work_stops_when_the_machine_wakes_up_after_the_end_of_its_lease() {
+        let silent_node = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoints = vec![Endpoint::parse(&silent_node.local_addr().unwrap().to_string()).unwrap()];
+        let options = Options { endpoints, token: None, timeout: MAX_ROUND, tls: ClientTls::default() };
+        let leased = json!({"lease": "lse_1", "firing": "frg_1", "schedule": "a/b", "uid": "u", "revision": 1, "queue": "q",
+            "scheduled_at": "2026-12-01T12:00:00Z", "run": 0, "kind": "scheduled", "attempt": 1, "fencing_token": 1,
+            "started_at": "2026-12-01T12:00:00Z", "until": "2026-12-01T12:00:08Z", "deadline": "2026-12-02T12:00:00Z"});
+        let (leased, now) = (Arc::new(serde_json::from_str(&leased.to_string()).unwrap()), Instant::now());
+        let grant =
+            Grant { leased, ttl: Duration::from_secs(8), has_auto_ttl: false, sent: now, received: now };
+        let renewer = LeaseRenewer::new(Arc::new(Client::new(options).unwrap()), &grant, Duration::ZERO);
+        let suspend = async {
+            sleep(Duration::from_secs(1)).await;
+            *renewer.suspension.lock().unwrap() = SuspensionWatch::after(Duration::from_secs(9));
+        };
+        tokio::join!(renewer.stop_in_time(), suspend);
+        assert!(now.elapsed() <= Duration::from_secs(1) + SUSPENSION_CHECK, "{:?}", now.elapsed());
+        assert_eq!(*renewer.stop.borrow(), Some(StopReason::Expired));
+        assert!(renewer.timer().kill_at() <= Instant::now());
     }
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use tokio::time::sleep;
 
 use super::Outcome;
@@ -12,7 +13,6 @@ use crate::request::RequestBody;
 use crate::retry::Backoff;
 use crate::{Client, Error};
 use campanile_api::lease::{LeasedFiring, SettleRequest, SettleResponse};
-use campanile_api::time::Rfc3339;
 
 /// Time for a node to respond to the first try. It leaves time for other nodes, and doubles after each round.
 pub(super) const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,17 +51,21 @@ pub enum JobResult {
 /// Reports an outcome, and retries without a time limit: it counts as long as no later attempt has started.
 pub async fn deliver(client: &Client, attempt: &Attempt, outcome: &Outcome) -> JobResult {
     let firing = &attempt.firing;
-    let mut result = settle(client, attempt, outcome.request(), outcome.started_at).await;
-    if outcome.started_at.is_some() && result.as_ref().is_err_and(|error| error.has_code("unknown_field")) {
-        // Nodes of older releases do not know the start time.
-        result = settle(client, attempt, outcome.request(), None).await;
+    let mut details = Map::new();
+    details.extend(outcome.started_at.map(|at| ("started_at".to_owned(), at.to_string().into())));
+    details.extend(outcome.is_refused.then(|| ("refused".to_owned(), true.into())));
+    let has_details = !details.is_empty();
+    let mut result = settle(client, attempt, outcome.request(), details).await;
+    if has_details && result.as_ref().is_err_and(|error| error.has_code("unknown_field")) {
+        // Nodes of older releases do not know these fields.
+        result = settle(client, attempt, outcome.request(), Map::new()).await;
     }
     if let Err(error) = &result
         && !error.is_lease_lost()
     {
         // The node may not understand the full report. Send at least the outcome.
         tracing::error!(firing, error = describe(error), "report rejected, sending only the outcome");
-        result = settle(client, attempt, &outcome.without_output(), None).await;
+        result = settle(client, attempt, &outcome.without_output(), Map::new()).await;
     }
     conclude(attempt, outcome, result.map_err(|why| describe(&why)))
 }
@@ -91,11 +95,11 @@ async fn settle(
     client: &Client,
     attempt: &Attempt,
     request: &SettleRequest,
-    started_at: Option<Rfc3339>,
+    details: Map<String, Value>,
 ) -> Result<SettleResponse, Error> {
     let mut call = client.settle_call(&attempt.lease, request)?;
-    if let (Some(RequestBody::Json(body)), Some(at)) = (&mut call.body, started_at) {
-        body["started_at"] = at.to_string().into();
+    if let Some(RequestBody::Json(Value::Object(body))) = &mut call.body {
+        body.extend(details);
     }
     let (mut backoff, mut limit) = (Backoff::default(), FIRST_TIMEOUT);
     loop {

@@ -1,4 +1,4 @@
-//! What the nodes send to each other besides consensus. Six protocols share one channel, and the first byte of a
+//! What the nodes send to each other besides consensus. Seven protocols share one channel, and the first byte of a
 //! request selects one: see [`FrameType`].
 //!
 //! Nodes of different releases run side by side. So the bytes and the JSON names of a frame never change.
@@ -16,6 +16,8 @@ pub enum FrameType {
     Forward = 1,
     /// An action of a user, for the audit log.
     Action = 0x41,
+    /// Asks how many workers wait for work on a node.
+    IdleWorkers = 0x49,
     /// Asks for the free disk space of a node, its keys for secrets, and whether it is fit.
     NodeReport = 0x4e,
     /// Asks for a node's copy of the output of an attempt.
@@ -29,14 +31,22 @@ pub enum FrameType {
 impl FrameType {
     /// Returns the type of a request. `None` if it is empty, or if this release does not know the type.
     pub fn from_frame(frame: &[u8]) -> Option<Self> {
-        let all = [Self::Forward, Self::Action, Self::NodeReport, Self::Output, Self::Workers, Self::Lease];
+        let all = [
+            Self::Forward,
+            Self::Action,
+            Self::IdleWorkers,
+            Self::NodeReport,
+            Self::Output,
+            Self::Workers,
+            Self::Lease,
+        ];
         all.into_iter().find(|known| frame.first() == Some(&(*known as u8)))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::FrameType::{self, Action, Forward, Lease, NodeReport, Output, Workers};
+    use super::FrameType::{self, Action, Forward, IdleWorkers, Lease, NodeReport, Output, Workers};
 
     #[test]
     fn the_first_bytes_of_requests_are_stable() {
@@ -45,6 +55,7 @@ mod tests {
         let released = [
             (1, Forward),
             (0x41, Action),
+            (0x49, IdleWorkers),
             (0x4e, NodeReport),
             (0x4f, Output),
             (0x52, Workers),

@@ -1,7 +1,8 @@
-//! Remembers the workers that have asked this node for work. Each node has its own list; `service::workers`
+//! Remembers the workers that have asked this node for work. Each node has its own list; [`super::worker_directory`]
 //! merges them.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::{Bound, Not};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -24,6 +25,17 @@ pub(crate) const MAX_WORKERS: usize = FairSemaphore::size_for_namespace_limit(MA
 const MAX_IDLE: Duration = Duration::from_secs(600);
 /// Minimum time between two cleanups of a full list. Each one checks all workers.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A worker with a free slot sends its next request within this time after a response.
+const NEXT_REQUEST_WITHIN: Duration = Duration::from_secs(3);
+/// A worker that was told to ask again counts as idle for this long.
+const ASKS_AGAIN_WITHIN: Duration = Duration::from_millis(250);
+/// The maximum number of processes that are remembered for one name.
+const MAX_PROCESSES: usize = 4;
+/// A process that has not asked for work for this long has ended. A request waits for at most a minute.
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(65);
+/// Two processes share a name if both have asked for work over more than this time. A shorter overlap is a restart.
+const MIN_OVERLAP: Duration = Duration::from_secs(2);
 
 /// The workers that have asked this node for work.
 #[derive(Debug, Default)]
@@ -69,6 +81,107 @@ struct Entry {
     said: Announcement,
     asked_at: Instant,
     seen_at: Instant,
+    /// The hashes of its functions, sorted. Empty if it takes all firings.
+    functions: Vec<u32>,
+    /// See [`IdleWorkers::selection`].
+    selection: u64,
+    /// The number of its requests that wait for work.
+    waiting: u32,
+    /// When its last request ended, and how.
+    last_response: (Instant, Response),
+    processes: Vec<Process>,
+}
+
+/// How a lease request has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Response {
+    /// The worker has closed its connection, or the request has failed.
+    None,
+    /// With or without leases.
+    Sent,
+    /// The worker was told that there is work, and to ask again.
+    AskAgain,
+}
+
+/// A process that asks for work under the name of a worker.
+#[derive(Debug)]
+struct Process {
+    id: u64,
+    first_asked_at: Instant,
+    last_asked_at: Instant,
+}
+
+impl Entry {
+    fn is_polling(&self) -> bool {
+        let (at, response) = self.last_response;
+        self.waiting > 0 || response != Response::None && at.elapsed() < NEXT_REQUEST_WITHIN
+    }
+
+    fn is_idle(&self) -> bool {
+        let (at, response) = self.last_response;
+        self.waiting > 0 || response == Response::AskAgain && at.elapsed() < ASKS_AGAIN_WITHIN
+    }
+
+    fn has_function(&self, function: u32) -> bool {
+        self.functions.is_empty() || self.functions.binary_search(&function).is_ok()
+    }
+
+    fn record_process(&mut self, id: u64, now: Instant) {
+        let position = self.processes.iter().position(|known| known.id == id);
+        let first_asked_at = position.map_or(now, |position| self.processes.remove(position).first_asked_at);
+        self.processes.insert(0, Process { id, first_asked_at, last_asked_at: now });
+        self.processes.truncate(MAX_PROCESSES);
+    }
+
+    fn seen_processes(&self) -> Vec<SeenProcess> {
+        let live = self.processes.iter().filter(|process| process.last_asked_at.elapsed() < PROCESS_TIMEOUT);
+        let seen = |process: &Process| SeenProcess {
+            id: process.id,
+            first_ms: millis_since(process.first_asked_at),
+            last_ms: millis_since(process.last_asked_at),
+        };
+        live.map(seen).collect()
+    }
+}
+
+/// What a lease request says about its worker, for this node alone.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct RequestDetails<'a> {
+    /// The handlers and schedules that the worker takes. Empty if it takes all.
+    pub(crate) functions: &'a [Box<str>],
+    /// The random id of the process that has sent the request.
+    pub(crate) process: Option<&'a str>,
+}
+
+/// A lease request that waits for work. While it exists, its worker counts as idle.
+#[derive(Debug)]
+pub(crate) struct WaitingRequest<'a> {
+    registry: &'a WorkerRegistry,
+    key: WorkerKey,
+    /// True if the last response to the worker has told it to send this request.
+    pub(crate) was_invited: bool,
+    /// See [`IdleWorkers::selection`].
+    pub(crate) selection: u64,
+    /// The caller sets it before it drops the request.
+    pub(crate) response: Response,
+}
+
+impl Drop for WaitingRequest<'_> {
+    fn drop(&mut self) {
+        if let Some(entry) = self.registry.workers().entries.get_mut(&self.key) {
+            entry.waiting = entry.waiting.saturating_sub(1);
+            entry.last_response = (Instant::now(), self.response);
+        }
+    }
+}
+
+/// Workers that wait for work, and that can lease the same firings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct IdleWorkers {
+    /// The hash of their queue, their namespaces and their functions.
+    pub(crate) selection: u64,
+    pub(crate) labels: WorkerLabels,
+    pub(crate) count: usize,
 }
 
 /// What a worker said about itself in its last request.
@@ -80,6 +193,9 @@ pub(crate) struct Announcement {
     pub(crate) namespaces: Namespaces,
     #[serde(default, skip_serializing_if = "Not::not")]
     pub(crate) is_permanent: bool,
+    /// Its namespaces are those of an application, so it also takes the schedules that call its tasks.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(crate) is_application: bool,
     /// It asked for no firings, because it is full or draining.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub(crate) is_busy: bool,
@@ -102,6 +218,9 @@ pub(crate) struct WorkerQuery {
     pub(crate) queue: Option<Arc<str>>,
     /// Only workers with all of these labels. Leaders of format versions 4 and 5 use this.
     pub(crate) labels: WorkerLabels,
+    /// Only workers that take the firings of this handler or schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) function: Option<Box<str>>,
     /// Only workers after this queue and name.
     pub(crate) after: Option<WorkerKey>,
     /// The maximum number of workers.
@@ -121,17 +240,114 @@ pub(crate) struct SeenWorker {
     /// leave it out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) asked_ms: Option<u64>,
+    /// It waits for work, or is about to ask again.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(crate) is_polling: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) processes: Vec<SeenProcess>,
+}
+
+/// A process of a worker, with the times since its first and its last request for work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SeenProcess {
+    id: u64,
+    first_ms: u64,
+    last_ms: u64,
+}
+
+/// Returns true if two processes have asked for work side by side. One that drains beside its successor does not ask.
+fn have_overlapped(processes: &[SeenProcess]) -> bool {
+    let overlap = |a: &SeenProcess, b: &SeenProcess| {
+        Duration::from_millis(a.first_ms.min(b.first_ms).saturating_sub(a.last_ms.max(b.last_ms)))
+    };
+    processes.iter().any(|a| processes.iter().any(|b| a.id != b.id && overlap(a, b) > MIN_OVERLAP))
 }
 
 impl WorkerRegistry {
-    /// Records a lease request of a worker.
+    /// Records a lease request of a worker that takes all firings, or its sign-off.
     pub(crate) fn record(&self, key: WorkerKey, said: Announcement) {
+        self.record_request(key, said, RequestDetails::default());
+    }
+
+    /// Records a lease request of a worker. Returns true if another process asks this node under the same name.
+    pub(crate) fn record_request(
+        &self,
+        key: WorkerKey,
+        said: Announcement,
+        details: RequestDetails<'_>,
+    ) -> bool {
+        let mut functions: Vec<u32> = details.functions.iter().map(|name| hash_of(name) as u32).collect();
+        functions.sort_unstable();
+        let selection = hash_of(&(&key.0, &said.namespaces.0, said.is_application, &functions));
         let mut workers = self.workers();
-        if !workers.entries.contains_key(&key) && !workers.admit(&key.0) {
-            return;
+        let known = workers.entries.remove(&key);
+        if known.is_none() && !workers.admit(&key.0) {
+            return false;
         }
         let now = Instant::now();
-        workers.entries.insert(key, Entry { said, asked_at: now, seen_at: now });
+        let (waiting, response, processes) = match known {
+            Some(known) => (known.waiting, known.last_response.1, known.processes),
+            None => (0, Response::Sent, Vec::new()),
+        };
+        let response = if response == Response::None { Response::Sent } else { response };
+        let mut entry = Entry {
+            said,
+            asked_at: now,
+            seen_at: now,
+            functions,
+            selection,
+            waiting,
+            last_response: (now, response),
+            processes,
+        };
+        if entry.said.has_left {
+            entry.processes.clear();
+        } else if let Some(process) = details.process.filter(|_| !entry.said.is_busy) {
+            entry.record_process(hash_of(&process), now);
+        }
+        let shares_name = entry.processes.len() > 1 && have_overlapped(&entry.seen_processes());
+        workers.entries.insert(key, entry);
+        shares_name
+    }
+
+    /// Records that the last request of a worker waits for work.
+    pub(crate) fn begin_wait(&self, key: WorkerKey) -> WaitingRequest<'_> {
+        let mut request = WaitingRequest {
+            registry: self,
+            key,
+            was_invited: false,
+            selection: 0,
+            response: Response::None,
+        };
+        if let Some(entry) = self.workers().entries.get_mut(&request.key) {
+            entry.waiting += 1;
+            request.was_invited = entry.last_response.1 == Response::AskAgain;
+            request.selection = entry.selection;
+            entry.last_response.1 = Response::Sent;
+        }
+        request
+    }
+
+    /// Counts the workers that wait for work in a queue, or in all queues.
+    pub(crate) fn idle(
+        &self,
+        queue: Option<&Arc<str>>,
+        is_paused: impl Fn(&WorkerKey) -> bool,
+    ) -> Vec<IdleWorkers> {
+        let start = queue.map_or(Bound::Unbounded, |queue| Bound::Included((queue.clone(), Arc::from(""))));
+        let workers = self.workers();
+        let from_queue = workers.entries.range((start, Bound::Unbounded));
+        let of_queue = from_queue.take_while(|((other, _), _)| queue.is_none_or(|queue| queue == other));
+        let mut counts = BTreeMap::new();
+        for (_, entry) in of_queue.filter(|(key, entry)| entry.is_idle() && !is_paused(key)) {
+            *counts.entry((entry.selection, &entry.said.labels)).or_default() += 1;
+        }
+        let group = |((selection, labels), count): ((u64, &WorkerLabels), usize)| IdleWorkers {
+            selection,
+            labels: labels.clone(),
+            count,
+        };
+        counts.into_iter().map(group).collect()
     }
 
     /// Records another request of a known worker.
@@ -161,12 +377,14 @@ impl WorkerRegistry {
             entry.said.has_left
                 || query.labels.iter().all(|(key, value)| entry.said.labels.get(key) == Some(value))
         };
+        let function = query.function.as_ref().map(|name| hash_of(name) as u32);
         let workers = self.workers();
         workers
             .entries
             .range((start, Bound::Unbounded))
             .take_while(|((queue, _), _)| query.queue.as_ref().is_none_or(|wanted| wanted == queue))
             .filter(|(_, entry)| entry.seen_at.elapsed() <= MAX_IDLE && has_labels(entry))
+            .filter(|(_, entry)| function.is_none_or(|function| entry.has_function(function)))
             .take(query.limit)
             .map(|((queue, name), entry)| SeenWorker {
                 queue: queue.clone(),
@@ -174,6 +392,8 @@ impl WorkerRegistry {
                 said: entry.said.clone(),
                 idle_ms: millis_since(entry.seen_at),
                 asked_ms: Some(millis_since(entry.asked_at)),
+                is_polling: entry.is_polling(),
+                processes: entry.seen_processes(),
             })
             .collect()
     }
@@ -193,6 +413,36 @@ impl SeenWorker {
     pub(crate) fn asked_ago(&self) -> Duration {
         Duration::from_millis(self.asked_ms.unwrap_or(self.idle_ms))
     }
+
+    /// Returns true if several live processes use its name.
+    pub(crate) fn shares_name(&self) -> bool {
+        have_overlapped(&self.processes)
+    }
+
+    /// Adds what another node has seen of the same worker. Its newest request decides what it can run.
+    pub(crate) fn merge(&mut self, other: Self) {
+        if other.asked_ago() < self.asked_ago() {
+            self.asked_ms = other.asked_ms;
+            self.said = other.said;
+        }
+        self.idle_ms = self.idle_ms.min(other.idle_ms);
+        self.is_polling |= other.is_polling;
+        for process in other.processes {
+            match self.processes.iter_mut().find(|known| known.id == process.id) {
+                Some(known) => {
+                    known.first_ms = known.first_ms.max(process.first_ms);
+                    known.last_ms = known.last_ms.min(process.last_ms);
+                }
+                None => self.processes.push(process),
+            }
+        }
+    }
+}
+
+fn hash_of(value: &impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 fn millis_since(at: Instant) -> u64 {
@@ -230,6 +480,37 @@ mod tests {
         registry.record(key("b", "w"), Announcement { has_left: true, ..Announcement::default() });
         assert_eq!(names(&registry, &by_label), ["b/w"], "its sign-off is found");
         assert_eq!(names(&registry, &WorkerQuery { after: Some(key("b", "w")), ..all() }), ["b/x"]);
+    }
+
+    fn ask_as(registry: &WorkerRegistry, process: &str, is_busy: bool) -> bool {
+        let details = RequestDetails { process: Some(process), ..RequestDetails::default() };
+        registry.record_request(key("q", "web"), Announcement { is_busy, ..Announcement::default() }, details)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_name_is_shared_while_two_processes_ask_for_work_but_not_while_one_drains() {
+        let (draining, twins) = (WorkerRegistry::default(), WorkerRegistry::default());
+        for round in 0..3 {
+            ask_as(&draining, "old", round > 0);
+            assert!(!ask_as(&draining, "new", false));
+            ask_as(&twins, "a", false);
+            assert_eq!(ask_as(&twins, "b", false), round > 0);
+            tokio::time::advance(Duration::from_secs(20)).await;
+        }
+        tokio::time::advance(PROCESS_TIMEOUT).await;
+        assert!(!ask_as(&twins, "b", false), "the other one has ended");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn two_processes_that_ask_different_nodes_share_their_name() {
+        let nodes = [WorkerRegistry::default(), WorkerRegistry::default()];
+        for _ in 0..2 {
+            assert!(!ask_as(&nodes[0], "a", false) && !ask_as(&nodes[1], "b", false));
+            tokio::time::advance(Duration::from_secs(20)).await;
+        }
+        let mut worker = nodes[0].find(&all()).remove(0);
+        worker.merge(nodes[1].find(&all()).remove(0));
+        assert!(worker.shares_name());
     }
 
     #[tokio::test]

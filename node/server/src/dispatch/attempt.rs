@@ -49,7 +49,7 @@ impl Attempt {
             schedule = %name, firing = %firing.id, attempt = self.lease.attempt.0,
             verdict = ?report.result, status = report.status, "attempt ended"
         );
-        let item = SettleAttempt { firing: firing.id, attempt: self.lease.attempt, report };
+        let item = SettleAttempt::new(firing.id, self.lease.attempt, report);
         let in_flight = context.metrics.settle_in_flight();
         // Retries until the lease ends, also with a new leader. After that, the state machine has ended the attempt.
         match context.lease_commands.settle(item, ends_at).await {

@@ -68,7 +68,7 @@ fn find(context: &DispatchContext, nodes: &[NodeId]) -> Vec<(NodeId, SettleAttem
         let error = format!("node {node} stopped responding before it reported a result").into();
         let (result, sent_at) = (AttemptResult::Broken, lease.started_at);
         let report = AttemptReport { result, sent_at, status: None, error, output: "".into() };
-        Some((node, SettleAttempt { firing: firing.id, attempt: lease.attempt, report }))
+        Some((node, SettleAttempt::new(firing.id, lease.attempt, report)))
     };
     let running = state.due().leases().filter_map(|(_, id)| state.firing(id));
     running.filter(|firing| can_retry(firing, now)).filter_map(|firing| orphan(firing)).collect()

@@ -11,6 +11,7 @@ use campanile_core::firing::{Firing, Phase};
 use campanile_core::hold::{self, Hold};
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::Maintenance;
+use campanile_core::query::owner::Owner;
 use campanile_core::query::{self, QueueLimit};
 use campanile_core::schedule::Schedule;
 use campanile_core::time::{Span, Timestamp};
@@ -21,7 +22,7 @@ use campanile_api::webhook_host::WebhookHost;
 const MAX_SCANNED: usize = 1_000;
 /// A wait in a queue is shown only after this time, because a shorter one is normal.
 const SHOWN_AFTER: Span = Span::from_secs(5);
-/// The maximum number of schedules that are named for a full worker.
+/// The maximum number of schedules that are named for a busy worker.
 const MAX_NAMED_JOBS: usize = 3;
 
 /// Describes a firing that a pause holds.
@@ -104,11 +105,14 @@ fn queue_reason(
     let schedule = machine.schedule(firing.id.uid);
     let obstacle = schedule.and_then(|schedule| obstacle(machine, schedule, Some(firing), now));
     let has_waited = firing.ready_at().is_some_and(|at| now.since(at) >= SHOWN_AFTER);
-    let full = || full_workers(machine, schedule.filter(|_| has_waited && !lacks_worker)?, Some(firing));
-    obstacle.or_else(full).unwrap_or_else(|| match &firing.worker {
-        Some(worker) => format!("worker {worker:?} has not taken it from queue {name:?}"),
-        None if lacks_worker => format!("no worker{with} has asked for work from queue {name:?}"),
-        None => format!("no worker{with} has taken it from queue {name:?}"),
+    let busy = || busy_workers(machine, schedule.filter(|_| has_waited && !lacks_worker)?, Some(firing));
+    let paused = || paused_worker(machine, schedule.filter(|_| lacks_worker || has_waited)?, Some(firing));
+    obstacle.or_else(|| avoided_workers(firing, now)).or_else(busy).or_else(paused).unwrap_or_else(|| {
+        match &firing.worker {
+            Some(worker) => format!("worker {worker:?} has not taken it from queue {name:?}"),
+            None if lacks_worker => format!("no worker{with} has asked for work from queue {name:?}"),
+            None => format!("no worker{with} has taken it from queue {name:?}"),
+        }
     })
 }
 
@@ -121,7 +125,10 @@ pub(crate) fn waiting_since(machine: &Machine, schedule: &Schedule, now: Timesta
 pub(crate) fn schedule_reason(machine: &Machine, schedule: &Schedule, now: Timestamp) -> Option<String> {
     let firing = query::longest_waiting(machine, schedule, now).map(|(_, firing)| &**firing);
     let target = firing.map_or(&schedule.definition, |firing| &firing.definition).target.queue_target()?;
-    let reason = obstacle(machine, schedule, firing, now).or_else(|| full_workers(machine, schedule, firing));
+    let reason = obstacle(machine, schedule, firing, now)
+        .or_else(|| avoided_workers(firing?, now))
+        .or_else(|| busy_workers(machine, schedule, firing))
+        .or_else(|| paused_worker(machine, schedule, firing));
     Some(reason.unwrap_or_else(|| match firing.and_then(|firing| firing.worker.as_ref()) {
         Some(worker) => format!("worker {worker} does not take it"),
         None => format!("no worker{} for queue {}", with_labels(target), target.queue),
@@ -156,7 +163,7 @@ fn describe_limit(machine: &Machine, definition: &Definition, name: &Arc<str>, l
 }
 
 /// Describes what prevents a lease according to the replicated state: a limit, the namespaces of the queue, or workers
-/// that are away.
+/// that are away or paused.
 fn obstacle(
     machine: &Machine,
     schedule: &Schedule,
@@ -171,53 +178,103 @@ fn obstacle(
     limit_reached(machine, definition, now).or_else(|| {
         let mut workers = roster
             .workers_in(name)
-            .filter(|(worker, known)| is_for(firing, worker) && known.profile.serves(schedule));
-        let (first, known) = workers.next()?;
-        (known.is_away && workers.all(|(_, other)| other.is_away)).then(|| format!("worker {first} is away"))
+            .filter(|(worker, known)| is_for(firing, worker) && known.profile.serves(schedule))
+            .peekable();
+        let (first, _) = workers.peek()?;
+        let away = format!("worker {first} is away");
+        let is_out = workers.all(|(worker, known)| known.is_away || roster.pause_of(name, worker).is_some());
+        is_out.then(|| paused_worker(machine, schedule, firing).unwrap_or(away))
     })
 }
 
-/// Describes a worker that could run a schedule, and runs other firings of its queue instead.
-fn full_workers(machine: &Machine, schedule: &Schedule, firing: Option<&Firing>) -> Option<String> {
+/// Describes a paused worker that could run a schedule.
+pub(crate) fn paused_worker(
+    machine: &Machine,
+    schedule: &Schedule,
+    firing: Option<&Firing>,
+) -> Option<String> {
+    let queue = firing.map_or(&schedule.definition, |firing| &firing.definition).target.queue()?;
+    let paused = machine.roster().paused_in(queue);
+    let mut matching = paused.filter(|(name, pause)| is_for(firing, name) && pause.profile.serves(schedule));
+    let (name, pause) = matching.next()?;
+    let others = match matching.count() {
+        0 => String::new(),
+        1 => ", and so is another one".to_owned(),
+        count => format!(", and so are {count} others"),
+    };
+    Some(format!("worker {name} is paused by {}{others}", pause.by))
+}
+
+/// Describes the wait of a firing for a worker that has neither failed nor refused it.
+fn avoided_workers(firing: &Firing, now: Timestamp) -> Option<String> {
+    let placement = firing.placement.0.as_ref().filter(|placement| now < placement.until)?;
+    let (name, verb) = match placement.failed_on.last() {
+        Some(name) => (name, "has failed on"),
+        None => (placement.refused_by.last()?, "was refused by"),
+    };
+    Some(format!(
+        "it {verb} worker {name}, and waits for another one until {}",
+        timestamp_text(placement.until)
+    ))
+}
+
+/// Describes a worker that could run a schedule, and runs other firings of its queue instead. Whether it is full or
+/// draining is not known here.
+fn busy_workers(machine: &Machine, schedule: &Schedule, firing: Option<&Firing>) -> Option<String> {
     let target = firing.map_or(&schedule.definition, |firing| &firing.definition).target.queue_target()?;
     if machine.due().queued().counts(&target.queue).leased == 0 {
         return None;
     }
-    let can_run =
-        |worker: &Arc<str>| match machine.roster().workers().get(&(target.queue.clone(), worker.clone())) {
-            Some(known) => !known.is_away && known.profile.serves(schedule),
-            None => target.workers.as_ref().is_none_or(|selection| selection.labels.is_empty()),
-        };
     let running = machine.due().leases().take(MAX_SCANNED).filter_map(|(_, id)| machine.firing(id));
-    let mut jobs: BTreeMap<&Arc<str>, BTreeMap<&str, u32>> = BTreeMap::new();
     // Only a worker that runs the handler is known to have it.
     let is_alike = |other: &QueueTarget| {
         other.queue == target.queue && target.handler().is_none_or(|own| other.handler() == Some(own))
     };
+    let mut runs: BTreeMap<&Arc<str>, Vec<Option<&Schedule>>> = BTreeMap::new();
     for other in running.filter(|other| other.definition.target.queue_target().is_some_and(is_alike)) {
-        if let Some(Holder::Worker(worker)) = other.lease().map(|lease| &lease.holder)
-            && is_for(firing, worker)
-            && can_run(worker)
-        {
-            // The reader may have no access to other namespaces.
-            let own = machine
-                .schedule(other.id.uid)
-                .filter(|other| other.name.namespace() == schedule.name.namespace());
-            let name = own.map_or("other schedules", |other| other.name.as_str());
-            *jobs.entry(worker).or_default().entry(name).or_default() += 1;
+        if let Some(Holder::Worker(worker)) = other.lease().map(|lease| &lease.holder) {
+            runs.entry(worker).or_default().push(machine.schedule(other.id.uid).map(|other| &**other));
         }
     }
-    let (worker, of_worker) = jobs.first_key_value()?;
-    let mut counts: Vec<(&&str, &u32)> = of_worker.iter().collect();
-    counts.sort_by_key(|(_, count)| Reverse(**count));
+    runs.retain(|worker, schedules| {
+        let serves = match machine.roster().workers().get(&(target.queue.clone(), Arc::clone(worker))) {
+            Some(known) => !known.is_away && known.profile.serves(schedule),
+            // The state knows about any other worker only what it runs.
+            None => {
+                target.workers.as_ref().is_none_or(|selection| selection.labels.is_empty())
+                    && schedules
+                        .iter()
+                        .flatten()
+                        .any(|other| owner_of(machine, other) == owner_of(machine, schedule))
+            }
+        };
+        serves && is_for(firing, worker) && machine.roster().pause_of(&target.queue, worker).is_none()
+    });
+    let (worker, schedules) = runs.first_key_value()?;
+    let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
+    for other in schedules {
+        // The reader may have no access to other namespaces.
+        let own = other.filter(|other| other.name.namespace() == schedule.name.namespace());
+        *counts.entry(own.map_or("other schedules", |other| other.name.as_str())).or_default() += 1;
+    }
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_by_key(|(_, count)| Reverse(*count));
     let names: Vec<String> =
         counts.iter().take(MAX_NAMED_JOBS).map(|(name, count)| format!("{count} of {name}")).collect();
     let more = if counts.len() > MAX_NAMED_JOBS { " and more" } else { "" };
-    let who = match jobs.len() {
-        1 => format!("worker {worker} is full: it"),
-        count => format!("{count} workers are full: {worker}"),
+    let who = match runs.len() {
+        1 => format!("worker {worker} is busy: it"),
+        count => format!("{count} workers are busy: {worker}"),
     };
     Some(format!("{who} runs {}{more}", names.join(", ")))
+}
+
+/// Returns the namespace whose workers run a schedule.
+fn owner_of<'a>(machine: &'a Machine, schedule: &'a Schedule) -> &'a str {
+    match Owner::of(machine, schedule) {
+        Owner::Recorded(namespace) | Owner::Inferred(namespace) => namespace,
+        Owner::Local | Owner::Unknown => schedule.name.namespace(),
+    }
 }
 
 /// Returns false if a firing is only for another worker.

@@ -153,6 +153,8 @@ const RULES: &[(&str, Needs, Area)] = &[
     ("POST /v1/queues/{name}/settle", Needs::WorkerOfQueue, Area::Filtered),
     ("DELETE /v1/queues/{name}/workers/{worker}", Needs::WorkerOfQueue, Area::Shared),
     ("POST /v1/queues/{name}/workers/{worker}/forget", Needs::Operate, Area::Filtered),
+    ("POST /v1/queues/{name}/workers/{worker}/pause", Needs::Operate, Area::Filtered),
+    ("POST /v1/queues/{name}/workers/{worker}/resume", Needs::Operate, Area::Filtered),
     ("GET /v1/leases/{lease}", Needs::AnyWorker, Area::Filtered),
     ("POST /v1/leases/{lease}/heartbeat", Needs::AnyWorker, Area::Filtered),
     ("POST /v1/leases/{lease}/settle", Needs::AnyWorker, Area::Filtered),

@@ -28,7 +28,7 @@ use crate::cluster::peer::forward_frame::{
 use crate::cluster::peer::{FrameType, node_report};
 use crate::lease_commands;
 use crate::service::write::{Caller, RequestKey, fingerprint, time_limit};
-use crate::service::{Service, audit, workers};
+use crate::service::{Service, audit};
 
 /// Handles a request that another node forwarded to this one.
 pub type ForwardHandler = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Bytes> + Send + Sync>;
@@ -49,7 +49,7 @@ pub(crate) fn forward_handler(handlers: Router, service: Arc<Service>) -> Forwar
                     .await
                 }
                 Some(FrameType::Output) => service.outputs.handle_frame(&frame).await,
-                Some(FrameType::Workers) => workers::handle_frame(&service, &frame),
+                Some(FrameType::Workers | FrameType::IdleWorkers) => service.workers.handle_frame(&frame),
                 Some(FrameType::NodeReport) => node_report::handle_frame(&service.node_report(), &frame),
                 Some(FrameType::Action) => audit::handle_frame(&service, &frame).await,
                 Some(FrameType::Forward) | None => None,

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use campanile_api::lease::{
-    HeartbeatResponse, HeartbeatWithCheckpoint, LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_WAIT,
-    SettleResponse, SettleWithStart, WithHandlers,
+    ASK_AGAIN, HeartbeatResponse, HeartbeatWithCheckpoint, LeaseRequest, LeasedFiring, MAX_HANDLERS,
+    MAX_WAIT, SHARED_NAME, SettleResponse, SettleWithStart, WithHandlers,
 };
 use campanile_api::lease_batch::{SettleBatch, SettleBatchResult};
 use campanile_api::lease_id::LeaseId;
@@ -29,6 +29,7 @@ use super::extract::preference;
 use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, ok};
 use crate::auth::Principal;
+use crate::service::leases::Taken;
 use crate::service::replica::QuorumLost;
 use crate::service::workers::WorkerOptions;
 use crate::service::write::{Caller, WriteError};
@@ -52,7 +53,11 @@ const MAX_WORKER_BODY: usize = 256 * 1024;
         ("immediate" = Option<bool>, Query, description = "Ignores `wait`. A worker that abandons a request repeats it \
             with this parameter and the same key, to get any leases that were being granted at that moment."),
         ("Prefer" = Option<String>, Header, description = "With `include-owned`, `namespace` names those of an application. \
-            The worker then also gets the schedules in other namespaces of the token that call the tasks of these."),
+            The worker then also gets the schedules in other namespaces of the token that call the tasks of these. \
+            With `ask-again`, a request that has waited for more than half a second gets no leases, because its worker may \
+            have died since. When work arrives, the response is empty and has `Preference-Applied: ask-again`, and the worker \
+            must send a new request immediately. `process=ID` is a random id of the process, with which the cluster notices \
+            two processes that use one name."),
         ("Idempotency-Key" = Option<String>, Header, description = "Repeat a request with the same key if its \
             response was lost. You get the same leases."),
     ),
@@ -78,8 +83,18 @@ pub(crate) async fn lease(
     }
     request.worker =
         app.service.identify_worker(&queue, request.worker, &options.namespaces, &principal.access);
-    app.service.record_worker(&queue, &request, &options, user_agent(&headers));
-    ok(&app.service.leases.lease(&caller, &queue, &request, options).await?)
+    let shares_name = app.service.record_worker(&queue, &request, &options, user_agent(&headers));
+    let (leases, applied) = match app.service.leases.lease(&caller, &queue, &request, options).await? {
+        Taken::Leases(leases) => (leases, None),
+        Taken::AskAgain => (Vec::new(), Some(ASK_AGAIN)),
+    };
+    let mut response = ok(&leases)?;
+    for (name, value) in [("preference-applied", applied), (SHARED_NAME, shares_name.then_some("true"))] {
+        response
+            .headers_mut()
+            .extend(value.map(|value| (HeaderName::from_static(name), HeaderValue::from_static(value))));
+    }
+    Ok(response)
 }
 
 /// Report the results of many attempts, and lease further firings.
@@ -141,7 +156,12 @@ fn worker_options(
     let namespaces = principal.served_namespaces(named)?;
     let owned_in =
         preference(headers, "include-owned").map(|_| principal.served_namespaces(Vec::new())).transpose()?;
-    with_handlers(WorkerOptions { namespaces, owned_in, is_permanent, handlers: Vec::new() }, handlers)
+    let asks_again = preference(headers, ASK_AGAIN).is_some();
+    let process = preference(headers, "process").map(str::to_owned);
+    with_handlers(
+        WorkerOptions { namespaces, owned_in, is_permanent, handlers: Vec::new(), asks_again, process },
+        handlers,
+    )
 }
 
 fn with_handlers(mut options: WorkerOptions, names: Vec<String>) -> Result<WorkerOptions, Problem> {

@@ -1,4 +1,4 @@
-//! Workers: the list, signing off, and forgetting permanent ones.
+//! Workers: the list, signing off, pausing, and forgetting permanent ones.
 
 use axum::Extension;
 use axum::extract::{Path, State};
@@ -18,7 +18,7 @@ use super::response::{ApiResult, ok};
 use crate::auth::Principal;
 use crate::service::write::Caller;
 
-/// List the workers that asked for work in the last 10 minutes, and permanent ones that are away.
+/// List the workers that asked for work in the last 10 minutes, and those that are away or paused.
 ///
 /// Includes the workers of all nodes that respond. A worker with several queues is listed for each of them. A user of
 /// some namespaces sees the workers that name one of them, and the workers of its queues that serve all namespaces. The
@@ -27,6 +27,8 @@ use crate::service::write::Caller;
     get, path = "/v1/workers", operation_id = "list_workers", tag = "queues",
     params(
         ("queue" = Option<String>, Query, description = "Only workers of this queue."),
+        ("paused" = Option<bool>, Query, description = "Only workers that are paused."),
+        ("shared_name" = Option<bool>, Query, description = "Only workers whose name several live processes use."),
         ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
         ("page_token" = Option<String>, Query, description = "The `next_page_token` of the previous page."),
     ),
@@ -38,9 +40,15 @@ pub(crate) async fn list(
     mut params: QueryParams,
 ) -> ApiResult {
     let (queue, limit, page_token) = (params.one("queue")?, params.limit()?, params.one("page_token")?);
+    let (paused, shared_name) = (params.flag("paused")?, params.flag("shared_name")?);
+    let is_wanted =
+        move |worker: &Worker| (!paused || worker.paused.is_some()) && (!shared_name || worker.shared_name);
     params.reject_unknown()?;
     queue.as_deref().map(check_queue_name).transpose()?;
-    ok(&app.service.list_workers(queue, principal.namespaces(), limit, page_token.as_deref()).await?)
+    ok(&app
+        .service
+        .list_workers(queue, is_wanted, principal.namespaces(), limit, page_token.as_deref())
+        .await?)
 }
 
 /// Sign a worker off.
@@ -66,6 +74,52 @@ pub(crate) async fn sign_off(
         Problem::new(Code::Forbidden, detail)
     })?;
     app.service.sign_off(worker);
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Pause a worker.
+///
+/// Its running jobs finish, and it gets no new ones from this queue until it is resumed, even after a restart. Schedules
+/// with `deliver: every_worker` leave it out, and its absence is not reported. The token must have all namespaces that the
+/// worker serves, or own the queue. The name `HOST/*` stands for all present and future processes of applications on a host.
+#[utoipa::path(
+    post, path = "/v1/queues/{name}/workers/{worker}/pause", operation_id = "pause_worker", tag = "queues",
+    params(
+        ("name" = String, Path, description = "The name of the queue."),
+        ("worker" = String, Path, description = "The name of the worker."),
+    ),
+    responses((status = 204, description = "The worker is paused.")),
+)]
+pub(crate) async fn pause(
+    State(app): State<App>,
+    Extension(principal): Extension<Principal>,
+    Extension(caller): Extension<Caller>,
+    Path(path): Path<(String, String)>,
+    _: NoParams,
+) -> ApiResult {
+    let user = (&*principal.access, &principal.namespaces());
+    app.service.set_worker_paused(&caller, worker_key(path)?, true, user).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Resume a worker.
+#[utoipa::path(
+    post, path = "/v1/queues/{name}/workers/{worker}/resume", operation_id = "resume_worker", tag = "queues",
+    params(
+        ("name" = String, Path, description = "The name of the queue."),
+        ("worker" = String, Path, description = "The name of the worker."),
+    ),
+    responses((status = 204, description = "The worker is not paused.")),
+)]
+pub(crate) async fn resume(
+    State(app): State<App>,
+    Extension(principal): Extension<Principal>,
+    Extension(caller): Extension<Caller>,
+    Path(path): Path<(String, String)>,
+    _: NoParams,
+) -> ApiResult {
+    let user = (&*principal.access, &principal.namespaces());
+    app.service.set_worker_paused(&caller, worker_key(path)?, false, user).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

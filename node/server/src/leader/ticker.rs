@@ -18,9 +18,11 @@ use std::time::Duration;
 use campanile_api::time::Rfc3339;
 use campanile_core::command::{Operation, Tick};
 use campanile_core::event::MIN_OUTAGE;
+use campanile_core::firing::FiringId;
 use campanile_core::format::{Gate, Since};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
+use campanile_core::model::placement::Alternative;
 use campanile_core::plan::{Planner, PlannerOptions};
 use campanile_core::query;
 use campanile_core::reply::{Reply, TickResult};
@@ -33,6 +35,7 @@ use tokio::time::Instant;
 use super::{LeaderTask, run_blocking_if};
 use crate::clock::Clock;
 use crate::cluster::leadership::LeaderHandle;
+use crate::cluster::worker_directory::WorkerDirectory;
 use crate::metrics::{InFlightGauge, Metrics};
 
 /// Maximum sleep. A change of the wall clock is noticed within this time.
@@ -49,6 +52,9 @@ const INLINE: usize = 64;
 
 /// If a schedule is overdue by more than this, the leader logs what became of the overdue times.
 const OVERDUE: Span = Span::from_secs(5);
+
+/// The workers for a firing are looked up this long before its lease expires, so that its tick need not wait for them.
+const LOOK_AHEAD: Span = Span::from_secs(2);
 
 /// Maximum number of ticks in flight.
 const MAX_IN_FLIGHT: usize = 2;
@@ -90,6 +96,7 @@ pub struct Ticker<O> {
     /// The last time at which the expired leases and deadlines were handled: there were none, or their tick was applied.
     checked_at: Option<Timestamp>,
     backlog: Option<Backlog>,
+    workers: Option<Arc<WorkerDirectory>>,
 }
 
 impl<O: LeaderHandle> Ticker<O> {
@@ -107,7 +114,14 @@ impl<O: LeaderHandle> Ticker<O> {
             in_flight: VecDeque::new(),
             checked_at: None,
             backlog: None,
+            workers: None,
         }
+    }
+
+    /// Lets the attempt after an expired lease avoid the worker that has lost it.
+    #[must_use]
+    pub fn with_workers(self, workers: Option<Arc<WorkerDirectory>>) -> Self {
+        Self { workers, ..self }
     }
 }
 
@@ -123,6 +137,8 @@ impl<O: LeaderHandle> LeaderTask for Ticker<O> {
         }
         let now = wall.max(view.clock());
         self.follow_backlog(&view, now);
+        let expiring = view.due().leases().take_while(|(until, _)| *until <= now + LOOK_AHEAD);
+        self.alternatives(&view, expiring.map(|(_, id)| id));
         let started = Instant::now();
         match self.plan(&view, now) {
             Some(tick) => {
@@ -159,7 +175,17 @@ impl<O: LeaderHandle> Ticker<O> {
             self.checked_at = Some(now);
             return None;
         };
-        Some(Tick { stalled_for: Since(self.stall(view, now)), ..tick })
+        let alternatives = Since(self.alternatives(view, tick.lease_ends.iter().map(|(id, _)| *id)));
+        Some(Tick { stalled_for: Since(self.stall(view, now)), alternatives, ..tick })
+    }
+
+    /// Returns which other worker could run the first of these firings, as far as that is known, and starts the lookups for
+    /// the rest. The list is empty if there is none, which every format version can store.
+    fn alternatives(&self, view: &Machine, firings: impl Iterator<Item = FiringId>) -> Vec<Alternative> {
+        let alternative = |id| Some(self.workers.as_ref()?.known_alternative(view.firing(id)?));
+        let all: Vec<Alternative> =
+            firings.take(INLINE).map(|id| alternative(id).unwrap_or_default()).collect();
+        if all.iter().all(|it| *it == Alternative::None) { Vec::new() } else { all }
     }
 
     /// Logs a summary when the times of an outage are decided.

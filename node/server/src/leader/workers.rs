@@ -325,7 +325,8 @@ fn plan_workers(state: &Machine, view: &View, now: Timestamp) -> Option<Operatio
     }
     for (key, worker) in known.iter().filter(|(key, _)| view.is_silent(key)) {
         if !worker.is_away {
-            update.away.push(key.clone());
+            // A paused worker is out of service, so its machine can be turned off.
+            update.away.extend(state.roster().pause_of(&key.0, &key.1).is_none().then(|| key.clone()));
         } else if now.since(worker.since) > FORGET_AFTER {
             update.forgotten.push(key.clone());
         }
@@ -340,7 +341,8 @@ fn plan_workers(state: &Machine, view: &View, now: Timestamp) -> Option<Operatio
 fn plan_waits(state: &Machine, view: &View, now: Timestamp, grace_period: Span) -> Option<Operation> {
     let (roster, now) = (state.roster(), now.max(state.clock()));
     let mut ready = Ready::new();
-    for ((queue, _), announced) in view.present().filter(|(_, announced)| !announced.is_busy) {
+    let in_service = view.present().filter(|(key, _)| roster.pause_of(&key.0, &key.1).is_none());
+    for ((queue, _), announced) in in_service.filter(|(_, announced)| !announced.is_busy) {
         ready.entry(queue).or_default().push(announced.profile());
     }
     let has_ended = |schedule: &&Arc<Schedule>| match query::waiting_since(state, schedule, now) {
@@ -398,7 +400,15 @@ mod tests {
             let said = Announcement { has_left: name == "left", ..Announcement::default() };
             let (idle_ms, asked_ms) = (seen * 1000, Some(asked * 1000));
             view.record(
-                SeenWorker { queue: "q".into(), name: name.into(), said, idle_ms, asked_ms },
+                SeenWorker {
+                    queue: "q".into(),
+                    name: name.into(),
+                    said,
+                    idle_ms,
+                    asked_ms,
+                    is_polling: false,
+                    processes: Vec::new(),
+                },
                 Instant::now(),
             );
         }

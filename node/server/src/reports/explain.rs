@@ -26,7 +26,7 @@ use campanile_core::hold::{self, Hold, Times};
 use campanile_core::machine::Machine;
 use campanile_core::occurrences::{Occurrences, ParseCache};
 use campanile_core::plan::Planner;
-use campanile_core::schedule::ScheduleState;
+use campanile_core::schedule::{Schedule, ScheduleState};
 use campanile_core::spec::{Exclusion, Spec, Window};
 use campanile_core::state::MachineState;
 use campanile_core::time::{Span, Timestamp};
@@ -55,6 +55,10 @@ struct ExplainContext<'a> {
     watermark_now: Option<Timestamp>,
     /// What the first run waits for, if it has not ended.
     pending: Option<String>,
+    /// What the firing waits for that has caused the skip of this time, if it has never started.
+    blocker: Option<String>,
+    /// The paused worker that a schedule for every worker has left out.
+    left_out: Option<String>,
     /// The hold that applies to this time, if it is still known, with its effect on scheduled times and its description.
     hold: Option<(Hold<'a>, Times, String)>,
     /// Whether the time will run at the end of a freeze that leaves it to the catch-up rule.
@@ -101,6 +105,8 @@ impl Reports<'_> {
         let watermark_now = schedule.map(|live| live.watermark);
         let first = record.main_firing().and_then(|first| first.id.parse().ok());
         let live = first.and_then(|id| machine.firing(id));
+        let blocker = record.skip.as_ref().and_then(|skip| machine.firing(skip.firing?));
+        let blocker = blocker.filter(|blocker| blocker.counted_attempts() == 0);
         let runs_after_freeze =
             schedule.filter(|live| live.definition.upstream().is_empty()).and_then(|live| {
                 let hold =
@@ -118,6 +124,8 @@ impl Reports<'_> {
             english: &english,
             watermark_now,
             pending: live.map(|live| waiting_reason(machine, live, now, hosts, lacks_worker)),
+            blocker: blocker.map(|blocker| waiting_reason(machine, blocker, now, hosts, lacks_worker)),
+            left_out: schedule.and_then(|live| left_out(machine, live, at)),
             hold: schedule.and_then(|live| {
                 let hold = hold::for_schedule(machine, live, at)
                     .or_else(|| hold::for_next(machine, live, now).filter(|_| at <= now))?;
@@ -135,6 +143,15 @@ impl Reports<'_> {
         context.verdict = classify(&context);
         Ok(context.explanation())
     }
+}
+
+/// Returns a worker that has been paused since before `at`, if the schedule would otherwise run there too.
+fn left_out(machine: &Machine, schedule: &Schedule, at: Timestamp) -> Option<String> {
+    let target = Some(&schedule.definition.target).filter(|target| target.is_for_every_worker())?;
+    let mut paused = machine.roster().paused_in(target.queue()?);
+    paused
+        .find(|(_, pause)| pause.since <= at && pause.profile.serves(schedule))
+        .map(|(name, _)| name.to_string())
 }
 
 impl ExplainContext<'_> {
@@ -609,6 +626,7 @@ fn ended(attempt: &Attempt) -> String {
         (Some("timed_out"), _) => "a timeout".into(),
         (Some("lease_ended"), _) => "the end of its lease".into(),
         (Some("broken"), _) => "a broken connection".into(),
+        _ if attempt.is_refusal() => "a refusal".into(),
         (Some("not_sent"), _) => "no connection".into(),
         _ => format!("attempt {}", attempt.number),
     }

@@ -9,6 +9,7 @@ use campanile_core::schedule::{Schedule, ScheduleState};
 use campanile_core::time::{Span, Timestamp};
 
 use crate::history::pending;
+use crate::history::pending::paused_worker;
 
 /// The detail for a follow-up that was dropped, if the definition no longer says which one.
 pub(crate) const LOST_FOLLOW_UP: &str = "a follow-up did not run, because its schedule did not exist";
@@ -60,7 +61,8 @@ pub(crate) fn detail(
         Reason::NoSuccess => format!("no success within {}", span(policy.expect_success_within)),
         Reason::Stuck => stuck(firing.map(|firing| &**firing), now) + &skipped,
         Reason::Retrying => {
-            let failed = firing.map_or(0, |firing| firing.attempt.0 - u32::from(firing.lease().is_some()));
+            let failed =
+                firing.map_or(0, |firing| firing.counted_attempts() - u32::from(firing.lease().is_some()));
             format!("a run has failed {}, and is being retried{skipped}", times(failed.into()))
         }
         Reason::KeyHeld => {
@@ -77,7 +79,10 @@ pub(crate) fn detail(
                 .or_else(away)
                 .unwrap_or_else(|| "no worker takes it".into())
         }
-        Reason::NoWorker => format!("it runs on every worker, and none matches{skipped}"),
+        Reason::NoWorker => match paused_worker(machine, schedule, None) {
+            Some(paused) => format!("it runs on every worker, and none is in service{skipped}: {paused}"),
+            None => format!("it runs on every worker, and none matches{skipped}"),
+        },
         Reason::Unsent => {
             format!("no node sends it; its host does not respond, or all webhook slots are in use{skipped}")
         }

@@ -188,7 +188,7 @@ impl NodeServices {
         let service = Arc::clone(&app.service);
         let workers = WorkerFinder::new(move |query| {
             let service = Arc::clone(&service);
-            async move { service.find_workers(&query).await }.boxed()
+            async move { service.workers.find(&query).await }.boxed()
         });
         let service = Arc::clone(&app.service);
         let problems = Some(ProblemFinder(Arc::new(move || {
@@ -224,6 +224,7 @@ impl NodeServices {
             notifier,
             outputs,
             workers,
+            directory: Some(Arc::clone(&app.service.workers)),
             problems,
             disk,
             secrets,

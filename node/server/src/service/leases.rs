@@ -8,6 +8,10 @@
 //! A node waits for its own state to change, which costs the cluster nothing. The log decides which leases a worker
 //! gets. If the state of a node is old, a request may be made for nothing, but no run is lost. This module keeps no
 //! leases.
+//!
+//! A waiting request does not show that its worker is still alive: the connection of a machine that has lost its power stays
+//! open. So when work arrives for an old request, a worker that [offers it](campanile_api::lease::ASK_AGAIN) is told to ask again, and only
+//! the new request gets a lease.
 
 mod settle;
 mod waiters;
@@ -26,12 +30,15 @@ use campanile_api::time::Rfc3339;
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::{LeaseFromQueue, SettleAttempt};
 use campanile_core::due::LOGGED_HANDLERS;
+use campanile_core::format::Gate;
 use campanile_core::format::Since;
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
+use campanile_core::model::placement;
 use campanile_core::query;
 use campanile_core::reply::{LeasedFiring, Reply};
 use campanile_core::time::Timestamp;
+use campanile_raft::runtime;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use self::waiters::{LeaseWaiters, Waiter};
@@ -44,7 +51,8 @@ use super::workers::{WorkerOptions, worker_labels};
 use super::write::{Caller, WriteError, rejection_error};
 use crate::auth::secret_cipher::SecretCipher;
 use crate::cluster::handle::NotCommitted;
-use crate::cluster::worker_registry::WorkerRegistry;
+use crate::cluster::worker_directory::WorkerDirectory;
+use crate::cluster::worker_registry::Response;
 use crate::dispatch::firing_request::{body_of, traceparent};
 use crate::history::HistoryStore;
 use crate::lease_commands::LeaseCommands;
@@ -61,8 +69,45 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(5);
 /// The backoff doubles with each request that gets no lease, up to this limit.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
+/// A request shows for this long that its worker is alive.
+const FRESH_FOR: Duration = Duration::from_millis(500);
+/// How long workers that were told to ask again get for that, before further ones are told. Otherwise a single firing
+/// would wake up every worker of its queue.
+const INVITATION_TIMEOUT: Duration = Duration::from_millis(100);
+
 /// 9999-12-31T23:59:59Z, the deadline of runs without one. RFC 3339 has no later time.
 const NO_DEADLINE: Timestamp = Timestamp::from_millis(253_402_300_799_000);
+
+/// The response to a lease request.
+#[derive(Debug)]
+pub enum Taken<T> {
+    /// Empty if there was no work.
+    Leases(Vec<T>),
+    /// There is work, but the worker must first show that it is alive.
+    AskAgain,
+}
+
+impl<T> Taken<T> {
+    const NOTHING: Self = Self::Leases(Vec::new());
+
+    fn is_nothing(&self) -> bool {
+        matches!(self, Self::Leases(leases) if leases.is_empty())
+    }
+}
+
+/// A lease request in progress.
+struct Poll<'a> {
+    waiter: Waiter<'a>,
+    take: LeaseFromQueue,
+    /// The end of its wait.
+    until: Instant,
+    /// Until when it can get leases. `None` if its worker cannot be told to ask again.
+    fresh_until: Option<Instant>,
+    /// True if the worker was told to send it.
+    was_invited: bool,
+    /// Identifies the workers that take the same firings.
+    selection: u64,
+}
 
 /// Grants, extends and settles the leases of workers.
 pub struct Leases {
@@ -74,7 +119,7 @@ pub struct Leases {
     /// The threads that read the history for a write.
     writes: Arc<BlockingQueue>,
     outputs: Arc<Outputs>,
-    workers: Arc<WorkerRegistry>,
+    workers: Arc<WorkerDirectory>,
     secret_cipher: SecretCipher,
     metrics: Option<Arc<Metrics>>,
 }
@@ -86,7 +131,7 @@ impl Leases {
         history: HistoryStore,
         writes: Arc<BlockingQueue>,
         outputs: Arc<Outputs>,
-        workers: Arc<WorkerRegistry>,
+        workers: Arc<WorkerDirectory>,
         secret_cipher: SecretCipher,
         metrics: Option<Arc<Metrics>>,
     ) -> Self {
@@ -106,33 +151,48 @@ impl Leases {
         queue: &Arc<str>,
         request: &LeaseRequest,
         options: WorkerOptions,
-    ) -> Result<Vec<Shown>, WriteError> {
+    ) -> Result<Taken<Shown>, WriteError> {
         if request.max == 0 {
-            return Ok(Vec::new());
+            return Ok(Taken::NOTHING);
         }
         self.replica.refuse_without_key()?;
+        let fresh_until = options.asks_again.then(|| Instant::now() + FRESH_FOR);
         let until = Instant::now() + Duration::from_millis(request.wait.0.as_millis());
         let take = self.lease_command(caller, queue, request, options);
         let waiter = self.waiters.enter(&self.waiter_group(&take)).ok_or_else(too_many_waiters)?;
+        let mut waiting = self.workers.local.begin_wait((take.queue.clone(), take.worker.clone()));
+        let poll = Poll {
+            waiter,
+            take,
+            until,
+            fresh_until,
+            was_invited: waiting.was_invited,
+            selection: waiting.selection,
+        };
         let leasing = pin!(async {
-            let leased = self.take_until(&waiter, &take, until).await?;
-            Ok(self.lease_views(&leased, &take).await?)
+            Ok::<_, WriteError>(match self.take_until(&poll).await? {
+                Taken::Leases(leased) => Taken::Leases(self.lease_views(&leased, &poll.take).await?),
+                Taken::AskAgain => Taken::AskAgain,
+            })
         });
-        match self.replica.unless_quorum_lost(leasing).await {
-            Ok(result) => result,
-            Err(lost) if waiter.has_requested() => Err(lost.unknown_outcome().into()),
-            Err(lost) => Err(lost.no_quorum().into()),
-        }
+        let taken = match self.replica.unless_quorum_lost(leasing).await {
+            Ok(result) => result?,
+            Err(lost) if poll.waiter.has_requested() => return Err(lost.unknown_outcome().into()),
+            Err(lost) => return Err(lost.no_quorum().into()),
+        };
+        waiting.response = if matches!(taken, Taken::AskAgain) { Response::AskAgain } else { Response::Sent };
+        Ok(taken)
     }
 
     /// Returns the key of the group in which a request waits. Requests share a group if they can lease the same
-    /// firings. With `deliver: every_worker`, each worker has firings of its own.
+    /// firings. With `deliver: every_worker`, each worker has firings of its own, and a paused one has none.
     fn waiter_group(&self, take: &LeaseFromQueue) -> Arc<str> {
         let LeaseFromQueue {
             queue, labels, namespaces: Since(namespaces), handlers: Since(handlers), ..
         } = take;
         let state = self.replica.cluster.state();
-        let has_own_firings = state.every_worker_groups().any(|(name, _)| name == queue);
+        let has_own_firings = state.every_worker_groups().any(|(name, _)| name == queue)
+            || state.roster().pause_of(queue, &take.worker).is_some();
         let owners = &take.owners.0;
         if labels.is_empty()
             && namespaces.is_all()
@@ -146,22 +206,21 @@ impl Leases {
         format!("{queue} {worker} {labels:?} {:?} {:?} {handlers:?}", namespaces.0, owners.0).into()
     }
 
-    /// Returns the first leases that a request gets until `until`, on this node or on another one.
-    async fn take_until(
-        &self,
-        waiter: &Waiter<'_>,
-        take: &LeaseFromQueue,
-        until: Instant,
-    ) -> Result<Vec<LeasedFiring>, WriteError> {
+    /// Returns the first leases that a request gets during its wait, on this node or on another one.
+    async fn take_until(&self, poll: &Poll<'_>) -> Result<Taken<LeasedFiring>, WriteError> {
         // The read barrier ensures that an empty result is true, and fails if this node is cut off from the cluster.
         // Without it, an empty result would need a log entry.
         self.replica.read(Consistency::Linearizable).await?;
-        let mut leased = self.take(waiter, take).await?;
-        if leased.is_empty() && Instant::now() < until {
-            leased = self.wait_and_take(waiter, take, until).await?;
+        // If the barrier is slow, every request is old by now. So a worker is not told to ask again twice in a row.
+        let mut taken = self.take(poll, poll.fresh_until.filter(|_| !poll.was_invited)).await?;
+        if taken.is_nothing() && Instant::now() < poll.until {
+            taken = self.wait_and_take(poll).await?;
+        }
+        if matches!(&taken, Taken::Leases(leased) if !leased.is_empty()) {
+            return Ok(taken);
         }
         // After an empty response, the worker never asks with this key again.
-        Ok(if leased.is_empty() { self.granted(take)?.unwrap_or_default() } else { leased })
+        Ok(self.granted(&poll.take)?.map_or(taken, Taken::Leases))
     }
 
     /// Returns the leases that an earlier try of this request got. That can happen at any time, because the node of
@@ -174,39 +233,43 @@ impl Leases {
         }
     }
 
-    async fn wait_and_take(
-        &self,
-        waiter: &Waiter<'_>,
-        take: &LeaseFromQueue,
-        until: Instant,
-    ) -> Result<Vec<LeasedFiring>, WriteError> {
-        let Some(_permit) = self.replica.wait_until(until, waiter.acquire_watch()).await? else {
-            return Ok(Vec::new());
+    async fn wait_and_take(&self, poll: &Poll<'_>) -> Result<Taken<LeasedFiring>, WriteError> {
+        let Poll { take, until, .. } = poll;
+        let Some(permit) = self.replica.wait_until(*until, poll.waiter.acquire_watch()).await? else {
+            return Ok(Taken::NOTHING);
         };
         let mut backoff = INITIAL_BACKOFF;
-        while Instant::now() < until {
+        while Instant::now() < *until {
             // Read first, so that an entry which is applied during the check ends the wait.
             let applied = self.replica.cluster.state().applied();
             if let Some(leased) = self.granted(take)? {
-                return Ok(leased);
+                return Ok(Taken::Leases(leased));
             }
             match self.available_in(take) {
                 Some(Duration::ZERO) => {
-                    let leased = self.take(waiter, take).await?;
-                    if !leased.is_empty() {
-                        return Ok(leased);
+                    let taken = self.take(poll, poll.fresh_until).await?;
+                    if matches!(taken, Taken::AskAgain) {
+                        runtime::spawn(async move {
+                            sleep(INVITATION_TIMEOUT).await;
+                            drop(permit);
+                        });
+                        return Ok(taken);
                     }
-                    self.replica.wait_until(until, sleep(backoff)).await?;
+                    if !taken.is_nothing() {
+                        return Ok(taken);
+                    }
+                    self.replica.wait_until(*until, sleep(backoff)).await?;
                     backoff = (backoff * 2).min(MAX_BACKOFF);
                 }
                 opens => {
+                    self.workers.idle_elsewhere();
                     backoff = INITIAL_BACKOFF;
                     let within = opens.unwrap_or(MAX_SLEEP).min(MAX_SLEEP);
-                    self.replica.wait_until(until, self.wait_for_change(applied, within)).await?;
+                    self.replica.wait_until(*until, self.wait_for_change(applied, within)).await?;
                 }
             }
         }
-        Ok(Vec::new())
+        Ok(Taken::NOTHING)
     }
 
     /// Returns the time until a run can be leased, according to this node's state. `None` if that needs another log
@@ -229,35 +292,59 @@ impl Leases {
         sleep_until(earliest).await;
     }
 
-    /// Requests leases from the leader if this node's state has runs to lease.
+    /// Requests leases from the leader if this node's state has runs to lease, but not after `fresh_until`.
     async fn take(
         &self,
-        waiter: &Waiter<'_>,
-        take: &LeaseFromQueue,
-    ) -> Result<Vec<LeasedFiring>, WriteError> {
+        poll: &Poll<'_>,
+        fresh_until: Option<Instant>,
+    ) -> Result<Taken<LeasedFiring>, WriteError> {
         let deadline = self.replica.write_deadline();
-        let permit = timeout_at(deadline, waiter.acquire_request()).await;
+        let permit = timeout_at(deadline, poll.waiter.acquire_request()).await;
         let Ok(Some(_permit)) = permit else {
             return Err(self.replica.submit_error(NotCommitted::Busy).await.into());
         };
-        if let Some(leased) = self.granted(take)? {
-            return Ok(leased);
+        if let Some(leased) = self.granted(&poll.take)? {
+            return Ok(Taken::Leases(leased));
         }
         // Requests that were ahead in the queue may have got the last run.
-        if self.available_in(take) != Some(Duration::ZERO) {
-            return Ok(Vec::new());
+        if self.available_in(&poll.take) != Some(Duration::ZERO) {
+            return Ok(Taken::NOTHING);
         }
         self.replica.refuse_without_key()?;
-        waiter.set_requested();
-        match self
-            .commands
-            .take(command_for_log(&self.replica.cluster.state(), take, self.replica.now()), deadline)
-            .await
-        {
-            Ok(Ok(leased)) => Ok(leased),
+        if fresh_until.is_some_and(|fresh_until| Instant::now() > fresh_until) {
+            return Ok(Taken::AskAgain);
+        }
+        poll.waiter.set_requested();
+        let machine = self.replica.cluster.state();
+        let mut command = command_for_log(&machine, &poll.take, self.replica.now());
+        command.most = self.share(&machine, &command, poll.selection).unwrap_or(command.most);
+        drop(machine);
+        match self.commands.take(command, deadline).await {
+            Ok(Ok(leased)) => Ok(Taken::Leases(leased)),
             Ok(Err(rejection)) => Err(rejection_error(rejection)),
             Err(error) => Err(self.replica.submit_error(error).await.into()),
         }
+    }
+
+    /// Returns how many firings a worker leases so that the other idle workers get some too. `None` if there are no others.
+    fn share(&self, machine: &Machine, take: &LeaseFromQueue, selection: u64) -> Option<u32> {
+        if take.most == 1 {
+            return None;
+        }
+        let idle = self.workers.idle_like(&take.queue, selection);
+        if idle.iter().map(|group| group.count).sum::<usize>() < 2 {
+            return None;
+        }
+        let now = self.replica.now().max(machine.clock());
+        let (next, ready) = query::ready_for(machine, &take.queue, take.taker(), now)?;
+        if next.worker.is_some() {
+            return None;
+        }
+        let required = next.definition.target.queue_target()?.workers.as_ref();
+        let matching =
+            idle.iter().filter(|group| required.is_none_or(|required| required.matches(&group.labels)));
+        let share = placement::share(ready, matching.map(|group| group.count).sum());
+        Some(u32::try_from(share).ok()?.min(take.most))
     }
 
     fn lease_command(
@@ -269,7 +356,7 @@ impl Leases {
     ) -> LeaseFromQueue {
         let version = self.replica.cluster.state().format_level();
         let (namespaces, owners) = match options.owned_in {
-            Some(allowed) if version.0 >= 8 => (allowed, options.namespaces),
+            Some(allowed) if version.has(Gate::OwnedLeases) => (allowed, options.namespaces),
             _ => (options.namespaces, Default::default()),
         };
         LeaseFromQueue {
@@ -333,7 +420,7 @@ impl Leases {
     async fn withdraw(&self, leased: &LeasedFiring, why: String) {
         let (result, sent_at) = (AttemptResult::NotSent, leased.lease.started_at);
         let report = AttemptReport { result, sent_at, status: None, error: why.into(), output: "".into() };
-        let item = SettleAttempt { firing: leased.firing, attempt: leased.lease.attempt, report };
+        let item = SettleAttempt::new(leased.firing, leased.lease.attempt, report);
         // Without the report, the lease expires.
         let _ = self.commands.settle(item, self.replica.write_deadline()).await;
     }

@@ -1,32 +1,23 @@
-//! Finds workers: merges the lists of all nodes, since a worker can ask any node for work.
-//!
-//! ```text
-//! request:  [0x52] [frame with a JSON head: the query]
-//! response: [frame with a JSON head: the workers that the node has seen]
-//! ```
-//! See `peer::request` for the frames. A node that does not respond is left out. Its workers ask another node
-//! within seconds.
+//! Lists workers, decides who may act for one, and pauses, resumes and forgets them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use campanile_api::lease::LeaseRequest;
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
-use campanile_api::problem::Problem;
+use campanile_api::problem::{Code, Problem};
 use campanile_api::queue::names_of;
 use campanile_api::schedule::Warning;
 use campanile_api::time::Rfc3339;
-use campanile_api::worker::Worker;
-use campanile_core::attempt::Holder;
-use campanile_core::command::{ForgetWorker, Operation};
+use campanile_api::worker::{Worker, WorkerPause};
+use campanile_core::command::{ForgetWorker, Operation, PauseWorker, ResumeWorker};
 use campanile_core::definition::{ScheduleName, WorkerLabels};
 use campanile_core::format::Needs;
 use campanile_core::machine::Machine;
 use campanile_core::query::owner::belongs_to;
 use campanile_core::queue::Namespaces;
-use campanile_core::roster::{PermanentWorker, WorkerKey, WorkerProfile};
+use campanile_core::roster::{WorkerKey, WorkerProfile, all_of_host};
 use campanile_core::state::MAX_LIVE_WORKERS;
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::token::Access;
@@ -34,8 +25,8 @@ use tokio::time::timeout;
 
 use super::write::{Caller, WriteError};
 use super::{Service, lint};
-use crate::cluster::peer::{self, FrameType, forward_frame};
-use crate::cluster::worker_registry::{Announcement, MAX_WORKERS, SeenWorker, WorkerQuery};
+use crate::cluster::worker_directory::lease_holders;
+use crate::cluster::worker_registry::{Announcement, MAX_WORKERS, RequestDetails, SeenWorker, WorkerQuery};
 use crate::history::NamespaceFilter;
 
 /// The maximum length of the name of a worker's program, in characters.
@@ -58,37 +49,43 @@ pub struct WorkerOptions {
     pub is_permanent: bool,
     /// Its functions, sorted. Empty if it takes all firings.
     pub handlers: Vec<Box<str>>,
+    /// Whether it repeats a request immediately when it is told that there is work.
+    pub asks_again: bool,
+    /// The random id of its process.
+    pub process: Option<String>,
 }
 
 impl Service {
-    /// Records a lease request. `client` is the program that sent it.
+    /// Records a lease request. `client` is the program that sent it. Returns true if another process has the same name.
     pub(crate) fn record_worker(
         &self,
         queue: &Arc<str>,
         request: &LeaseRequest,
         options: &WorkerOptions,
         client: Option<&str>,
-    ) {
+    ) -> bool {
         let said = Announcement {
             labels: worker_labels(request),
             client: client.map(|client| client.chars().take(MAX_CLIENT_LENGTH).collect()),
             namespaces: options.namespaces.clone(),
             is_permanent: options.is_permanent,
+            is_application: options.owned_in.is_some(),
             is_busy: request.max == 0,
             has_left: false,
         };
-        self.workers.record((queue.clone(), request.worker.as_str().into()), said);
+        let details = RequestDetails { functions: &options.handlers, process: options.process.as_deref() };
+        self.workers.local.record_request((queue.clone(), request.worker.as_str().into()), said, details)
     }
 
     /// Removes a worker from the list, until it asks for work again.
     pub(crate) fn sign_off(&self, worker: WorkerKey) {
-        self.workers.record(worker, Announcement { has_left: true, ..Announcement::default() });
+        self.workers.local.record(worker, Announcement { has_left: true, ..Announcement::default() });
     }
 
     /// Returns the workers of a queue that have not signed off, with the namespaces that they serve.
     async fn present_workers(&self, queue: &Arc<str>) -> BTreeMap<Arc<str>, Namespaces> {
         let query = WorkerQuery { queue: Some(queue.clone()), limit: MAX_WORKERS, ..WorkerQuery::default() };
-        let present = self.find_workers(&query).await.into_iter().filter(|seen| !seen.said.has_left);
+        let present = self.workers.find(&query).await.into_iter().filter(|seen| !seen.said.has_left);
         present.map(|seen| (seen.name, seen.said.namespaces)).collect()
     }
 
@@ -98,6 +95,12 @@ impl Service {
         worker: WorkerKey,
     ) -> Result<(), WriteError> {
         let name = worker.1.clone();
+        if self.cluster.state().roster().paused().contains_key(&worker)
+            && self.seen_as(&worker).await.any(|seen| seen.is_polling)
+        {
+            let detail = format!("worker {name:?} is paused and still runs; stop it first, or resume it");
+            return Err(Problem::new(Code::Conflict, detail).into());
+        }
         let command = ForgetWorker { worker, request: caller.request(), needs: Needs };
         self.delete_named(
             caller,
@@ -109,12 +112,74 @@ impl Service {
         .await
     }
 
-    /// Returns a page of the workers that asked any node for work in the last 10 minutes, and of those that are away. A
-    /// user who is restricted to some namespaces sees the workers that name one of them, and those in its queues
+    /// Pauses or resumes a worker that the cluster knows. A user who is restricted to some namespaces can do so if the
+    /// worker serves only those, or if it serves all in a queue of the user. The pause of a host also applies to future
+    /// workers of other teams, so it always takes a queue of the user.
+    pub async fn set_worker_paused(
+        self: &Arc<Self>,
+        caller: &Caller,
+        mut worker: WorkerKey,
+        is_paused: bool,
+        (token, visible): (&Access, &NamespaceFilter),
+    ) -> Result<(), WriteError> {
+        let (machine, host) = (self.cluster.state(), all_of_host(&worker.1));
+        let has_own_pause = machine.roster().paused().contains_key(&worker);
+        if !is_paused && !has_own_pause && machine.roster().pause_of(&worker.0, &worker.1).is_some() {
+            worker.1 = host.clone().unwrap_or(worker.1);
+        }
+        let (queue, name) = &worker;
+        let Some(profile) = self.profile_of(&worker).await else {
+            let detail =
+                format!("queue {queue} has no worker {name:?}; `campanile worker ls` lists the workers");
+            return Err(Problem::not_found(detail).into());
+        };
+        let owns_queue = visible.owns_queue(&machine, queue);
+        if host.as_ref() == Some(name) {
+            if !owns_queue {
+                let detail = format!(
+                    "queue {queue} is open to other namespaces, so this token can only pause and resume single processes there; \
+                     name one, or ask an administrator"
+                );
+                return Err(Problem::new(Code::Forbidden, detail).into());
+            }
+        } else if !(may_act_for(token, &profile.namespaces) || profile.namespaces.is_all() && owns_queue) {
+            let detail =
+                "the worker serves namespaces that this token has no access to; ask an administrator";
+            return Err(Problem::new(Code::Forbidden, detail).into());
+        }
+        let request = caller.request();
+        let body = match is_paused {
+            true => {
+                Operation::PauseWorker(PauseWorker { worker: worker.clone(), profile, request, needs: Needs })
+            }
+            false => Operation::ResumeWorker(ResumeWorker { worker: worker.clone(), request, needs: Needs }),
+        };
+        self.propose_named(caller, ("worker", name), body).await.map(drop)
+    }
+
+    /// Returns what a worker can run, according to its pause, the roster, or its last request.
+    async fn profile_of(&self, worker: &WorkerKey) -> Option<WorkerProfile> {
+        if let Some((profile, _)) = stored_profile(&self.cluster.state(), worker) {
+            return Some(profile.clone());
+        }
+        self.seen_as(worker).await.next().map(|seen| seen.said.profile())
+    }
+
+    /// Returns the worker with this name, or all processes of a host, unless they have signed off.
+    async fn seen_as(&self, (queue, name): &WorkerKey) -> impl Iterator<Item = SeenWorker> {
+        let query = WorkerQuery { queue: Some(queue.clone()), limit: MAX_WORKERS, ..WorkerQuery::default() };
+        let is_meant =
+            move |seen: &SeenWorker| seen.name == *name || all_of_host(&seen.name).as_ref() == Some(name);
+        self.workers.find(&query).await.into_iter().filter(move |seen| !seen.said.has_left && is_meant(seen))
+    }
+
+    /// Returns a page of the workers that asked any node for work in the last 10 minutes, and of those that are away or
+    /// paused. A user who is restricted to some namespaces sees the workers that name one of them, and those in its queues
     /// that serve all. It never sees the names of other namespaces.
     pub async fn list_workers(
         self: &Arc<Self>,
         queue: Option<String>,
+        is_wanted: impl Fn(&Worker) -> bool + Send + 'static,
         namespaces: NamespaceFilter,
         limit: usize,
         page_token: Option<&str>,
@@ -123,7 +188,7 @@ impl Service {
         let after = after.map(|[queue, name]| (queue.into(), name.into()));
         let query =
             WorkerQuery { queue: queue.map(Arc::from), after, limit: MAX_WORKERS, ..WorkerQuery::default() };
-        let (seen, machine) = (self.find_workers(&query).await, self.cluster.state());
+        let (seen, machine) = (self.workers.find(&query).await, self.cluster.state());
         self.run_short_read(move |service| {
             let (now, running) = (service.now(), count_leases(&machine));
             let present = seen.into_iter().filter(|worker| !worker.said.has_left);
@@ -133,27 +198,29 @@ impl Service {
                 query.queue.as_ref().is_none_or(|queue| *queue == key.0)
                     && query.after.as_ref().is_none_or(|after| *key > after)
             };
-            for key in machine.roster().away().filter(is_asked_for) {
-                all.entry(key.clone())
-                    .or_insert_with(|| last_known(key, &machine.roster().workers()[key], now));
+            for key in machine.roster().away().chain(machine.roster().paused().keys()).filter(is_asked_for) {
+                if !all.contains_key(key) {
+                    all.extend(last_known(&machine, key, now).map(|worker| (key.clone(), worker)));
+                }
             }
             let is_visible = |worker: &SeenWorker| {
                 let served = &worker.said.namespaces;
                 namespaces.is_named_in(served)
                     || (served.0.is_empty() && namespaces.owns_queue(&machine, &worker.queue))
             };
-            let mut found: Vec<SeenWorker> = all.into_values().filter(is_visible).take(limit + 1).collect();
-            let has_more = found.len() > limit;
-            found.truncate(limit);
-            let last = found.last().filter(|_| has_more);
-            let next_page_token = last.map(|last| encode_page_token(&[&*last.queue, &*last.name]));
             let view = |worker: SeenWorker| {
                 let running = running.get(&worker.key()).copied().unwrap_or(0);
                 let mut shown = view(&machine, worker, running, now);
                 shown.namespaces.retain(|name| namespaces.has(name));
                 shown
             };
-            Ok(Page { items: found.into_iter().map(view).collect(), next_page_token })
+            let mut items: Vec<Worker> =
+                all.into_values().filter(is_visible).map(view).filter(is_wanted).take(limit + 1).collect();
+            let has_more = items.len() > limit;
+            items.truncate(limit);
+            let last = items.last().filter(|_| has_more);
+            let next_page_token = last.map(|last| encode_page_token(&[&*last.queue, &*last.name]));
+            Ok(Page { items, next_page_token })
         })
         .await
     }
@@ -163,11 +230,13 @@ impl Service {
         let Some(schedule) = self.cluster.state().named(name).cloned() else { return false };
         let Some(queue) = schedule.definition.target.queue().cloned() else { return false };
         let query = WorkerQuery { queue: Some(queue), limit: MAX_LIVE_WORKERS, ..WorkerQuery::default() };
-        let is_present = |worker: &SeenWorker| {
-            !worker.said.has_left && Duration::from_millis(worker.idle_ms) <= MAX_POLL_INTERVAL
-        };
-        let workers = self.find_workers(&query).await;
+        let workers = self.workers.find(&query).await;
         let machine = self.cluster.state();
+        let is_present = |worker: &SeenWorker| {
+            !worker.said.has_left
+                && Duration::from_millis(worker.idle_ms) <= MAX_POLL_INTERVAL
+                && !machine.is_paused_for(&schedule.definition, &worker.name)
+        };
         !workers.iter().filter(|worker| is_present(worker)).any(|worker| {
             let mut profile = worker.said.profile();
             if belongs_to(&machine, &schedule, &profile.namespaces.0) {
@@ -183,10 +252,10 @@ impl Service {
         for queue in queues.into_iter().take(MAX_CHECKED_QUEUES) {
             let query = WorkerQuery { queue: Some(queue.clone()), limit: 1, ..WorkerQuery::default() };
             let is_known = self.cluster.state().roster().workers_in(queue).next().is_some()
-                || !self.workers.find(&query).is_empty();
+                || !self.workers.local.find(&query).is_empty();
             // A node that hangs must not delay the response to a write.
             if !is_known
-                && timeout(QUEUE_CHECK_TIMEOUT, self.find_workers(&query))
+                && timeout(QUEUE_CHECK_TIMEOUT, self.workers.find(&query))
                     .await
                     .is_ok_and(|found| found.is_empty())
             {
@@ -197,22 +266,6 @@ impl Service {
             }
         }
         warnings
-    }
-
-    /// Asks all nodes for workers. If several nodes know a worker, its newest request counts.
-    pub(crate) async fn find_workers(&self, query: &WorkerQuery) -> Vec<SeenWorker> {
-        let responses = peer::request::ask_others(&**self.cluster_handle(), &encode_request(query)).await;
-        let remote = responses.iter().filter_map(|(_, response)| decode_response(response.as_ref()?));
-        let mut found: BTreeMap<WorkerKey, SeenWorker> = BTreeMap::new();
-        for worker in self.workers.find(query).into_iter().chain(remote.flatten()) {
-            let known = found.entry(worker.key()).or_insert_with(|| worker.clone());
-            let idle_ms = known.idle_ms.min(worker.idle_ms);
-            if worker.asked_ago() < known.asked_ago() {
-                *known = worker;
-            }
-            known.idle_ms = idle_ms;
-        }
-        found.into_values().take(query.limit).collect()
     }
 
     /// Returns the name under which the cluster knows a worker. The state identifies workers by queue and name, so if
@@ -248,35 +301,48 @@ impl Service {
     /// Returns the namespaces of a worker. The state comes first, because it is the same on all nodes.
     fn known_namespaces(&self, worker: &WorkerKey) -> Option<Namespaces> {
         let machine = self.cluster.state();
-        let permanent = machine.roster().workers().get(worker).map(|known| known.profile.namespaces.clone());
+        let stored = stored_profile(&machine, worker).map(|(profile, _)| profile.namespaces.clone());
         let live = || {
             let mut groups = machine.every_worker_groups().filter(|(queue, _)| *queue == worker.0);
             groups.find_map(|group| machine.live_namespaces(group, &worker.1).cloned())
         };
-        permanent.or_else(live).or_else(|| self.workers.namespaces_of(worker))
+        stored.or_else(live).or_else(|| self.workers.local.namespaces_of(worker))
     }
 }
 
-/// Returns a worker that is away, and that no node remembers.
-fn last_known((queue, name): &WorkerKey, worker: &PermanentWorker, now: Timestamp) -> SeenWorker {
-    let WorkerProfile { labels, namespaces } = worker.profile.clone();
-    SeenWorker {
-        queue: queue.clone(),
-        name: name.clone(),
-        said: Announcement { labels, namespaces, is_permanent: true, ..Announcement::default() },
-        idle_ms: now.since(worker.since).as_millis(),
+/// Returns what the state knows about a permanent or paused worker: its profile, and the time of its last change.
+fn stored_profile<'a>(machine: &'a Machine, worker: &WorkerKey) -> Option<(&'a WorkerProfile, Timestamp)> {
+    let permanent = machine.roster().workers().get(worker).map(|known| (&known.profile, known.since));
+    permanent.or_else(|| machine.roster().paused().get(worker).map(|pause| (&pause.profile, pause.since)))
+}
+
+/// Returns a worker that is away or paused, and that no node remembers.
+fn last_known(machine: &Machine, key: &WorkerKey, now: Timestamp) -> Option<SeenWorker> {
+    let (profile, since) = stored_profile(machine, key)?;
+    let WorkerProfile { labels, namespaces } = profile.clone();
+    let is_permanent = machine.roster().workers().contains_key(key);
+    Some(SeenWorker {
+        queue: key.0.clone(),
+        name: key.1.clone(),
+        said: Announcement { labels, namespaces, is_permanent, ..Announcement::default() },
+        idle_ms: now.since(since).as_millis(),
         asked_ms: None,
-    }
+        is_polling: false,
+        processes: Vec::new(),
+    })
 }
 
 fn view(machine: &Machine, worker: SeenWorker, running: u32, now: Timestamp) -> Worker {
     let is_away = machine.roster().workers().get(&worker.key()).is_some_and(|known| known.is_away);
     let is_busy = worker.said.is_busy || (running > 0 && worker.asked_ago() > MAX_POLL_INTERVAL);
-    let state = match (is_away, is_busy) {
-        (true, _) => "away",
-        (false, true) => "busy",
-        (false, false) => "ready",
+    let pause = machine.roster().pause_of(&worker.queue, &worker.name);
+    let state = match (is_away, pause, is_busy) {
+        (true, ..) => "away",
+        (false, Some(_), _) => "paused",
+        (false, None, true) => "busy",
+        (false, None, false) => "ready",
     };
+    let shared_name = worker.shares_name();
     Worker {
         name: worker.name.to_string(),
         queue: worker.queue.to_string(),
@@ -287,6 +353,8 @@ fn view(machine: &Machine, worker: SeenWorker, running: u32, now: Timestamp) -> 
         state: state.into(),
         permanent: worker.said.is_permanent,
         namespaces: names_of(&worker.said.namespaces),
+        paused: pause.map(|pause| WorkerPause { by: pause.by.to_string(), since: Rfc3339(pause.since) }),
+        shared_name,
     }
 }
 
@@ -297,31 +365,10 @@ pub(super) fn worker_labels(request: &LeaseRequest) -> WorkerLabels {
 /// Returns the number of leased firings by queue and worker.
 fn count_leases(machine: &Machine) -> BTreeMap<WorkerKey, u32> {
     let mut running = BTreeMap::new();
-    for firing in machine.due().leases().filter_map(|(_, id)| machine.firing(id)) {
-        let holder = firing.lease().map(|lease| &lease.holder);
-        if let (Some(queue), Some(Holder::Worker(worker))) = (firing.definition.target.queue(), holder) {
-            *running.entry((queue.clone(), worker.clone())).or_default() += 1;
-        }
+    for worker in lease_holders(machine) {
+        *running.entry(worker).or_default() += 1;
     }
     running
-}
-
-/// Handles a request for the workers that this node has seen. Returns `None` for other frames.
-pub(crate) fn handle_frame(service: &Service, frame: &Bytes) -> Option<Bytes> {
-    let query = decode_request(frame)?;
-    Some(forward_frame::encode(&service.workers.find(&query), &Bytes::new()))
-}
-
-fn encode_request(query: &WorkerQuery) -> Bytes {
-    peer::request::encode(FrameType::Workers, query)
-}
-
-fn decode_request(frame: &Bytes) -> Option<WorkerQuery> {
-    peer::request::decode(FrameType::Workers, frame)
-}
-
-fn decode_response(frame: &Bytes) -> Option<Vec<SeenWorker>> {
-    forward_frame::decode(frame).ok().map(|(workers, _)| workers)
 }
 
 fn qualified(name: &str, namespace: &str) -> String {
@@ -331,28 +378,4 @@ fn qualified(name: &str, namespace: &str) -> String {
 fn may_act_for(token: &Access, served: &Namespaces) -> bool {
     let is_own = |namespace: &str| token.namespaces.iter().any(|own| **own == *namespace);
     token.covers_all() || !served.is_all() && served.0.iter().all(|namespace| is_own(namespace))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_encoding_of_requests_and_responses_is_stable() {
-        let labels = WorkerLabels::from([("gpu".into(), "yes".into())]);
-        let query =
-            WorkerQuery { queue: Some("q".into()), labels, after: Some(("q".into(), "w".into())), limit: 7 };
-        let request = encode_request(&query);
-        let head = br#"{"queue":"q","labels":{"gpu":"yes"},"after":["q","w"],"limit":7}"#;
-        assert_eq!(request, [&[0x52, 1, 0, 0, 0, head.len() as u8][..], &head[..]].concat());
-        assert_eq!(decode_request(&request), Some(query.clone()));
-
-        let (queue, name, labels) = ("q".into(), "w".into(), query.labels);
-        let said = Announcement { labels, ..Announcement::default() };
-        let workers = vec![SeenWorker { queue, name, said, idle_ms: 9, asked_ms: None }];
-        let response = forward_frame::encode(&workers, &Bytes::new());
-        let head = br#"[{"queue":"q","name":"w","labels":{"gpu":"yes"},"client":null,"idle_ms":9}]"#;
-        assert_eq!(response, [&[1, 0, 0, 0, head.len() as u8][..], &head[..]].concat());
-        assert_eq!((decode_response(&response), decode_request(&response)), (Some(workers), None));
-    }
 }

@@ -298,7 +298,7 @@ pub(super) fn rejection_error(rejection: Rejection) -> WriteError {
         ),
         Rejection::NoWorker => (
             Code::Conflict,
-            "the schedule runs on every worker, and no matching worker has asked for work for 2 minutes".to_owned(),
+            "the schedule runs on every worker, and no matching worker has asked for work for 2 minutes, or all are paused; see `campanile worker ls`".to_owned(),
         ),
         // The caller knows the name of each part and adds the one that was rejected.
         Rejection::Part(_, why) => return rejection_error(*why),

@@ -128,6 +128,7 @@ impl TestCluster {
             notifier: None,
             outputs: None,
             workers: None,
+            directory: None,
             problems: None,
             disk: DiskGuard::default(),
             secrets: None,

@@ -141,16 +141,18 @@ impl Log {
 
     /// Settles attempts with this result.
     pub(crate) fn settle(&self, items: &[BeginAttempt], result: AttemptResult) {
-        let settled = |item: &BeginAttempt| SettleAttempt {
-            firing: item.firing,
-            attempt: item.attempt,
-            report: AttemptReport {
-                result,
-                sent_at: self.now(),
-                status: Some(if result == AttemptResult::Succeeded { 200 } else { 500 }),
-                error: if result == AttemptResult::Succeeded { "".into() } else { "no database".into() },
-                output: "done".into(),
-            },
+        let settled = |item: &BeginAttempt| {
+            SettleAttempt::new(
+                item.firing,
+                item.attempt,
+                AttemptReport {
+                    result,
+                    sent_at: self.now(),
+                    status: Some(if result == AttemptResult::Succeeded { 200 } else { 500 }),
+                    error: if result == AttemptResult::Succeeded { "".into() } else { "no database".into() },
+                    output: "done".into(),
+                },
+            )
         };
         let items = items.iter().map(settled).collect();
         self.commit(|_, _| Some(Operation::LeaseOps(LeaseOps::settle(items))));

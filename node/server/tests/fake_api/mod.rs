@@ -89,6 +89,13 @@ impl Api {
         follower
     }
 
+    /// Returns a follower to which the leader can send frames too.
+    pub(crate) fn peer_of(leader: &Self) -> Self {
+        let follower = Self::follower_of(leader);
+        leader.node.members.connect(NodeId(2), forwarded_request_handler(&follower.app));
+        follower
+    }
+
     /// Returns a leader whose requests time out soon, for tests that wait for that. Its followers have the same limits.
     pub(crate) fn with_short_timeouts() -> Self {
         let limit = Duration::from_secs(2);

@@ -374,7 +374,7 @@ async fn a_time_decided_late_and_skipped_by_overlap_names_both_reasons() {
     let by_then = [
         "skipped (overlap). It was decided 1m late, because there was no working leader from 2026-12-01T00:00:30Z to \
          2026-12-01T00:03:00Z, and by then its firing for 2026-12-01T00:01:00Z (",
-        ") was still running: overlap is skip.",
+        ") was still waiting (no node has sent it yet): overlap is skip.",
     ];
     explain(&api, "a/b", &minute(2), "skipped", &by_then).await;
 }

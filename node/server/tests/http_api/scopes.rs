@@ -93,6 +93,7 @@ const TABLE: [(&[&str], Bound, &str); 20] = [
         OPERATE,
         Bound::Prefix,
         "POST /v1/queues/{name}/pause POST /v1/queues/{name}/resume POST /v1/queues/{name}/workers/{worker}/forget \
+         POST /v1/queues/{name}/workers/{worker}/pause POST /v1/queues/{name}/workers/{worker}/resume \
          PUT /v1/freezes/{name} DELETE /v1/freezes/{name} PUT /v1/silences/{name} DELETE /v1/silences/{name}",
     ),
     (WRITE, Bound::All, "POST /v1/apply"),
@@ -158,6 +159,9 @@ async fn node() -> (Api, String, String) {
         response.body["id"].as_str().unwrap_or_default().to_owned()
     };
     created("PUT", "/v1/schedules/a/b", minutely()).await;
+    for queue in ["batch", "a.batch"] {
+        created("POST", &format!("/v1/queues/{queue}/lease"), json!({"worker": "w"})).await;
+    }
     api.log.pass(Span::from_secs(1));
     let firing = created("POST", "/v1/schedules/a/b/trigger", json!({})).await;
     api.advance(Span::from_secs(600));

@@ -55,7 +55,7 @@ impl Api {
             error: "no".into(),
             output: "".into(),
         };
-        let item = SettleAttempt { firing: leased.firing, attempt: leased.lease.attempt, report };
+        let item = SettleAttempt::new(leased.firing, leased.lease.attempt, report);
         self.work(LeaseOps::settle(vec![item]));
     }
 

@@ -56,7 +56,7 @@ async fn a_full_worker_is_named_with_the_jobs_that_the_reader_can_see() {
     wait(&api);
     assert_eq!(lease(&api, 2).await.as_array().unwrap().len(), 2);
     assert_eq!(lease(&api, 0).await, json!([]));
-    let reason = "worker w is full: it runs 1 of a/slow, 1 of other schedules";
+    let reason = "worker w is busy: it runs 1 of a/slow, 1 of other schedules";
     assert_eq!(api.get("/v1/schedules/a/quick").await.body["status"]["waiting_reason"], reason);
     let explained = api.get("/v1/explain/a/quick?at=2026-12-01T00:01:00Z").await;
     assert!(explained.text.contains(reason), "{}", explained.text);
@@ -89,4 +89,19 @@ async fn a_pause_holds_the_waiting_firings_until_the_resume() {
     assert_eq!(lease(&api, 1).await, json!([]));
     api.post("/v1/schedules/a/b/resume", &json!({})).await;
     assert_eq!(lease(&api, 1).await[0]["firing"], firing["id"]);
+}
+
+#[tokio::test]
+async fn a_worker_of_another_namespace_is_not_given_as_the_reason() {
+    let api = Api::leader();
+    for name in ["staging/job", "production/job"] {
+        put(&api, name).await;
+    }
+    wait(&api);
+    let leased = api
+        .post("/v1/queues/gpu/lease?namespace=staging", &json!({"worker": "w", "max": 10, "ttl": "1h"}))
+        .await;
+    assert_eq!(leased.body.as_array().unwrap().len(), 1);
+    let status = api.get("/v1/schedules/production/job").await.body["status"].clone();
+    assert_eq!(status["waiting_reason"], "no worker for queue gpu");
 }

@@ -134,3 +134,32 @@ fn each_scheduled_time_records_a_machine_that_is_away_until_it_is_forgotten() {
     assert_eq!(fixture.json_lines(&["schedule", "get", "certs"])[0]["status"]["away_workers"], Value::Null);
     until(|| newest().iter().all(|firing| firing["worker"] == "stays"));
 }
+
+#[test]
+fn a_paused_machine_is_left_out_without_a_message_also_after_its_restart() {
+    let fixture = Fixture::new();
+    let _node = fixture.start(SPEEDUP);
+    let (_stays, repaired) = (fixture.worker("stays"), fixture.worker("repaired"));
+    fixture.wait_for_workers(2);
+    let said = fixture.text(&["worker", "pause", "repaired"]);
+    assert!(
+        said.starts_with("paused repaired in queue default\n") && said.contains("every_worker"),
+        "{said}"
+    );
+    drop(repaired);
+    let _repaired = fixture.worker("repaired");
+    fixture.text(&["schedule", "create", "certs", "--every", "1s", "--command", "true", "--every-worker"]);
+    let firings = || fixture.json_lines(&["firing", "ls", "-s", "certs"]);
+    until(|| firings().len() >= 3);
+    assert!(firings().iter().all(|firing| firing["worker"] == "stays"), "{:?}", firings());
+    assert_eq!(fixture.json_lines(&["worker", "ls"])[0]["state"], "paused");
+    assert!(fixture.text(&["status"]).contains("Paused workers: repaired."));
+    assert!(fixture.text(&["worker", "pause", "repaired"]).contains("already paused by"));
+    assert_eq!(fixture.text(&["worker", "resume", "stays"]), "stays was not paused in queue default\n");
+
+    assert_eq!(fixture.text(&["worker", "resume", "repaired"]), "resumed repaired in queue default\n");
+    until(|| firings().iter().any(|firing| firing["worker"] == "repaired" && firing["state"] == "succeeded"));
+    let audit = fixture.text(&["audit", "ls", "-o", "json"]);
+    assert!(audit.contains("pause_worker") && audit.contains("resume_worker"), "{audit}");
+    assert_eq!(fixture.subjects(), [""; 0]);
+}

@@ -43,6 +43,10 @@ pub(super) struct Adapted {
 pub(super) fn adapt(line: &str) -> Adapted {
     let mut adapted = Adapted { run: line.to_owned(), ..Adapted::default() };
     let all = shell::commands(line).unwrap_or_default();
+    if all.last().is_some_and(|last| last.operator == Operator::Background) {
+        let detail = "the line ends with `&`, so its run succeeds even if the background job fails";
+        adapted.notes.push((detail.into(), "remove the `&` if a failure should alert you"));
+    }
     // The pipelines whose failure ends the line: the last one, and those that `&&` puts before it.
     let pipelines: Vec<&[Command]> =
         all.split_inclusive(|command| command.operator != Operator::Pipe).collect();
@@ -219,7 +223,6 @@ mod tests {
             "test -x a || b",
             "test -x a && b || c",
             "test -x a && b; c",
-            "test -x a && b &",
             "grep a b | mail c",
             "flock /l job",
             "flock -n -E 9 /l job",
@@ -230,6 +233,11 @@ mod tests {
         ] {
             assert_eq!(adapt(line), Adapted { run: line.to_owned(), ..Adapted::default() });
         }
+        let background = adapt("test -x a && b &");
+        assert_eq!(
+            (&*background.run, background.success_codes.len(), background.notes.len()),
+            ("test -x a && b &", 0, 1)
+        );
         assert_eq!(adapt("flock -n /l a && b").run, "flock -n /l a && b");
     }
 }

@@ -46,15 +46,28 @@ fn read(path: &Path) -> io::Result<Vec<(String, String)>> {
         return Err(not_text());
     }
     let (mut rest, mut variables, mut has_warned) = (content.as_slice(), Vec::new(), false);
+    let mut has_noted_comment = false;
     while let Some((from_name, name, value)) = take_assignment(&mut rest) {
         let name = str::from_utf8(name).map_err(|_| not_text())?;
         let value = String::from_utf8(value).map_err(|_| not_text())?;
         let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        // Messages have only the line number, because the line can contain a secret.
+        let before = &content[..content.len() - from_name];
+        let line = || before.split(|byte| *byte == b'\n').count();
         if is_plain && !name.starts_with(|first: char| first.is_ascii_digit()) {
+            if has_trailing_comment(&content[before.len()..content.len() - rest.len()], &value)
+                && !std::mem::replace(&mut has_noted_comment, true)
+            {
+                log_to_output(&format!(
+                    "{}:{}: the text from `#` on is part of the value, as in systemd; move a comment to its own line, or \
+                     put the value in quotes",
+                    path.display(),
+                    line()
+                ));
+            }
             variables.push((name.to_owned(), value));
         } else if !std::mem::replace(&mut has_warned, true) {
-            // Report only the line number, because the line can contain a secret.
-            let line = content[..content.len() - from_name].split(|byte| *byte == b'\n').count();
+            let line = line();
             log_to_output(&format!(
                 "{}:{line}: lines without a valid name before `=` are ignored; remove `export` or a byte order mark",
                 path.display()
@@ -62,6 +75,13 @@ fn read(path: &Path) -> io::Result<Vec<(String, String)>> {
         }
     }
     Ok(variables)
+}
+
+/// Returns true if an assignment ends with what a shell would read as a comment.
+fn has_trailing_comment(assignment: &[u8], value: &str) -> bool {
+    let text = String::from_utf8_lossy(assignment);
+    let after_quotes = text.rsplit(['"', '\'']).next().unwrap_or_default();
+    value.contains('#') && (after_quotes.contains(" #") || after_quotes.contains("\t#"))
 }
 
 fn is_line_end(byte: u8) -> bool {

@@ -359,7 +359,7 @@ impl Site {
                     error: error.into(),
                     output: output.into(),
                 };
-                SettleAttempt { firing: leased.firing, attempt: leased.lease.attempt, report }
+                SettleAttempt::new(leased.firing, leased.lease.attempt, report)
             });
         let work = LeaseOps { settles: settles.collect(), ..LeaseOps::default() };
         if !work.settles.is_empty() {

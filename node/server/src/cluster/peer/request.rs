@@ -20,15 +20,24 @@ use super::{FrameType, forward_frame};
 use crate::cluster::handle::ClusterHandle;
 
 /// How long a node can take to respond. It only reads its memory or a file.
-const TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends a request to all other nodes at once. Returns `None` for those that do not respond within a second.
 pub(crate) async fn ask_others(cluster: &dyn ClusterHandle, request: &Bytes) -> Vec<(NodeId, Option<Bytes>)> {
+    ask_others_within(cluster, request, TIMEOUT).await
+}
+
+/// Like [`ask_others`], with another time limit.
+pub(crate) async fn ask_others_within(
+    cluster: &dyn ClusterHandle,
+    request: &Bytes,
+    within: Duration,
+) -> Vec<(NodeId, Option<Bytes>)> {
     let (own, nodes) = (cluster.node(), cluster.status().nodes);
     let others: Vec<NodeId> = nodes.iter().map(|node| NodeId(node.id)).filter(|node| *node != own).collect();
     let ask = |node| {
-        let response = cluster.send_to(node, request.clone(), TIMEOUT);
-        async move { (node, timeout(TIMEOUT, response).await.ok().and_then(Result::ok)) }
+        let response = cluster.send_to(node, request.clone(), within);
+        async move { (node, timeout(within, response).await.ok().and_then(Result::ok)) }
     };
     join_all(others.into_iter().map(ask)).await
 }

@@ -280,7 +280,10 @@ fn render_fired(context: &ExplainContext<'_>, steps: &[LatencyStep], sentences: 
     let Some(first) = context.record.main_firing() else { return };
     sentences.push(result(context, first));
     sentences.push(origin(first));
+    sentences.extend(refusals(first));
     sentences.extend(on_workers(&context.record.firings));
+    sentences
+        .extend(context.left_out.iter().map(|name| format!("Worker {name} is paused, and was left out.")));
     sentences.extend(after_skip(context));
     sentences.extend(dst_effect(context));
     sentences.extend(steps.iter().filter_map(slow));
@@ -293,7 +296,7 @@ fn result(context: &ExplainContext<'_>, firing: &Firing) -> String {
     let name = context.name;
     let is_own_instant = matches!(&*firing.kind, "scheduled" | "catch_up" | "backfill" | "rerun");
     let at = format!("{} {}", if is_own_instant { "for" } else { "at" }, format_time(context.at));
-    let attempts = firing.attempts.len() as u64;
+    let attempts = firing.counted_attempts() as u64;
     let Some(last) = firing.attempts.last() else {
         let due = format!("{name} was due at {}", format_time(context.at));
         return match &*firing.state {
@@ -419,6 +422,15 @@ fn slow(step: &LatencyStep) -> Option<String> {
     Some(format!("{took} passed {until}: {because}."))
 }
 
+/// Names the workers that could not start a firing.
+fn refusals(firing: &Firing) -> Option<String> {
+    let mut workers: Vec<String> = firing.attempts.iter().filter(|it| it.is_refusal()).map(holder).collect();
+    workers.sort();
+    workers.dedup();
+    (!workers.is_empty())
+        .then(|| format!("It was refused by {}, which is no attempt.", workers.join(" and ")))
+}
+
 /// Lists the firings of the first workers, if each worker has its own.
 fn on_workers(firings: &[Firing]) -> Option<String> {
     let first = firings.first()?;
@@ -506,7 +518,9 @@ fn overlap(context: &ExplainContext<'_>, skip: &SkipRecord, late: &str) -> Strin
     let key = context.definition().and_then(|definition| definition.concurrency_key.as_deref());
     let other = match (skip.firing, key) {
         (Some(firing), _) => {
-            format!("its firing for {} ({firing}) was still running", format_time(firing.scheduled_at))
+            let state =
+                context.blocker.as_ref().map_or_else(|| "running".into(), |why| format!("waiting ({why})"));
+            format!("its firing for {} ({firing}) was still {state}", format_time(firing.scheduled_at))
         }
         (None, Some(key)) => format!("another firing with the concurrency key {key:?} was still running"),
         (None, None) => "another of its firings was still running".to_owned(),
@@ -538,7 +552,9 @@ fn backlog(context: &ExplainContext<'_>, skip: &SkipRecord) -> String {
 fn no_worker(context: &ExplainContext<'_>) -> String {
     let target = context.definition().and_then(|definition| definition.target.queue_target());
     let queue = target.map_or_else(|| "its queue".to_owned(), |target| format!("queue {:?}", target.queue));
-    format!("It runs on every worker of {queue}, and no matching worker had asked for work for 2 minutes.")
+    format!(
+        "It runs on every worker of {queue}, and every matching worker was paused or had not asked for work for 2 minutes."
+    )
 }
 
 fn too_late(context: &ExplainContext<'_>, late: &str) -> String {

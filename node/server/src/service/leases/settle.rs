@@ -17,10 +17,12 @@ use campanile_api::schedule::end_state_name;
 use campanile_api::time::Rfc3339;
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::command::{ExtendLease, SettleAttempt};
+use campanile_core::definition::Delivery;
 use campanile_core::event::AfterAttempt;
-use campanile_core::firing::FiringResult;
+use campanile_core::firing::{Firing, FiringResult};
 use campanile_core::format::{Gate, Since};
 use campanile_core::machine::Machine;
+use campanile_core::model::placement::Alternative;
 use campanile_core::reply::{LeaseError, SettleResult};
 use campanile_core::time::{Span, Timestamp};
 use futures_util::future::try_join_all;
@@ -63,7 +65,7 @@ impl Leases {
             && let (Some(queue), Some(Holder::Worker(worker))) =
                 (firing.definition.target.queue(), firing.lease().map(|lease| &lease.holder))
         {
-            self.workers.touch(&(queue.clone(), worker.clone()));
+            self.workers.local.touch(&(queue.clone(), worker.clone()));
         }
         let ttl = match ttl {
             Some(ttl) => ttl,
@@ -97,7 +99,8 @@ impl Leases {
         lease: LeaseId,
         request: SettleWithStart,
     ) -> Result<SettleResponse, WriteError> {
-        let (outcome, item) = self.prepare_report(lease, request.result, request.started_at).await?;
+        let (outcome, item) =
+            self.prepare_report(lease, request.result, request.started_at, request.refused).await?;
         let deadline = self.replica.write_deadline();
         let reply = match item {
             None => Err(LeaseError::NotLive),
@@ -106,7 +109,7 @@ impl Leases {
                 Err(error) => return Err(self.replica.submit_error(error).await.into()),
             },
         };
-        Ok(self.settle_response(lease, outcome, reply).await?)
+        Ok(self.settle_response(lease, outcome, request.refused, reply).await?)
     }
 
     /// Stores the output of a report. Returns its result, and the command for it if the log still takes one.
@@ -115,6 +118,7 @@ impl Leases {
         lease: LeaseId,
         request: SettleRequest,
         started_at: Option<Rfc3339>,
+        is_refused: bool,
     ) -> Result<(AttemptResult, Option<SettleAttempt>), Problem> {
         let firing = leased(&self.replica, lease).await?;
         let log_time = self.replica.cluster.state().clock();
@@ -137,8 +141,20 @@ impl Leases {
             None => (request.error, request.output),
         };
         let (error, output) = (tail(&error).into(), self.outputs.store_reported(lease, output).await.into());
-        let report = AttemptReport { result: outcome, sent_at, status: None, error, output };
-        Ok((outcome, Some(SettleAttempt { firing: lease.firing, attempt: lease.attempt, report })))
+        let alternative = match firing.filter(|firing| is_refused || may_be_retried(firing, outcome)) {
+            Some(firing) => self.workers.alternative(&firing, is_refused).await,
+            None => Alternative::None,
+        };
+        let result =
+            if is_refused && alternative != Alternative::None { AttemptResult::NotSent } else { outcome };
+        let report = AttemptReport { result, sent_at, status: None, error, output };
+        let item = SettleAttempt {
+            firing: lease.firing,
+            attempt: lease.attempt,
+            report,
+            alternative: Since(alternative),
+        };
+        Ok((result, Some(item)))
     }
 
     /// Returns the response to a report from the reply of the log.
@@ -146,6 +162,7 @@ impl Leases {
         &self,
         lease: LeaseId,
         outcome: AttemptResult,
+        is_refused: bool,
         reply: Result<SettleResult, LeaseError>,
     ) -> Result<SettleResponse, Problem> {
         match reply {
@@ -155,7 +172,7 @@ impl Leases {
                 }
                 Ok(settled(lease, now))
             }
-            Err(error) => self.recorded_settlement(lease, outcome, error).await,
+            Err(error) => self.recorded_settlement(lease, outcome, is_refused, error).await,
         }
     }
 
@@ -185,13 +202,16 @@ impl Leases {
         &self,
         lease: LeaseId,
         outcome: AttemptResult,
+        is_refused: bool,
         error: LeaseError,
     ) -> Result<SettleResponse, Problem> {
         self.replica.read(Consistency::Linearizable).await?;
         let history = self.attempt(lease).await?;
         let by_worker = history.started.is_none_or(|started| matches!(started.holder, Holder::Worker(_)));
+        let is_repeated =
+            |recorded| is_same(recorded, outcome) || is_refused && recorded == AttemptResult::NotSent;
         match history.settled {
-            Some((Some(recorded), after)) if by_worker && is_same(recorded.result, outcome) => {
+            Some((Some(recorded), after)) if by_worker && is_repeated(recorded.result) => {
                 Ok(settled(lease, settled_state(after)))
             }
             _ => Err(lease_lost(error)),
@@ -222,7 +242,7 @@ impl Leases {
             take
         });
         let prepare = async |LeaseReport { lease, result }| {
-            Ok::<_, Problem>((lease, unless_lost(self.prepare_report(lease, result, None).await)?))
+            Ok::<_, Problem>((lease, unless_lost(self.prepare_report(lease, result, None, false).await)?))
         };
         let mut reports = try_join_all(batch.reports.into_iter().map(prepare)).await?;
         let prepared = reports.iter_mut().filter_map(|(_, report)| report.as_mut().ok());
@@ -254,7 +274,9 @@ impl Leases {
             });
             responses.push(async move {
                 let response = match report {
-                    Ok((outcome, reply)) => unless_lost(self.settle_response(lease, outcome, reply).await)?,
+                    Ok((outcome, reply)) => {
+                        unless_lost(self.settle_response(lease, outcome, false, reply).await)?
+                    }
                     Err(detail) => Err(detail),
                 };
                 Ok::<_, Problem>(response.map_err(|detail| LostLease { lease: lease.to_string(), detail }))
@@ -312,6 +334,14 @@ fn attempt_result(request: &SettleRequest, now: Timestamp) -> AttemptResult {
             not_before: request.retry_after.map(|after| now + after.0.min(MAX_RETRY_AFTER)),
         },
     }
+}
+
+/// Returns false if no attempt can follow this result, so that the report need not wait for the search for other workers.
+fn may_be_retried(firing: &Firing, result: AttemptResult) -> bool {
+    let policy = &firing.definition.policy;
+    matches!(result, AttemptResult::Retry { .. } | AttemptResult::TimedOut | AttemptResult::Broken)
+        && policy.delivery == Delivery::AtLeastOnce
+        && firing.counted_attempts() < policy.retry.max_attempts
 }
 
 /// Returns true if both results are equal. Ignores the time of a retry, because it depends on when the request was

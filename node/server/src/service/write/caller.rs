@@ -108,7 +108,7 @@ impl Caller {
     /// because before it a full table would drop such a key first.
     pub fn request_for_leases(&self, version: FormatVersion) -> RequestMeta {
         let mut request = self.request();
-        if let Some(key) = request.key.as_mut().filter(|_| version.0 >= 6) {
+        if let Some(key) = request.key.as_mut().filter(|_| version.has(Gate::FairShares)) {
             key.keep = key.keep.min(LEASE_KEY_KEPT);
         }
         request

@@ -1,0 +1,226 @@
+//! Tests which worker gets a firing when others are dead, broken, idle or paused.
+
+use std::time::Duration;
+
+use campanile_core::time::Span;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::fake_api::{Api, Response, minutely_with};
+use crate::http_api::access::authenticator;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+async fn put(api: &Api, name: &str, fields: &Value) {
+    let mut body = minutely_with(fields);
+    body["target"] = json!({"queue": {"name": "q"}});
+    assert_eq!(api.put(&format!("/v1/schedules/a/{name}"), &body).await.status, 201);
+}
+
+async fn ask(api: &Api, worker: &str, wait: &str, prefer: &str) -> Response {
+    let body = json!({"worker": worker, "max": 16, "wait": wait, "ttl": "10s"});
+    api.send("POST", "/v1/queues/q/lease", &[("prefer", prefer)], &body.to_string()).await
+}
+
+async fn lease(api: &Api, worker: &str) -> Vec<Value> {
+    ask(api, worker, "0s", "ask-again").await.body.as_array().unwrap().clone()
+}
+
+async fn settle(api: &Api, lease: &Value, report: &Value) -> Response {
+    api.post(&format!("/v1/leases/{}/settle", lease["lease"].as_str().unwrap()), report).await
+}
+
+async fn next_minute_after_a_second(api: &Api) {
+    sleep(SECOND).await;
+    api.next_minute();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_has_waited_gets_no_lease_until_its_worker_asks_again() {
+    let api = Api::leader();
+    put(&api, "b", &json!({})).await;
+    let (old, ()) = tokio::join!(ask(&api, "w", "20s", "ask-again"), next_minute_after_a_second(&api));
+    assert_eq!((&old.body, old.header("preference-applied")), (&json!([]), "ask-again"));
+    assert_eq!(lease(&api, "w").await[0]["attempt"], 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_cannot_ask_again_gets_its_work_in_the_response() {
+    let api = Api::leader();
+    put(&api, "b", &json!({})).await;
+    let (old, ()) = tokio::join!(ask(&api, "w", "20s", "wait=1"), next_minute_after_a_second(&api));
+    assert_eq!(old.body[0]["attempt"], 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_workers_that_wait_first_delay_a_living_one_by_less_than_a_second() {
+    let (api, began) = (Api::leader(), tokio::time::Instant::now());
+    put(&api, "b", &json!({"delivery": "at_most_once"})).await;
+    let names: Vec<String> = (0..50).map(|number| format!("dead{number}")).collect();
+    let dead = futures_util::future::join_all(names.iter().map(|name| ask(&api, name, "20s", "ask-again")));
+    let living = async {
+        sleep(SECOND / 10).await;
+        ask(&api, "living", "20s", "ask-again").await;
+        (lease(&api, "living").await.len(), began.elapsed() < 2 * SECOND)
+    };
+    let (dead, living, ()) = tokio::join!(dead, living, next_minute_after_a_second(&api));
+    assert!(dead.iter().all(|response| response.body == json!([])));
+    assert_eq!(living, (1, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn firings_that_are_due_together_are_spread_over_the_idle_workers_of_all_nodes() {
+    let leader = Api::leader();
+    let follower = Api::peer_of(&leader);
+    for number in 0..12 {
+        put(&leader, &format!("s{number}"), &json!({})).await;
+    }
+    let work = async |api, worker| {
+        let mut response = ask(api, worker, "20s", "ask-again").await;
+        if response.body == json!([]) {
+            response = ask(api, worker, "1s", "ask-again").await;
+        }
+        response.body.as_array().unwrap().len()
+    };
+    let due = async {
+        sleep(2 * SECOND).await;
+        next_minute_after_a_second(&leader).await;
+    };
+    let (one, two, three, ()) =
+        tokio::join!(work(&leader, "w1"), work(&leader, "w2"), work(&follower, "w3"), due);
+    assert!([one, two, three].iter().all(|count| (2..=6).contains(count)), "{one} {two} {three}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_waits_a_minute_for_another_worker_but_not_for_one_that_does_not_exist() {
+    for other in [Some("good"), None] {
+        let api = Api::leader();
+        put(&api, "b", &json!({"retry": {"max_attempts": 2}, "deadline": "1h"})).await;
+        if let Some(other) = other {
+            lease(&Api::peer_of(&api), other).await;
+        }
+        api.next_minute();
+        let first = lease(&api, "bad").await.remove(0);
+        assert_eq!(settle(&api, &first, &json!({"outcome": "retry"})).await.body["state"], "waiting");
+        api.log.pass(Span::from_secs(10));
+        if other.is_some() {
+            assert_eq!(lease(&api, "bad").await.len(), 0);
+            let reason = api.get("/v1/explain/a/b?at=2026-12-01T00:01:00Z").await.text;
+            assert!(reason.contains("it has failed on worker bad, and waits for another one"), "{reason}");
+            api.log.pass(Span::from_secs(55));
+        }
+        assert_eq!(lease(&api, "bad").await[0]["attempt"], 2, "{other:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_is_no_attempt_until_every_worker_has_refused() {
+    let api = Api::leader();
+    put(&api, "b", &json!({"delivery": "at_most_once"})).await;
+    lease(&api, "w2").await;
+    api.next_minute();
+    let refusal = json!({"outcome": "failed", "error": "no such user", "refused": true});
+    let first = lease(&api, "w1").await.remove(0);
+    for _repeated in 0..2 {
+        assert_eq!(settle(&api, &first, &refusal).await.body["state"], "waiting");
+    }
+    assert_eq!(lease(&api, "w1").await.len(), 0);
+    let second = lease(&api, "w2").await.remove(0);
+    assert_eq!(settle(&api, &first, &refusal).await.status, 200);
+    let success = settle(&api, &second, &json!({"outcome": "succeeded", "refused": true})).await;
+    assert_eq!(success.error_pointers(), json!(["/refused"]));
+    assert_eq!(settle(&api, &second, &refusal).await.body["state"], "failed");
+    assert!(api.firing_of(&second).await.to_string().contains("no such user"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_worker_finishes_its_job_and_gets_no_new_one() {
+    let api = Api::leader();
+    put(&api, "b", &json!({})).await;
+    api.next_minute();
+    let running = lease(&api, "w").await.remove(0);
+    assert_eq!(api.post("/v1/queues/q/workers/w/pause", &json!({})).await.status, 204);
+    assert_eq!(api.post("/v1/queues/q/workers/typo/pause", &json!({})).await.status, 404);
+    assert_eq!(settle(&api, &running, &json!({"outcome": "succeeded"})).await.body["state"], "succeeded");
+    api.next_minute();
+    api.send("DELETE", "/v1/queues/q/workers/w", &[], "").await;
+    assert_eq!(Api::follower_of(&api).get("/v1/workers").await.body["items"][0]["state"], "paused");
+    assert_eq!(lease(&api, "w").await.len(), 0);
+    let explained = api.get("/v1/explain/a/b?at=2026-12-01T00:02:00Z").await.text;
+    assert!(explained.contains("worker w is paused"), "{explained}");
+    let resume = async {
+        sleep(SECOND).await;
+        api.post("/v1/queues/q/workers/w/resume", &json!({})).await
+    };
+    let (waiting, _) = tokio::join!(ask(&api, "w", "20s", "wait=1"), resume);
+    assert_eq!(waiting.body[0]["scheduled_at"], "2026-12-01T00:02:00Z");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_pause_of_a_host_outlasts_its_processes_and_cannot_be_forgotten_while_they_run() {
+    let api = Api::leader();
+    put(&api, "b", &json!({})).await;
+    lease(&api, "web/1").await;
+    assert_eq!(api.post("/v1/queues/q/workers/web%2F*/pause", &json!({})).await.status, 204);
+    assert_eq!(api.post("/v1/queues/q/workers/web%2F*/forget", &json!({})).await.status, 409);
+    api.next_minute();
+    assert_eq!(lease(&api, "web/2").await.len(), 0);
+    assert_eq!(api.all_items("/v1/workers?paused=true").await.len(), 3);
+    assert_eq!(api.post("/v1/queues/q/workers/web%2F2/resume", &json!({})).await.status, 204);
+    assert_eq!(lease(&api, "web/2").await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_firing_waits_for_a_paused_worker_and_the_skips_behind_it_say_so() {
+    let api = Api::leader();
+    put(&api, "b", &json!({"delivery": "at_most_once", "overlap": "skip"})).await;
+    lease(&api, "able").await;
+    api.post("/v1/queues/q/workers/able/pause", &json!({})).await;
+    api.next_minute();
+    let (first, refusal) =
+        (lease(&api, "unable").await.remove(0), json!({"outcome": "failed", "refused": true}));
+    assert_eq!(settle(&api, &first, &refusal).await.body["state"], "waiting");
+    api.next_minute();
+    let skipped = api.get("/v1/explain/a/b?at=2026-12-01T00:02:00Z").await.text;
+    assert!(skipped.contains("was still waiting (worker able is paused by"), "{skipped}");
+    api.post("/v1/queues/q/workers/able/resume", &json!({})).await;
+    settle(&api, &lease(&api, "able").await[0], &json!({"outcome": "succeeded"})).await;
+    let ran = api.get("/v1/explain/a/b?at=2026-12-01T00:01:00Z").await.text;
+    assert!(ran.contains("and succeeded.") && ran.contains("It was refused by worker unable"), "{ran}");
+}
+
+#[tokio::test]
+async fn a_team_can_pause_only_its_own_workers() {
+    let api = Api::with_authenticator(authenticator());
+    for (worker, query) in [("of-a", "?namespace=a"), ("of-z", "?namespace=z"), ("shared", "")] {
+        api.send_as("right", "POST", &format!("/v1/queues/q/lease{query}"), &json!({"worker": worker})).await;
+    }
+    api.send_as("right", "POST", "/v1/queues/q/lease?namespace=a", &json!({"worker": "host/1"})).await;
+    for action in ["pause", "resume"] {
+        for (worker, status) in [("host%2F*", 403), ("of-a", 204), ("of-z", 403), ("shared", 403)] {
+            let path = format!("/v1/queues/q/workers/{worker}/{action}");
+            assert_eq!(api.send_as("write@a", "POST", &path, &json!({})).await.status, status, "{path}");
+            assert_eq!(api.send_as("right", "POST", &path, &json!({})).await.status, 204, "{path}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_live_processes_with_one_name_are_reported_but_a_restart_is_not() {
+    let leader = Api::leader();
+    let follower = Api::peer_of(&leader);
+    for second in 0..10 {
+        ask(&leader, "restarted", "0s", if second < 5 { "process=old" } else { "process=new" }).await;
+        ask(&leader, "cloned", "0s", "process=one").await;
+        ask(&follower, "cloned", "0s", "process=two").await;
+        sleep(SECOND).await;
+    }
+    let shared = leader.all_items("/v1/workers?shared_name=true").await;
+    assert_eq!(shared.iter().map(|worker| &worker["name"]).collect::<Vec<_>>(), ["cloned"]);
+    for _ in 0..4 {
+        ask(&leader, "cloned", "0s", "process=one").await;
+        ask(&leader, "cloned", "0s", "process=two").await;
+        sleep(SECOND).await;
+    }
+    assert_eq!(ask(&leader, "cloned", "0s", "process=one").await.header("campanile-shared-name"), "true");
+}
