@@ -1,6 +1,7 @@
 //! The failover matrix: one node fails while all kinds of jobs run, and the jobs report when they start.
 
 use std::ops::Range;
+use std::process::Command;
 use std::time::Duration;
 
 use campanile_cluster_tests::receiver::now;
@@ -11,6 +12,7 @@ use crate::jobs::{Jobs, KINDS};
 use crate::lab::Lab;
 use crate::network::OWN;
 use crate::proxy::Route;
+use crate::workers::{EXCLUSIVE, Workers, create_commands};
 
 /// Seconds for which the fault lasts, and for which the jobs are measured after it.
 const DOWN: i64 = 8;
@@ -45,7 +47,14 @@ pub(crate) async fn measure(fault: Fault, victim: Victim, route: Route) -> Strin
     };
     let (_proxy, endpoints) = route.open(&lab.cluster, folder.path());
     let mut jobs = Jobs::start(&lab, &endpoints, folder.path()).await;
+    let auto = &EXCLUSIVE[..2];
+    create_commands(&lab, folder.path(), auto).await;
+    let workers =
+        Workers::start(&lab, "only", || Command::new("sh"), (&endpoints, folder.path()), auto).await;
     lab.cluster.make_leader(leader).await;
+    // These runs are young when the node fails, so they have the shortest leases.
+    tokio::join!(workers.hold(auto), jobs.observe_until(&lab, now().as_millis() + 1_200));
+    let held_from = now().as_millis();
     // The fault comes just before the runs of a second are due, or while they are being leased.
     let first = now().as_millis() / 1_000 + 3;
     let offset =
@@ -67,7 +76,15 @@ pub(crate) async fn measure(fault: Fault, victim: Victim, route: Route) -> Strin
         Fault::Suspend => lab.cluster.resume(node),
         Fault::BlackHole | Fault::Partition => lab.network.heal(),
     }
-    latest_starts(&lab, &mut jobs, first - 1..first + DOWN + AFTER).await
+    let latest = latest_starts(&lab, &mut jobs, first - 1..first + DOWN + AFTER).await;
+    for job in auto {
+        let mut records = workers.records(job);
+        let is_running = records.last().is_some_and(|last| now().as_millis() - last.at < 2_000);
+        records.retain(|record| record.at > held_from);
+        records.dedup_by_key(|record| record.attempt);
+        assert!(is_running && records.len() == 1, "{job} was stopped: {records:?}\n{}", workers.logs());
+    }
+    latest
 }
 
 /// The clients are 200 ms from every node, and so are the nodes from each other. None may leave the first node.

@@ -48,8 +48,11 @@ impl Jobs {
     /// Starts the programs, and waits until every job has run.
     pub(crate) async fn start(lab: &Lab, endpoints: &str, folder: &Path) -> Self {
         let run = |name: &str, script: &str| {
-            Process::start(shell(lab, endpoints, folder, script), &folder.join(format!("{name}.log")))
-                .unwrap()
+            Process::start(
+                shell(Command::new("sh"), lab, endpoints, folder, script),
+                &folder.join(format!("{name}.log")),
+            )
+            .unwrap()
         };
         let mut processes = Vec::from(PROGRAMS.map(|(name, script)| run(name, &format!("exec {script}"))));
         for (name, driver) in DRIVERS {
@@ -109,8 +112,15 @@ impl Jobs {
     }
 }
 
-fn shell(lab: &Lab, endpoints: &str, folder: &Path, script: &str) -> Command {
-    let (root, mut command) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), Command::new("sh"));
+/// Gives `command`, which starts `sh`, a script and the environment of the programs.
+pub(crate) fn shell(
+    mut command: Command,
+    lab: &Lab,
+    endpoints: &str,
+    folder: &Path,
+    script: &str,
+) -> Command {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     command.args(["-c", script]).current_dir(folder);
     command.envs([
         ("BINARY", binary::path().to_owned()),

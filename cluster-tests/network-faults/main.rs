@@ -15,11 +15,13 @@ mod distance;
 mod failover;
 mod jobs;
 mod lab;
+mod machine;
 mod network;
 mod partitions;
 mod proxy;
 mod receivers;
 mod two_clusters;
+mod workers;
 
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,6 +29,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use campanile_testkit::seed::{Seed, env_number};
 
 use crate::failover::{Fault, Victim};
+use crate::machine::Failure;
 use crate::proxy::Route;
 
 /// Names the scenario that a child process runs.
@@ -88,6 +91,12 @@ scenarios! {
     "jobs-partition-both" => failover::measure(Fault::Partition, Victim::Both, Route::Direct),
     "jobs-partition-haproxy" => failover::measure(Fault::Partition, Victim::Both, Route::HaProxy),
     "jobs-partition-nginx" => failover::measure(Fault::Partition, Victim::Both, Route::Nginx),
+    "jobs-machine-kill-leader" => machine::fail(Failure::PowerLoss, true),
+    "jobs-machine-kill-follower" => machine::fail(Failure::PowerLoss, false),
+    "jobs-machine-suspend-leader" => machine::fail(Failure::Suspend, true),
+    "jobs-machine-suspend-follower" => machine::fail(Failure::Suspend, false),
+    "jobs-machine-shutdown-leader" => machine::fail(Failure::Shutdown, true),
+    "jobs-machine-shutdown-follower" => machine::fail(Failure::Shutdown, false),
     "jobs-distant" => failover::distant_clients(),
 }
 

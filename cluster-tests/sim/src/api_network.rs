@@ -37,6 +37,8 @@ pub struct ApiCall {
     pub body: Option<Value>,
     /// How long the client waits.
     pub within: Duration,
+    /// Whether it has `Prefer: ask-again`.
+    pub asks_again: bool,
 }
 
 impl ApiNetwork {
@@ -130,6 +132,9 @@ impl ApiNetwork {
         let mut request = Request::builder().method(call.method).uri(&call.path);
         if let Some(key) = &call.key {
             request = request.header("idempotency-key", key);
+        }
+        if call.asks_again {
+            request = request.header("prefer", "ask-again");
         }
         request = match condition {
             Some(Condition::Unchanged(tag)) => request.header("if-match", tag),

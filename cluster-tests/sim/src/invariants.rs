@@ -8,6 +8,7 @@ mod after_starts_once;
 mod at_least_once;
 mod at_most_once;
 mod backups_open;
+mod bad_worker;
 mod begin_before_send;
 mod catch_up_policy;
 mod chained_firings;
@@ -183,6 +184,7 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
         Box::new(freezes_hold::FreezesHold::default()),
         Box::new(namespace_limits::NamespaceLimits::default()),
         Box::new(worker_selection::WorkerSelection),
+        Box::new(bad_worker::BadWorker::default()),
         Box::new(problems_are_reported::ProblemsAreReported::new(bounds)),
         Box::new(no_false_alarm::NoFalseAlarm::new(bounds)),
         Box::new(effect_once::EffectOnce::default()),

@@ -27,6 +27,8 @@ pub struct Request {
     pub path: String,
     pub body: Option<Value>,
     pub condition: Option<Condition>,
+    /// Whether it has `Prefer: ask-again`.
+    pub asks_again: bool,
 }
 
 /// Maximum number of attempts of a request.
@@ -37,11 +39,15 @@ const FOUNDERS: u64 = 3;
 impl Request {
     /// Creates a request without a body.
     pub fn bare(method: &'static str, path: String) -> Self {
-        Self { method, path, body: None, condition: None }
+        Self { method, path, body: None, condition: None, asks_again: false }
     }
 
     pub fn with(method: &'static str, path: String, body: Value) -> Self {
-        Self { method, path, body: Some(body), condition: None }
+        Self { method, path, body: Some(body), condition: None, asks_again: false }
+    }
+
+    pub fn asking_again(self) -> Self {
+        Self { asks_again: true, ..self }
     }
 
     pub fn with_condition(mut self, condition: Option<Condition>) -> Self {
@@ -107,6 +113,7 @@ impl RetryingClient {
             key,
             body: request.body.clone(),
             within,
+            asks_again: request.asks_again,
         };
         let response = self.api_network.send_if(call, request.condition.clone()).await;
         if !is_final(&response.0) {

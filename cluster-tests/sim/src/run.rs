@@ -512,6 +512,7 @@ impl SimRun {
         if let Some(choice) = release {
             tokio::time::sleep(HELD_FOR).await;
             let call = || ApiCall {
+                asks_again: false,
                 client: OPERATOR,
                 node: 0,
                 method: "POST",

@@ -15,6 +15,7 @@ pub mod generators;
 pub mod names;
 mod operations;
 mod pings;
+pub mod pool;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -79,6 +80,10 @@ pub fn start(seed: Seed, api_network: &ApiNetwork, time: SimTime, quiet_from: u6
         tasks.spawn(Racer::new(client(number, "racer"), phases.clone(), Arc::clone(&fault_announced)).run());
     }
     tasks.spawn(create_sentinels(client(CLIENTS + WORKERS + RACERS, "sentinels"), phases.clone()));
+    let first = CLIENTS + WORKERS + RACERS + 1;
+    tasks.spawn(create_pool(client(first, "pool"), phases.clone()));
+    tasks.spawn(pool::run_healthy(client(first + 1, "pool"), phases.clone()));
+    tasks.spawn(pool::run_bad(client(first + 2, "pool"), phases.clone()));
     tasks.spawn(take_backups(seed.rng("backups"), api_network.clone(), phases));
     Workload { tasks, over, fault_announced }
 }
@@ -186,10 +191,11 @@ impl Client {
         }
     }
 
-    /// Resumes all queues, because a paused one would never be drained.
+    /// Resumes all queues and workers, because a paused queue would never be drained.
     async fn close(&mut self) {
-        for queue in names::QUEUES {
-            let request = Request::with("POST", format!("/v1/queues/{queue}/resume"), json!({}));
+        let queues = names::QUEUES.iter().map(|queue| format!("/v1/queues/{queue}"));
+        for path in queues.chain((0..WORKERS).map(administration::worker_path)) {
+            let request = Request::with("POST", format!("{path}/resume"), json!({}));
             if !self.phases.is_quiet() {
                 self.do_one(request).await;
             }
@@ -310,14 +316,25 @@ async fn create_sentinels(mut client: RetryingClient, phases: Phases) {
         // Every alert setting is explicit, so that none is inherited from defaults that clients change.
         let on = ["failed", "recovered", "missing", "slow"];
         body["notify"] = json!({ "webhook": SENTINEL_RECIPIENT, "on": on, "after_failures": 1 });
-        let request = Request::with("PUT", format!("/v1/schedules/{SENTINELS}/{name}"), body);
-        while !phases.is_quiet() {
-            let key = client.key();
-            if matches!(client.send_until_final(&request, Some(key)).await.0, CallResult::Ok(..)) {
-                break;
-            }
-            client.pause(2_000, 8_000).await;
+        create(&mut client, &phases, &format!("{SENTINELS}/{name}"), body).await;
+    }
+}
+
+async fn create_pool(mut client: RetryingClient, phases: Phases) {
+    for (name, body) in pool::definitions() {
+        create(&mut client, &phases, &format!("{}/{name}", pool::QUEUE), body).await;
+    }
+}
+
+/// Tries to create a schedule until that succeeds, or clients stop writing.
+async fn create(client: &mut RetryingClient, phases: &Phases, name: &str, body: Value) {
+    let request = Request::with("PUT", format!("/v1/schedules/{name}"), body);
+    while !phases.is_quiet() {
+        let key = client.key();
+        if matches!(client.send_until_final(&request, Some(key)).await.0, CallResult::Ok(..)) {
+            break;
         }
+        client.pause(2_000, 8_000).await;
     }
 }
 

@@ -296,7 +296,7 @@ impl HistoryBuilder {
             error: "".into(),
             output: "".into(),
         };
-        let item = SettleAttempt { firing, attempt: AttemptNumber(attempt), report };
+        let item = SettleAttempt::new(firing, AttemptNumber(attempt), report);
         match self.commit(Operation::LeaseOps(LeaseOps::settle(vec![item]))) {
             Reply::LeaseOpsResult(worked) => worked.settled[0].ok(),
             other => panic!("{other:?}"),

@@ -1,4 +1,4 @@
-//! A worker gets only firings whose labels, handler and namespace it has asked for. With `deliver: every_worker`, a
+//! A worker gets only firings whose labels, handler and namespace it has asked for, and none while it is paused. With `deliver: every_worker`, a
 //! time has one firing for each worker, and with `overlap: allow` no live worker is left out.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,6 +61,8 @@ fn unwanted(step: &CommittedEntry<'_>, take: &LeaseFromQueue, id: FiringId) -> O
     let mut labels = target.workers.iter().flat_map(|selection| &selection.labels);
     if target.queue != take.queue {
         Some("queue")
+    } else if step.before.roster().paused().contains_key(&(take.queue.clone(), take.worker.clone())) {
+        Some("resume")
     } else if labels.any(|(key, value)| take.labels.get(key) != Some(value)) {
         Some("labels")
     } else if !take.handlers.0.is_empty() && !take.handlers.0.iter().any(|own| Some(&**own) == function) {
@@ -86,7 +88,9 @@ fn left_out<'a>(step: &CommittedEntry<'a>, uid: ScheduleUid, workers: &BTreeSet<
             .map(|it| &it.profile.namespaces)
             .into_iter()
             .chain(step.before.live_namespaces(&group, name));
-        served.all(|served| served.includes(schedule.name.namespace()))
+        // "Schedules with `deliver: every_worker` leave it out" (docs/reference/workers.md).
+        let is_paused = step.before.roster().paused().contains_key(&(target.queue.clone(), (*name).clone()));
+        !is_paused && served.all(|served| served.includes(schedule.name.namespace()))
     };
     live.iter().filter(serves).map(|name| &**name).find(|name| !workers.contains(name))
 }

@@ -10,7 +10,7 @@ use crate::retrying_client::Request;
 
 /// Returns a random request.
 pub(super) fn draw(rng: &mut Rng, now: Timestamp) -> Request {
-    match rng.below(23) {
+    match rng.below(26) {
         0..4 => window("freezes", rng, now),
         4..7 => window("silences", rng, now),
         7..11 => limits(rng),
@@ -29,9 +29,8 @@ pub(super) fn draw(rng: &mut Rng, now: Timestamp) -> Request {
             }
         }
         _ => {
-            let number = CLIENTS + rng.below(WORKERS as u64) as usize;
-            let queue = names::QUEUES[number % names::QUEUES.len()];
-            Request::bare("POST", format!("/v1/queues/{queue}/workers/{}/forget", names::worker(number)))
+            let path = worker_path(rng.below(WORKERS as u64) as usize);
+            Request::bare("POST", format!("{path}/{}", rng.pick(&["forget", "pause", "resume", "resume"])))
         }
     }
 }
@@ -113,4 +112,9 @@ fn token(rng: &mut Rng) -> Request {
             Request::with("POST", "/v1/tokens".into(), body)
         }
     }
+}
+
+pub(super) fn worker_path(index: usize) -> String {
+    let number = CLIENTS + index;
+    format!("/v1/queues/{}/workers/{}", names::QUEUES[number % names::QUEUES.len()], names::worker(number))
 }

@@ -183,7 +183,7 @@ impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
             let status = if well { Some(204) } else { Some(503) };
             let report =
                 AttemptReport { result: verdict, sent_at: at, status, error: "".into(), output: "".into() };
-            items.push(SettleAttempt { firing, attempt: AttemptNumber(attempt), report });
+            items.push(SettleAttempt::new(firing, AttemptNumber(attempt), report));
         }
         for batch in items.chunks(BATCH) {
             self.commit(now, Operation::LeaseOps(LeaseOps::settle(batch.to_vec())))?;
