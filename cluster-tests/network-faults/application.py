@@ -16,7 +16,7 @@ def record(name: str, job: Job) -> None:
         file.write(f"{job.firing} {job.attempt} {machine} {time.time_ns() // 1_000_000}\n")
 
 
-@app.job(every=1, overlap="skip")
+@app.job(every="1s", overlap="skip")
 def exclusive(job: Job) -> None:
     record(f"python-{kind}", job)
     while Path(f"{machine}.hold").exists():
@@ -27,7 +27,7 @@ def exclusive(job: Job) -> None:
 
 if kind == "default":
 
-    @app.job(every=1, more={"delivery": "at_most_once"})
+    @app.job(every="1s", more={"delivery": "at_most_once"})
     def once(job: Job) -> None:
         record("python-once", job)
 

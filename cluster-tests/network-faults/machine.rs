@@ -113,7 +113,7 @@ async fn worker_paths(lab: &Lab) -> Vec<String> {
         format!(
             "/v1/queues/{}/workers/{}",
             worker["queue"].as_str().unwrap(),
-            worker["name"].as_str().unwrap()
+            worker["name"].as_str().unwrap().replace('/', "%2F")
         )
     };
     list["items"].as_array().unwrap().iter().map(path).collect()

@@ -170,8 +170,11 @@ fn with_served<T>(
             })
     };
     let namespaces = of_worker.into_iter().chain(of_queue).find(|served| !served.is_all());
-    let avoids =
-        |id| worker.zip(state.firing(id)).is_some_and(|(worker, firing)| firing.avoids(worker.name, now));
+    let avoids = |id| {
+        worker
+            .zip(state.firing(id))
+            .is_some_and(|(worker, firing)| !worker.is_alone && firing.avoids(worker.name, now))
+    };
     read(Served {
         namespaces: namespaces.map_or(&[], |served| &served.0),
         accepts: &accepts,

@@ -80,6 +80,7 @@ impl Backlog {
                 handlers: Since::default(),
                 namespaces: Since::default(),
                 owners: Since::default(),
+                is_alone: Since::default(),
             };
             let Reply::LeaseOpsResult(worked) =
                 self.commit(Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() }))

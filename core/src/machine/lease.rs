@@ -64,6 +64,8 @@ pub struct LeaseFromQueue {
     pub handlers: Since<5, Vec<Box<str>>>,
     /// The namespaces of the worker's application. It gets only firings that [belong](query::owner) to them.
     pub owners: Since<8, Namespaces>,
+    /// See [`WorkerRef::is_alone`].
+    pub is_alone: Since<9, bool>,
     /// How many firings to lease, at most [`crate::model::queue::MAX_LEASES`].
     pub most: u32,
     /// The duration of each lease.
@@ -81,6 +83,7 @@ impl LeaseFromQueue {
                 labels: &self.labels,
                 handlers: &self.handlers.0,
                 owners: &self.owners.0.0,
+                is_alone: self.is_alone.0,
             },
             &self.namespaces.0,
         )

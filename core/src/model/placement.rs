@@ -8,7 +8,8 @@
 //! - **A worker gets only its [`share`]** of the ready firings while others are idle.
 //!
 //! Only the nodes know which workers are present. So the node that proposes the end of an attempt calls
-//! [`Firing::alternative`], and the log has the result.
+//! [`Firing::alternative`], and the log has the result. If the other workers leave afterwards, the request of the last one
+//! says that it is alone.
 
 use std::sync::Arc;
 

@@ -163,6 +163,7 @@ impl Simulation {
             handlers: Since::default(),
             namespaces: Since::default(),
             owners: Since::default(),
+            is_alone: Since::default(),
         };
         let opens = query::queue_opens_at(&self.machine, &queue.into(), None, self.now);
         let expected = self.naive.take(queue, take.most, self.now);

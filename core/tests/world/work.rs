@@ -123,6 +123,7 @@ impl World {
             handlers: Since::default(),
             namespaces: Since::default(),
             owners: Since::default(),
+            is_alone: Since::default(),
         }
     }
 

@@ -374,6 +374,7 @@ mod tests {
             ttl: Span::ZERO,
             request,
             owners: Since::default(),
+            is_alone: Since::default(),
         };
         let takes = || LeaseOps { takes: vec![take.clone()], ..LeaseOps::default() };
         assert!(batch.add(command(takes(), 9).0).is_ok());

@@ -101,7 +101,16 @@ impl Invariant for BadWorker {
                 found.add(self.name(), || format!("{firing:?} has failed because one worker refused it"));
             }
             let next = self.attempts.get(&(*firing, number + 1));
-            if next.is_some_and(|next| next.started.1.since(ended_at) < BOUNDED_WAIT) {
+            let is_early = |next: &Attempt| {
+                let (granted, at) = next.started;
+                let mut requests = bad.iter().filter(|call| call.sent_at <= granted);
+                let is_known = |call: &&Call| {
+                    let node = (seen < history.healed + RECOVERY).then_some(call.node);
+                    asks_throughout(&healthy, node, seen.saturating_sub(KNOWN_FOR), granted)
+                };
+                at.since(ended_at) < BOUNDED_WAIT && requests.next_back().is_some_and(is_known)
+            };
+            if next.is_some_and(is_early) {
                 found.add(self.name(), || {
                     format!("{firing:?} went to the bad worker again after attempt {number}")
                 });

@@ -323,6 +323,7 @@ impl HistoryBuilder {
             handlers: Since::default(),
             namespaces: Since::default(),
             owners: Since::default(),
+            is_alone: Since::default(),
         };
         match self.commit(Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() })) {
             Reply::LeaseOpsResult(worked) => worked.taken[0].clone().unwrap(),

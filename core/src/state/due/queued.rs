@@ -147,6 +147,8 @@ pub struct WorkerRef<'a> {
     pub handlers: &'a [Box<str>],
     /// The namespaces of its application, if it takes only the schedules that belong to these.
     pub owners: &'a [Box<str>],
+    /// True if the queue has no other worker any more, so that no firing [avoids](crate::model::placement) this one.
+    pub is_alone: bool,
 }
 
 impl WorkerRef<'_> {
@@ -443,6 +445,13 @@ impl QueueIndex {
             .min()
     }
 
+    /// Returns true if a firing in a queue avoids some workers, or has done so.
+    pub fn has_placements(&self, queue: &str) -> bool {
+        let mut groups = self.order.get(queue).into_iter().flatten().map(|(group, _)| group.as_deref());
+        let first = groups.find(|group| !matches!(group, None | Some(Requirement::Labels(_))));
+        matches!(first, Some(Some(Requirement::Avoiding(_))))
+    }
+
     /// Returns how many firings a worker can lease at `now`. `None` if that takes reading more than `limit`.
     pub(crate) fn count_ready(
         &self,
@@ -643,7 +652,13 @@ mod tests {
     fn next(queued: &QueueIndex, name: &str, pairs: &[(&str, &str)], now: i64) -> Option<FiringId> {
         queued.next_ready(
             &"q".into(),
-            WorkerRef { name: &name.into(), labels: &labels(pairs), handlers: &[], owners: &[] },
+            WorkerRef {
+                name: &name.into(),
+                labels: &labels(pairs),
+                handlers: &[],
+                owners: &[],
+                is_alone: false,
+            },
             at(now),
             usize::MAX,
             Served::ALL,
@@ -694,7 +709,8 @@ mod tests {
         assert_eq!(next(&queued, "w", &[("gpu", "yes")], 9), Some(id(1)));
         assert_eq!(next(&queued, "w", &[("gpu", "yes"), ("zone", "a")], 9), Some(id(3)));
         let gpu = labels(&[("gpu", "yes")]);
-        let worker = WorkerRef { name: &"w".into(), labels: &gpu, handlers: &[], owners: &[] };
+        let worker =
+            WorkerRef { name: &"w".into(), labels: &gpu, handlers: &[], owners: &[], is_alone: false };
         assert_eq!(queued.next_ready_at(&"q".into(), Some(worker), Served::ALL), Some(at(1)));
         assert_eq!(queued.next_ready_at(&"q".into(), None, Served::ALL), Some(at(0)));
     }
@@ -738,7 +754,8 @@ mod tests {
                 read.set(read.get() + 1);
                 firing == id(1_000)
             };
-            let worker = WorkerRef { name: &name, labels: &labels, handlers: &handlers, owners: &[] };
+            let worker =
+                WorkerRef { name: &name, labels: &labels, handlers: &handlers, owners: &[], is_alone: false };
             let served = Served { namespaces: &namespaces, accepts: &accepts, ..Served::ALL };
             assert_eq!(
                 queued.next_ready(&"q".into(), worker, at(2_000), usize::MAX, served),

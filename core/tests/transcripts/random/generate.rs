@@ -176,7 +176,7 @@ const PARTS: &[(&str, &str)] = &[
     ("request", "[ key=<key>[ keep=30s][ by=bob]][ origin=host/1]"),
     (
         "take",
-        "take <queue> worker=(w|w|v|u)[ has=gpu][ namespace=a](||| owner=(a|b))[ handlers=(h|a/x)][ max=(2|9)][ ttl=5s]<request>",
+        "take <queue> worker=(w|w|v|u)[ has=gpu][ namespace=a](||| owner=(a|b))[ handlers=(h|a/x)](||||||| alone)[ max=(2|9)][ ttl=5s]<request>",
     ),
     ("settle", "settle <attempt> <result>[ output=text][ present=(w|w,v|w,v,u)]"),
     (

@@ -51,7 +51,9 @@ impl Placements {
                         "a paused worker has got a lease"
                     );
                     assert!(
-                        avoided.is_none_or(|(name, until)| name != *worker || row.at >= until),
+                        avoided.is_none_or(|(name, until)| name != *worker
+                            || row.at >= until
+                            || is_alone(entry, worker)),
                         "a retry has gone to the same worker although another was present"
                     );
                 }
@@ -117,4 +119,10 @@ fn has_alternative(entry: &Entry<'_>, id: FiringId) -> bool {
         _ => None,
     };
     found.is_some_and(|alternative| alternative != Alternative::None)
+}
+
+/// Returns true if the proposer has found that all other workers have left the queue of this one.
+fn is_alone(entry: &Entry<'_>, worker: &Arc<str>) -> bool {
+    let Operation::LeaseOps(batch) = &entry.command.body else { return false };
+    batch.takes.iter().any(|take| take.worker == *worker && take.is_alone.0)
 }

@@ -97,7 +97,7 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
     })
 }
 
-/// `take Q worker=W [has=LABEL] [namespace=N] [owner=N] [handlers=A,B] [max=N] [ttl=30s] [key=K]`.
+/// `take Q worker=W [has=LABEL] [namespace=N] [owner=N] [handlers=A,B] [alone] [max=N] [ttl=30s] [key=K]`.
 fn take(words: &Words) -> LeaseFromQueue {
     LeaseFromQueue {
         queue: words.word(1).into(),
@@ -107,6 +107,7 @@ fn take(words: &Words) -> LeaseFromQueue {
         handlers: Since(
             words.value("handlers").into_iter().flat_map(|names| names.split(',')).map(Into::into).collect(),
         ),
+        is_alone: Since(words.flag("alone")),
         owners: Since(Namespaces(words.value("owner").map(Into::into).into_iter().collect())),
         most: words.number("max").unwrap_or(1) as u32,
         ttl: words.value("ttl").map_or(Span::from_secs(30), span),
@@ -268,7 +269,13 @@ pub fn queue(machine: &Machine, now: Timestamp, words: &Words) -> Vec<String> {
     let name = Arc::from(words.word(1));
     let queued = machine.due().queued();
     let counts = queued.counts(&name);
-    let worker = WorkerRef { name: &"w".into(), labels: &WorkerLabels::new(), handlers: &[], owners: &[] };
+    let worker = WorkerRef {
+        name: &"w".into(),
+        labels: &WorkerLabels::new(),
+        handlers: &[],
+        owners: &[],
+        is_alone: false,
+    };
     let paused = machine.queue(&name).is_some_and(|queue| queue.paused.is_some());
     vec![format!(
         "queue {name} waiting={} leased={} first={} opens={}{}",

@@ -44,13 +44,16 @@ const PLACEMENT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The maximum number of leases that are read to find the busy workers of a queue.
 const MAX_LEASES_READ: usize = 10_000;
 
+/// A queue, and a function of its workers. `None` stands for any.
+type QueueFunction = (Arc<str>, Option<Box<str>>);
+
 /// The workers of all nodes.
 pub struct WorkerDirectory {
     /// The workers of this node.
     pub(crate) local: WorkerRegistry,
     cluster: Arc<dyn ClusterHandle>,
     /// The workers that are present, by queue and function.
-    present: Cache<(Arc<str>, Box<str>), Vec<SeenWorker>>,
+    present: Cache<QueueFunction, Vec<SeenWorker>>,
     /// The workers that hold a lease.
     busy: Cache<(), BTreeSet<WorkerKey>>,
     idle_elsewhere: Cache<(), Vec<IdleWorkers>>,
@@ -118,18 +121,25 @@ impl WorkerDirectory {
         }
         let queue = firing.definition.target.queue()?.clone();
         let function = Box::from(query::function_of(&machine, firing.id)?);
-        let key = (queue, function);
-        Some(self.present.get(&key, || Arc::clone(self).find_present(key.clone()).boxed()))
+        Some(self.present(&(queue, Some(function))))
+    }
+
+    /// Returns true if firings of a queue wait for another worker, but this one is the only one left.
+    pub(crate) async fn is_alone(self: &Arc<Self>, queue: &Arc<str>, worker: &str) -> bool {
+        if !self.cluster.state().due().queued().has_placements(queue) {
+            return false;
+        }
+        self.present(&(queue.clone(), None)).pending.await.iter().all(|other| *other.name == *worker)
+    }
+
+    fn present(self: &Arc<Self>, key: &QueueFunction) -> Lookup<Vec<SeenWorker>> {
+        self.present.get(key, || Arc::clone(self).find_present(key.clone()).boxed())
     }
 
     /// Returns the workers that ask for work, or that do not because they are busy.
-    async fn find_present(self: Arc<Self>, (queue, function): (Arc<str>, Box<str>)) -> Vec<SeenWorker> {
-        let query = WorkerQuery {
-            queue: Some(queue),
-            function: Some(function),
-            limit: MAX_LIVE_WORKERS,
-            ..WorkerQuery::default()
-        };
+    async fn find_present(self: Arc<Self>, (queue, function): QueueFunction) -> Vec<SeenWorker> {
+        let query =
+            WorkerQuery { queue: Some(queue), function, limit: MAX_LIVE_WORKERS, ..WorkerQuery::default() };
         let mut workers = self.find_within(&query, PLACEMENT_TIMEOUT).await;
         let machine = self.cluster.state();
         let holders = async move { lease_holders(&machine).take(MAX_LEASES_READ).collect() };

@@ -212,7 +212,8 @@ impl Leases {
         // Without it, an empty result would need a log entry.
         self.replica.read(Consistency::Linearizable).await?;
         // If the barrier is slow, every request is old by now. So a worker is not told to ask again twice in a row.
-        let mut taken = self.take(poll, poll.fresh_until.filter(|_| !poll.was_invited)).await?;
+        let fresh_until = poll.fresh_until.filter(|_| !poll.was_invited);
+        let mut taken = self.take(poll, &*self.current(&poll.take).await, fresh_until).await?;
         if taken.is_nothing() && Instant::now() < poll.until {
             taken = self.wait_and_take(poll).await?;
         }
@@ -245,9 +246,10 @@ impl Leases {
             if let Some(leased) = self.granted(take)? {
                 return Ok(Taken::Leases(leased));
             }
-            match self.available_in(take) {
+            let take = self.current(take).await;
+            match self.available_in(&take) {
                 Some(Duration::ZERO) => {
-                    let taken = self.take(poll, poll.fresh_until).await?;
+                    let taken = self.take(poll, &take, poll.fresh_until).await?;
                     if matches!(taken, Taken::AskAgain) {
                         runtime::spawn(async move {
                             sleep(INVITATION_TIMEOUT).await;
@@ -270,6 +272,14 @@ impl Leases {
             }
         }
         Ok(Taken::NOTHING)
+    }
+
+    /// Returns the command of a request, with what is known about the other workers now.
+    async fn current<'a>(&self, take: &'a LeaseFromQueue) -> Cow<'a, LeaseFromQueue> {
+        match self.workers.is_alone(&take.queue, &take.worker).await {
+            true => Cow::Owned(LeaseFromQueue { is_alone: Since(true), ..take.clone() }),
+            false => Cow::Borrowed(take),
+        }
     }
 
     /// Returns the time until a run can be leased, according to this node's state. `None` if that needs another log
@@ -296,6 +306,7 @@ impl Leases {
     async fn take(
         &self,
         poll: &Poll<'_>,
+        take: &LeaseFromQueue,
         fresh_until: Option<Instant>,
     ) -> Result<Taken<LeasedFiring>, WriteError> {
         let deadline = self.replica.write_deadline();
@@ -307,7 +318,7 @@ impl Leases {
             return Ok(Taken::Leases(leased));
         }
         // Requests that were ahead in the queue may have got the last run.
-        if self.available_in(&poll.take) != Some(Duration::ZERO) {
+        if self.available_in(take) != Some(Duration::ZERO) {
             return Ok(Taken::NOTHING);
         }
         self.replica.refuse_without_key()?;
@@ -316,7 +327,7 @@ impl Leases {
         }
         poll.waiter.set_requested();
         let machine = self.replica.cluster.state();
-        let mut command = command_for_log(&machine, &poll.take, self.replica.now());
+        let mut command = command_for_log(&machine, take, self.replica.now());
         command.most = self.share(&machine, &command, poll.selection).unwrap_or(command.most);
         drop(machine);
         match self.commands.take(command, deadline).await {
@@ -365,6 +376,7 @@ impl Leases {
             labels: worker_labels(request),
             namespaces: Since(namespaces),
             owners: Since(owners),
+            is_alone: Since(false),
             handlers: Since(options.handlers),
             most: request.max,
             ttl: request.ttl.0,

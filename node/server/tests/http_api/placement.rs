@@ -114,6 +114,18 @@ async fn a_retry_waits_a_minute_for_another_worker_but_not_for_one_that_does_not
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_retry_does_not_wait_for_a_worker_that_has_left() {
+    let api = Api::leader();
+    put(&api, "b", &json!({"retry": {"max_attempts": 2}, "deadline": "1h"})).await;
+    lease(&api, "leaves").await;
+    api.next_minute();
+    settle(&api, &lease(&api, "stays").await[0], &json!({"outcome": "retry"})).await;
+    api.log.pass(Span::from_secs(2));
+    assert_eq!(lease(&api, "stays").await.len(), 0);
+    assert_eq!(ask(&api, "stays", "6s", "wait=1").await.body[0]["attempt"], 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_refusal_is_no_attempt_until_every_worker_has_refused() {
     let api = Api::leader();
     put(&api, "b", &json!({"delivery": "at_most_once"})).await;

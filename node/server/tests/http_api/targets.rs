@@ -39,6 +39,7 @@ impl Api {
             handlers: Since::default(),
             namespaces: Since::default(),
             owners: Since::default(),
+            is_alone: Since::default(),
         };
         let takes = vec![take];
         let reply =

@@ -65,6 +65,7 @@ fn work() -> LeaseOps {
             handlers: Since::default(),
             namespaces: Since::default(),
             owners: Since::default(),
+            is_alone: Since::default(),
         }],
         begins: vec![BeginAttempts {
             holder: Holder::Node(NodeId(2)),

@@ -48,6 +48,7 @@ pub(super) fn commands() -> Vec<Command> {
         ttl: Span::from_secs(5),
         request: plain(),
         owners: Since::default(),
+        is_alone: Since::default(),
     };
     let worker = |name: &str| ("q".into(), name.into());
     let roster = UpdateRoster {

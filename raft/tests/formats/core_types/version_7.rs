@@ -73,6 +73,7 @@ pub(super) fn state(first: LogIndex) -> Vec<Operation> {
         ttl,
         request: plain(),
         owners: Since::default(),
+        is_alone: Since::default(),
     };
     let report = AttemptReport { result: AttemptResult::Succeeded, ..report() };
     let extend = ExtendLease {

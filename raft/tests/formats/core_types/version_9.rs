@@ -55,7 +55,10 @@ fn pause_worker() -> Operation {
 
 fn with_new_fields(mut command: Command) -> Option<Command> {
     match &mut command.body {
-        Operation::LeaseOps(batch) => batch.settles.first_mut()?.alternative = Since(Alternative::Untried),
+        Operation::LeaseOps(batch) => {
+            batch.settles.first_mut()?.alternative = Since(Alternative::Untried);
+            batch.takes.first_mut()?.is_alone = Since(true);
+        }
         Operation::Tick(tick) => tick.alternatives = Since(vec![Alternative::Tried, Alternative::None]),
         _ => return None,
     }

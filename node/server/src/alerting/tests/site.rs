@@ -407,6 +407,7 @@ impl Site {
             ttl: Span::from_secs(2 * HOUR),
             request: request(),
             owners: Since::default(),
+            is_alone: Since::default(),
         };
         let work = LeaseOps { takes: vec![take], ..LeaseOps::default() };
         let Reply::LeaseOpsResult(result) = self.log.commit(self.clock.now(), Operation::LeaseOps(work))
