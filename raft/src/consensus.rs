@@ -268,7 +268,13 @@ impl Consensus {
     async fn leaders_read_index(&self, timeout: Duration) -> Result<LogIndex, ReadError> {
         let (leader, peer) = self.leader().filter(|(id, _)| *id != self.0.node).ok_or(ReadError::NoLeader)?;
         let target = Target { address: peer.peer_address, node: leader.0 };
-        match peer_service::ask_read_index(&self.0.client, &target, timeout).await {
+        let response = tokio::select! {
+            biased;
+            response = peer_service::ask_read_index(&self.0.client, &target, timeout) => response,
+            // A leader that hangs never responds, and its successor is known long before the timeout.
+            _ = self.wait_for_leader(Some(leader)) => ReadIndexResponse::NotLeader,
+        };
+        match response {
             ReadIndexResponse::At(index) => Ok(LogIndex(index)),
             ReadIndexResponse::NotLeader => Err(ReadError::NoLeader),
             ReadIndexResponse::NoQuorum(why) => Err(ReadError::NoQuorum(why)),
@@ -306,7 +312,7 @@ impl Consensus {
     /// here.
     pub async fn forward(&self, request: Bytes, within: Duration) -> Result<Bytes, ForwardError> {
         let started = Instant::now();
-        let leader = tokio::time::timeout(within, self.wait_for_leader()).await;
+        let leader = tokio::time::timeout(within, self.wait_for_leader(None)).await;
         let target = leader.map_err(|_| ForwardError::NotSent("no node is known to lead".into()))?;
         if target.node == self.0.node.0 {
             return Err(ForwardError::NotSent("this node is the leader".into()));
@@ -339,10 +345,10 @@ impl Consensus {
         })
     }
 
-    async fn wait_for_leader(&self) -> Target {
+    async fn wait_for_leader(&self, other_than: Option<NodeId>) -> Target {
         let mut metrics = self.0.raft.server_metrics();
         loop {
-            if let Some((leader, peer)) = self.leader() {
+            if let Some((leader, peer)) = self.leader().filter(|(leader, _)| Some(*leader) != other_than) {
                 return Target { address: peer.peer_address, node: leader.0 };
             }
             if metrics.changed().await.is_err() {
