@@ -153,7 +153,9 @@ fn an_open_problem_keeps_its_incident(entry: &Entry<'_>) {
 
 fn no_worker_gets_a_second_suspect(entry: &Entry<'_>) {
     let is_suspect = |it: &&Arc<Firing>| {
-        it.attempt.0 > 2 && it.last_end == Some(AttemptEnd::LeaseEnded) && it.definition.handler().is_some()
+        // "What a worker refuses before anything has started is no attempt."
+        let attempt = it.attempt.0 - it.placement.0.as_ref().map_or(0, |placement| placement.refusals);
+        attempt > 2 && it.last_end == Some(AttemptEnd::LeaseEnded) && it.definition.handler().is_some()
     };
     // After a restore, a worker of the lost cluster can claim any attempt.
     let leases = entry.after.live_firings().filter(is_suspect).filter_map(|it| it.lease());
