@@ -236,6 +236,7 @@ func (a *App) work(ctx context.Context, stop func(), queues []string, signOffs *
 	if len(queues) == 0 {
 		return errors.New("campanile: the application has no jobs")
 	}
+	a.client().nameWarning.Do(func() { go a.client().warnOfSharedName(ctx) })
 	drained := context.Background()
 	if a.DrainWithin > 0 {
 		var cancel context.CancelFunc

@@ -32,6 +32,7 @@ type lease struct {
 	Job
 	ID        string    `json:"lease"`
 	StartedAt time.Time `json:"started_at"`
+	Until     time.Time `json:"until"`
 	// MayOutlive is true if the job continues while no node extends the lease.
 	MayOutlive bool `json:"may_outlive_lease"`
 
@@ -183,7 +184,12 @@ func (w *worker) confirm(ctx context.Context, l *lease, cancelJob context.Cancel
 	if w.clock.now().Before(l.timer.nextHeartbeat) {
 		return nil
 	}
-	stop, err := w.heartbeat(ctx, l, w.clock.now().Add(tryTimeout))
+	until := w.clock.now().Add(tryTimeout)
+	// A job that needs the heartbeat waits for as long as its lease lasts, because the cluster may be slow.
+	if !l.MayOutlive && l.timer.end.After(until) {
+		until = l.timer.end
+	}
+	stop, err := w.heartbeat(ctx, l, until)
 	if stop {
 		cancelJob(ErrCancelled)
 	}
@@ -232,29 +238,25 @@ func (w *worker) watch(ctx context.Context, l *lease, cancelJob, lose context.Ca
 func (w *worker) heartbeat(ctx context.Context, l *lease, until time.Time) (stop bool, err error) {
 	ctx, cancel := w.clock.withDeadline(ctx, until)
 	defer cancel()
+	limit := heartbeatLimit(l.timer.ttl)
 	for {
 		sent := w.clock.now()
-		end, timeout := l.timer.end, shareOf(l.timer.ttl)
-		if !sent.Before(end) {
-			end, timeout = sent.Add(tryTimeout), min(timeout, longestWait)
-		}
-		tries, cancelTries := context.WithTimeout(ctx, end.Sub(sent))
+		began := time.Now()
 		var answer struct{ Stop bool }
-		err := w.client.send(tries, request{
-			method:     http.MethodPost,
-			path:       "/v1/leases/" + l.ID + "/heartbeat",
-			body:       map[string]string{"ttl": durationText(l.timer.ttlAt(sent))},
-			tryTimeout: timeout,
-			onFailure:  w.onFailure,
+		err := w.client.send(ctx, request{
+			method:    http.MethodPost,
+			path:      "/v1/leases/" + l.ID + "/heartbeat",
+			body:      map[string]string{"ttl": durationText(l.timer.ttlAt(sent))},
+			limit:     limit,
+			onFailure: w.onFailure,
 		}, &answer)
 		if err != nil && !isLeaseLost(err) {
 			// The lease is valid until its end, and even a missing permission can be temporary.
-			sleep(tries, time.Second)
+			sleep(ctx, time.Second)
 		}
-		cancelTries()
 		switch {
 		case err == nil:
-			l.timer.renew(sent)
+			l.timer.renew(sent, limit.triedAt.Sub(began))
 			return answer.Stop, nil
 		case isLeaseLost(err):
 			return false, fmt.Errorf("%w: %w", ErrLeaseLost, err)
@@ -293,8 +295,12 @@ func newReport(job *Job, err, stopped error) settleRequest {
 
 // settle reports the result until a node answers, or working is done.
 func (w *worker) settle(working context.Context, l *lease, report settleRequest, wasStopped bool) error {
+	var limit *tryLimit
 	for canShare := !wasStopped && !report.Refused; ; canShare = false {
 		left := max(w.clock.until(l.timer.end), reportTime)
+		if limit != nil {
+			left = max(left, limit.current)
+		}
 		// A job that was asked to stop can still succeed, but only within its lease.
 		if wasStopped && report.Outcome == "succeeded" {
 			if left = w.clock.until(l.timer.end); left <= 0 {
@@ -307,14 +313,15 @@ func (w *worker) settle(working context.Context, l *lease, report settleRequest,
 				return err
 			}
 		}
+		limit = cmp.Or(limit, reportLimit(left))
 		ctx, cancel := context.WithDeadline(context.WithoutCancel(working), until)
 		err := w.client.send(ctx, request{
-			method:     http.MethodPost,
-			path:       "/v1/leases/" + l.ID + "/settle",
-			body:       report,
-			key:        newKey(),
-			tryTimeout: shareOf(left),
-			onFailure:  w.onFailure,
+			method:    http.MethodPost,
+			path:      "/v1/leases/" + l.ID + "/settle",
+			body:      report,
+			key:       newKey(),
+			limit:     limit,
+			onFailure: w.onFailure,
 		}, nil)
 		isUnanswered := err != nil && ctx.Err() != nil
 		cancel()
@@ -329,7 +336,7 @@ func (w *worker) settle(working context.Context, l *lease, report settleRequest,
 	}
 }
 
-// shareOf returns the time limit of one try of a request that must succeed in time. It leaves time for other nodes.
-func shareOf(total time.Duration) time.Duration {
-	return min(max(total/6, 500*time.Millisecond), tryTimeout)
+// reportLimit returns the time limit for one node to respond to a report. At first it leaves time for other nodes.
+func reportLimit(total time.Duration) *tryLimit {
+	return &tryLimit{current: min(max(total/6, minTryTimeout), tryTimeout), longest: defaultTimeout}
 }

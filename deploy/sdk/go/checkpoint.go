@@ -39,12 +39,13 @@ func (j *Job) SaveCheckpoint(ctx context.Context, value any) error {
 func (w *worker) storeCheckpoint(ctx context.Context, l *lease, checkpoint json.RawMessage, sequence uint32) error {
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
+	ttl := l.timer.ttlAt(w.clock.now())
 	err := w.client.send(ctx, request{
-		method:     http.MethodPost,
-		path:       "/v1/leases/" + l.ID + "/heartbeat",
-		body:       map[string]any{"ttl": durationText(l.timer.ttlAt(w.clock.now())), "checkpoint": checkpoint},
-		tryTimeout: tryTimeout,
-		prefer:     fmt.Sprintf("sequence=%d", sequence),
+		method: http.MethodPost,
+		path:   "/v1/leases/" + l.ID + "/heartbeat",
+		body:   map[string]any{"ttl": durationText(ttl), "checkpoint": checkpoint},
+		limit:  &tryLimit{current: max(heartbeatLimit(ttl).current, tryTimeout), longest: defaultTimeout},
+		prefer: fmt.Sprintf("sequence=%d", sequence),
 	}, nil)
 	switch {
 	case isLeaseLost(err):

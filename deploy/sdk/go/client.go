@@ -32,6 +32,8 @@ const (
 	defaultTimeout = 30 * time.Second
 	// tryTimeout limits one try of a request. A node answers a write within 10 seconds.
 	tryTimeout = 10 * time.Second
+	// minTryTimeout is the shortest limit of one try of a heartbeat or a report.
+	minTryTimeout = 500 * time.Millisecond
 	// The waits between two rounds over the endpoints grow from firstWait to longestWait. After an outage, a lease has
 	// only 10 seconds left.
 	firstWait   = 100 * time.Millisecond
@@ -56,9 +58,15 @@ type Client struct {
 	// no proxy and follows no redirect, so that only the endpoints receive the token. For https, it trusts the CAs of
 	// the system and those in the file that CAMPANILE_CA_FILE names. CAMPANILE_CERT_FILE and CAMPANILE_KEY_FILE name the
 	// client certificate, if the cluster requires one.
+	//
+	// Only the default fails over between the addresses of one name. With your own, list each node in Endpoints.
 	HTTPClient *http.Client
 	// Logger receives the messages of the client and its applications. The default is [slog.Default].
 	Logger *slog.Logger
+
+	// lookup replaces the resolver in tests.
+	lookup      lookupFunc
+	nameWarning sync.Once
 
 	setup sync.Once
 	// The fields below are the configuration after setup.
@@ -66,7 +74,6 @@ type Client struct {
 	endpoints []string
 	states    []*endpointState
 	tokenFile string
-	http      *http.Client
 	// token is a string.
 	token atomic.Value
 	// preferred is the index of the endpoint that responded last. Requests start there.
@@ -102,6 +109,8 @@ type request struct {
 	// key is the Idempotency-Key. It is empty if a repeated request changes nothing.
 	key        string
 	tryTimeout time.Duration
+	// limit, if set, replaces tryTimeout.
+	limit *tryLimit
 	// until is the end of the retries, after one try of each endpoint. If it is zero, only the context ends them.
 	until time.Time
 	// grace lets a try continue this long after the context is done.
@@ -116,6 +125,22 @@ type request struct {
 	onFailure func(error)
 	// onSuccess, if set, gets the header of the successful response.
 	onSuccess func(http.Header)
+}
+
+// A tryLimit is the time limit for one node. It doubles after each round over the endpoints in which a try has timed
+// out, because the cluster may be slow. Only one request at a time can use it.
+type tryLimit struct {
+	current, longest time.Duration
+	hasTimedOut      bool
+	// triedAt is the start of the last try.
+	triedAt time.Time
+}
+
+func (l *tryLimit) endRound() {
+	if l.hasTimedOut {
+		l.current = max(l.current, min(2*l.current, l.longest))
+	}
+	l.hasTimedOut = false
 }
 
 // repeatable returns the request with the usual time limit of a try, and a new key if it writes.
@@ -145,10 +170,13 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 			return fmt.Errorf("campanile: cannot write the request as JSON: %w", err)
 		}
 	}
+	limit := cmp.Or(r.limit, &tryLimit{current: r.tryTimeout})
+	defer limit.endRound()
 	var failure error
 	index, wait := int(c.preferred.Load()), firstWait
 	for try := 0; ctx.Err() == nil; try++ {
 		if try > 0 && try%len(c.endpoints) == 0 {
+			limit.endRound()
 			if r.onFailure != nil {
 				r.onFailure(failure)
 			}
@@ -164,13 +192,18 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 			sleep(ctx, pause)
 			wait = min(2*wait, longestWait)
 		}
-		err := c.try(ctx, index, r, body, result)
+		r.tryTimeout, limit.triedAt = limit.current, time.Now()
+		via := c.states[index].route.Load()
+		err := c.try(ctx, index, via, r, body, result)
 		if err == nil {
 			c.preferred.Store(int64(index))
 			return nil
 		}
 		if !isTemporary(err) {
 			return err
+		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			limit.hasTimedOut = true
 		}
 		next := (index + 1) % len(c.endpoints)
 		var unhealthy *unhealthyError
@@ -180,6 +213,7 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 		// The retry can be a long poll, so other requests must not wait for its success to leave this endpoint.
 		if ctx.Err() == nil {
 			c.preferred.CompareAndSwap(int64(index), int64(next))
+			c.states[index].leave(via)
 		}
 		index = next
 		// The error of a try that ctx has ended does not describe the cluster.
@@ -194,7 +228,7 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 }
 
 // try sends a request to one endpoint.
-func (c *Client) try(ctx context.Context, index int, r request, body []byte, result any) error {
+func (c *Client) try(ctx context.Context, index int, via *route, r request, body []byte, result any) error {
 	endpoint, state := c.endpoints[index], c.states[index]
 	if r.grace > 0 && ctx.Err() == nil {
 		var cancel context.CancelFunc
@@ -203,7 +237,7 @@ func (c *Client) try(ctx context.Context, index int, r request, body []byte, res
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.tryTimeout)
 	defer cancel()
-	ctx, stop := c.whileHealthy(ctx, index)
+	ctx, stop := c.whileHealthy(ctx, index, via)
 	defer stop()
 	httpRequest, err := http.NewRequestWithContext(ctx, r.method, endpoint+r.path, bytes.NewReader(body))
 	if err != nil {
@@ -230,7 +264,7 @@ func (c *Client) try(ctx context.Context, index int, r request, body []byte, res
 	if token != "" {
 		httpRequest.Header.Set("Authorization", "Bearer "+token)
 	}
-	response, err := c.http.Do(httpRequest)
+	response, err := via.http.Do(httpRequest)
 	if err != nil {
 		return noResponse(ctx, err)
 	}
@@ -240,7 +274,7 @@ func (c *Client) try(ctx context.Context, index int, r request, body []byte, res
 		return noResponse(ctx, fmt.Errorf("the response of %s is incomplete: %w", endpoint, err))
 	}
 	if response.StatusCode == http.StatusUnauthorized && c.readToken() == nil && c.token.Load() != token {
-		return c.try(ctx, index, r, body, result)
+		return c.try(ctx, index, via, r, body, result)
 	}
 	if response.StatusCode < 200 || response.StatusCode > 299 {
 		return readError(endpoint, response.StatusCode, answer)
@@ -274,9 +308,7 @@ func (c *Client) configure() {
 		if !strings.Contains(endpoint, "://") {
 			endpoint = "http://" + endpoint
 		}
-		state := &endpointState{lastCheck: make(chan healthCheck, 1)}
-		state.lastCheck <- healthCheck{}
-		c.endpoints, c.states = append(c.endpoints, endpoint), append(c.states, state)
+		c.endpoints = append(c.endpoints, endpoint)
 	}
 	c.token.Store(c.Token)
 	if c.Token == "" {
@@ -289,17 +321,18 @@ func (c *Client) configure() {
 	if err != nil && c.HTTPClient == nil {
 		c.err = fmt.Errorf("campanile: cannot read the certificates: %w", err)
 	}
-	c.http = cmp.Or(c.HTTPClient, &http.Client{
-		Transport: &http.Transport{
-			TLSClientConfig: certificates,
-			// A running node accepts a connection at once.
-			DialContext:         (&net.Dialer{Timeout: 3 * time.Second}).DialContext,
-			MaxIdleConnsPerHost: 100,
-			// Nodes close a connection after 120 seconds without a request.
-			IdleConnTimeout: 90 * time.Second,
-		},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	})
+	if c.lookup == nil {
+		c.lookup = net.DefaultResolver.LookupIPAddr
+	}
+	for range c.endpoints {
+		state := &endpointState{}
+		if c.HTTPClient != nil {
+			state.route.Store(newCustomRoute(c.HTTPClient))
+		} else {
+			state.route.Store(newRoute(certificates, c.lookup, nil))
+		}
+		c.states = append(c.states, state)
+	}
 }
 
 // readToken reads the token from its file, if it has one. An empty file changes nothing.

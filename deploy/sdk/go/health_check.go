@@ -10,6 +10,7 @@ import (
 
 // A timeout cannot tell a dead node from a long poll or a slow cluster. So a client that waits checks the readiness of
 // its node every second, and leaves it only if another node passes the same check sooner. All SDKs follow this rule.
+// Another address of the same name counts as another node.
 const (
 	// checkInterval is the time between two checks, and before the first one.
 	checkInterval = time.Second
@@ -28,8 +29,27 @@ const (
 type endpointState struct {
 	// hasIdentified is true after a response with the header that all responses of a running node have.
 	hasIdentified atomic.Bool
-	// lastCheck holds one value. A request takes it out while it checks for all that wait.
-	lastCheck chan healthCheck
+	route         atomic.Pointer[route]
+}
+
+// leave moves to the next address of the name, unless another request has already left the route that has failed.
+func (s *endpointState) leave(failed *route) {
+	if others := failed.alternatives(); len(others) > 0 {
+		s.replace(failed, others[0])
+	}
+}
+
+func (s *endpointState) replace(failed, other *route) {
+	if s.route.CompareAndSwap(failed, other) {
+		failed.http.CloseIdleConnections()
+	}
+}
+
+// An alternative is a node that can replace the one that is checked.
+type alternative struct {
+	// index is that of its endpoint.
+	index int
+	via   *route
 }
 
 type healthCheck struct {
@@ -46,18 +66,18 @@ type unhealthyError struct {
 
 func (e *unhealthyError) Error() string { return e.endpoint + " failed a health check" }
 
-// whileHealthy returns a context that ends with an [*unhealthyError] if the endpoint fails a check.
-func (c *Client) whileHealthy(ctx context.Context, index int) (_ context.Context, stop func()) {
+// whileHealthy returns a context that ends with an [*unhealthyError] if the node of a route fails a check.
+func (c *Client) whileHealthy(ctx context.Context, index int, via *route) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	since := time.Now()
 	timer := time.AfterFunc(checkInterval, func() {
 		for ; ctx.Err() == nil; sleep(ctx, time.Until(since.Add(checkInterval))) {
-			last := <-c.states[index].lastCheck
+			last := <-via.lastCheck
 			if !last.ended.After(since) {
-				last.failure = c.check(index)
+				last.failure = c.check(index, via)
 				last.ended = time.Now()
 			}
-			c.states[index].lastCheck <- last
+			via.lastCheck <- last
 			if since = last.ended; last.failure != nil {
 				cancel(last.failure)
 			}
@@ -69,14 +89,14 @@ func (c *Client) whileHealthy(ctx context.Context, index int) (_ context.Context
 	}
 }
 
-// check fails if another endpoint is ready and this one is not.
-func (c *Client) check(index int) *unhealthyError {
+// check fails if another node is ready and this one is not.
+func (c *Client) check(index int, via *route) *unhealthyError {
 	ctx, cancel := context.WithTimeout(context.Background(), checkTimeout)
 	defer cancel()
 	own, hasPassed := make(chan struct{}), false
 	go func() {
 		defer close(own)
-		if hasPassed = c.isReady(ctx, index); hasPassed {
+		if hasPassed = c.isReady(ctx, index, via); hasPassed {
 			cancel()
 		}
 	}()
@@ -91,35 +111,64 @@ func (c *Client) check(index int) *unhealthyError {
 	if passes(checkHeadStart) {
 		return nil
 	}
-	if other, found := c.firstReadyBesides(ctx, index, own); found && !passes(checkMargin) {
-		return &unhealthyError{c.endpoints[index], other}
+	others := c.alternatives(index, via)
+	defer func() {
+		for _, other := range others {
+			if other.via != c.states[other.index].route.Load() {
+				other.via.http.CloseIdleConnections()
+			}
+		}
+	}()
+	other := c.firstReady(ctx, others, own)
+	if other == nil || passes(checkMargin) {
+		return nil
+	}
+	if other.index == index && other.via != via {
+		c.states[index].replace(via, other.via)
+	}
+	return &unhealthyError{c.endpoints[index], other.index}
+}
+
+// alternatives returns the other endpoints, and the other addresses of this one.
+func (c *Client) alternatives(index int, own *route) (others []alternative) {
+	for other, state := range c.states {
+		if other != index {
+			others = append(others, alternative{other, state.route.Load()})
+		}
+	}
+	for _, via := range own.alternatives() {
+		others = append(others, alternative{index, via})
+	}
+	if len(others) == 0 {
+		// A single address can be a load balancer, so it is its own alternative.
+		return []alternative{{index, own}}
+	}
+	return others
+}
+
+// firstReady returns nil if no alternative becomes ready.
+func (c *Client) firstReady(ctx context.Context, others []alternative, own <-chan struct{}) *alternative {
+	results := make(chan *alternative, len(others))
+	for _, other := range others {
+		go func() {
+			if c.becomesReady(ctx, other, own) {
+				results <- &other
+			} else {
+				results <- nil
+			}
+		}()
+	}
+	for range others {
+		if other := <-results; other != nil {
+			return other
+		}
 	}
 	return nil
 }
 
-func (c *Client) firstReadyBesides(ctx context.Context, index int, own <-chan struct{}) (other int, found bool) {
-	results := make(chan int, len(c.endpoints))
-	for other := range c.endpoints {
-		go func() {
-			// A single endpoint can be a load balancer, so it is its own alternative.
-			if (other != index || len(c.endpoints) == 1) && c.becomesReady(ctx, other, own) {
-				results <- other
-			} else {
-				results <- -1
-			}
-		}()
-	}
-	for range c.endpoints {
-		if other = <-results; other >= 0 {
-			return other, true
-		}
-	}
-	return 0, false
-}
-
 // becomesReady asks another node again until the probe of the own one ends, because it may be electing the successor.
-func (c *Client) becomesReady(ctx context.Context, index int, own <-chan struct{}) bool {
-	for !c.isReady(ctx, index) {
+func (c *Client) becomesReady(ctx context.Context, other alternative, own <-chan struct{}) bool {
+	for !c.isReady(ctx, other.index, other.via) {
 		select {
 		case <-own:
 			return false
@@ -129,13 +178,13 @@ func (c *Client) becomesReady(ctx context.Context, index int, own <-chan struct{
 	return true
 }
 
-func (c *Client) isReady(ctx context.Context, index int) bool {
+func (c *Client) isReady(ctx context.Context, index int, via *route) bool {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.endpoints[index]+"/readyz?for=clients", nil)
 	if err != nil {
 		return false
 	}
 	request.Header.Set("User-Agent", userAgent)
-	response, err := c.http.Do(request)
+	response, err := via.http.Do(request)
 	if err != nil {
 		return false
 	}

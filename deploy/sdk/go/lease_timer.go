@@ -42,7 +42,7 @@ type leaseTimer struct {
 func newLeaseTimer(l *lease, ttl time.Duration, sent, received time.Time) leaseTimer {
 	left := min(max(l.Deadline.Sub(l.StartedAt), 0), longestLease)
 	timer := leaseTimer{setting: ttl, received: received, mayOutlive: l.MayOutlive, deadline: received.Add(left)}
-	timer.renew(sent)
+	timer.renew(sent, 0)
 	return timer
 }
 
@@ -51,9 +51,15 @@ func (t *leaseTimer) ttlAt(now time.Time) time.Duration {
 	return ttlAtAge(t.setting, now.Sub(t.received))
 }
 
-// renew extends the lease after a successful heartbeat that was sent at the time sent.
-func (t *leaseTimer) renew(sent time.Time) {
+// heartbeatLimit returns the time limit for one node to respond to a heartbeat. At first it leaves time for other nodes.
+func heartbeatLimit(ttl time.Duration) *tryLimit {
+	return &tryLimit{current: min(max(ttl/6, minTryTimeout), defaultTimeout), longest: min(ttl/2, defaultTimeout)}
+}
+
+// renew extends the lease after a heartbeat from the time sent, whose successful try began after a delay.
+func (t *leaseTimer) renew(sent time.Time, delay time.Duration) {
 	t.ttl = t.ttlAt(sent)
+	sent = sent.Add(delay)
 	t.end = earlier(sent.Add(t.ttl), t.deadline)
 	t.nextHeartbeat = sent.Add(t.ttl / 3)
 	if t.setting == AutoTTL {

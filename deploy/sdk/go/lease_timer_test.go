@@ -1,6 +1,10 @@
 package campanile
 
 import (
+	"context"
+	"io"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 )
@@ -19,7 +23,7 @@ func TestLeaseCountsFromItsRequestAndHeartbeatsExtendIt(t *testing.T) {
 	if !timer.end.Equal(sent.Add(ttl)) || !timer.nextHeartbeat.Equal(sent.Add(ttl/3)) {
 		t.Errorf("end %v, next heartbeat %v", timer.end.Sub(sent), timer.nextHeartbeat.Sub(sent))
 	}
-	timer.renew(sent.Add(25 * time.Second))
+	timer.renew(sent.Add(25*time.Second), 0)
 	if end, next := timer.end.Sub(sent), timer.nextHeartbeat.Sub(sent); end != 85*time.Second || next != 45*time.Second {
 		t.Errorf("end %v, next heartbeat %v", end, next)
 	}
@@ -32,7 +36,7 @@ func TestDeadlineCountsFromTheResponseAndHeartbeatsDoNotExtendIt(t *testing.T) {
 		if end := timer.end.Sub(sent); end != 30*time.Second {
 			t.Errorf("the lease ends after %v", end)
 		}
-		timer.renew(sent.Add(25 * time.Second))
+		timer.renew(sent.Add(25*time.Second), 0)
 	}
 }
 
@@ -66,8 +70,59 @@ func TestAutomaticTTLGrowsWithTheAgeOfTheJobButOnlyWhenAHeartbeatSucceeds(t *tes
 	if end, next := timer.end.Sub(start), timer.nextHeartbeat.Sub(start); end != 6*time.Second || next != time.Second {
 		t.Errorf("end %v, next heartbeat %v", end, next)
 	}
-	timer.renew(start.Add(30 * time.Second))
+	timer.renew(start.Add(30*time.Second), 0)
 	if end, next := timer.end.Sub(start), timer.nextHeartbeat.Sub(start); end != time.Minute || next != 35*time.Second {
 		t.Errorf("end %v, next heartbeat %v", end, next)
+	}
+}
+
+func TestTimeLimitOfAHeartbeatGrowsFromASixthToHalfOfTheTTL(t *testing.T) {
+	for ttl, seconds := range map[time.Duration][]float64{
+		time.Second: {0.5, 0.5}, 6 * time.Second: {1, 2, 3, 3}, 96 * time.Second: {16, 30}, time.Hour: {30, 30},
+	} {
+		limit := heartbeatLimit(ttl)
+		for _, want := range seconds {
+			// A round without a timeout changes nothing.
+			limit.endRound()
+			if limit.current.Seconds() != want {
+				t.Error(ttl, limit.current, want)
+			}
+			limit.hasTimedOut = true
+			limit.endRound()
+		}
+	}
+}
+
+// withSlowCommits returns a worker with a new lease, whose node takes this long for each request.
+func withSlowCommits(t *testing.T, commit, ttl time.Duration) (*worker, *lease) {
+	endpoint := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		if !strings.HasSuffix(r.URL.Path, "/readyz") {
+			sleep(r.Context(), commit)
+		}
+		io.WriteString(w, "{}")
+	})
+	w := (&App{Name: "shop", Client: &Client{Endpoints: []string{endpoint}}}).worker("shop", context.Background())
+	l := granted(time.Hour)
+	l.timer = newLeaseTimer(l, ttl, w.clock.now(), w.clock.now())
+	return w, l
+}
+
+func TestHeartbeatSucceedsIfEachTakesLongerThanTheFirstLimit(t *testing.T) {
+	t.Parallel()
+	w, l := withSlowCommits(t, 1200*time.Millisecond, 6*time.Second)
+	end := l.timer.end
+	if _, err := w.heartbeat(context.Background(), l, end); err != nil || l.timer.end.Sub(end) < time.Second {
+		t.Error(err, l.timer.end.Sub(end))
+	}
+}
+
+func TestReportSucceedsIfEachTakesLongerThanTheFirstLimit(t *testing.T) {
+	t.Parallel()
+	w, l := withSlowCommits(t, 2*time.Second, time.Second)
+	ctx, cancel := withDefaultTimeout(context.Background())
+	defer cancel()
+	if err := w.settle(ctx, l, settleRequest{Outcome: "cancelled"}, true); err != nil {
+		t.Error(err)
 	}
 }

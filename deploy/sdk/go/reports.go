@@ -152,14 +152,14 @@ func (w *worker) sendReports(working context.Context, batch []*queuedReport) {
 	}
 	sent := w.clock.now()
 	err := w.client.send(ctx, request{
-		method:     http.MethodPost,
-		path:       w.path("settle", w.namespaces.names(), inPath),
-		body:       body,
-		key:        newKey(),
-		prefer:     w.prefer(),
-		tryTimeout: shareOf(time.Until(until)),
-		grace:      signOffTime,
-		onFailure:  w.onFailure,
+		method:    http.MethodPost,
+		path:      w.path("settle", w.namespaces.names(), inPath),
+		body:      body,
+		key:       newKey(),
+		prefer:    w.prefer(),
+		limit:     reportLimit(time.Until(until)),
+		grace:     signOffTime,
+		onFailure: w.onFailure,
 	}, &answer)
 	if err != nil {
 		if isUnsupported(err) {

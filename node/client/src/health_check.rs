@@ -12,6 +12,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Client;
+use super::route::Route;
 
 /// Time between two checks, and before the first one.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -22,7 +23,7 @@ const MARGIN: Duration = Duration::from_millis(250);
 /// Time limit of one probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The result of a check, which all requests that wait for the endpoint share.
+/// The result of a check, which all requests that wait on a route share.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct HealthCheck {
     ended: Instant,
@@ -30,34 +31,43 @@ pub(super) struct HealthCheck {
 }
 
 impl Client {
-    /// Waits for a response of an endpoint. Fails with the index of a ready endpoint if this one fails a check first.
+    /// Checks the node that the next request would use, and moves to another one if only that is ready. Returns true if it
+    /// has moved.
+    pub async fn prefer_ready_node(&self) -> bool {
+        let index = self.preferred();
+        let other = Box::pin(self.check(index, &self.states[index].route())).await;
+        other.inspect(|other| self.set_preferred(*other)).is_some()
+    }
+
+    /// Waits for a response on a route of an endpoint. Fails with the index of a ready endpoint if this one fails a check first.
     pub(super) async fn while_healthy<T>(
         &self,
         index: usize,
+        route: &Route,
         response: impl Future<Output = T>,
     ) -> Result<T, usize> {
         tokio::select! {
             biased;
             response = response => Ok(response),
-            other = self.replacement(index) => {
+            other = self.replacement(index, route) => {
                 self.set_preferred(other);
                 Err(other)
             }
         }
     }
 
-    async fn replacement(&self, index: usize) -> usize {
+    async fn replacement(&self, index: usize, route: &Route) -> usize {
         if self.is_pinned {
             return pending().await;
         }
         let mut since = Instant::now();
         loop {
             sleep_until(since + INTERVAL).await;
-            let mut last = self.states[index].last_check.lock().await;
+            let mut last = route.last_check.lock().await;
             let check = match *last {
                 Some(check) if check.ended > since => check,
                 _ => {
-                    let replacement = Box::pin(self.check(index)).await;
+                    let replacement = Box::pin(self.check(index, route)).await;
                     *last.insert(HealthCheck { ended: Instant::now(), replacement })
                 }
             };
@@ -68,45 +78,61 @@ impl Client {
         }
     }
 
-    /// Returns another endpoint if that is ready and this one is not.
-    async fn check(&self, index: usize) -> Option<usize> {
-        let own = self.is_ready(index).shared();
+    /// Returns another endpoint if that is ready and this one is not. It can also be the same one at another address.
+    async fn check(&self, index: usize, route: &Route) -> Option<usize> {
+        let own = self.is_ready(index, route.clone()).shared();
         if timeout(HEAD_START, own.clone()).await == Ok(true) {
             return None;
         }
-        let other = tokio::select! {
+        let (other, route) = tokio::select! {
             biased;
             true = own.clone() => None,
-            other = self.first_ready_besides(index, || own.peek().is_none()) => other,
+            other = self.first_ready_besides(index, route, || own.peek().is_none()) => other,
         }?;
-        (timeout(MARGIN, own).await != Ok(true)).then_some(other)
+        if timeout(MARGIN, own).await == Ok(true) {
+            return None;
+        }
+        self.states[other].set_route(route);
+        Some(other)
     }
 
-    /// Asks the other endpoints again while this one `is_silent`, because they may be electing its successor.
-    async fn first_ready_besides(&self, index: usize, is_silent: impl Fn() -> bool) -> Option<usize> {
-        let (count, is_silent) = (self.options.endpoints.len(), &is_silent);
-        let ask = |other| async move {
-            while !self.is_ready(other).await {
+    /// Asks the other nodes again while this one `is_silent`, because they may be electing its successor.
+    async fn first_ready_besides(
+        &self,
+        index: usize,
+        own: &Route,
+        is_silent: impl Fn() -> bool,
+    ) -> Option<(usize, Route)> {
+        let is_silent = &is_silent;
+        let ask = |(other, route): (usize, Route)| async move {
+            while !self.is_ready(other, route.clone()).await {
                 if !is_silent() {
-                    return (other, false);
+                    return None;
                 }
                 sleep(MARGIN).await;
             }
-            (other, true)
+            Some((other, route))
         };
-        // A single endpoint can be a load balancer, so it is its own alternative.
-        let mut probes: FuturesUnordered<_> =
-            (0..count).filter(|other| *other != index || count == 1).map(ask).collect();
+        let mut probes: FuturesUnordered<_> = self.alternatives(index, own).into_iter().map(ask).collect();
         loop {
-            if let (other, true) = probes.next().await? {
-                return Some(other);
+            if let Some(ready) = probes.next().await? {
+                return Some(ready);
             }
         }
     }
 
-    async fn is_ready(&self, index: usize) -> bool {
+    /// Returns the other endpoints, and the other addresses of this one.
+    fn alternatives(&self, index: usize, own: &Route) -> Vec<(usize, Route)> {
+        let others = self.states.iter().enumerate().filter(|(other, _)| *other != index);
+        let mut all: Vec<_> = others.map(|(other, state)| (other, state.route())).collect();
+        all.extend(own.alternatives().map(|route| (index, route)));
+        // A single address can be a load balancer, so it is its own alternative.
+        if all.is_empty() { vec![(index, own.clone())] } else { all }
+    }
+
+    async fn is_ready(&self, index: usize, route: Route) -> bool {
         let url = self.options.endpoints[index].join("/readyz", &[("for".into(), "clients".into())]);
-        let Ok(response) = self.http.get(url).timeout(PROBE_TIMEOUT).send().await else { return false };
+        let Ok(response) = route.http.get(url).timeout(PROBE_TIMEOUT).send().await else { return false };
         response.bytes().await.is_ok_and(|body| body == "ok\n")
     }
 }

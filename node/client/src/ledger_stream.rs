@@ -120,7 +120,8 @@ impl LedgerStream<'_> {
                 }
                 continue;
             }
-            match self.client.while_healthy(open.endpoint, open.receive(&mut self.backoff)).await {
+            let route = self.client.states[open.endpoint].route();
+            match self.client.while_healthy(open.endpoint, &route, open.receive(&mut self.backoff)).await {
                 Ok(Ok(true)) => {}
                 Ok(ended) => {
                     // A node ends its streams when it stops or loses its quorum, so continue with another one.

@@ -26,6 +26,7 @@ mod output;
 mod pages;
 mod request;
 mod retry;
+mod route;
 mod s3;
 mod sse;
 mod streaming;
@@ -34,8 +35,8 @@ mod transport;
 pub mod worker;
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 pub use endpoint::{Endpoint, NewToken, Token, TokenSource};
@@ -50,7 +51,7 @@ pub use tls::ClientTls;
 pub use transport::ApiResponse;
 
 use campanile_api::ledger::hex;
-use health_check::HealthCheck;
+use route::Route;
 use tls::Pems;
 use transport::TryError;
 
@@ -77,7 +78,6 @@ pub struct Options {
 /// HTTP client for one cluster.
 #[derive(Debug)]
 pub struct Client {
-    http: reqwest::Client,
     options: Options,
     pems: Arc<Pems>,
     /// The endpoint that responded last. It is tried first, so that a dead endpoint does not delay every request.
@@ -88,11 +88,35 @@ pub struct Client {
 }
 
 /// What a client has learned about an endpoint.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct EndpointState {
-    last_check: tokio::sync::Mutex<Option<HealthCheck>>,
+    route: Mutex<Route>,
     /// True after a response with the header that all responses of a node have.
     has_identified: AtomicBool,
+}
+
+impl EndpointState {
+    fn new(route: Route) -> Self {
+        Self { route: Mutex::new(route), has_identified: AtomicBool::default() }
+    }
+
+    fn route(&self) -> Route {
+        self.route.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn set_route(&self, route: Route) {
+        *self.route.lock().unwrap_or_else(PoisonError::into_inner) = route;
+    }
+
+    /// Moves to the next address of the name, unless another request has already left the route that has `failed`.
+    fn leave(&self, failed: &Route) {
+        let mut route = self.route.lock().unwrap_or_else(PoisonError::into_inner);
+        if route.is_same(failed)
+            && let Some(next) = failed.alternatives().next()
+        {
+            *route = next;
+        }
+    }
 }
 
 impl Client {
@@ -111,11 +135,9 @@ impl Client {
             return Err(Error::InvalidConfig("the list of endpoints is empty".into()));
         }
         let is_encrypted = options.tls.is_set() || options.endpoints.iter().any(Endpoint::is_encrypted);
-        // With HTTP/2, all requests to a node would wait for one connection, also after the node has lost its power.
-        let builder = http_client(is_encrypted).no_proxy().http1_only();
-        let http = options.tls.add_to(&pems, builder)?.build().map_err(client_error)?;
-        let states = options.endpoints.iter().map(|_| EndpointState::default()).collect();
-        Ok(Self { http, options, pems: Arc::new(pems), preferred: Arc::default(), states, is_pinned: false })
+        let route = Route::new(is_encrypted.then(|| options.tls.http_config(&pems)).transpose()?)?;
+        let states = options.endpoints.iter().map(|_| EndpointState::new(route.sibling())).collect();
+        Ok(Self { options, pems: Arc::new(pems), preferred: Arc::default(), states, is_pinned: false })
     }
 
     /// Returns a client that uses only the endpoint at `index`.
@@ -130,17 +152,19 @@ impl Client {
     /// Returns a client that uses only `endpoint`, with the same token and timeout.
     #[must_use]
     pub fn at(&self, endpoint: Endpoint) -> Self {
+        let route = match self.options.endpoints.iter().position(|known| *known == endpoint) {
+            Some(index) => self.states[index].route(),
+            None => self.states[0].route().sibling(),
+        };
         let options = Options { endpoints: vec![endpoint], ..self.options.clone() };
-        let (http, pems, states) =
-            (self.http.clone(), self.pems.clone(), Arc::new([EndpointState::default()]));
-        Self { http, options, pems, preferred: Arc::default(), states, is_pinned: true }
+        let states = Arc::new([EndpointState::new(route)]);
+        Self { options, pems: self.pems.clone(), preferred: Arc::default(), states, is_pinned: true }
     }
 
     /// Returns a client for the same endpoints with another time limit.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
-            http: self.http.clone(),
             options: Options { timeout, ..self.options.clone() },
             pems: self.pems.clone(),
             preferred: self.preferred.clone(),
@@ -246,8 +270,9 @@ impl Client {
             }
             // Divide the remaining time, so that a node that hangs leaves time for the others.
             let fair = (left / (count - tried) as u32).max(Duration::from_secs(1));
+            let route = self.states[index].route();
             let response = pin!(send(index, call.attempt_timeout.unwrap_or(fair).min(left)));
-            let (error, next) = match self.while_healthy(index, response).await {
+            let (error, next) = match self.while_healthy(index, &route, response).await {
                 Ok(Ok(response)) => {
                     self.set_preferred(index);
                     return Ok(Some((index, response)));
@@ -256,6 +281,7 @@ impl Client {
                 Err(ready) => (TryError::NoResponse("it failed a health check".into()), ready),
             };
             failed.record(&self.options.endpoints[index], call, error)?;
+            self.states[index].leave(&route);
             // The retry can be a long poll, so other requests must not wait for its success to leave this endpoint.
             let _ = self.preferred.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
             index = next;

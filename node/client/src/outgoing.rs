@@ -17,7 +17,8 @@ use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signat
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, OtherError, SignatureScheme,
+    AlertDescription, CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, OtherError,
+    SignatureScheme,
 };
 use rustls_platform_verifier::Verifier;
 
@@ -25,6 +26,7 @@ use rustls_platform_verifier::Verifier;
 const MAX_LOCATION: usize = 200;
 /// Maximum number of names that an error quotes from a certificate.
 const MAX_NAMES: usize = 3;
+pub(super) const SUPPORTED_KEYS: &str = "RSA, P-256, P-384 or Ed25519";
 /// How the platform verifier reports a wrong extended key usage. The type of that error is private.
 const WRONG_KEY_USAGE: &str = "certificate had invalid extensions";
 
@@ -130,7 +132,16 @@ impl ServerCertVerifier for TrustStore {
 /// `trusted_file` names the setting with which the user can trust more certificates.
 #[must_use]
 pub fn describe_certificate(error: &(dyn StdError + 'static), trusted_file: &str) -> Option<String> {
-    let rustls::Error::InvalidCertificate(problem) = tls_error(error)? else { return None };
+    let problem = match tls_error(error)? {
+        rustls::Error::InvalidCertificate(problem) => problem,
+        rustls::Error::AlertReceived(AlertDescription::HandshakeFailure) => {
+            return Some(format!(
+                "the server refused the TLS handshake; it needs TLS 1.2 or newer and a key of type {SUPPORTED_KEYS}, or \
+                 it requires a client certificate"
+            ));
+        }
+        _ => return None,
+    };
     let text = match problem {
         // The signature is wrong if a trusted CA has the same name as the issuer.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
@@ -153,7 +164,9 @@ pub fn describe_certificate(error: &(dyn StdError + 'static), trusted_file: &str
         CertificateError::BadEncoding => "is malformed; reissue it".to_owned(),
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "uses an unsupported algorithm; reissue it with SHA-256 and an RSA or P-256 key".to_owned()
+            format!(
+                "uses an unsupported algorithm; reissue it with SHA-256 and a key of type {SUPPORTED_KEYS}"
+            )
         }
         CertificateError::Other(OtherError(other)) => match other.downcast_ref::<webpki::Error>() {
             Some(webpki::Error::CaUsedAsEndEntity) => {

@@ -86,6 +86,11 @@ impl Backoff {
         self.tries > 0
     }
 
+    /// Returns the number of waits so far.
+    pub(super) const fn waits(&self) -> u32 {
+        self.tries
+    }
+
     /// Returns the wait before the next retry.
     pub(super) fn next(&mut self) -> Duration {
         let ceiling = FIRST_WAIT.saturating_mul(1 << self.tries.min(10)).min(MAX_WAIT);

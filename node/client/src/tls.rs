@@ -5,14 +5,13 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use reqwest::ClientBuilder;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{AlertDescription, ClientConfig, InvalidMessage, RootCertStore};
 use serde::{Deserialize, Serialize};
 
 use super::Error;
-use super::outgoing::{TrustStore, causes, describe_certificate, tls_error};
+use super::outgoing::{SUPPORTED_KEYS, TrustStore, causes, describe_certificate, tls_error};
 
 /// Files with certificates in PEM format. The default trusts the CA certificates of the system.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -55,15 +54,12 @@ impl ClientTls {
         })
     }
 
-    /// Adds the certificates of the files to an HTTP client. The error names the file that cannot be used.
-    pub(super) fn add_to(&self, pems: &Pems, builder: ClientBuilder) -> Result<ClientBuilder, Error> {
-        if !self.is_set() {
-            return Ok(builder);
-        }
+    /// Returns the settings of encrypted connections. The error names the file that cannot be used.
+    pub(super) fn http_config(&self, pems: &Pems) -> Result<ClientConfig, Error> {
         let mut config = self.config(pems)?;
         // The client of a cluster does not use HTTP/2.
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Ok(builder.tls_backend_preconfigured(config))
+        Ok(config)
     }
 
     fn config(&self, pems: &Pems) -> Result<ClientConfig, Error> {
@@ -74,7 +70,12 @@ impl ClientTls {
                 let private = PrivateKeyDer::from_pem_slice(&pems.key)
                     .map_err(|_| invalid(key, "contains no private key in PEM format"))?;
                 let config = self.trust_store(pems)?.config_builder().with_client_auth_cert(chain, private);
-                config.map_err(|_| invalid(key, &format!("is not the key of {}", cert.display())))
+                config.map_err(|error| match error {
+                    rustls::Error::General(_) => {
+                        invalid(key, &format!("is damaged, or not of type {SUPPORTED_KEYS}"))
+                    }
+                    _ => invalid(key, &format!("is not the key of {}", cert.display())),
+                })
             }
             (Some(cert), None) => Err(invalid(cert, "needs its key: set --key-file or CAMPANILE_KEY_FILE")),
             (None, Some(key)) => {

@@ -57,8 +57,11 @@ impl Client {
         limit: Duration,
     ) -> Result<ApiResponse, TryError> {
         let (endpoint, token) = (&self.options.endpoints[index], self.options.token.as_ref());
-        let request = || build_request(&self.http, endpoint, call).timeout(limit);
-        let response = self.successful(index, send(token, (endpoint, call), limit, request).await?).await?;
+        let route = self.states[index].route();
+        let request = || build_request(&route.http, endpoint, call).timeout(limit);
+        let response = send(token, (endpoint, call), limit, request).await?;
+        route.record_response(response.remote_addr());
+        let response = self.successful(index, response).await?;
         let (status, headers) = (response.status(), response.headers().clone());
         let bytes = whole_body(endpoint, response).await?;
         let is_text = call.is_raw && !bytes.is_empty();
@@ -81,7 +84,8 @@ impl Client {
         limit: Duration,
     ) -> Result<Response, TryError> {
         let (endpoint, token) = (&self.options.endpoints[index], self.options.token.as_ref());
-        let response = send(token, (endpoint, call), limit, || build_request(&self.http, endpoint, call));
+        let route = self.states[index].route();
+        let response = send(token, (endpoint, call), limit, || build_request(&route.http, endpoint, call));
         match tokio::time::timeout(limit, response).await {
             Err(_) => Err(TryError::NoResponse(format!("no response within {:.1}s", limit.as_secs_f32()))),
             Ok(response) => self.successful(index, response?).await,

@@ -64,6 +64,8 @@ class FakeNode(ThreadingHTTPServer):
         """While set, a request of the kind `hanging` gets no answer."""
         self.hanging = "lease"
         self.is_hanging = threading.Event()
+        self.delays: dict[str, float] = {}
+        """The seconds that each request of a kind takes, as with slow commits."""
         self.deleted: list[str] = []
         self.url = f"http://127.0.0.1:{self.server_address[1]}"
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
@@ -116,6 +118,7 @@ class _Handler(BaseHTTPRequestHandler):
         while kind == self.server.hanging and self.server.hangs.is_set():
             self.server.is_hanging.set()
             time.sleep(0.01)
+        time.sleep(self.server.delays.get(kind, 0))
         self._answer(kind)
 
     def do_GET(self) -> None:

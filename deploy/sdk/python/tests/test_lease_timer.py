@@ -1,13 +1,17 @@
 """The end of a lease by the clock of the worker."""
 
+import threading
 import time
 from collections.abc import Callable
 
 import pytest
 
-from campanile import Job
+from campanile import Client, Job
+from campanile.alarms import Alarms
+from campanile.lease import Lease
 from campanile.lease_clock import CLOCK, LeaseClock, continuous_time
 from campanile.lease_timer import LeaseTimer, Ttl
+from campanile.output import JobOutput
 from fake_node import LEASED, UNAVAILABLE
 from test_cluster import wait_until
 from test_worker import StartNode, run_once, wait_for_stop
@@ -52,6 +56,30 @@ def test_an_automatic_ttl_grows_with_the_age_of_the_job_but_only_when_a_heartbea
     assert (timer.end, timer.next_heartbeat) == (106, 141)
     timer.renew(150)
     assert (timer.end, timer.next_heartbeat) == (180, 155)
+
+
+def test_the_time_limit_of_a_heartbeat_grows_from_a_sixth_to_half_of_the_ttl() -> None:
+    limits = [lease_until("06:00:00", ttl).heartbeat_timeouts() for ttl in (1, 6, 96, 3600)]
+    assert limits == [(0.5, 0.5), (1, 3), (16, 48), (60, 60)]
+
+
+def test_a_job_keeps_its_lease_if_each_heartbeat_takes_longer_than_the_first_limit(fake_node: StartNode) -> None:
+    node = fake_node(lease=[(200, [LEASED]), (200, [])])
+    node.delays["heartbeat"] = 1.2
+    run_once(lambda job: wait_until(lambda: len(node.bodies("heartbeat")) > 3), node, ttl=6)
+    assert node.bodies("settle")[0]["outcome"] == "succeeded"
+    assert {body["ttl"] for body in node.bodies("heartbeat")} == {"6s"}
+
+
+def test_a_slow_report_is_repeated_with_the_same_key_and_more_time(
+    fake_node: StartNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("campanile.lease.LAST_REPORT", 0.5)
+    node = fake_node()
+    node.delays["settle"] = 1.2
+    lease = Lease(Client([node.url]), LEASED, 1, CLOCK.now(), output=JobOutput(), stop=lambda: None, alarms=Alarms(1))
+    assert lease.settle({"outcome": "succeeded"}, threading.Event()) == "settled"
+    assert len(node.keys("settle")) > len(set(node.keys("settle"))) == 1
 
 
 def test_an_automatic_ttl_starts_short_but_a_request_waits_as_long_as_usual(fake_node: StartNode, jump: Jump) -> None:

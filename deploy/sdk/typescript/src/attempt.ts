@@ -2,14 +2,15 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { type Client, COMMAND_TIMEOUT, DEFAULT_TIMEOUT, MAX_DELAY, shutdownTimeout } from "./client.js";
+import { type Client, COMMAND_TIMEOUT, DEFAULT_TIMEOUT, shutdownTimeout, TRY_LIMIT } from "./client.js";
 import { ApiError, hasCode, isLeaseLost, messageOf, UnavailableError } from "./errors.js";
 import { execute, type JobHandler, type Report } from "./execute.js";
 import { JobStopped, type Logger, type StopReason } from "./job.js";
 import { type LeasedFiring, LeaseTimer, type Ttl } from "./lease.js";
 import { leaseNow, SUSPENSION_CHECK } from "./lease-clock.js";
 import { errorText, JobOutput, OutputUpload } from "./output.js";
-import { type Settle, settleAlone } from "./reporter.js";
+import { reportLimit, type Settle, settleAlone } from "./reporter.js";
+import type { TryLimit } from "./try-limit.js";
 
 /** Minimum milliseconds for one request that reports a result. A worker that stops sends no further one. */
 const MIN_REPORT_TIME = 10_000;
@@ -52,7 +53,8 @@ export class Attempt {
     private readonly logger: Logger,
     ttl: Ttl,
     sent: number,
-    private readonly settle: Settle = (lease, body, timeout) => settleAlone(client, lease, body, timeout),
+    private readonly settle: Settle = (lease, body, timeout, limit) =>
+      settleAlone(client, lease, body, timeout, { limit }),
     private readonly isUninterruptible = false,
     private readonly logsSuccess = true,
   ) {
@@ -70,7 +72,9 @@ export class Attempt {
       // After a long poll, check that the lease still exists before the job starts.
       const now = leaseNow();
       if (now >= this.#timer.nextHeartbeat) {
-        await this.#heartbeat(now + COMMAND_TIMEOUT).catch((error: unknown) => {
+        // A job that needs the heartbeat waits for as long as its lease lasts, because the cluster may be slow.
+        const until = Math.max(now + COMMAND_TIMEOUT, this.leased.may_outlive_lease ? 0 : this.#timer.end);
+        await this.#heartbeat(until).catch((error: unknown) => {
           if (isLeaseLost(error) || !this.leased.may_outlive_lease) throw error;
         });
       }
@@ -154,8 +158,7 @@ export class Attempt {
         const now = leaseNow();
         this.#stopIfOver(now);
         if (signal.aborted) return;
-        if (now >= timer.nextHeartbeat)
-          await this.#heartbeat(now < timer.end ? timer.end : Math.min(now + COMMAND_TIMEOUT, timer.stopAt));
+        if (now >= timer.nextHeartbeat) await this.#heartbeat(timer.stopAt);
       } catch (error) {
         if (signal.aborted) return;
         if (isLeaseLost(error)) return this.#lose("lease_lost", messageOf(error));
@@ -203,16 +206,15 @@ export class Attempt {
 
   /** Extends the lease. Retries until a node responds, or until the given time. */
   async #heartbeat(until: number, checkpoint?: unknown): Promise<void> {
-    const { ttl, end } = this.#timer;
     const sent = leaseNow();
+    const began = performance.now();
     const { signal } = this.#ended;
-    // Leave time to try other nodes.
-    const nodeTimeout = Math.min(Math.max(ttl / 6, 500), sent < end ? COMMAND_TIMEOUT : MAX_DELAY);
+    const limit = this.#timer.heartbeatLimit();
     const headers: Record<string, string> = checkpoint === undefined ? {} : { prefer: `sequence=${++this.#sequence}` };
-    const options = { timeout: until - sent, nodeTimeout, idempotencyKey: null, signal, headers };
+    const options = { timeout: until - sent, [TRY_LIMIT]: limit, idempotencyKey: null, signal, headers };
     const body = { ttl: `${this.#timer.ttlAt(sent)}ms`, checkpoint };
     this.#obey(await this.client.request("POST", this.#path("heartbeat"), body, options));
-    this.#timer.renew(sent);
+    this.#timer.renew(sent, limit.triedAt - began);
   }
 
   #obey({ stop }: { stop: boolean }): void {
@@ -236,22 +238,24 @@ export class Attempt {
       // The report stores the output, and tells readers that it is complete.
       report = { outcome: this.#lost.reason === "lease_lost" ? "cancelled" : "timed_out", error: this.#lost.message };
     }
-    for (;;) {
+    // The repeats share one limit, so that it can outgrow the time of the first request.
+    for (let limit: TryLimit | undefined; ; limit ??= reportLimit(MIN_REPORT_TIME)) {
       const left = this.#lost ? 0 : this.#timer.end - leaseNow();
       // A job that was asked to stop can still succeed, but only within its lease.
       const needsLease = !isFinal && this.#stop.signal.aborted && report.outcome === "succeeded";
       if (needsLease && left <= 0) report = { outcome: "cancelled" };
       try {
-        return await this.#report(report, needsLease && left > 0 ? left : Math.max(left, MIN_REPORT_TIME));
+        const timeout = needsLease && left > 0 ? left : Math.max(left, MIN_REPORT_TIME, limit?.current ?? 0);
+        return await this.#report(report, timeout, limit);
       } catch (error) {
         if (!(error instanceof UnavailableError) || shutdown.aborted) throw error;
       }
     }
   }
 
-  async #report(report: Report, timeout: number): Promise<void> {
+  async #report(report: Report, timeout: number, limit: TryLimit | undefined): Promise<void> {
     const output = this.#output.report();
-    const send = (body: object) => this.settle(this.leased.lease, body, timeout);
+    const send = (body: object) => this.settle(this.leased.lease, body, timeout, limit);
     const { outcome, error = "" } = report;
     const settled = await send({ ...report, error: errorText(error), output }).catch((refusal: unknown) => {
       if (isLeaseLost(refusal) || !(refusal instanceof ApiError)) throw refusal;

@@ -9,7 +9,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { createSecureContext, rootCertificates } from "node:tls";
 
 import { ApiError, type FieldError, UnavailableError } from "./errors.js";
-import { HealthCheck, type Probe } from "./health-check.js";
+import type { Alternative, Candidates, Probe } from "./health-check.js";
+import { Route } from "./route.js";
+import { TryLimit } from "./try-limit.js";
 
 /** Milliseconds in which a node answers a command, including the way to the leader. */
 export const COMMAND_TIMEOUT = 10_000;
@@ -30,6 +32,8 @@ export const CREDENTIALS = Symbol("credentials");
 export const LAZY = Symbol("lazy");
 /** The key of an internal option of a request: a function that gets the headers of the successful response. */
 export const ON_HEADERS = Symbol("onHeaders");
+/** The key of an internal option of a request: a `TryLimit` that replaces `nodeTimeout`. */
+export const TRY_LIMIT = Symbol("tryLimit");
 
 export interface ClientOptions {
   /**
@@ -66,7 +70,8 @@ export interface RequestOptions {
   readonly headers?: Readonly<Record<string, string>>;
 }
 
-interface InternalOptions extends RequestOptions {
+export interface InternalOptions extends RequestOptions {
+  readonly [TRY_LIMIT]?: TryLimit;
   readonly [ON_HEADERS]?: (headers: http.IncomingHttpHeaders) => void;
 }
 
@@ -78,13 +83,20 @@ export interface Outage {
   readonly detail: string;
 }
 
+/** An endpoint, and the addresses that its name had at the last lookup. */
+export interface Target {
+  readonly url: string;
+  readonly addresses: readonly string[];
+}
+
 /** Client for the HTTP API of a cluster. */
 export class Client {
   readonly #endpoints: readonly string[];
   readonly #tokenFile: string | undefined;
   readonly #options: ClientOptions;
   #loaded: Credentials | undefined;
-  readonly #states: readonly EndpointState[];
+  /** Is empty until the certificates are read. */
+  #states: readonly EndpointState[] = [];
   /** Index of the endpoint that responded last. Requests start with it. */
   #preferred = 0;
   #outage: Outage | undefined;
@@ -94,13 +106,6 @@ export class Client {
     if (!Array.isArray(endpoints)) throw new TypeError('endpoints must be a list, such as ["http://node1:7700"]');
     if (endpoints.length === 0) throw new TypeError("the list of endpoints is empty");
     this.#endpoints = endpoints.map(parseEndpoint);
-    const agents = () => this.#credentials().agents;
-    this.#states = this.#endpoints.map((url, index, all) => {
-      const others = new Map(all.map((other, index) => [index, probe(other, agents)]));
-      // A single endpoint can be a load balancer, so it is its own alternative.
-      if (all.length > 1) others.delete(index);
-      return { url, health: new HealthCheck(probe(url, agents), others), hasIdentified: false };
-    });
     this.#tokenFile = options.token == null ? process.env.CAMPANILE_TOKEN_FILE : undefined;
     this.#options = options;
     if (!(LAZY in options)) this.#credentials();
@@ -112,9 +117,9 @@ export class Client {
   }
 
   /** Returns what another thread needs to send requests. */
-  [CREDENTIALS](): { endpoints: readonly string[]; tls: https.AgentOptions; token: string } {
+  [CREDENTIALS](): { targets: readonly Target[]; tls: https.AgentOptions; token: string } {
     const { tls, token } = this.#credentials();
-    return { endpoints: this.#endpoints, tls, token };
+    return { targets: this.#states.map(({ url, route }) => ({ url, addresses: route.knownAddresses() })), tls, token };
   }
 
   /**
@@ -130,17 +135,20 @@ export class Client {
     if (key) headers["idempotency-key"] = key;
     if (body instanceof Uint8Array) headers["content-type"] = "application/octet-stream";
     const content = body === undefined || body instanceof Uint8Array ? body : JSON.stringify(body);
-    const { agents } = this.#credentials();
-    const call = { method, path, headers: { ...headers, ...options.headers }, content, agents };
+    this.#credentials();
+    const call = { method, path, headers: { ...headers, ...options.headers }, content };
+    const limit = (options as InternalOptions)[TRY_LIMIT] ?? new TryLimit(nodeTimeout);
     const until = performance.now() + timeout;
     const failures = new Map<string, string>();
     const details = () => Array.from(failures, ([endpoint, message]) => `${endpoint}: ${message}`).join("; ");
     for (let count = 0, index = this.#preferred, delay = FIRST_DELAY; ; count += 1) {
       const endpoint = this.#states[index] as EndpointState;
+      const { route } = endpoint;
       const remaining = until - performance.now();
       if (remaining <= 0) break;
+      limit.triedAt = performance.now();
       try {
-        const response = await this.#sendWithToken(endpoint, call, Math.min(nodeTimeout, remaining), signal);
+        const response = await this.#sendWithToken(index, route, call, Math.min(limit.current, remaining), signal);
         const result = read(endpoint, response);
         this.#preferred = index;
         this.#outage = undefined;
@@ -150,13 +158,17 @@ export class Client {
         if (error instanceof ApiError) this.#outage = undefined;
         if (!(error instanceof TemporaryError)) throw error;
         // The failure of a try that the time limit cut short says less than the one before.
-        if (remaining >= nodeTimeout || !failures.has(endpoint.url)) failures.set(endpoint.url, error.message);
+        if (remaining >= limit.current || !failures.has(endpoint.url)) failures.set(endpoint.url, error.message);
+        if (error instanceof TryTimeout) limit.hasTimedOut = true;
         const next = error.replacement ?? (index + 1) % this.#endpoints.length;
         // Later requests start with another node, unless one has already succeeded.
         if (this.#preferred === index) this.#preferred = next;
         index = next;
+        const [nextAddress] = route.alternatives();
+        if (nextAddress) replaceRoute(endpoint, route, nextAddress);
       }
       if ((count + 1) % this.#endpoints.length === 0) {
+        limit.endRound();
         this.#outage = { since: this.#outage?.since ?? performance.now(), detail: details() };
         // A random part, so that many workers do not retry at the same moment.
         const wait = delay * (0.5 + Math.random() / 2);
@@ -166,6 +178,7 @@ export class Client {
         delay = Math.min(delay * 2, MAX_DELAY);
       }
     }
+    limit.endRound();
     throw new UnavailableError(`no node processed the request within ${seconds(timeout)} (${details()})`);
   }
 
@@ -174,26 +187,45 @@ export class Client {
     if (this.#loaded) return this.#loaded;
     const tls = this.#options.tls ?? tlsOfEnvironment();
     const usesTls = this.#endpoints.some((endpoint) => endpoint.startsWith("https:"));
-    const agents = {
-      http: new http.Agent({ keepAlive: true }),
-      https: new https.Agent({ keepAlive: true, ...(usesTls && withSecureContext(tls)) }),
-    };
+    const agentOptions = usesTls ? withSecureContext(tls) : {};
     const token = this.#tokenFile ? tokenOf(readFileSync(this.#tokenFile, "utf8")) : (this.#options.token ?? "").trim();
-    this.#loaded = { tls, agents, token };
+    this.#states = this.#endpoints.map((url) => ({ url, route: new Route(url, agentOptions), hasIdentified: false }));
+    this.#loaded = { tls, token };
     return this.#loaded;
   }
 
   /** Sends a request to one node. Repeats it if the node rejects the token, and the file has another one. */
-  async #sendWithToken(endpoint: EndpointState, call: Call, timeout: number, signal?: AbortSignal): Promise<Response> {
+  async #sendWithToken(
+    index: number,
+    route: Route,
+    call: Call,
+    timeout: number,
+    signal?: AbortSignal,
+  ): Promise<Response> {
     const credentials = this.#credentials();
     const { token } = credentials;
     const headers = { ...call.headers, ...(token && { authorization: `Bearer ${token}` }) };
-    const response = await send(endpoint, { ...call, headers }, timeout, signal);
+    const candidates = { own: probe(route), alternatives: () => this.#alternatives(index, route) };
+    const response = await send(route, candidates, { ...call, headers }, timeout, signal);
     if (response.status === 401 && this.#tokenFile) {
       credentials.token = tokenOf(await readFile(this.#tokenFile, "utf8").catch(() => "")) || credentials.token;
-      if (credentials.token !== token) return this.#sendWithToken(endpoint, call, timeout, signal);
+      if (credentials.token !== token) return this.#sendWithToken(index, route, call, timeout, signal);
     }
     return response;
+  }
+
+  /** Returns the other endpoints, and the other addresses of this one. */
+  #alternatives(index: number, own: Route): Alternative[] {
+    const endpoint = this.#states[index] as EndpointState;
+    const endpoints = this.#states.map(({ route }, index) => ({ index, probe: probe(route) }));
+    const addresses = own.alternatives().map((route) => ({
+      index,
+      probe: probe(route),
+      conclude: (isChosen: boolean) => (isChosen ? replaceRoute(endpoint, own, route) : route.retire()),
+    }));
+    const all = [...endpoints.filter((other) => other.index !== index), ...addresses];
+    // A single address can be a load balancer, so it is its own alternative.
+    return all.length > 0 ? all : endpoints;
   }
 }
 
@@ -221,10 +253,13 @@ class TemporaryError extends Error {
   }
 }
 
+/** A node has not responded within the time limit. */
+class TryTimeout extends TemporaryError {}
+
 /** What a client has learned about an endpoint. */
 interface EndpointState {
   readonly url: string;
-  readonly health: HealthCheck;
+  route: Route;
   /** True after an identified response. A proxy can remove the header, so its absence counts only then. */
   hasIdentified: boolean;
 }
@@ -246,14 +281,8 @@ interface Problem {
   readonly lasting?: boolean;
 }
 
-interface Agents {
-  readonly http: http.Agent;
-  readonly https: https.Agent;
-}
-
 interface Credentials {
   readonly tls: https.AgentOptions;
-  readonly agents: Agents;
   token: string;
 }
 
@@ -262,19 +291,36 @@ interface Call {
   readonly path: string;
   readonly headers: Record<string, string>;
   readonly content: string | Uint8Array | undefined;
-  readonly agents: Agents;
+}
+
+/** Moves an endpoint to another address, unless another request has already left the route that has failed. */
+function replaceRoute(endpoint: EndpointState, failed: Route, other: Route): void {
+  if (endpoint.route === failed) {
+    endpoint.route = other;
+    failed.retire();
+  } else {
+    other.retire();
+  }
 }
 
 /** Sends a request to one node. Throws `TemporaryError` if there is no response. */
-async function send(endpoint: EndpointState, call: Call, timeout: number, signal?: AbortSignal): Promise<Response> {
+async function send(
+  route: Route,
+  candidates: Candidates,
+  call: Call,
+  timeout: number,
+  signal?: AbortSignal,
+): Promise<Response> {
   signal?.throwIfAborted();
   const limit = new AbortController();
   const abort = () => limit.abort(signal?.reason);
   signal?.addEventListener("abort", abort, { once: true });
-  const timer = setTimeout(() => limit.abort(new Error(`no response within ${seconds(timeout)}`)), timeout);
-  const unwatch = endpoint.health.watch((ready) => limit.abort(new TemporaryError("it failed a health check", ready)));
+  const timer = setTimeout(() => limit.abort(new TryTimeout(`no response within ${seconds(timeout)}`)), timeout);
+  const unwatch = route.health.watch(candidates, (ready) =>
+    limit.abort(new TemporaryError("it failed a health check", ready)),
+  );
   try {
-    return await exchange(endpoint.url, call, limit.signal);
+    return await exchange(route, call, limit.signal);
   } catch (error) {
     signal?.throwIfAborted();
     if (error instanceof TemporaryError) throw error;
@@ -288,11 +334,11 @@ async function send(endpoint: EndpointState, call: Call, timeout: number, signal
   }
 }
 
-function probe(endpoint: string, agents: () => Agents): Probe {
+function probe(route: Route): Probe {
   const call = { method: "GET", path: "/readyz?for=clients", headers: { "user-agent": USER_AGENT } };
   return async (signal) => {
-    const { text } = await exchange(endpoint, { ...call, content: undefined, agents: agents() }, signal);
-    if (text !== "ok\n") throw new Error(`${endpoint} is not ready`);
+    const { text } = await exchange(route, { ...call, content: undefined }, signal);
+    if (text !== "ok\n") throw new Error(`${route.url} is not ready`);
   };
 }
 
@@ -300,12 +346,13 @@ function probe(endpoint: string, agents: () => Agents): Probe {
  * Sends a request and reads the whole response. `fetch` cannot do this: it has no options for certificates. Redirects
  * are not followed, so that the token is sent only to the endpoints.
  */
-function exchange(endpoint: string, call: Call, signal: AbortSignal): Promise<Response> {
-  const { method, path, headers, content, agents } = call;
+function exchange(route: Route, call: Call, signal: AbortSignal): Promise<Response> {
+  const { method, path, headers, content } = call;
   return new Promise((resolve, reject) => {
-    const isEncrypted = endpoint.startsWith("https:");
-    const options = { method, headers, agent: isEncrypted ? agents.https : agents.http };
-    const request = (isEncrypted ? https : http).request(endpoint + path, options, (response) => {
+    const isEncrypted = route.url.startsWith("https:");
+    const options = { method, headers, agent: route.agent };
+    const request = (isEncrypted ? https : http).request(route.url + path, options, (response) => {
+      route.recordResponse(response.socket.remoteAddress);
       const chunks: Buffer[] = [];
       response.on("data", (chunk: Buffer) => chunks.push(chunk));
       response.on("error", reject);

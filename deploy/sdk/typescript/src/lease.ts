@@ -1,5 +1,8 @@
 /** The right to work on one attempt of a firing, and how long it lasts. */
 
+import { DEFAULT_TIMEOUT } from "./client.js";
+import { MIN_TRY_LIMIT, TryLimit } from "./try-limit.js";
+
 /** A leased firing, as the API returns it. */
 export interface LeasedFiring {
   readonly lease: string;
@@ -79,12 +82,18 @@ export class LeaseTimer {
     return Math.min(Math.max(Math.floor((now - this.received) / 1_000) * 1_000, min), max);
   }
 
-  /** Extends the lease after a successful heartbeat that was sent at the time `sent`. */
-  renew(sent: number): void {
+  /** Returns the time limit for one node to respond to a heartbeat. At first it leaves time to try other nodes. */
+  heartbeatLimit(): TryLimit {
+    const first = Math.max(this.ttl / 6, MIN_TRY_LIMIT);
+    return new TryLimit(Math.min(first, DEFAULT_TIMEOUT), Math.min(this.ttl / 2, DEFAULT_TIMEOUT));
+  }
+
+  /** Extends the lease after a heartbeat from the time `sent`, whose successful try began `delay` later. */
+  renew(sent: number, delay = 0): void {
     this.ttl = this.ttlAt(sent);
-    this.end = Math.min(sent + this.ttl, this.#deadline);
+    this.end = Math.min(sent + delay + this.ttl, this.#deadline);
     this.stopAt = this.leased.may_outlive_lease ? this.#deadline : this.end;
-    this.nextHeartbeat = sent + this.ttl / (this.setting === "auto" ? 6 : 3);
+    this.nextHeartbeat = sent + delay + this.ttl / (this.setting === "auto" ? 6 : 3);
   }
 
   /** Returns true if `stopAt` is the deadline of the firing, which heartbeats cannot extend. */

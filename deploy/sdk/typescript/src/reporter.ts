@@ -1,8 +1,9 @@
 /** Sends the results that are ready together in one request, which also takes new leases. */
 
-import { type Client, COMMAND_TIMEOUT, type RequestOptions } from "./client.js";
+import { type Client, COMMAND_TIMEOUT, DEFAULT_TIMEOUT, type InternalOptions, TRY_LIMIT } from "./client.js";
 import { ApiError, hasCode, isUnsupported, UnavailableError } from "./errors.js";
 import type { LeasedFiring } from "./lease.js";
+import { MIN_TRY_LIMIT, TryLimit } from "./try-limit.js";
 
 /** Maximum number of leases in one response, and of reports in one request. */
 export const MAX_LEASES = 100;
@@ -16,8 +17,11 @@ export interface Settled {
   readonly retry_at?: string | null;
 }
 
-/** Reports the result of a lease within `timeout` milliseconds. Rejects like `Client.request`. */
-export type Settle = (lease: string, body: object, timeout: number) => Promise<Settled>;
+/**
+ * Reports the result of a lease within `timeout` milliseconds. Rejects like `Client.request`. A report with a `limit` of
+ * its own is sent alone.
+ */
+export type Settle = (lease: string, body: object, timeout: number, limit?: TryLimit) => Promise<Settled>;
 
 /** The slots of a worker that one request can fill with leases. */
 export interface Reservation {
@@ -44,6 +48,11 @@ interface Waiting {
   reject(error: unknown): void;
 }
 
+interface ReportOptions {
+  readonly signal?: AbortSignal;
+  readonly limit?: TryLimit | undefined;
+}
+
 interface BatchResult {
   readonly settled: Settled[];
   readonly lost: readonly { lease: string; detail: string }[];
@@ -64,10 +73,12 @@ export class Reporter {
     private readonly concurrency: number,
   ) {}
 
-  readonly settle: Settle = (lease, body, timeout) => {
+  readonly settle: Settle = (lease, body, timeout, limit) => {
     const now = performance.now();
     // A batch has no field for a refusal.
-    if (now < this.#aloneUntil || "refused" in body) return settleAlone(this.client, lease, body, timeout, this.signal);
+    if (now < this.#aloneUntil || "refused" in body || limit) {
+      return settleAlone(this.client, lease, body, timeout, { signal: this.signal, limit });
+    }
     return new Promise((resolve, reject) => {
       if (this.#waiting.push({ lease, body, until: now + timeout, resolve, reject }) === 1) this.#flushSoon();
     });
@@ -91,7 +102,7 @@ export class Reporter {
       const reports = batch.map(({ lease, body }) => ({ lease, ...body }));
       const body = { reports, lease: reservation.request, handlers: reservation.request && reservation.handlers };
       const timeout = Math.min(...batch.map(({ until }) => until)) - performance.now();
-      const options = { ...limits(timeout, this.signal), headers: reservation.headers };
+      const options = { ...limits(timeout, { signal: this.signal }), headers: reservation.headers };
       const result = await this.client.request<BatchResult>("POST", reservation.path("settle"), body, options);
       leases = result.leases;
       for (const { lease, resolve, reject } of batch) {
@@ -105,7 +116,7 @@ export class Reporter {
       for (const { lease, body, until, resolve, reject } of batch) {
         const left = until - performance.now();
         if (left < 1 && error instanceof UnavailableError) reject(error);
-        else resolve(settleAlone(this.client, lease, body, left, this.signal));
+        else resolve(settleAlone(this.client, lease, body, left, { signal: this.signal }));
       }
     }
     reservation.fill(leases);
@@ -120,19 +131,23 @@ export async function settleAlone(
   lease: string,
   body: object,
   timeout: number,
-  signal?: AbortSignal,
+  options: ReportOptions = {},
 ): Promise<Settled> {
   try {
-    return await client.request("POST", `/v1/leases/${lease}/settle`, body, limits(timeout, signal));
+    return await client.request("POST", `/v1/leases/${lease}/settle`, body, limits(timeout, options));
   } catch (error) {
     if (!("refused" in body && hasCode(error, "unknown_field"))) throw error;
     // An old node does not know refusals.
     const { refused: _, ...rest } = body;
-    return settleAlone(client, lease, rest, timeout, signal);
+    return settleAlone(client, lease, rest, timeout, options);
   }
 }
 
-/** Leaves time to try other nodes. */
-function limits(timeout: number, signal: AbortSignal | undefined): RequestOptions {
-  return { timeout, nodeTimeout: Math.min(Math.max(timeout / 6, 500), COMMAND_TIMEOUT), ...(signal && { signal }) };
+/** Returns the time limit for one node to respond to a report. At first it leaves time to try other nodes. */
+export function reportLimit(timeout: number): TryLimit {
+  return new TryLimit(Math.min(Math.max(timeout / 6, MIN_TRY_LIMIT), COMMAND_TIMEOUT), DEFAULT_TIMEOUT);
+}
+
+function limits(timeout: number, { signal, limit = reportLimit(timeout) }: ReportOptions): InternalOptions {
+  return { timeout, [TRY_LIMIT]: limit, ...(signal && { signal }) };
 }

@@ -3,7 +3,7 @@
 import type { AgentOptions } from "node:https";
 import { type MessagePort, Worker as Thread } from "node:worker_threads";
 
-import { type Client, CREDENTIALS } from "./client.js";
+import { type Client, CREDENTIALS, type Target } from "./client.js";
 import { messageOf } from "./errors.js";
 import type { Logger } from "./job.js";
 import { type Ttl, ttlRange } from "./lease.js";
@@ -15,11 +15,11 @@ const MAX_BLOCKED = 600_000;
 interface Message {
   /** Each lease with the milliseconds for which its job has run. */
   readonly leases: readonly (readonly [string, number])[];
+  readonly targets: readonly Target[];
   readonly token: string;
 }
 
 interface Settings {
-  readonly endpoints: readonly string[];
   readonly tls: AgentOptions;
   /** The milliseconds of a new lease. */
   readonly ttl: number;
@@ -60,13 +60,13 @@ export class Watchdog {
 
   #post(): void {
     if (this.#hasFailed) return;
-    const { endpoints, tls, token } = this.client[CREDENTIALS]();
+    const { targets, tls, token } = this.client[CREDENTIALS]();
     const { min, max } = ttlRange(this.ttl);
     const now = performance.now();
     const leases = Array.from(this.#leases, ([lease, started]) => [lease, now - started] as const);
     try {
-      this.#thread ??= this.#start({ endpoints, tls, ttl: min, maxTtl: max, maxBlocked: MAX_BLOCKED });
-      this.#thread.postMessage({ leases, token } satisfies Message);
+      this.#thread ??= this.#start({ tls, ttl: min, maxTtl: max, maxBlocked: MAX_BLOCKED });
+      this.#thread.postMessage({ leases, targets, token } satisfies Message);
     } catch (error) {
       this.#fail(error);
     }
@@ -101,11 +101,11 @@ export class Watchdog {
  */
 function extendLeases(
   port: MessagePort,
-  { endpoints, tls, ttl, maxTtl, maxBlocked }: Settings,
+  { tls, ttl, maxTtl, maxBlocked }: Settings,
   http: typeof import("node:http"),
   https: typeof import("node:https"),
 ): void {
-  let last: Message = { leases: [], token: "" };
+  let last: Message = { leases: [], targets: [], token: "" };
   let heardAt = 0;
   port.on("message", (message: Message) => {
     last = message;
@@ -119,12 +119,18 @@ function extendLeases(
       ...(last.token && { authorization: `Bearer ${last.token}` }),
     };
     // Heartbeats can be repeated, so asking all nodes replaces a failover.
-    for (const endpoint of endpoints) {
+    const nodes = last.targets.flatMap(({ url, addresses }) => {
+      // A name can have an address for each node. Node.js takes the name for TLS from the header.
+      const named = { ...headers, host: new URL(url).host };
+      if (addresses.length < 2) return [{ url, to: {} }];
+      return addresses.map((hostname) => ({ url, to: { hostname, headers: named } }));
+    });
+    for (const { url, to } of nodes) {
       for (const [lease, age] of last.leases) {
         const asked = Math.min(Math.max(Math.floor((age + blocked) / 1_000) * 1_000, ttl), maxTtl);
-        const options = { ...tls, method: "POST", headers, signal: AbortSignal.timeout(ttl) };
-        (endpoint.startsWith("https:") ? https : http)
-          .request(`${endpoint}/v1/leases/${lease}/heartbeat`, options, (response) => response.resume())
+        const options = { ...tls, method: "POST", headers, ...to, signal: AbortSignal.timeout(ttl) };
+        (url.startsWith("https:") ? https : http)
+          .request(`${url}/v1/leases/${lease}/heartbeat`, options, (response) => response.resume())
           .on("error", () => {})
           .end(`{"ttl":"${asked}ms"}`);
       }

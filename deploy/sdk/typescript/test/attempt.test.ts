@@ -44,6 +44,27 @@ describe("a function that returns", { concurrency: true }, () => {
   }
 });
 
+test("a job succeeds if each heartbeat and report takes longer than its first limit", {
+  timeout: 50_000,
+}, async (t) => {
+  const seen: string[] = [];
+  const server = createServer(async (request, response) => {
+    if (request.method === "GET") return response.writeHead(404).end('{"code": "not_found"}');
+    const { ttl, outcome } = JSON.parse(await text(request));
+    await sleep(outcome ? 2_000 : 1_200);
+    if (response.destroyed) return;
+    seen.push(ttl ?? outcome);
+    return response.end("{}", () => server.emit("responded"));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  const client = new Client({ endpoints: [`127.0.0.1:${(server.address() as AddressInfo).port}`] });
+  const leased = { ...LEASED, may_outlive_lease: false } as LeasedFiring;
+  const attempt = new Attempt(client, leased, QUIET, 6_000, performance.now());
+  await attempt.run(async () => void (await once(server, "responded")), t.signal);
+  assert.deepEqual(seen, ["6000ms", "succeeded"]);
+});
+
 test("a short job creates no error for an abort", async (t) => {
   const abort = t.mock.method(AbortController.prototype, "abort");
   const settle = async () => ({ state: "succeeded" });

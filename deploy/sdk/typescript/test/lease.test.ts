@@ -6,9 +6,10 @@ import { test } from "node:test";
 import { LeaseTimer } from "../src/lease.js";
 
 const TTL = 60_000;
+const START = { started_at: "2026-12-01T03:00:00Z" };
 
 function leaseUntil(deadline: string, received: number): LeaseTimer {
-  return new LeaseTimer({ started_at: "2026-12-01T03:00:00Z", deadline }, TTL, 0, received);
+  return new LeaseTimer({ ...START, deadline }, TTL, 0, received);
 }
 
 test("a lease is measured from the request, and heartbeats extend it", () => {
@@ -26,15 +27,29 @@ test("a deadline is measured from the response, and heartbeats do not extend it"
 });
 
 test("a job that may outlive its lease stops at its deadline", () => {
-  const leased = { started_at: "2026-12-01T03:00:00Z", deadline: "2026-12-01T04:00:00Z", may_outlive_lease: true };
+  const leased = { ...START, deadline: "2026-12-01T04:00:00Z", may_outlive_lease: true };
   const lease = new LeaseTimer(leased, TTL, 0, 0);
   assert.deepEqual([lease.end, lease.stopAt, lease.endsAtDeadline()], [60_000, 3_600_000, true]);
 });
 
 test("an automatic ttl grows with the age of the job, but only when a heartbeat succeeds", () => {
-  const lease = new LeaseTimer({ started_at: "2026-12-01T03:00:00Z", deadline: "2026-12-01T04:00:00Z" }, "auto", 0, 0);
+  const lease = new LeaseTimer({ ...START, deadline: "2026-12-01T04:00:00Z" }, "auto", 0, 0);
   assert.deepEqual([lease.ttlAt(1_000), lease.ttlAt(30_500), lease.ttlAt(600_000)], [6_000, 30_000, 60_000]);
   assert.deepEqual([lease.end, lease.nextHeartbeat], [6_000, 1_000]);
   lease.renew(30_000);
   assert.deepEqual([lease.end, lease.nextHeartbeat], [60_000, 35_000]);
+});
+
+test("the time limit of a heartbeat grows from a sixth to half of the ttl", () => {
+  const rounds = (ttl: number) => {
+    const limit = new LeaseTimer({ ...START, deadline: "2026-12-01T06:00:00Z" }, ttl, 0, 0).heartbeatLimit();
+    return [false, true, true].map((hasTimedOut) => {
+      limit.hasTimedOut = hasTimedOut;
+      limit.endRound();
+      return limit.current;
+    });
+  };
+  assert.deepEqual(rounds(1_000), [500, 500, 500]);
+  assert.deepEqual(rounds(6_000), [1_000, 2_000, 3_000]);
+  assert.deepEqual(rounds(96_000), [16_000, 30_000, 30_000]);
 });

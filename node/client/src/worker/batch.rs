@@ -181,7 +181,7 @@ impl Sender {
     ) -> Option<SettleBatchResult> {
         let (client, mut backoff, mut limit) = (&self.poller.client, Backoff::default(), FIRST_TIMEOUT);
         loop {
-            limit = limit.min(client.rpc_timeout());
+            limit = limit.min(client.timeout());
             call = call.attempt_timeout(limit);
             let response = client.send_to_each(&call, (Instant::now() + MAX_ROUND).into_std()).await;
             let error = match response.and_then(|response| read(&response)) {

@@ -137,9 +137,11 @@ impl LeaseTimer {
         self.next_heartbeat
     }
 
-    /// Returns the time limit for one node to respond to a heartbeat. It leaves time to try other nodes.
-    pub(super) fn attempt_timeout(&self) -> Duration {
-        (self.ttl / 6).clamp(Duration::from_millis(500), Duration::from_secs(5))
+    /// Returns the time limit for one node to respond to a heartbeat. At first it leaves time to try other nodes. It doubles
+    /// after each round in which none has responded, because the cluster may be slow.
+    pub(super) fn attempt_timeout(&self, failed_rounds: u32) -> Duration {
+        let first = (self.ttl / 6).max(Duration::from_millis(500));
+        first.saturating_mul(2_u32.saturating_pow(failed_rounds)).min(first.max(self.ttl / 2))
     }
 
     /// Returns true if at least a quarter of the lease is left.

@@ -127,7 +127,7 @@ impl LeaseRenewer {
         let (firing, mut backoff) = (&self.leased.firing, Backoff::default());
         loop {
             let (sent, suspension) = (Instant::now(), SuspensionWatch::start());
-            match self.send_heartbeat(sent).await {
+            match self.send_heartbeat(sent, backoff.waits()).await {
                 Ok(response) => {
                     let mut timer = self.timer();
                     timer.renew(&response, suspension.correct(sent));
@@ -142,11 +142,11 @@ impl LeaseRenewer {
         }
     }
 
-    async fn send_heartbeat(&self, now: Instant) -> Result<HeartbeatResponse, Error> {
+    async fn send_heartbeat(&self, now: Instant, failed_rounds: u32) -> Result<HeartbeatResponse, Error> {
         let timer = self.timer();
         let request = HeartbeatRequest { ttl: Some(DurationText(span(timer.ttl_at(now)))) };
         let call = heartbeat_call(&self.leased.lease, &request)?
-            .attempt_timeout(timer.attempt_timeout().min(self.client.rpc_timeout()));
+            .attempt_timeout(timer.attempt_timeout(failed_rounds).min(self.client.timeout()));
         read(&self.client.send_to_each(&call, (Instant::now() + MAX_ROUND).into_std()).await?)
     }
 

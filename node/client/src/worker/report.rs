@@ -103,7 +103,7 @@ async fn settle(
     }
     let (mut backoff, mut limit) = (Backoff::default(), FIRST_TIMEOUT);
     loop {
-        limit = limit.min(client.rpc_timeout());
+        limit = limit.min(client.timeout());
         call = call.attempt_timeout(limit);
         let error = match client.send_to_each(&call, Instant::now() + MAX_ROUND).await {
             Ok(response) => return read(&response),

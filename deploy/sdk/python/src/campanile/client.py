@@ -21,10 +21,12 @@ from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
 from .deadline import Deadline
-from .health_check import PROBE_TIMEOUT, HealthCheck, UnhealthyError
+from .health_check import PROBE_TIMEOUT, Alternative, UnhealthyError, find_replacement
 from .pool import Pool, Response, exchange
 
 VERSION = "0.3.0"
+REQUEST_TIMEOUT = 60.0
+"""Seconds for a request with its retries."""
 RESPONSE_TIMEOUT = 10.0
 """Seconds in which a node answers a write, also if it forwards the write to the leader."""
 FIRST_WAIT, LONGEST_WAIT = 0.1, 2.0
@@ -123,6 +125,7 @@ class Call:
         aborted: threading.Event | None = None,
         *,
         headers: Mapping[str, str] | None = None,
+        longest_timeout: float = 0,
     ) -> None:
         self.method = method
         self.path = path
@@ -135,6 +138,10 @@ class Call:
         """Those of the successful response."""
         self.timeout = timeout
         """Seconds in which one node must answer."""
+        self._longest_timeout = longest_timeout
+        self._has_timed_out = False
+        self.tried_at = 0.0
+        """The start of the last try, as a time of `time.monotonic`."""
         self.key = uuid.uuid4().hex
         self.aborted = aborted or threading.Event()
         """Ends the retries."""
@@ -145,6 +152,16 @@ class Call:
     def response_header(self, name: str) -> str | None:
         """Returns a header of the successful response."""
         return self.response_headers.get(name) if self.response_headers else None
+
+    def note_timeout(self) -> None:
+        """Notes that a node has not responded in time."""
+        self._has_timed_out = True
+
+    def end_round(self) -> None:
+        """Doubles `timeout` up to `longest_timeout` if a try has timed out, because the cluster may be slow."""
+        if self._has_timed_out:
+            self.timeout = max(self.timeout, min(2 * self.timeout, self._longest_timeout))
+        self._has_timed_out = False
 
     def abort(self) -> None:
         """Ends the retries and closes the connection, so that the node stops waiting for work."""
@@ -222,14 +239,12 @@ class Client:
         if ssl_context is None and any(node.scheme == "https" for node in self._nodes):
             ssl_context = _context_of_environment()
         self._pools = [Pool(node, ssl_context) for node in self._nodes]
-        probes = [partial(_is_ready, pool) for pool in self._pools]
-        self._health = [HealthCheck(index, probes) for index in range(len(probes))]
         self._current = 0
         """The node that answered last. It is tried first."""
         self.outage: Outage | None = None
         """Set after a request has failed on every node, until one answers."""
 
-    def request(self, method: str, path: str, body: object = None, timeout: float = 60.0) -> Any:
+    def request(self, method: str, path: str, body: object = None, timeout: float = REQUEST_TIMEOUT) -> Any:
         """Sends any request of the HTTP API, and returns the JSON of the response.
 
         Repeats the request until a node answers, for at most `timeout` seconds.
@@ -248,21 +263,23 @@ class Client:
             for _ in self._nodes:
                 left = until - time.monotonic()
                 if left <= 0 or call.aborted.is_set():
+                    call.end_round()
                     self._note_outage(call, failures)
                     raise _unavailable(failures)
                 index = self._current
                 node, following = self._nodes[index], (index + 1) % len(self._nodes)
+                pool = self._pools[index]
                 try:
-                    return self._try(call, index, min(call.timeout, left))
+                    return self._try(call, index, pool, min(call.timeout, left))
                 except UnhealthyError as error:
                     following, failures[node.geturl()] = error.replacement, str(error)
                 except _RetryableError as error:
                     # The failure of a try that `until` cut short says less than the one before.
                     if left >= call.timeout or node.geturl() not in failures:
                         failures[node.geturl()] = str(error)
-                # Another thread may have switched to the next node already.
-                if self._current == index and not call.aborted.is_set():
-                    self._current = following
+                if not call.aborted.is_set():
+                    self._leave(index, pool, following)
+            call.end_round()
             self._note_outage(call, failures)
             # A random wait, so that workers do not all retry at the same time.
             pause = wait * random.uniform(0.5, 1.0)
@@ -270,29 +287,54 @@ class Client:
                 raise _unavailable(failures)
             wait = min(wait * 2, LONGEST_WAIT)
 
+    def _leave(self, index: int, failed: Pool, following: int) -> None:
+        """Moves to the next address and the next endpoint, unless another thread has done so already."""
+        if others := failed.alternatives():
+            self._replace(index, failed, others[0])
+        if self._current == index:
+            self._current = following
+
+    def _replace(self, index: int, failed: Pool, other: Pool) -> None:
+        if self._pools[index] is failed:
+            other.has_identified = failed.has_identified
+            self._pools[index] = other
+            failed.retire()
+
+    def _alternatives(self, index: int, own: Pool) -> list[Alternative]:
+        """Returns the other endpoints, and the other addresses of this one."""
+        found = [Alternative(at, partial(_is_ready, pool)) for at, pool in enumerate(self._pools) if at != index]
+        for pool in own.alternatives():
+            found.append(Alternative(index, partial(_is_ready, pool), partial(self._replace, index, own, pool)))
+        # A single address can be a load balancer, so it is its own alternative.
+        return found or [Alternative(index, partial(_is_ready, own))]
+
     def _note_outage(self, call: Call, failures: dict[str, str]) -> None:
         if not call.aborted.is_set() and all(node.geturl() in failures for node in self._nodes):
             outage = self.outage
             self.outage = Outage(outage.since if outage else time.monotonic(), str(_unavailable(failures)))
 
-    def _try(self, call: Call, index: int, timeout: float) -> Any:
-        pool, headers = self._pools[index], {"user-agent": USER_AGENT}
+    def _try(self, call: Call, index: int, pool: Pool, timeout: float) -> Any:
+        check = partial(find_replacement, partial(_is_ready, pool), partial(self._alternatives, index, pool))
+        headers = {"user-agent": USER_AGENT}
         if token := self._token:
             headers["authorization"] = f"Bearer {token}"
+        call.tried_at = time.monotonic()
         try:
-            response = call.send(pool, headers, Deadline(timeout, self._health[index]))
+            response = call.send(pool, headers, Deadline(timeout, partial(pool.health.poll, check)))
         except UnhealthyError:
             raise
         except ssl.SSLCertVerificationError as error:
             hint = "set CAMPANILE_CA_FILE to the CA certificate of the cluster"
             raise _RetryableError(f"{error.verify_message}; {hint}") from None
         except (OSError, http.client.HTTPException) as error:
+            if isinstance(error, TimeoutError):
+                call.note_timeout()
             raise _RetryableError(str(error) or type(error).__name__) from None
         if response.status == 401 and self._token_file:
             with suppress(OSError, ValueError):
                 self._token = _read_token(self._token_file).strip() or token
             if self._token != token:
-                return self._try(call, index, timeout)
+                return self._try(call, index, pool, timeout)
         answer = _read(response, pool)
         self.outage = None
         if isinstance(answer, ApiError):

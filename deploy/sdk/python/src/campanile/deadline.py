@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
-from .health_check import INTERVAL, HealthCheck
+from .health_check import INTERVAL
 
 Result = TypeVar("Result")
 
@@ -16,11 +16,12 @@ Result = TypeVar("Result")
 class Deadline:
     """The end of one try. The timeout of a socket alone would start again with each byte."""
 
-    def __init__(self, timeout: float, health: HealthCheck | None = None) -> None:
+    def __init__(self, timeout: float, poll_health: Callable[[float], float] | None = None) -> None:
+        """`poll_health` is `HealthCheck.poll` of the node."""
         self._sent = time.monotonic()
         self._until = self._sent + timeout
-        self._health = health
-        self._poll_at = self._sent + INTERVAL if health else math.inf
+        self._poll_health = poll_health
+        self._poll_at = self._sent + INTERVAL if poll_health else math.inf
 
     def run(self, opened: socket.socket, operation: Callable[[], Result], limit: float = math.inf) -> Result:
         """Repeats an operation while it times out, for at most `limit` seconds. Raises `TimeoutError`."""
@@ -33,6 +34,6 @@ class Deadline:
                 # With a number, the kernel has given up the connection.
                 if error.errno:
                     raise
-            if self._health:
-                self._poll_at = self._health.poll(self._sent)
+            if self._poll_health:
+                self._poll_at = self._poll_health(self._sent)
         raise TimeoutError("timed out")

@@ -2,6 +2,7 @@
 
 A timeout cannot tell a dead node from a long poll or a slow cluster. So a client that waits checks the readiness of its
 node every second, and leaves it only if another node passes the same check sooner. All SDKs follow this rule.
+Another address of the same name counts as another node.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future, as_completed, wait
 from contextlib import suppress
 from functools import partial
+from typing import NamedTuple
 
 from .fork import reset_after_fork
 
@@ -28,8 +30,18 @@ POLL = 0.1
 """Seconds between two looks of a waiting request at a check that is in progress."""
 
 
+class Alternative(NamedTuple):
+    """A node that can replace the one that is checked."""
+
+    endpoint: int
+    """The index of its endpoint."""
+    is_ready: Callable[[], bool]
+    adopt: Callable[[], None] | None = None
+    """Moves the endpoint to this node, if that is at another address of its name."""
+
+
 class UnhealthyError(TimeoutError):
-    """The node has failed a check, and the node with the index `replacement` is ready."""
+    """The node has failed a check, and the endpoint with the index `replacement` is ready."""
 
     def __init__(self, replacement: int) -> None:
         super().__init__("it failed a health check")
@@ -39,18 +51,16 @@ class UnhealthyError(TimeoutError):
 class HealthCheck:
     """Checks one node for all requests that wait for it. It has no thread until one has waited for a second."""
 
-    def __init__(self, index: int, probes: Sequence[Callable[[], bool]]) -> None:
-        self._index = index
-        self._probes = probes
+    def __init__(self) -> None:
         self._last: tuple[float, int | None] = (-math.inf, None)
-        """The end of the last check, and the node that it has found as a replacement."""
+        """The end of the last check, and the endpoint that it has found as a replacement."""
         self._after_fork()
         reset_after_fork(self)
 
     def _after_fork(self) -> None:
         self._running = threading.Lock()
 
-    def poll(self, sent: float) -> float:
+    def poll(self, check: Callable[[], int | None], sent: float) -> float:
         """Returns when to call this again for a request that waits since `sent`. Raises `UnhealthyError`."""
         (ended, replacement), now = self._last, time.monotonic()
         if ended > sent and replacement is not None:
@@ -59,35 +69,40 @@ class HealthCheck:
             return due
         if self._running.acquire(blocking=False):
             try:
-                threading.Thread(target=self._run, daemon=True).start()
+                threading.Thread(target=self._run, args=(check,), daemon=True).start()
             except RuntimeError:
                 # No thread can start while the interpreter exits.
                 self._running.release()
         return now + POLL
 
-    def _run(self) -> None:
+    def _run(self, check: Callable[[], int | None]) -> None:
         replacement = None
         with suppress(RuntimeError):
-            replacement = self._find_replacement()
+            replacement = check()
         self._last = (time.monotonic(), replacement)
         self._running.release()
 
-    def _find_replacement(self) -> int | None:
-        own = _start(self._probes[self._index])
-        if _passes(own, HEAD_START):
-            return None
-        # A single endpoint can be a load balancer, so it is its own alternative.
-        indexes = [index for index in range(len(self._probes)) if index != self._index] or [self._index]
-        others = {_start(partial(self._becomes_ready, index, own)): index for index in indexes}
-        first = next((probe for probe in as_completed([own, *others]) if probe.result()), None)
-        return None if first is None or _passes(own, MARGIN) else others[first]
 
-    def _becomes_ready(self, index: int, own: Future[bool]) -> bool:
-        """Asks another node again while this one is silent, because it may be electing the successor."""
-        while not self._probes[index]():
-            if wait([own], MARGIN).done:
-                return False
-        return True
+def find_replacement(is_ready: Callable[[], bool], alternatives: Callable[[], Sequence[Alternative]]) -> int | None:
+    """Checks a node. Returns the endpoint of an alternative if that is ready and the node is not."""
+    own = _start(is_ready)
+    if _passes(own, HEAD_START):
+        return None
+    others = {_start(partial(_becomes_ready, other, own)): other for other in alternatives()}
+    first = next((probe for probe in as_completed([own, *others]) if probe.result()), None)
+    if first is None or _passes(own, MARGIN):
+        return None
+    if adopt := others[first].adopt:
+        adopt()
+    return others[first].endpoint
+
+
+def _becomes_ready(other: Alternative, own: Future[bool]) -> bool:
+    """Asks another node again while this one is silent, because it may be electing the successor."""
+    while not other.is_ready():
+        if wait([own], MARGIN).done:
+            return False
+    return True
 
 
 def _start(probe: Callable[[], bool]) -> Future[bool]:

@@ -15,7 +15,6 @@ from typing import Any
 
 from .alarms import Alarms
 from .client import (
-    LONGEST_WAIT,
     RESPONSE_TIMEOUT,
     ApiError,
     Call,
@@ -33,6 +32,9 @@ logger = logging.getLogger("campanile")
 
 LAST_REPORT = 10.0
 """Shortest time in seconds for one request that reports a result. A worker that stops sends no further one."""
+
+LONGEST_REPORT = 30.0
+"""Seconds to which the time limit for one node grows while reports time out."""
 
 WATCH_DELAY = 0.5
 """Seconds before the first upload, and before each request that waits for a cancellation. A shorter job sends none."""
@@ -56,6 +58,16 @@ def duration_text(duration: timedelta) -> str:
 def report_timeout(until: float) -> float:
     """Returns the seconds in which one node must answer a report. They leave time to try other nodes."""
     return min(max((until - time.monotonic()) / 6, 0.5), RESPONSE_TIMEOUT)
+
+
+def send_report(client: Client, call: Call, until: float, shutdown: threading.Event) -> Any:
+    """Repeats a call until a node responds. A worker that stops gives up, but not before `until`."""
+    while True:
+        try:
+            return client.send(call, max(until, time.monotonic() + max(LAST_REPORT, call.timeout)))
+        except UnavailableError:
+            if shutdown.is_set():
+                raise
 
 
 class Lease:
@@ -94,7 +106,9 @@ class Lease:
     def may_start(self) -> bool:
         """Sends a heartbeat if one is due, as after a long wait for work. Returns false to drop the job."""
         now = time.monotonic()
-        may_start = now < self._timer.next_heartbeat or self._heartbeat(now + RESPONSE_TIMEOUT)
+        # A job that needs the heartbeat waits for as long as its lease lasts, because the cluster may be slow.
+        until = max(now + RESPONSE_TIMEOUT, 0 if self._timer.may_outlive else self._timer.end)
+        may_start = now < self._timer.next_heartbeat or self._heartbeat(until)
         may_start = may_start or (self._timer.may_outlive and not self._lost)
         if not may_start:
             logger.warning("%s: not started: %s", self.name, self._lost or "no node has confirmed the lease")
@@ -132,9 +146,8 @@ class Lease:
 
     def _renew(self) -> None:
         while not self._closed.wait(min(self._timer.next_heartbeat - time.monotonic(), SUSPENSION_CHECK)):
-            now = time.monotonic()
-            if now >= self._timer.next_heartbeat:
-                self._heartbeat(self._timer.end if now < self._timer.end else now + RESPONSE_TIMEOUT)
+            if self.is_renewal_due():
+                self._heartbeat(self._timer.stop_at)
 
     def _expire(self) -> None:
         """Stops the job when its time is up, even while a heartbeat waits for its response."""
@@ -171,14 +184,13 @@ class Lease:
     def _extend(self, fields: Mapping[str, Any], until: float, aborted: threading.Event | None) -> bool:
         """Sends a heartbeat with further fields. Returns true if the job must stop."""
         sent = CLOCK.now()
-        has_ended = time.monotonic() >= self._timer.end
-        # Leave time to try other nodes.
-        timeout = min(max(self._timer.ttl / 6, 0.5), LONGEST_WAIT if has_ended else RESPONSE_TIMEOUT)
+        began = time.monotonic()
+        timeout, longest = self._timer.heartbeat_timeouts()
         # A node counts the bytes of a checkpoint as they are sent, so letters must not be escaped.
         fields = {"ttl": duration_text(timedelta(seconds=self._timer.ttl_at(sent))), **fields}
         body = Json(json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode())
         headers = {"prefer": f"sequence={next(self._sequence)}"} if "checkpoint" in fields else None
-        call = Call("POST", f"{self._path}/heartbeat", body, timeout, aborted, headers=headers)
+        call = Call("POST", f"{self._path}/heartbeat", body, timeout, aborted, headers=headers, longest_timeout=longest)
         try:
             response = self._client.send(call, until)
         except CampanileError as error:
@@ -187,7 +199,7 @@ class Lease:
             # After any other error the lease is valid until its end, and the error may be temporary.
             self._timer.retry_heartbeat(CLOCK.now())
             raise
-        self._timer.renew(sent)
+        self._timer.renew(sent, call.tried_at - began)
         if response["stop"] and not self._closed.is_set():
             self._stop()
         return bool(response["stop"])
@@ -219,13 +231,14 @@ class Lease:
         self._upload = OutputUpload(self._client, self._path, self._output, upload.offset if upload else 0)
 
     def is_renewal_due(self) -> bool:
-        """Returns true if a detached lease needs a heartbeat."""
+        """Returns true if the lease needs a heartbeat."""
         return time.monotonic() >= self._timer.next_heartbeat
 
     def renew(self) -> bool:
         """Extends a detached lease, and uploads new output. Returns false if the attempt was cancelled or is lost."""
+        _, longest = self._timer.heartbeat_timeouts()
         try:
-            if self._extend({}, time.monotonic() + RESPONSE_TIMEOUT, None):
+            if self._extend({}, time.monotonic() + max(RESPONSE_TIMEOUT, longest), None):
                 return False
             if self._upload:
                 self._upload.upload()
@@ -265,25 +278,19 @@ class Lease:
 
     def settle(self, report: dict[str, Any], shutdown: threading.Event) -> str:
         """Sends a report alone until a node answers, or the worker stops. Returns the state of the attempt."""
-        while True:
-            try:
-                return self._report(report, self.report_until())
-            except UnavailableError:
-                if shutdown.is_set():
-                    raise
-
-    def _report(self, report: dict[str, Any], until: float) -> str:
-        timeout = report_timeout(until)
-        path = f"{self._path}/settle"
         try:
-            answer = self._client.send(Call("POST", path, report, timeout), until)
+            return self._report(report, shutdown)
         except ApiError as error:
             if is_lease_lost(error):
                 raise
             if error.code == "unknown_field" and "refused" in report:
                 # An old node counts a refusal as an attempt.
-                return self._report({name: value for name, value in report.items() if name != "refused"}, until)
+                return self.settle({name: value for name, value in report.items() if name != "refused"}, shutdown)
             # The cluster does not accept the texts. Report at least the outcome.
             logger.warning("%s: the output was rejected: %s", self.name, error)
-            answer = self._client.send(Call("POST", path, {"outcome": report["outcome"]}, timeout), until)
-        return str(answer["state"])
+            return self._report({"outcome": report["outcome"]}, shutdown)
+
+    def _report(self, report: dict[str, Any], shutdown: threading.Event) -> str:
+        until = self.report_until()
+        call = Call("POST", f"{self._path}/settle", report, report_timeout(until), longest_timeout=LONGEST_REPORT)
+        return str(send_report(self._client, call, until, shutdown)["state"])

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, Literal
 
+from .client import REQUEST_TIMEOUT
 from .lease_clock import CLOCK
 
 Ttl = float | Literal["auto"]
@@ -68,11 +69,16 @@ class LeaseTimer:
             return self.ttl
         return min(max(int(now - self._received), MIN_AUTO_TTL), MAX_AUTO_TTL)
 
-    def renew(self, sent: float) -> None:
-        """Extends the lease after a successful heartbeat that was sent at the time `sent`."""
+    def heartbeat_timeouts(self) -> tuple[float, float]:
+        """Returns the first and the longest time limit for one node. The first leaves time to try other nodes."""
+        first = max(self.ttl / 6, 0.5)
+        return min(first, REQUEST_TIMEOUT), min(max(first, self.ttl / 2), REQUEST_TIMEOUT)
+
+    def renew(self, sent: float, delay: float = 0) -> None:
+        """Extends the lease after a heartbeat from the time `sent`, whose successful try began `delay` later."""
         self.ttl = self.ttl_at(sent)
-        self._end = min(sent + self.ttl, self._deadline)
-        self._next_heartbeat = sent + self.ttl / (6 if self._has_auto_ttl else 3)
+        self._end = min(sent + delay + self.ttl, self._deadline)
+        self._next_heartbeat = sent + delay + self.ttl / (6 if self._has_auto_ttl else 3)
 
     def retry_heartbeat(self, now: float) -> None:
         """Plans the next heartbeat after one that has failed."""

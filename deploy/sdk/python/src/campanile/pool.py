@@ -1,4 +1,8 @@
-"""Keeps the connections to one node open between requests."""
+"""Keeps the connections to one node open between requests.
+
+A name can have an address for each node. All connections of a pool go to the same one, so that a health check tests the
+node for which the requests wait. To leave that node, the client replaces the pool.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +16,7 @@ import ssl
 import time
 import weakref
 from collections import deque
+from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Any, NamedTuple
@@ -19,7 +24,7 @@ from urllib.parse import SplitResult
 
 from .deadline import Deadline
 from .fork import reset_after_fork
-from .health_check import UnhealthyError
+from .health_check import HealthCheck, UnhealthyError
 
 # The first connection would import this codec. A fork during that import leaves the child without it.
 codecs.lookup("idna")
@@ -34,6 +39,8 @@ SMALL_BODY = 64 * 1024
 """Bytes that the machine of a node acknowledges even while the node does not read."""
 
 Idle = deque[tuple[http.client.HTTPConnection, float]]
+Address = tuple[Any, ...]
+"""An item of the result of `socket.getaddrinfo`."""
 
 
 class Response(NamedTuple):
@@ -49,14 +56,28 @@ class Response(NamedTuple):
 class Pool:
     """The unused connections to one node. Threads can share it: each operation of a `deque` is atomic."""
 
-    def __init__(self, node: SplitResult, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, node: SplitResult, tls: ssl.SSLContext | None, addresses: Sequence[Address] = ()) -> None:
         self.node = node
+        self.health = HealthCheck()
         self.has_identified = False
         """True after an identified response. A proxy can remove the header, so its absence counts only then."""
         self._tls = tls
+        self._addresses = list(addresses)
+        """Those of the last lookup, in the order in which they are tried. The list is replaced, and never changed."""
+        self._is_retired = False
         self._idle: Idle = deque()
         weakref.finalize(self, _close_all, self._idle)
         reset_after_fork(self)
+
+    def alternatives(self) -> list[Pool]:
+        """Returns an empty pool for each other address of the name, the next one first."""
+        addresses = self._addresses
+        return [Pool(self.node, self._tls, _rotated(addresses, first)) for first in range(1, len(addresses))]
+
+    def retire(self) -> None:
+        """Closes the unused connections, and the others as soon as their requests have ended."""
+        self._is_retired = True
+        self.clear()
 
     def take(self) -> http.client.HTTPConnection | None:
         """Returns the connection that was used last. The node may have closed it."""
@@ -78,7 +99,7 @@ class Pool:
             if tls
             else http.client.HTTPConnection(host, self.node.port)
         )
-        connection.sock = _open_socket(host, connection.port, deadline)
+        connection.sock = self._open(host, connection.port, deadline)
         try:
             if tls:
                 connection.sock = tls.wrap_socket(connection.sock, server_hostname=host, do_handshake_on_connect=False)
@@ -90,7 +111,7 @@ class Pool:
 
     def give_back(self, connection: http.client.HTTPConnection) -> None:
         """Keeps a connection whose response was read to its end."""
-        if connection.sock and len(self._idle) < MAX_IDLE:
+        if connection.sock and not self._is_retired and len(self._idle) < MAX_IDLE:
             self._idle.append((connection, time.monotonic()))
         else:
             connection.close()
@@ -103,26 +124,43 @@ class Pool:
         # This closes only the descriptors of the child, and sends nothing.
         self.clear()
 
+    def _open(self, host: str, port: int, deadline: Deadline) -> socket.socket:
+        """Connects to the first address of a host that accepts, and keeps to that address."""
+        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        # Known addresses keep their order, because DNS servers shuffle them.
+        known = [address for address in self._addresses if address in found]
+        addresses = self._addresses = list(dict.fromkeys([*known, *found]))
+        failure = OSError(f"{host} has no address")
+        for position, address in enumerate(addresses):
+            try:
+                opened = _open_socket(address, deadline)
+            except UnhealthyError:
+                raise
+            except OSError as error:
+                failure = error
+                continue
+            if position > 0:
+                self._addresses = _rotated(addresses, position)
+                self.clear()
+            return opened
+        raise failure
 
-def _open_socket(host: str, port: int, deadline: Deadline) -> socket.socket:
-    """Connects to the first address of a host that accepts."""
-    failure = OSError(f"{host} has no address")
-    for family, kind, protocol, _, address in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM):
-        try:
-            with ExitStack() as on_failure:
-                opened = on_failure.enter_context(socket.socket(family, kind, protocol))
-                opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                opened.setblocking(False)
-                with suppress(BlockingIOError):
-                    opened.connect(address)
-                deadline.run(opened, partial(_wait_until_connected, opened), CONNECT_TIMEOUT)
-                on_failure.pop_all()
-                return opened
-        except UnhealthyError:
-            raise
-        except OSError as error:
-            failure = error
-    raise failure
+
+def _rotated(addresses: list[Address], first: int) -> list[Address]:
+    return addresses[first:] + addresses[:first]
+
+
+def _open_socket(address: Address, deadline: Deadline) -> socket.socket:
+    family, kind, protocol, _, target = address
+    with ExitStack() as on_failure:
+        opened = on_failure.enter_context(socket.socket(family, kind, protocol))
+        opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        opened.setblocking(False)
+        with suppress(BlockingIOError):
+            opened.connect(target)
+        deadline.run(opened, partial(_wait_until_connected, opened), CONNECT_TIMEOUT)
+        on_failure.pop_all()
+        return opened
 
 
 def _wait_until_connected(opened: socket.socket) -> None:

@@ -5,14 +5,13 @@ from __future__ import annotations
 import json
 import math
 import threading
-import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from .batcher import Batcher
-from .client import ApiError, Call, Client, Json, Support, UnavailableError, is_unsupported
-from .lease import LAST_REPORT, report_timeout
+from .client import ApiError, Call, Client, Json, Support, is_unsupported
+from .lease import LONGEST_REPORT, report_timeout, send_report
 from .lease_clock import CLOCK
 from .pending import Pending
 
@@ -77,10 +76,5 @@ class Reports:
         body += b"}" if self._stop.is_set() else b"," + json.dumps(fields).encode()[1:]
         # All tries are the same call, so that a lost response loses no leases.
         timeout = report_timeout(min(report.until for report in reports))
-        call = Call("POST", path, Json(body), timeout, headers=self._headers)
-        while True:
-            try:
-                return self._client.send(call, max(time.monotonic() + LAST_REPORT, *(item.until for item in reports)))
-            except UnavailableError:
-                if self._stop.is_set():
-                    raise
+        call = Call("POST", path, Json(body), timeout, headers=self._headers, longest_timeout=LONGEST_REPORT)
+        return send_report(self._client, call, max(report.until for report in reports), self._stop)
