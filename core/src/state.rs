@@ -377,6 +377,20 @@ impl MachineState {
         of_queue.filter(|schedule| schedule.needs_workers() && profile.serves(schedule))
     }
 
+    /// Returns the schedules of a queue that need workers, in groups that the same workers can run. With many workers, it is
+    /// much cheaper to compare each with the first schedule of each group than to call [`Self::served_by`] for each.
+    pub fn schedules_by_requirement(&self, queue: &str) -> Vec<Vec<&Arc<Schedule>>> {
+        let mut groups = std::collections::BTreeMap::<_, Vec<_>>::new();
+        let of_queue = self.by_queue.get(queue).into_iter().flatten().filter_map(|uid| self.schedule(*uid));
+        for schedule in of_queue.filter(|schedule| schedule.needs_workers()) {
+            let selection =
+                schedule.definition.target.queue_target().and_then(|target| target.workers.as_ref());
+            let labels = selection.map(|selection| &selection.labels).filter(|labels| !labels.is_empty());
+            groups.entry((schedule.name.namespace(), labels)).or_default().push(schedule);
+        }
+        groups.into_values().collect()
+    }
+
     /// Returns the recovery window of the last restore.
     pub const fn last_restore(&self) -> Option<&Gap> {
         self.gap.as_ref()

@@ -5,6 +5,7 @@
 pub(crate) mod identities;
 pub(crate) mod membership;
 pub(crate) mod monitor;
+pub(crate) mod sampler;
 pub(crate) mod status;
 
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use crate::consistency::{ConsistencyChecker, ConsistencyReport};
 use crate::fatal::Fatal;
 use crate::leader_contact::LeaderContact;
 use crate::peer_service::{self, ForwardHandler, PeerService};
+use crate::progress::Progress;
 use crate::proposer::{Proposer, ProposerContext};
 use crate::runtime::{self, CurrentNode, Pace, watch};
 use crate::settings::Options;
@@ -117,6 +119,8 @@ pub(crate) struct Inner {
     pub(crate) leader_contact: Arc<LeaderContact>,
     pub(crate) consistency: Arc<ConsistencyChecker>,
     pub(crate) is_removed: AtomicBool,
+    /// Why no leader reaches this node, if its address has changed.
+    pub(crate) address_change: watch::Sender<Option<String>>,
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
 }
@@ -131,9 +135,18 @@ impl Inner {
         });
     }
 
-    /// Returns the timeout of a request that needs a majority.
+    /// Returns the timeout of a request that needs a majority, and no commit.
     pub(crate) fn quorum_timeout(&self) -> Duration {
-        self.pace.stretch(self.options.quorum_timeout())
+        self.pace.stretch_for_distance(self.options.quorum_timeout())
+    }
+
+    /// Returns the timeout of a request that waits for a commit.
+    pub(crate) fn commit_timeout(&self) -> Duration {
+        self.quorum_timeout() + self.progress().allowance()
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        *self.peer_service.progress.borrow()
     }
 }
 
@@ -177,6 +190,11 @@ impl Consensus {
     /// Waits until an entry after `index` is applied. Returns the last applied index.
     pub async fn wait_applied_after(&self, index: LogIndex) -> LogIndex {
         self.0.view.wait_applied_after(index).await
+    }
+
+    /// Returns how fast this node writes and commits.
+    pub fn progress(&self) -> Progress {
+        self.0.progress()
     }
 
     pub fn ledger(&self) -> LedgerReader {
@@ -261,7 +279,8 @@ impl Consensus {
             return Err(ReadError::NoQuorum("the leader lacks entries that this node has applied".into()));
         }
         let Some(before) = index.0.checked_sub(1) else { return Ok(index) };
-        let reached = tokio::time::timeout(timeout, self.wait_applied_after(LogIndex(before))).await;
+        let reached =
+            tokio::time::timeout(self.0.commit_timeout(), self.wait_applied_after(LogIndex(before))).await;
         reached.map_err(|_| ReadError::Behind(index)).map(|_| index)
     }
 

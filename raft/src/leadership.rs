@@ -4,7 +4,7 @@
 //!   metrics report "leader of term t" (a hint) -> read index: a quorum agrees, everything committed is applied
 //!     -> commit LeaderEpoch { node, incarnation, term, ledger, leaderless_since }
 //!     -> its reply is the proof -> Some(proposer)
-//!   metrics report anything else, or the disk hangs -> None at once
+//!   metrics report anything else, or the disk watchdog steps down -> None at once
 //! ```
 //! A borrow of the metrics is never held across an await: openraft could not publish meanwhile, and would block.
 
@@ -47,7 +47,7 @@ pub struct LeadershipTask {
     pub clock: WallClock,
     /// When this node last had contact with an earlier leader.
     pub leader_contact: Arc<LeaderContact>,
-    /// Whether the disk hangs. While it does, this node does not lead.
+    /// Whether this node must not lead because of its disk.
     pub watchdogs: Arc<WatchdogState>,
 }
 
@@ -55,7 +55,7 @@ impl LeadershipTask {
     /// Publishes a proposer whenever this node leads. Ends when openraft has stopped.
     pub async fn run(self, proposers: watch::Sender<Option<Proposer>>) {
         let mut metrics: Metrics = self.context.raft.server_metrics();
-        let mut hangs = self.watchdogs.watch();
+        let mut steps_down = self.watchdogs.watch();
         let node = self.context.limiter.node;
         let mut attempts = 0;
         let mut lost = None;
@@ -87,7 +87,7 @@ impl LeadershipTask {
                     let has_ended = tokio::select! {
                         biased;
                         changed = metrics.changed() => changed.is_err(),
-                        _ = hangs.changed() => false,
+                        _ = steps_down.changed() => false,
                     };
                     if has_ended {
                         break;
@@ -107,7 +107,7 @@ impl LeadershipTask {
         let leads = metrics.state.is_leader()
             && metrics.vote.is_committed()
             && leader.voted_for == self.context.limiter.node.0;
-        (leads && !self.watchdogs.disk_hangs()).then_some(Term(leader.term))
+        (leads && !self.watchdogs.steps_down()).then_some(Term(leader.term))
     }
 
     async fn start_epoch(&self, term: Term) -> Result<Proposer, String> {

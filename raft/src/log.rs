@@ -21,6 +21,7 @@ use crate::encoding;
 use crate::runtime;
 use crate::steps::{Stage, StepTimes};
 use crate::types::{Entry, LogId, Payload, TypeConfig, Vote};
+use crate::write_timer::WriteTimer;
 
 /// A log that has written nothing for this long is idle.
 const IDLE_AFTER: Duration = Duration::from_millis(500);
@@ -32,11 +33,12 @@ pub struct LogAdapter {
     /// See [`crate::Limits::append_bytes`].
     append_bytes: usize,
     pub(crate) steps: StepTimes,
+    pub(crate) writes: WriteTimer,
 }
 
 impl LogAdapter {
     pub fn new(log: Log, append_bytes: usize) -> Self {
-        Self { log, append_bytes, steps: StepTimes::default() }
+        Self { log, append_bytes, steps: StepTimes::default(), writes: WriteTimer::default() }
     }
 
     /// Returns the entries of `range` up to `max_bytes`, but at least one if the first exists. Fails if the result is
@@ -48,13 +50,14 @@ impl LogAdapter {
 }
 
 /// Stores the commit position of an idle log. A node that restarts without a quorum applies only the entries up to the
-/// stored position, so its backup would lack the last acknowledged write, however long ago that was.
-pub(crate) async fn flush_commit_position(log: Log) {
+/// stored position, so its backup would lack the last acknowledged write, however long ago that was. A log that waits for a
+/// slow write is not idle: a further sync would delay the next entries.
+pub(crate) async fn flush_commit_position(log: Log, writes: WriteTimer) {
     let mut batches = log.stats().batches;
     loop {
         tokio::time::sleep(runtime::poll_interval(IDLE_AFTER)).await;
         let before = std::mem::replace(&mut batches, log.stats().batches);
-        if batches == before {
+        if batches == before && !writes.is_pending() {
             log.flush_committed();
         }
     }
@@ -147,7 +150,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let bytes = encoding::encode_vote(vote);
-        durable(|done| self.log.save_vote(bytes, done)).await
+        durable(|done| self.log.save_vote(bytes, self.writes.measure(done))).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
@@ -184,10 +187,10 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
         let mut entries: Vec<_> =
             entries.into_iter().map(|entry| (entry.log_id.index, encoding::encode_entry(&entry))).collect();
         let steps = self.steps.clone();
-        let mut done: OnDurable = Box::new(move |result| {
+        let mut done = self.writes.measure(Box::new(move |result| {
             steps.reach(Stage::Durable, last);
             callback.io_completed(result.map_err(io::Error::other));
-        });
+        }));
         while let Err(busy) = self.log.append(entries, done) {
             // The disk is too slow. openraft waits here, and every proposal with it: this is intended backpressure.
             QueueFull { entries, done } = busy;
@@ -205,7 +208,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let from = last.map_or(0, |id| id.index + 1);
-        durable(|done| self.log.truncate_from(from, done)).await
+        durable(|done| self.log.truncate_from(from, self.writes.measure(done))).await
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {

@@ -34,6 +34,8 @@ use crate::catch_up::CatchUp;
 use crate::consistency::ConsistencyChecker;
 use crate::fatal::Fatal;
 use crate::leader_contact::LeaderContact;
+use crate::progress::Progress;
+use crate::runtime::watch;
 use crate::snapshot::{ReceivedSnapshot, SnapshotData, SnapshotStore};
 use crate::state_machine::Node;
 use crate::tls::CertificateStore;
@@ -50,8 +52,8 @@ use crate::view::AppliedState;
 use crate::{quarantine, runtime};
 
 /// The maximum duration of a request. Clients give up earlier, so this only ends requests without a waiting
-/// client.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// client. An append can wait for two writes of a very slow disk.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The minimum time between two log lines about requests from non-members.
 const WARN_EVERY: Duration = Duration::from_secs(60);
@@ -80,6 +82,8 @@ pub struct PeerService {
     /// The time of the last accepted append from a leader. For health only: openraft uses its own clock.
     last_leader_contact: std::sync::Mutex<Option<Instant>>,
     pub(crate) catch_up: CatchUp,
+    /// The last sample of this node.
+    pub(crate) progress: watch::Sender<Progress>,
     max_format: FormatVersion,
     certificates: Option<Arc<CertificateStore>>,
     /// When a request from a non-member was last logged.
@@ -135,6 +139,7 @@ impl PeerService {
             marking: Mutex::default(),
             last_leader_contact: std::sync::Mutex::default(),
             catch_up: CatchUp::default(),
+            progress: watch::Sender::new(Progress::default()),
             max_format: FormatVersion::NEWEST,
             certificates: None,
             warned_at: std::sync::Mutex::default(),
@@ -179,7 +184,7 @@ impl PeerService {
     pub async fn handle(&self, request: Request<Body>) -> FullResponse {
         let (checked, is_hello) = (self.authenticate(&request), request.uri().path() == path::HELLO);
         let result = match checked {
-            Ok(()) => tokio::time::timeout(self.timeout(request.uri().path()), self.enter(request))
+            Ok(()) => tokio::time::timeout(self.timeout(request.uri().path()), Box::pin(self.enter(request)))
                 .await
                 .unwrap_or_else(|_| Err(RpcError(StatusCode::GATEWAY_TIMEOUT, "it timed out".into()))),
             Err(refusal) => Err(refusal),
@@ -452,6 +457,8 @@ impl PeerService {
         if let Some(tz) = &self.tz {
             headers.insert(auth::TZ, tz.clone());
         }
+        let write_latency = self.progress.borrow().write_latency.as_millis();
+        headers.insert(auth::WRITE_LATENCY, u64::try_from(write_latency).unwrap_or(u64::MAX).into());
         headers.insert(auth::MAX_FORMAT_VERSION, self.max_format.0.into());
         if let Some(services) = self.services.get() {
             headers.insert(auth::FORMAT_VERSION, services.view.machine().format_level().0.into());

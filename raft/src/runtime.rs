@@ -284,8 +284,8 @@ fn stretched(duration: Duration) -> Duration {
     with_pace(|pace| pace.stretch(duration)).unwrap_or(duration)
 }
 
-fn real(deadline: PacedInstant) -> Instant {
-    with_pace(|pace| pace.real(deadline)).unwrap_or(deadline.real)
+fn wake_time(deadline: PacedInstant) -> Instant {
+    with_pace(|pace| pace.wake_time(deadline)).unwrap_or(deadline.real)
 }
 
 /// The runtime type for openraft.
@@ -316,11 +316,11 @@ impl AsyncRuntime for Runtime {
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        tokio::time::sleep(stretched(duration))
+        tokio::time::sleep(with_pace(|pace| pace.stretch_for_distance(duration)).unwrap_or(duration))
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        tokio::time::sleep_until(real(deadline))
+        tokio::time::sleep_until(wake_time(deadline))
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
@@ -334,7 +334,7 @@ impl AsyncRuntime for Runtime {
         deadline: Self::Instant,
         future: F,
     ) -> Self::Timeout<R, F> {
-        tokio::time::timeout_at(real(deadline), future)
+        tokio::time::timeout_at(wake_time(deadline), future)
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {

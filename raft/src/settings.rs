@@ -35,7 +35,8 @@ pub type WaitListener = Arc<dyn Fn(&str) + Send + Sync>;
 /// When the watchdogs of a node act ([`crate::watchdog`]). `None` disables a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WatchdogLimits {
-    /// If a write to the log takes this long, the node transfers its leadership.
+    /// If a write to the log takes this long, or writes stall for this long within twice that time, the node transfers its
+    /// leadership to a faster one.
     pub disk_step_down: Option<Duration>,
     /// If a write to the log takes this long, the node stops.
     pub disk_stop: Option<Duration>,

@@ -34,7 +34,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::consensus::{Consensus, Inner, identities, membership, monitor};
+use crate::consensus::{Consensus, Inner, identities, membership, monitor, sampler};
 use crate::consistency::ConsistencyChecker;
 use crate::fatal::Fatal;
 use crate::identity::{DiskIds, Identity, NodeOrigin, random_id};
@@ -62,8 +62,7 @@ use crate::transport::network::{Handler, Listener};
 use crate::transport::peer_info::Peers;
 use crate::transport::pool::HttpPool;
 use crate::transport::tls::check_own;
-use crate::transport::{Purpose, digest, hello, path};
-use crate::types::{Peer, StoredMembership};
+use crate::transport::{Purpose, digest, path};
 use crate::view::AppliedState;
 use crate::watchdog::{self, WatchdogState};
 use crate::{compaction, quarantine, tls, versioned};
@@ -308,6 +307,7 @@ async fn run(
     }
     let log_adapter = LogAdapter::new(log.clone(), options.limits.append_bytes);
     let steps = log_adapter.steps.clone();
+    let writes = log_adapter.writes.clone();
     let state_machine = StateMachine::new(
         machine,
         header,
@@ -379,6 +379,7 @@ async fn run(
         consistency: Arc::clone(&consistency),
         leader_contact: Arc::clone(&leader_contact),
         is_removed: AtomicBool::new(false),
+        address_change: watch::Sender::new(None),
         stop: stop.clone(),
         tasks: tasks.clone(),
     });
@@ -408,6 +409,7 @@ async fn run(
         data: inner.options.data.clone(),
     });
     spawn(&tasks, &stop, "the peer monitor", monitor::run(Arc::downgrade(&inner)));
+    spawn(&tasks, &stop, "the progress sampler", sampler::run(Arc::downgrade(&inner), writes.clone()));
     spawn(&tasks, &stop, "the heartbeat task", monitor::keep_heartbeats(Arc::downgrade(&inner)));
     spawn(&tasks, &stop, "the task that records ids", identities::run(Arc::downgrade(&inner), ids));
     let member = member::run(Arc::downgrade(&inner), identity.origin);
@@ -420,12 +422,12 @@ async fn run(
         inner.options.watchdog,
         Arc::clone(&inner.watchdogs),
         fatal.clone(),
+        peer_service.progress.subscribe(),
         membership::disk_watchdog_transfer(&inner),
     );
     spawn(&tasks, &stop, "the disk watchdog", disk);
     let quorum = watchdog::QuorumWatchdog {
         raft: raft.clone(),
-        log: inner.log.clone(),
         peer_service,
         client: Arc::clone(&inner.client),
         options: inner.options.clone(),
@@ -450,7 +452,7 @@ async fn run(
         &tasks,
         &stop,
         "the task that stores the commit position",
-        flush_commit_position(inner.log.clone()),
+        flush_commit_position(inner.log.clone(), writes),
     );
     let core = watchdog::watch_core(raft.metrics(), inner.log.clone(), leader_contact, fatal, stop.clone());
     spawn(&tasks, &stop, "the consensus watchdog", core);
@@ -496,24 +498,6 @@ async fn restore_staged(client: &PeerClient, options: &Options) -> Result<(), St
 /// backup.
 fn restore_failed(error: &RestoreError) -> StartError {
     StartError::Restore(error.to_string())
-}
-
-/// Stops this node if the cluster knows its id at another address, and another process answers there under this id.
-async fn stop_if_duplicate(inner: &Inner, members: &StoredMembership) {
-    let (node, own) = (inner.node.0, &inner.options.peer_address);
-    let Some(known) = members.get_node(&node).filter(|known| known.peer_address != *own) else { return };
-    // The only member may be a copy for a test. It must not contact the original.
-    if members.nodes().count() == 1 {
-        return;
-    }
-    let target = Target { address: known.peer_address.clone(), node };
-    let response = hello::request(&inner.client, &target, PROBE_TIMEOUT).await;
-    if response.is_ok_and(|hello| Peer::from(hello.peer).peer_address != *own) {
-        inner.fatal.stop_for_operator(format!(
-            "the data directory is a copy of that of node {node}, which runs at {}: start this node with an empty one",
-            target.address
-        ));
-    }
 }
 
 /// If this node was started from an old copy of its data, waits until a quorum works without it, and only then lets its

@@ -190,6 +190,9 @@ impl Certificates {
                 "the key in {key_file} does not belong to the certificate in {}: replace both files together",
                 files.cert.display()
             ),
+            rustls::Error::General(_) => {
+                format!("the key in {key_file} is damaged or of an unsupported type: use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519")
+            }
             error => format!("cannot use {key_file} with {}: {error}", files.cert.display()),
         })?;
         let ca = files.ca.as_deref().zip(pem.ca.as_deref());

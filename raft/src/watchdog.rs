@@ -1,7 +1,7 @@
 //! Watchdogs detect parts of a node that hang without an error.
 //!
 //! ```text
-//!   disk     a write to the log does not complete: transfer the leadership to another voter; later: stop
+//!   disk     a write to the log does not complete: transfer the leadership if a quorum is faster; later: stop
 //!   quorum   no quorum answers, although a majority of nodes responds to `hello`: stop
 //!   core     openraft has ended: stop
 //! ```
@@ -12,7 +12,7 @@
 //! stops, and its supervisor restarts it (`docs/development/decisions.md`).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use campanile_core::id::Term;
@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use crate::fatal::{Fatal, with_cause};
 use crate::leader_contact::LeaderContact;
 use crate::peer_service::PeerService;
+use crate::progress::{self, Progress};
 use crate::runtime::{Pace, poll_interval, watch};
 use crate::settings::{Options, WatchdogLimits};
 use crate::state_machine::Node;
@@ -48,7 +49,8 @@ const UNWINDING: Duration = Duration::from_secs(5);
 /// The counters of a node's watchdogs since its start.
 #[derive(Debug)]
 pub struct WatchdogState {
-    hangs: watch::Sender<bool>,
+    hangs: AtomicBool,
+    steps_down: watch::Sender<bool>,
     disk_hangs: AtomicU64,
     disk_leadership_transfers: AtomicU64,
     consensus_stops: AtomicU64,
@@ -69,7 +71,8 @@ pub struct WatchdogStats {
 impl Default for WatchdogState {
     fn default() -> Self {
         Self {
-            hangs: watch::Sender::new(false),
+            hangs: AtomicBool::default(),
+            steps_down: watch::Sender::new(false),
             disk_hangs: AtomicU64::default(),
             disk_leadership_transfers: AtomicU64::default(),
             consensus_stops: AtomicU64::default(),
@@ -82,14 +85,18 @@ impl WatchdogState {
         Arc::default()
     }
 
-    /// Returns true while the disk hangs. The node cannot lead then.
     pub fn disk_hangs(&self) -> bool {
-        *self.hangs.borrow()
+        self.hangs.load(Ordering::Relaxed)
     }
 
-    /// Returns a receiver that is notified when the disk starts to hang, and when it works again.
+    /// Returns true while this node must not lead, because its disk hangs and a quorum is faster.
+    pub fn steps_down(&self) -> bool {
+        *self.steps_down.borrow()
+    }
+
+    /// Returns a receiver that is notified when [`Self::steps_down`] changes.
     pub fn watch(&self) -> watch::Receiver<bool> {
-        self.hangs.subscribe()
+        self.steps_down.subscribe()
     }
 
     pub fn stats(&self) -> WatchdogStats {
@@ -104,10 +111,13 @@ impl WatchdogState {
 
     /// Records whether the disk hangs. Returns true if that has changed.
     fn note_disk(&self, hangs: bool) -> bool {
-        let begins = |before: &mut bool| std::mem::replace(before, hangs) != hangs;
-        let is_new = self.hangs.send_if_modified(begins);
+        let is_new = self.hangs.swap(hangs, Ordering::Relaxed) != hangs;
         self.disk_hangs.fetch_add(u64::from(is_new && hangs), Ordering::Relaxed);
         is_new
+    }
+
+    fn set_steps_down(&self, steps_down: bool) {
+        self.steps_down.send_if_modified(|before| std::mem::replace(before, steps_down) != steps_down);
     }
 
     fn note_transfer(&self) {
@@ -139,22 +149,6 @@ impl HeldFor {
     }
 }
 
-/// Measures how long the current write has taken, from sample to sample.
-#[derive(Debug, Default)]
-struct WriteTimer {
-    batches: u64,
-    lasting: HeldFor,
-}
-
-impl WriteTimer {
-    /// Adds a sample and returns the duration of the current write. It is never too long, and at most two
-    /// samples too short.
-    fn sample(&mut self, stats: &LogStats, now: Instant) -> Duration {
-        let same = std::mem::replace(&mut self.batches, stats.batches) == stats.batches;
-        self.lasting.sample(stats.is_busy && same, now)
-    }
-}
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum DiskHealth {
     /// It works, or is idle.
@@ -169,17 +163,19 @@ enum DiskHealth {
 #[derive(Debug)]
 struct DiskMonitor {
     limits: WatchdogLimits,
-    writes: WriteTimer,
+    batches: u64,
+    writing: HeldFor,
 }
 
 impl DiskMonitor {
     fn new(limits: WatchdogLimits) -> Self {
-        Self { limits, writes: WriteTimer::default() }
+        Self { limits, batches: 0, writing: HeldFor::default() }
     }
 
     /// Adds a sample and returns the state of the disk.
     fn sample(&mut self, stats: &LogStats, now: Instant) -> DiskHealth {
-        let lasted = self.writes.sample(stats, now);
+        let is_same_batch = std::mem::replace(&mut self.batches, stats.batches) == stats.batches;
+        let lasted = self.writing.sample(stats.is_busy && is_same_batch, now);
         let is_over = |limit: Option<Duration>| limit.is_some_and(|limit| lasted >= limit);
         match (is_over(self.limits.disk_stop), is_over(self.limits.disk_step_down)) {
             (true, _) => DiskHealth::Lost,
@@ -193,7 +189,8 @@ impl DiskMonitor {
 /// transfer, and returns whether that was possible.
 ///
 /// A leader with a hanging disk is dangerous: it still sends heartbeats, so no other node starts an election,
-/// but it commits late or not at all. So the node transfers its leadership, which needs no disk.
+/// but it commits late or not at all. So the node transfers its leadership, which needs no disk. It does not
+/// if the `progress` of a quorum is as slow, because an election would then only add to the delay.
 ///
 /// openraft may not notice that it has lost the leadership, because it waits for the disk to save the vote
 /// for the new leader. So [`WatchdogState`] also ends the leadership in this process, regardless of what
@@ -206,6 +203,7 @@ pub(crate) async fn watch_disk<F>(
     limits: WatchdogLimits,
     watchdogs: Arc<WatchdogState>,
     fatal: Fatal,
+    progress: watch::Receiver<Progress>,
     mut transfer: impl FnMut() -> F,
 ) where
     F: Future<Output = bool>,
@@ -222,11 +220,12 @@ pub(crate) async fn watch_disk<F>(
         if watchdogs.note_disk(hangs) {
             log_disk_change(hangs);
         }
+        watchdogs.set_steps_down(hangs && (transferred || progress.borrow().is_outlier()));
         match health {
             DiskHealth::Works => transferred = false,
             // One request is enough: openraft then proposes nothing and sends no heartbeats, so the other
             // nodes elect a leader.
-            DiskHealth::Hangs if transferred => {}
+            DiskHealth::Hangs if transferred || !watchdogs.steps_down() => {}
             DiskHealth::Hangs => {
                 transferred = transfer().await;
                 if transferred {
@@ -244,7 +243,7 @@ pub(crate) async fn watch_disk<F>(
 
 fn log_disk_change(hangs: bool) {
     match hangs {
-        true => tracing::error!("the disk hangs: this node cannot lead until a write to the log completes"),
+        true => tracing::error!("the disk hangs: this node waits for a write to the log"),
         false => tracing::warn!("the disk works again"),
     }
 }
@@ -255,7 +254,7 @@ enum QuorumHealth {
     /// A quorum answers this leader, or this node has contact with a leader.
     Works,
     /// Unknown. This node does not vote or is a follower without a leader, no majority is running, or the
-    /// disk hangs.
+    /// disks are slow.
     Unknown,
     Stuck,
 }
@@ -277,8 +276,8 @@ struct QuorumView {
     /// The time since a quorum answered this leader, or since the last contact with a leader. `None` if
     /// neither has happened.
     silence: Option<Duration>,
-    /// The duration of the current write to the log.
-    writing: Duration,
+    /// The highest write latency of this node and of a quorum.
+    write_latency: Duration,
 }
 
 /// The response of another node: its id, and the leader that it knows.
@@ -293,7 +292,7 @@ impl QuorumView {
         if self.voters == [self.own] || self.silence.is_some_and(|silence| silence < lease) {
             return Some(QuorumHealth::Works);
         }
-        (self.role == Role::Other || self.writing >= lease).then_some(QuorumHealth::Unknown)
+        (self.role == Role::Other || progress::is_slow(self.write_latency)).then_some(QuorumHealth::Unknown)
     }
 
     /// Returns the state from local data and the responses of other nodes.
@@ -339,13 +338,12 @@ impl QuorumMonitor {
 ///
 /// Without a running majority, this node is isolated or the other nodes are down, and a restart would not
 /// help. To tell the cases apart, the watchdog sends `hello`, which peers answer even if their openraft
-/// hangs. If this node's own disk hangs, the disk watchdog handles it.
+/// hangs. A restart does not help against slow disks either.
 ///
 /// Consensus is never restarted inside the process. A hanging instance may not stop, and two instances on one
 /// log could vote twice.
 pub(crate) struct QuorumWatchdog {
     pub(crate) raft: Node,
-    pub(crate) log: Log,
     pub(crate) peer_service: Arc<PeerService>,
     pub(crate) client: Arc<PeerClient>,
     pub(crate) options: Options,
@@ -358,11 +356,10 @@ impl QuorumWatchdog {
     /// Watches consensus until it is stuck for too long.
     pub(crate) async fn run(self) {
         let Some(leases) = self.options.watchdog.quorum_leases else { return };
-        let (mut quorum, mut writes) =
-            (QuorumMonitor::new(self.options.election_max * leases), WriteTimer::default());
+        let mut quorum = QuorumMonitor::new(self.options.election_max * leases);
         loop {
             tokio::time::sleep(poll_interval(SAMPLE_INTERVAL)).await;
-            let health = self.check(&mut writes).await;
+            let health = self.check().await;
             quorum.timeout = self.pace.lease() * leases;
             if let Some(lasted) = quorum.sample(health, Instant::now()) {
                 self.watchdogs.note_stop();
@@ -374,9 +371,9 @@ impl QuorumWatchdog {
         }
     }
 
-    async fn check(&self, writes: &mut WriteTimer) -> QuorumHealth {
+    async fn check(&self) -> QuorumHealth {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let view = self.view(&metrics, writes);
+        let view = self.view(&metrics);
         if let Some(health) = view.evaluate_locally(self.pace.lease()) {
             return health;
         }
@@ -390,7 +387,8 @@ impl QuorumWatchdog {
         health
     }
 
-    fn view(&self, metrics: &RaftMetrics<TypeConfig>, writes: &mut WriteTimer) -> QuorumView {
+    fn view(&self, metrics: &RaftMetrics<TypeConfig>) -> QuorumView {
+        let progress = *self.peer_service.progress.borrow();
         let role = match metrics.state {
             ServerState::Leader => Role::Leader,
             ServerState::Candidate => Role::Candidate,
@@ -404,7 +402,7 @@ impl QuorumWatchdog {
                 Role::Leader => metrics.last_quorum_acked.map(|at| at.age()),
                 _ => self.peer_service.time_since_leader(),
             },
-            writing: writes.sample(&self.log.stats(), Instant::now()),
+            write_latency: progress.write_latency.max(progress.quorum_latency.unwrap_or_default()),
         }
     }
 }
@@ -546,6 +544,7 @@ mod tests {
         watchdogs: Arc<WatchdogState>,
         fatal: Fatal,
         transfer_requests: Arc<AtomicUsize>,
+        progress: watch::Sender<Progress>,
     }
 
     impl WatchedLog {
@@ -558,14 +557,21 @@ mod tests {
                 (WatchdogState::new(), Fatal::default(), Arc::<AtomicUsize>::default());
             let requests = Arc::clone(&transfer_requests);
             let transfer = move || std::future::ready(requests.fetch_add(1, Ordering::Relaxed) > 0);
+            let outlier = Progress {
+                write_latency: LEASE,
+                quorum_latency: Some(Duration::ZERO),
+                ..Progress::default()
+            };
+            let progress = watch::Sender::new(outlier);
             crate::runtime::spawn(watch_disk(
                 log.clone(),
                 limits,
                 Arc::clone(&watchdogs),
                 fatal.clone(),
+                progress.subscribe(),
                 transfer,
             ));
-            Self { log, writer, disk, watchdogs, fatal, transfer_requests }
+            Self { log, writer, disk, watchdogs, fatal, transfer_requests, progress }
         }
 
         async fn pass(&self, seconds: u64) {
@@ -600,6 +606,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_leader_keeps_leading_if_the_quorum_is_as_slow() {
+        let watched = WatchedLog::new(limits(Some(5), Some(30)));
+        watched.progress.send_replace(Progress { quorum_latency: Some(LEASE), ..Progress::default() });
+        watched.log.save_vote(Bytes::from("vote"), Box::new(|_| ()));
+        watched.pass(20).await;
+        assert!(watched.watchdogs.disk_hangs() && !watched.watchdogs.steps_down());
+        assert_eq!(watched.transfer_requests.load(Ordering::Relaxed), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_disk_that_works_again_lets_its_node_lead_again() {
         let mut watched = WatchedLog::new(limits(Some(5), Some(30)));
         for hangs in 1..=3 {
@@ -627,7 +643,7 @@ mod tests {
 
     fn view(role: Role, silence: Option<u64>) -> QuorumView {
         let silence = silence.map(Duration::from_millis);
-        QuorumView { own: 1, voters: vec![1, 2, 3], role, silence, writing: Duration::ZERO }
+        QuorumView { own: 1, voters: vec![1, 2, 3], role, silence, write_latency: Duration::ZERO }
     }
 
     /// Returns the state that a node determines. Uses the responses only if it must.
@@ -663,7 +679,10 @@ mod tests {
         let all = [(2, Some(1)), (3, Some(1))];
         assert_eq!(health(&QuorumView { voters: learner, ..silent.clone() }, &all), QuorumHealth::Unknown);
         assert_eq!(health(&QuorumView { voters: single, ..silent.clone() }, &[]), QuorumHealth::Works);
-        assert_eq!(health(&QuorumView { writing: LEASE, ..silent.clone() }, &all), QuorumHealth::Unknown);
+        assert_eq!(
+            health(&QuorumView { write_latency: LEASE, ..silent.clone() }, &all),
+            QuorumHealth::Unknown
+        );
         let half = QuorumView { voters: vec![1, 2, 3, 4], ..silent };
         assert_eq!(health(&half, &all[..1]), QuorumHealth::Unknown, "two of four are not a majority");
     }

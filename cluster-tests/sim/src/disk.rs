@@ -250,12 +250,12 @@ impl Disk {
         has_batch
     }
 
-    /// Waits as long as a sync takes.
+    /// Waits as long as a sync takes. A slow one ends when the disk becomes faster.
     async fn wait_for_sync(&self) {
         let behavior = self.behavior();
         let took = self.lock().rng.between(behavior.min_sync, behavior.max_sync);
-        tokio::time::sleep(took).await;
         let mut behavior = self.0.behavior.subscribe();
+        let _ = tokio::time::timeout(took, behavior.wait_for(|behavior| behavior.max_sync < took)).await;
         // The disk owns the sender, so this cannot fail.
         let _ = behavior.wait_for(|behavior| !behavior.hangs).await;
     }
@@ -273,7 +273,9 @@ struct SlowReader {
 
 impl LogReader for SlowReader {
     fn read_range(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
-        let is_overtaken = !self.disk.behavior().hangs && self.disk.lock().rng.percent(50);
+        let DiskBehavior { hangs, min_sync, .. } = self.disk.behavior();
+        let is_overtaken =
+            !hangs && min_sync < Duration::from_millis(100) && self.disk.lock().rng.percent(50);
         let writer = self.disk.lock().writer.upgrade();
         if is_overtaken && writer.is_some_and(|writer| self.disk.finish_batch(&writer)) {
             self.disk.0.trace.reach("sync during a read of the log");

@@ -107,6 +107,10 @@ kinds! {
     ClockLeapAll "all clocks a year ahead",
     /// Each sync of a disk takes 20 to 250 ms.
     DiskSlow "slow disk",
+    /// Each sync takes the same 0.5 to 8 seconds, or 25, on all nodes or on all but one.
+    DisksSlow "slow disks",
+    /// A disk hangs for 4 seconds, again and again.
+    DiskStalls "stalling disk",
     /// No disk operation ends.
     DiskHang "hanging disk",
     /// Writes to the log fail because the disk is full.
@@ -137,6 +141,7 @@ impl FaultKind {
             Self::PowerCut | Self::Isolate => 6,
             Self::KillAll | Self::PowerCutAll | Self::Replace | Self::OldCopy | Self::ForeignDisk => 2,
             Self::Join | Self::Leave | Self::KillDuringMembershipChange | Self::OlderVersion => 2,
+            Self::DisksSlow | Self::DiskStalls => 2,
             _ => 4,
         }
     }
@@ -147,7 +152,7 @@ impl FaultKind {
             Self::Kill | Self::PowerCut | Self::KillAll | Self::PowerCutAll | Self::Restart => 6_000,
             Self::Replace => 3_000,
             Self::Transfer | Self::Snapshot | Self::Join | Self::Leave => 100,
-            Self::DiskHang => 45_000,
+            Self::DiskHang | Self::DisksSlow | Self::DiskStalls => 45_000,
             Self::ForeignDisk | Self::LongDelays => 20_000,
             Self::ClockAhead | Self::ClockBack | Self::ClockDrift => 30_000,
             Self::ClockLeap | Self::ClockLeapMost | Self::ClockLeapAll => 30_000,

@@ -207,6 +207,14 @@ pub struct History {
     pub backups: Vec<Backup>,
     /// Periods without a working majority of voters: from, to.
     pub outages: Vec<(SimMillis, SimMillis)>,
+    /// From each of these moments on, how many milliseconds a sync takes in the fastest majority that works. `None` if there
+    /// is none.
+    pub quorum_syncs: Vec<(SimMillis, Option<u64>)>,
+    /// The periods of all faults other than slow disks: from, to.
+    pub disturbances: Vec<(SimMillis, SimMillis)>,
+    /// Whether a node has said that jobs run, with the moments of the question and of its response. The nodes are asked only
+    /// while nothing is committed.
+    pub status_reports: Vec<(SimMillis, SimMillis, bool)>,
     /// Periods in which a process was stopped: its Raft id, from, to.
     pub stalls: Vec<(u64, SimMillis, SimMillis)>,
     /// When all faults had ended.

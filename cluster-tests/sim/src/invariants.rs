@@ -41,6 +41,7 @@ mod restore_continues;
 mod restore_repeats_nothing;
 mod settle_fencing;
 mod size_limits;
+mod slow_disks;
 mod state_machine;
 mod success_is_final;
 mod timers_fire_once;
@@ -187,6 +188,7 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
         Box::new(bad_worker::BadWorker::default()),
         Box::new(problems_are_reported::ProblemsAreReported::new(bounds)),
         Box::new(no_false_alarm::NoFalseAlarm::new(bounds)),
+        Box::new(slow_disks::SlowDisks::new(bounds)),
         Box::new(effect_once::EffectOnce::default()),
         Box::new(idempotency_keys::IdempotencyKeys::default()),
         Box::new(durable_writes::DurableWrites::new(bounds)),

@@ -19,7 +19,7 @@ const BRANCHES: &[(&str, &str)] = &[
     ("lost leadership", "lost office"),
     ("proposal rejected: this node has lost the leadership", "stale leader rejected"),
     ("this node must stop", "node must stop"),
-    ("the disk hangs: this node cannot lead", "disk hang seen"),
+    ("the disk hangs: this node waits", "disk hang seen"),
     ("leadership transferred because the disk hangs", "disk-hang hand-over"),
     ("this node is not ready: its clock is ahead of a majority", "clock guard blocked decisions"),
     ("the system clock jumped ahead", "leap not followed"),

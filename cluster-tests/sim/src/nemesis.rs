@@ -10,6 +10,7 @@ use campanile_core::id::{LogIndex, NodeId};
 use campanile_testkit::seed::Rng;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::disk::DiskBehavior;
 use super::fault::{Fault, FaultKind, Target};
 use super::network::{LinkConditions, SimNetwork};
 use super::node::{SimNode, can_lose_disk};
@@ -108,6 +109,8 @@ impl Nemesis {
             FaultKind::DiskSlow | FaultKind::DiskHang | FaultKind::DiskFull => {
                 disk(fault.kind, &sim_node, lasts).await
             }
+            FaultKind::DisksSlow => self.slow_disks(&sim_node, lasts).await,
+            FaultKind::DiskStalls => stall_disk(&sim_node, lasts).await,
             _ => self.conditions(fault.kind, &sim_node, lasts).await,
         }
         self.trace.note("over", &[sim_node.number() as u64], || fault.kind.name().to_owned());
@@ -287,6 +290,21 @@ impl Nemesis {
         sim_node.start();
     }
 
+    async fn slow_disks(&self, spared: &SimNode, lasts: Duration) {
+        let sync = Duration::from_millis([500, 2_000, 2_000, 5_000, 8_000, 25_000][self.roll(6) as usize]);
+        let spares_one = self.roll(2) == 0;
+        let slow =
+            self.sim_nodes.iter().filter(|sim_node| !spares_one || sim_node.number() != spared.number());
+        let set_syncs = |min_sync, max_sync| {
+            for disk in slow.clone().map(SimNode::disk) {
+                disk.set_behavior(DiskBehavior { min_sync, max_sync, ..disk.behavior() });
+            }
+        };
+        set_syncs(sync, sync);
+        sleep(lasts).await;
+        set_syncs(DiskBehavior::default().min_sync, DiskBehavior::default().max_sync);
+    }
+
     async fn flap(&self, sim_node: &SimNode, lasts: Duration) {
         let ends = Instant::now() + lasts;
         while Instant::now() < ends {
@@ -405,9 +423,18 @@ impl Nemesis {
     }
 }
 
+async fn stall_disk(sim_node: &SimNode, lasts: Duration) {
+    let (disk, ends) = (sim_node.disk(), Instant::now() + lasts);
+    while Instant::now() < ends {
+        for (hangs, millis) in [(true, 4_000), (false, 100)] {
+            disk.set_behavior(DiskBehavior { hangs, ..disk.behavior() });
+            sleep_until(ends.min(Instant::now() + Duration::from_millis(millis))).await;
+        }
+    }
+}
+
 async fn disk(kind: FaultKind, sim_node: &SimNode, lasts: Duration) {
-    let normal = sim_node.disk().behavior();
-    let mut behavior = super::disk::DiskBehavior::default();
+    let mut behavior = DiskBehavior::default();
     match kind {
         FaultKind::DiskSlow => {
             (behavior.min_sync, behavior.max_sync) = (Duration::from_millis(20), Duration::from_millis(250));
@@ -417,5 +444,5 @@ async fn disk(kind: FaultKind, sim_node: &SimNode, lasts: Duration) {
     }
     sim_node.disk().set_behavior(behavior);
     sleep(lasts).await;
-    sim_node.disk().set_behavior(super::disk::DiskBehavior { hangs: false, full: false, ..normal });
+    sim_node.disk().set_behavior(DiskBehavior::default());
 }

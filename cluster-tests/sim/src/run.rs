@@ -12,6 +12,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use axum::http::Request;
 use campanile_archive::backup::put;
 use campanile_core::event::{Event, EventRow};
 use campanile_core::id::LogIndex;
@@ -21,7 +22,7 @@ use campanile_core::time::Timestamp;
 use campanile_raft::REMOVED;
 use campanile_server::history::read_row;
 use campanile_testkit::seed::Seed;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use super::api_network::{ApiCall, ApiNetwork};
@@ -163,6 +164,8 @@ struct SimRun {
     term: u64,
     /// The snapshot, the purged index and the last compared state of each node at the last check.
     logs: BTreeMap<(usize, &'static str), Option<LogIndex>>,
+    /// The number of committed commands when the nodes were last to be asked for their status.
+    steps_at_status: u64,
     checker: LogChecker,
     on_applied: Arc<Notify>,
     // The last field, because the files must exist until everything else is dropped.
@@ -203,6 +206,7 @@ impl SimRun {
             permanent,
             term: 0,
             logs: BTreeMap::new(),
+            steps_at_status: 0,
             checker,
             on_applied,
             _folder: folder,
@@ -223,6 +227,9 @@ impl SimRun {
             let moment = self.time.moment();
             while let Some(fault) = plan.next_if(|fault| fault.at <= moment) {
                 clients.announce_fault();
+                if fault.kind != FaultKind::DisksSlow {
+                    self.history().disturbances.push((moment, moment + fault.lasts));
+                }
                 let nemesis = self.nemesis.clone();
                 tokio::spawn(async move {
                     tokio::time::sleep(workload::FAULT_ANNOUNCED).await;
@@ -240,6 +247,7 @@ impl SimRun {
             if checks % COMPARE_EVERY == 0 {
                 self.checker.compare_machines(&self.sim_nodes);
                 self.watch_logs();
+                self.ask_for_status();
             }
             if is_healed && moment > healed + PERMANENT_FAULT_AFTER {
                 self.permanent = self.permanent.take().filter(|permanent| !permanent.inject(&self.nemesis));
@@ -355,8 +363,16 @@ impl SimRun {
 
     /// Records periods in which no node can have a majority.
     fn watch_quorum(&self, moment: u64) {
-        let works = self.sim_nodes.iter().any(|sim_node| self.can_lead(sim_node));
+        let sync = self.sim_nodes.iter().filter_map(|sim_node| self.quorum_sync(sim_node)).min();
+        let works = self.sim_nodes.iter().any(|sim_node| {
+            sim_node.disk().behavior().max_sync <= MAX_TOLERATED_DELAY
+                && self.quorum_sync(sim_node).is_some_and(|sync| sync <= MAX_TOLERATED_DELAY)
+        });
         let mut history = self.history();
+        let millis = sync.map(|sync| sync.as_millis() as u64);
+        if history.quorum_syncs.last().is_none_or(|(_, before)| *before != millis) {
+            history.quorum_syncs.push((moment, millis));
+        }
         let last = history.outages.last().copied();
         match last {
             Some((from, to)) if !works && moment - to <= 2 * CHECK_INTERVAL.as_millis() as u64 => {
@@ -367,14 +383,34 @@ impl SimRun {
         }
     }
 
-    /// Returns whether this node and a majority of the voters can communicate and have working disks.
-    fn can_lead(&self, sim_node: &SimNode) -> bool {
+    /// Asks each node whether jobs run, if nothing has been committed since the last time.
+    fn ask_for_status(&mut self) {
+        let steps = self.checker.steps();
+        if std::mem::replace(&mut self.steps_at_status, steps) != steps {
+            return;
+        }
+        for running in self.sim_nodes.iter().filter_map(SimNode::running) {
+            let (history, time) = (Arc::clone(&self.history), self.time);
+            tokio::spawn(async move {
+                let request = Request::get("/v1/cluster?consistency=stale")
+                    .body(String::new())
+                    .expect("a valid request");
+                let asked = time.moment();
+                let Some(response) = running.port.send(request).await else { return };
+                let status: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+                let report = (asked, time.moment(), status["committing"] == true);
+                history.lock().unwrap_or_else(PoisonError::into_inner).status_reports.push(report);
+            });
+        }
+    }
+
+    /// Returns how long a sync takes in the fastest majority of voters that this node can reach, if it can lead them.
+    fn quorum_sync(&self, sim_node: &SimNode) -> Option<Duration> {
         let works = |sim_node: &SimNode| {
             let behavior = sim_node.disk().behavior();
-            let swift = !behavior.hangs && !behavior.full && behavior.max_sync <= MAX_TOLERATED_DELAY;
-            sim_node.running().is_some() && !sim_node.is_frozen() && swift
+            sim_node.running().is_some() && !sim_node.is_frozen() && !behavior.hangs && !behavior.full
         };
-        let Some(running) = sim_node.running().filter(|_| works(sim_node)) else { return false };
+        let running = sim_node.running().filter(|_| works(sim_node))?;
         let members = running.consensus.status().members;
         let voters: Vec<&str> = members
             .iter()
@@ -387,8 +423,10 @@ impl SimRun {
             other.address() == sim_node.address() || (carries(there) && carries(back))
         };
         let able = self.sim_nodes.iter().filter(|other| works(other)).filter(talks);
-        let able = able.filter(|other| voters.contains(&other.address())).count();
-        voters.contains(&sim_node.address()) && 2 * able > voters.len()
+        let able = able.filter(|other| voters.contains(&other.address()));
+        let mut syncs: Vec<Duration> = able.map(|other| other.disk().behavior().max_sync).collect();
+        syncs.sort_unstable();
+        syncs.get(voters.len() / 2).copied().filter(|_| voters.contains(&sim_node.address()))
     }
 
     /// Checks that there is a leader, that every running node is a member and has applied everything, and that no

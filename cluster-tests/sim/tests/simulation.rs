@@ -71,6 +71,29 @@ fn random_faults_violate_no_invariant() {
     assert_no_violation(SHORT);
 }
 
+#[test]
+fn long_runs_with_slow_disks_violate_no_invariant() {
+    let plans = [
+        "10, slow disks, leader, 70",
+        "10, slow disks, leader, 70; 30, kill, leader, 1",
+        "10, stalling disk, leader, 60",
+    ];
+    let reports = each(0..env_number("DISK_SEEDS", 12), |seed| {
+        let plan = Some(plans[[0, 1, 0, 2][seed as usize % 4]].parse().unwrap());
+        run(&RunConfig {
+            seed,
+            minutes: MINUTES,
+            verbose: false,
+            kinds: FaultKind::ALL.to_vec(),
+            plan,
+            mutant: None,
+        })
+    });
+    for (seed, report) in reports {
+        assert!(report.found.is_clean(), "seed {seed} finds {:#?}\n{}", report.found.details, report.plan);
+    }
+}
+
 /// A sweep runs all its seeds in one process, which can have only so many open files.
 #[cfg(target_os = "linux")]
 #[test]

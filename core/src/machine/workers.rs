@@ -3,7 +3,7 @@
 //! There are two lists: the live workers, for schedules with `deliver: every_worker`, and the roster of permanent
 //! workers, whose absence and return are reported. Users can also pause a worker, which takes it out of service.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,7 @@ use crate::model::schedule::Schedule;
 use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::id::ScheduleUid;
 use crate::query;
+use crate::state::notice::MAX_NAMED_WORKERS;
 use crate::state::roster::{PausedWorker, PermanentWorker, WorkerKey, WorkerProfile};
 use crate::state::{WorkerGroup, group_of};
 
@@ -182,8 +183,12 @@ fn by_presence(cx: &ApplyContext<'_>, schedule: &Schedule) -> (Vec<Arc<str>>, Ve
     serving.cloned().partition(|name| known(name).is_none_or(|worker| !worker.is_away))
 }
 
+/// Permanent workers, each with what it could run.
+type Profiles = Vec<(WorkerKey, WorkerProfile)>;
+
 pub(super) fn update_roster(cx: &mut ApplyContext<'_>, command: &UpdateRoster) -> Reply {
     let (now, quota) = (cx.commit.at, cx.quota(|sizes| sizes.permanent_workers));
+    let mut returned = Profiles::new();
     for (key, profile) in &command.present {
         let known = cx.state.roster.workers().get(key).cloned();
         let since = known.as_ref().filter(|known| !known.is_away).map_or(now, |known| known.since);
@@ -192,10 +197,11 @@ pub(super) fn update_roster(cx: &mut ApplyContext<'_>, command: &UpdateRoster) -
             PermanentWorker { profile: profile.clone(), is_away: false, since },
             quota,
         );
-        if let Some(known) = known.filter(|known| known.is_away) {
-            notify(cx, key, &known.profile, NoticeKind::Served(Needs));
-        }
+        returned
+            .extend(known.filter(|known| known.is_away).map(|known| (key.clone(), known.profile.clone())));
     }
+    notify(cx, &returned, NoticeKind::Served(Needs));
+    let mut left = Profiles::new();
     for key in &command.away {
         let Some(known) = cx.state.roster.workers().get(key).filter(|known| !known.is_away).cloned() else {
             continue;
@@ -205,11 +211,10 @@ pub(super) fn update_roster(cx: &mut ApplyContext<'_>, command: &UpdateRoster) -
             PermanentWorker { profile: known.profile.clone(), is_away: true, since: now },
             quota,
         );
-        notify(cx, key, &known.profile, NoticeKind::WorkerAway(Needs));
+        left.push((key.clone(), known.profile.clone()));
     }
-    for key in &command.forgotten {
-        forget_worker(cx, key);
-    }
+    notify(cx, &left, NoticeKind::WorkerAway(Needs));
+    forget_workers(cx, &command.forgotten);
     for uid in &command.waiting {
         let Some(schedule) = cx.state.schedule(*uid) else { continue };
         let firing = query::longest_waiting(cx.state, schedule, now).map(|(_, firing)| firing.id);
@@ -226,26 +231,43 @@ pub(super) fn update_roster(cx: &mut ApplyContext<'_>, command: &UpdateRoster) -
     Reply::Changed(true)
 }
 
-/// Returns true if the worker was known. An absence that was reported ends with it.
-fn forget_worker(cx: &mut ApplyContext<'_>, key: &WorkerKey) -> bool {
-    if let Some(away) =
-        cx.state.roster.workers().get(key).filter(|known| known.is_away && cx.has(Gate::Problems)).cloned()
-    {
-        notify(cx, key, &away.profile, NoticeKind::CaughtUp(Needs));
+/// Returns true if one of the workers was known. An absence that was reported ends with it.
+fn forget_workers(cx: &mut ApplyContext<'_>, keys: &[WorkerKey]) -> bool {
+    let mut was_known = false;
+    let mut away = Profiles::new();
+    for key in keys {
+        let known =
+            cx.state.roster.workers().get(key).filter(|known| known.is_away && cx.has(Gate::Problems));
+        away.extend(known.map(|known| (key.clone(), known.profile.clone())));
+        was_known |= cx.state.roster.forget(key);
     }
-    cx.state.roster.forget(key)
+    notify(cx, &away, NoticeKind::CaughtUp(Needs));
+    was_known
 }
 
-/// Adds a notice about a worker to each schedule that needs it.
-fn notify(cx: &mut ApplyContext<'_>, (queue, name): &WorkerKey, profile: &WorkerProfile, kind: NoticeKind) {
-    for uid in cx.state.served_by(queue, profile).map(|schedule| schedule.uid).collect::<Vec<_>>() {
-        notice::add(cx, uid, kind, None, Some(name), 1);
+/// Adds a notice about workers to each schedule that needs one of them.
+fn notify(cx: &mut ApplyContext<'_>, workers: &[(WorkerKey, WorkerProfile)], kind: NoticeKind) {
+    let is_batched = cx.has(Gate::WorkerChangesBatched);
+    for batch in workers.chunk_by(|((one, _), _), ((next, _), _)| is_batched && one == next) {
+        let ((queue, _), _) = &batch[0];
+        let mut affected = BTreeMap::<ScheduleUid, Arc<[Arc<str>]>>::new();
+        for group in cx.state.schedules_by_requirement(queue) {
+            let serving = batch.iter().filter(|(_, profile)| profile.serves(group[0]));
+            let names: Arc<[_]> =
+                serving.take(MAX_NAMED_WORKERS).map(|((_, name), _)| Arc::clone(name)).collect();
+            if !names.is_empty() {
+                affected.extend(group.iter().map(|schedule| (schedule.uid, Arc::clone(&names))));
+            }
+        }
+        for (uid, names) in affected {
+            notice::workers_changed(cx, uid, kind, &names);
+        }
     }
 }
 
 pub(super) fn forget(cx: &mut ApplyContext<'_>, command: &ForgetWorker) -> Result<Reply, Rejection> {
     let was_paused = cx.state.roster.resume(&command.worker);
-    if !forget_worker(cx, &command.worker) && !was_paused {
+    if !forget_workers(cx, std::slice::from_ref(&command.worker)) && !was_paused {
         return Err(Rejection::NotFound);
     }
     record(cx, "forget_worker", &command.worker, &command.request);

@@ -321,18 +321,15 @@ impl HealthContext<'_> {
     fn has_only_away_workers(self, schedule: &Schedule, firing: &Firing) -> bool {
         let roster = self.state.roster();
         if let Some(only) = firing.worker.as_deref() {
-            return roster.away_for(schedule).any(|name| name == only);
+            return roster.is_away_for(schedule, only);
         }
-        let mut workers =
-            firing.definition.target.queue().into_iter().flat_map(|queue| roster.workers_in(queue));
-        roster.away_for(schedule).next().is_some()
-            && !workers.any(|(_, it)| !it.is_away && it.profile.serves(schedule))
+        firing.definition.target.queue().is_some_and(|queue| roster.has_only_away_workers(schedule, queue))
     }
 
     /// Returns true if the worker of an attempt is away, or has lost it and nobody is left for the next one.
     fn has_lost_its_worker(self, schedule: &Schedule, firing: &Firing) -> bool {
         match firing.lease().map(|lease| &lease.holder) {
-            Some(Holder::Worker(name)) => self.state.roster().away_for(schedule).any(|away| away == name),
+            Some(Holder::Worker(name)) => self.state.roster().is_away_for(schedule, name),
             Some(Holder::Node(_)) => false,
             None => firing.has_lost(firing.attempt) && self.has_only_away_workers(schedule, firing),
         }

@@ -38,6 +38,13 @@ pub enum Subject {
     Channel(OwnedChannel),
 }
 
+impl Subject {
+    /// Returns the name if it is a worker.
+    pub const fn worker(&self) -> Option<&Arc<str>> {
+        if let Self::Worker(name) = self { Some(name) } else { None }
+    }
+}
+
 /// What several problems can have in common.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Cause {

@@ -70,7 +70,7 @@ pub fn all_of_host(name: &str) -> Option<Arc<str>> {
 pub struct Roster {
     workers: OrdMap<WorkerKey, Arc<PermanentWorker>>,
     /// Derived: the workers that are away.
-    away: OrdSet<WorkerKey>,
+    away: OrdMap<WorkerKey, Arc<PermanentWorker>>,
     /// Derived: the workers of each tenant.
     pub(crate) shares: Shares<WorkerKey>,
     /// Schedules whose wait for a worker was reported.
@@ -114,27 +114,50 @@ impl Roster {
 
     /// Returns the workers that are away.
     pub fn away(&self) -> impl Iterator<Item = &WorkerKey> {
-        self.away.iter()
+        self.away.keys()
     }
 
     /// Returns the names of the workers that are away, and could run a schedule.
     pub fn away_for<'a>(&'a self, schedule: &'a Schedule) -> impl Iterator<Item = &'a Arc<str>> {
-        let queue = schedule.definition.target.queue().filter(|_| !self.away.is_empty());
-        let of_queue = queue.into_iter().flat_map(move |queue| {
-            self.away.range((queue.clone(), Arc::from(""))..).take_while(move |(other, _)| other == queue)
-        });
-        let serves = move |key: &&WorkerKey| {
-            self.workers.get(*key).is_some_and(|worker| worker.profile.serves(schedule))
-        };
-        of_queue.filter(serves).map(|(_, name)| name)
+        self.absences_for(schedule).map(|(name, _)| name)
+    }
+
+    /// Returns true if a worker is among [`Roster::away_for`].
+    pub fn is_away_for(&self, schedule: &Schedule, name: &Arc<str>) -> bool {
+        let find = |queue: &Arc<str>| self.away.get(&(queue.clone(), name.clone()));
+        schedule
+            .definition
+            .target
+            .queue()
+            .and_then(find)
+            .is_some_and(|worker| worker.profile.serves(schedule))
     }
 
     /// Returns since when the last of [`Roster::away_for`] is away.
     pub fn away_since(&self, schedule: &Schedule) -> Option<Timestamp> {
-        let queue = schedule.definition.target.queue()?;
-        self.away_for(schedule)
-            .filter_map(|name| Some(self.workers.get(&(queue.clone(), name.clone()))?.since))
-            .max()
+        self.absences_for(schedule).map(|(_, worker)| worker.since).max()
+    }
+
+    /// Returns true if a permanent worker that could run a schedule is away, and no other one is present in `queue`.
+    pub fn has_only_away_workers(&self, schedule: &Schedule, queue: &Arc<str>) -> bool {
+        let mut workers = self.workers_in(queue);
+        self.away_for(schedule).next().is_some()
+            && !workers.any(|(_, it)| !it.is_away && it.profile.serves(schedule))
+    }
+
+    fn absences_for<'a>(
+        &'a self,
+        schedule: &'a Schedule,
+    ) -> impl Iterator<Item = (&'a Arc<str>, &'a PermanentWorker)> {
+        let queue = schedule.definition.target.queue().filter(|_| !self.away.is_empty());
+        let of_queue = queue.into_iter().flat_map(move |queue| {
+            self.away
+                .range((queue.clone(), Arc::from(""))..)
+                .take_while(move |((other, _), _)| other == queue)
+        });
+        of_queue
+            .filter(|(_, worker)| worker.profile.serves(schedule))
+            .map(|((_, name), worker)| (name, &**worker))
     }
 
     /// Returns all paused workers, by queue and name.
@@ -210,11 +233,12 @@ impl Roster {
     pub(crate) fn put(&mut self, key: WorkerKey, worker: PermanentWorker, quota: TableQuota) {
         if self.admits(&key.0, quota) || self.workers.contains_key(&key) {
             self.shares.insert(tenant_of(&key.0), key.clone());
+            let worker = Arc::new(worker);
             match worker.is_away {
-                true => self.away.insert(key.clone()),
+                true => self.away.insert(key.clone(), Arc::clone(&worker)),
                 false => self.away.remove(&key),
             };
-            self.workers.insert(key, Arc::new(worker));
+            self.workers.insert(key, worker);
         }
     }
 
@@ -280,7 +304,7 @@ impl Roster {
             paused: paused.0.into_iter().collect(),
             paused_shares,
             shares,
-            away: workers.iter().filter(|(_, worker)| worker.is_away).map(|(key, _)| key.clone()).collect(),
+            away: workers.iter().filter(|(_, worker)| worker.is_away).cloned().collect(),
             workers: workers.into_iter().collect(),
             reported: reported.into_iter().collect(),
             missed: missed.into_iter().collect(),

@@ -293,16 +293,44 @@ fn cluster_hosts_shows_the_hosts_of_one_node() {
 
 #[test]
 fn transfer_and_remove_send_the_documented_requests() {
-    let node = Node::start(|_| json_response(200, json!({})));
+    let node = electing(&[(1, 1), (3, 2), (3, 2), (1, 3)]);
     assert_eq!(node.cli(&["cluster", "transfer", "--to", "3"]).exit, ExitStatus::Done);
     assert_eq!(node.cli(&["cluster", "transfer"]).exit, ExitStatus::Done);
     assert_eq!(node.cli(&["cluster", "remove", "2"]).exit, ExitStatus::Done);
-    let requests = node.requests();
+    let writes = node.lines().into_iter().zip(node.requests()).filter(|(line, _)| !line.starts_with("GET"));
+    let (lines, requests): (Vec<_>, Vec<_>) = writes.unzip();
     assert_eq!(
-        node.lines(),
+        lines,
         ["POST /v1/cluster/transfer", "POST /v1/cluster/transfer", "DELETE /v1/cluster/nodes/2"]
     );
     assert_eq!((&requests[0].body, &requests[1].body), (&json!({"to": 3}), &json!({})));
+}
+
+#[test]
+fn a_transfer_succeeds_only_when_the_other_node_leads() {
+    let transfer = |states, to: &[&str]| electing(states).cli(&[&["cluster", "transfer"], to].concat()).exit;
+    assert_eq!(transfer(&[(1, 1), (1, 1), (1, 1), (3, 2)], &["--to", "3"]), ExitStatus::Done);
+    assert_eq!(transfer(&[(1, 1), (1, 1), (2, 2)], &["--to", "3"]), ExitStatus::Failed);
+    assert_eq!(transfer(&[(1, 1), (1, 1), (1, 2)], &[]), ExitStatus::Failed);
+
+    let unfit = json!({"id": 3, "peer_address": "", "api_address": "", "role": "follower", "unfit": {"kind": "disk", "detail": "it stalls"}});
+    let node = Node::start(move |_| json_response(200, json!({"leader": 1, "term": 1, "nodes": [unfit]})));
+    let ran = node.cli(&["cluster", "transfer", "--to", "3"]);
+    assert!(
+        ran.err.contains("hand the leadership back: it stalls") && node.lines().len() == 1,
+        "{}",
+        ran.err
+    );
+}
+
+/// Returns a node that reports one leader and term after the other.
+fn electing(states: &'static [(u64, u64)]) -> Node {
+    let next = std::sync::atomic::AtomicUsize::new(0);
+    Node::start(move |_| {
+        let (leader, term) =
+            states[next.fetch_add(1, std::sync::atomic::Ordering::Relaxed).min(states.len() - 1)];
+        json_response(200, json!({"leader": leader, "term": term}))
+    })
 }
 
 #[test]

@@ -184,7 +184,8 @@ pub struct Raft {
 /// When a node stops because a part of it hangs. Zero disables a check.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Watchdog {
-    /// If a write to the log takes this long, the leader steps down.
+    /// If a write to the log takes this long, or writes stall for this long within twice that time, the leader hands over to a
+    /// faster node.
     #[serde(with = "duration")]
     pub disk_step_down: Span,
     /// If it takes this long, the node stops.

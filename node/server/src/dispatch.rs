@@ -55,6 +55,7 @@ use crate::cluster::handle::{ClusterHandle, NotCommitted};
 use crate::disk::backup::BackupService;
 use crate::lease_commands::LeaseCommands;
 use crate::metrics::Metrics;
+use crate::progress::rounded;
 use affinity::ScheduleAffinity;
 use attempt::Attempt;
 use cancellation::CancellationWatcher;
@@ -196,15 +197,16 @@ impl Dispatcher {
     async fn begin(&mut self, batch: Vec<ReadyFiring>) {
         // Count the lease from before the request, so that it ends here no later than on any other node.
         let requested_at = Instant::now();
+        let allowance = self.context.cluster.allowance();
         let item = |ready: &ReadyFiring| BeginAttempt {
             firing: ready.firing.id,
             attempt: next_attempt(&ready.firing),
-            ttl: lease_duration(&ready.firing),
+            ttl: lease_duration(&ready.firing, allowance),
         };
         let holder = Holder::Node(self.context.cluster.node());
         let begin = BeginAttempts { holder, items: batch.iter().map(item).collect() };
         let in_flight = self.context.metrics.begin_in_flight(batch.len());
-        let result = self.context.lease_commands.begin(begin, requested_at + BEGIN_TIMEOUT).await;
+        let result = self.context.lease_commands.begin(begin, requested_at + BEGIN_TIMEOUT + allowance).await;
         drop(in_flight);
         match result {
             Ok(leases) => {
@@ -298,10 +300,11 @@ fn next_attempt(firing: &Firing) -> AttemptNumber {
     AttemptNumber(firing.attempt.0 + 1)
 }
 
-/// Returns the duration of a lease: the timeout of the target, and 10 seconds to report the result.
-fn lease_duration(firing: &Firing) -> Span {
+/// Returns the duration of a lease: the timeout of the target, and 10 seconds to report the result. With slow disks,
+/// the commit of the lease needs the `allowance` too.
+fn lease_duration(firing: &Firing, allowance: Duration) -> Span {
     let timeout = firing.definition.target.host().map_or(Span::ZERO, |(_, timeout)| timeout);
-    Span::from_millis(timeout.as_millis() + REPORT_MARGIN.as_millis())
+    Span::from_millis(timeout.as_millis() + REPORT_MARGIN.as_millis() + rounded(allowance).as_millis())
 }
 
 /// Returns the webhook of a run. `None` for other targets.

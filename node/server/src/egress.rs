@@ -22,6 +22,7 @@ mod tests;
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use url::{Host, Url};
@@ -33,6 +34,9 @@ pub use cluster_endpoints::MemberAddresses;
 pub use resolver::DnsLookup;
 pub(crate) use resolver::{ClientKind, FilteringResolver};
 pub use rule::EgressRule;
+
+/// How long a request through the proxy waits for the addresses of a host that is in `egress.allow`.
+const OPTIONAL_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The rules of the configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,15 +166,19 @@ impl EgressPolicy {
     }
 
     /// Checks a name that the proxy resolves. It can choose any address, so all must be allowed. A name that this
-    /// machine cannot resolve must be in `egress.allow`.
+    /// machine cannot resolve must be in `egress.allow`, and its lookup gets little time, because DNS may be blocked here.
     pub(crate) async fn check_for_proxy(&self, url: &Url, kind: ClientKind) -> Result<(), ResolveError> {
         let Some(host) = url.domain() else { return Ok(()) };
-        match self.check_each(host, kind).await {
+        let is_listed = self.rules.allow.iter().any(|entry| entry.matches_host(&normalize_host(host)));
+        let checked = tokio::select! {
+            biased;
+            checked = self.check_each(host, kind) => checked,
+            () = tokio::time::sleep(OPTIONAL_LOOKUP_TIMEOUT), if is_listed => return Ok(()),
+        };
+        match checked {
             Ok(checked) => checked.into_iter().try_for_each(|address| Ok(address.map(drop)?)),
             Err(ResolveError::Refused(denied)) => Err(denied.into()),
-            Err(_) if self.rules.allow.iter().any(|entry| entry.matches_host(&normalize_host(host))) => {
-                Ok(())
-            }
+            Err(_) if is_listed => Ok(()),
             Err(error) => {
                 let hint =
                     format!("if only the proxy can resolve it, add \"{host}\" to egress.allow of every node");

@@ -1,5 +1,5 @@
-//! Decides whether a node is fit, which means ready to lead and to run jobs: it has caught up, its clock is right, and
-//! it has the keys for secrets. Pure calculation, no IO.
+//! Decides whether a node is fit, which means ready to lead and to run jobs: it has caught up, its clock is right, its
+//! disk keeps up with the others, and it has the keys for secrets. Pure calculation, no IO.
 //!
 //! ```text
 //!   membership, commit index, clocks, keys ─> evaluate ─> Option<Unfit> ─> report to the other nodes
@@ -43,6 +43,8 @@ const KEY_FILE_SETTING: &str = "secrets.key_file";
 pub enum Cause {
     /// It lacks a key for secrets that other nodes have.
     SecretsKey,
+    /// Its disk keeps stalling, while those of a quorum do not.
+    Disk,
     /// Its clock is too far from the log's time.
     LogTime,
     /// Its clock differs from the clocks of a majority.
@@ -131,6 +133,8 @@ pub(crate) struct Facts {
     pub(crate) lag: u64,
     /// The snapshot that it waits for.
     pub(crate) snapshot: Option<AwaitedSnapshot>,
+    /// See [`campanile_raft::Progress::is_disk_degraded`].
+    pub(crate) is_disk_degraded: bool,
     /// The time of its clock.
     pub(crate) now: Timestamp,
     /// How far its clock is from the clocks of a quorum.
@@ -159,6 +163,7 @@ impl Cause {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::SecretsKey => "secrets_key",
+            Self::Disk => "disk",
             Self::LogTime => "log_time",
             Self::Clock => "clock",
             Self::Behind => "behind",
@@ -167,9 +172,9 @@ impl Cause {
         }
     }
 
-    /// Returns true if a leader with this fault cannot run jobs on time, not even those without a secret.
+    /// Returns true if a leader with this fault cannot run jobs, not even those without a secret.
     pub fn stops_jobs(self) -> bool {
-        self > Self::SecretsKey
+        self > Self::Disk
     }
 
     /// Returns true if the state of such a node may be far from that of the leader.
@@ -230,7 +235,8 @@ impl Fitness {
     /// Returns why clients should use another node. A wrong clock is no reason, because the leader's time applies to
     /// their requests.
     pub fn unfit_for_clients(&self) -> Option<&Unfit> {
-        self.own.unfit().filter(|unfit| unfit.cause.lacks_data()).or_else(|| self.unfit_for_secrets())
+        let delays_clients = |unfit: &&Unfit| unfit.cause.lacks_data() || unfit.cause == Cause::Disk;
+        self.own.unfit().filter(delays_clients).or_else(|| self.unfit_for_secrets())
     }
 
     /// Returns why this node leaves everything that needs a secret to other nodes: leases, pings, and new secrets.
@@ -302,8 +308,10 @@ impl Fitness {
     /// Returns the verdict about one of the nodes: the most severe cause that applies. It does not depend on the
     /// verdicts about the nodes that have responded.
     pub(crate) fn evaluate(&self, node: &NodeFitness, facts: &Facts, policy: ClockSkewPolicy) -> Verdict {
-        let unfit =
-            check_data(node, facts).or_else(|| check_clock(facts, policy)).or_else(|| self.check_keys(node));
+        let unfit = check_data(node, facts)
+            .or_else(|| check_clock(facts, policy))
+            .or_else(|| check_disk(facts))
+            .or_else(|| self.check_keys(node));
         unfit.map_or(Verdict::Fit, Verdict::Unfit)
     }
 
@@ -397,6 +405,11 @@ fn check_data(node: &NodeFitness, facts: &Facts) -> Option<Unfit> {
         (None, lag) => format!(", and waits for {lag} entries of the log or a snapshot"),
     };
     Some(unfit(cause, format!("{state}{wait}")))
+}
+
+fn check_disk(facts: &Facts) -> Option<Unfit> {
+    let detail = "its disk keeps stalling, or did so in the last 30s; look for other programs that use the disk, or replace it";
+    facts.is_disk_degraded.then(|| unfit(Cause::Disk, detail.into()))
 }
 
 fn check_clock(&Facts { now, skew, log_time, .. }: &Facts, policy: ClockSkewPolicy) -> Option<Unfit> {

@@ -8,6 +8,7 @@
 //! | [`clock`] | reads the wall clock, and checks it |
 //! | [`metrics`] | the Prometheus metrics |
 //! | [`fitness`] | decides whether the node is ready to lead and to run jobs |
+//! | [`progress`] | decides whether jobs start on time, late, or not at all |
 //! | [`egress`] | decides which addresses a webhook may call |
 //! | [`config`] | reads and validates the configuration |
 //! | [`auth`] | identifies callers, and encrypts secrets |
@@ -55,6 +56,7 @@ pub mod leader;
 pub mod lease_commands;
 pub mod metrics;
 mod platform;
+pub mod progress;
 pub mod reports;
 pub mod run;
 pub mod service;

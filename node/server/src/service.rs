@@ -98,6 +98,8 @@ pub struct ServiceOptions {
     pub read_timeout: Duration,
     /// Interval between keep-alive messages on a ledger stream that has no new rows.
     pub keepalive_interval: Duration,
+    /// By how much the clock of a fit node can differ from those of a quorum.
+    pub max_clock_skew: Span,
     /// Options for planning. Must equal those of the ticker.
     pub plan: plan::PlannerOptions,
     /// The size limits for pending timers.
@@ -111,6 +113,7 @@ impl Default for ServiceOptions {
             write_timeout: Duration::from_secs(10),
             read_timeout: Duration::from_secs(5),
             keepalive_interval: Duration::from_secs(15),
+            max_clock_skew: Span::from_secs(1),
             plan: plan::PlannerOptions::default(),
             timer_limits: TimerLimits::default(),
         }
@@ -245,6 +248,11 @@ impl Service {
 
     pub fn options(&self) -> &ServiceOptions {
         &self.replica.options
+    }
+
+    /// Returns the time that a write may take now.
+    pub(crate) fn write_timeout(&self) -> Duration {
+        self.replica.write_timeout()
     }
 
     /// Returns the time of this node's wall clock.

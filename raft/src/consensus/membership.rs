@@ -89,7 +89,7 @@ pub(crate) fn change_membership(
     wanted: ChangeMembers<u64, Peer>,
 ) -> impl Future<Output = Result<(), MembershipError>> + Send + use<> {
     let (raft, stop, tasks) = (inner.raft.clone(), inner.stop.clone(), inner.tasks.clone());
-    let timeout = inner.quorum_timeout();
+    let timeout = inner.commit_timeout();
     let leads = raft.metrics().borrow_watched().current_leader == Some(inner.node.0);
     async move {
         if !leads {

@@ -141,7 +141,10 @@ impl AbsenceLog {
             return;
         }
         let (since, is_logged) = self.leaderless.get_or_insert_with(|| (Instant::now(), false));
-        if since.elapsed() >= LOGGED_AFTER && !std::mem::replace(is_logged, true) {
+        if since.elapsed() >= LOGGED_AFTER
+            && status.address_change.is_none()
+            && !std::mem::replace(is_logged, true)
+        {
             tracing::error!("the majority is lost: this node reaches no leader that most nodes answer");
         }
     }

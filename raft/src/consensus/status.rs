@@ -63,6 +63,8 @@ pub struct ClusterStatus {
     pub log: LogStatus,
     /// The counters of the watchdogs, which detect parts of this node that hang without an error.
     pub watchdogs: WatchdogStats,
+    /// Says that the other nodes know this one at an address at which it no longer responds, and what to do.
+    pub address_change: Option<String>,
 }
 
 impl ClusterStatus {
@@ -111,6 +113,8 @@ pub struct Member {
     pub certificate_expires_at: Option<Timestamp>,
     /// The round trip from this node to it, as last measured.
     pub round_trip: Option<Duration>,
+    /// See [`crate::Progress::write_latency`].
+    pub write_latency: Duration,
     /// Why it failed the last probe from this node, and for how long it has been absent.
     pub absence: Option<(Absence, Duration)>,
     /// The snapshot that this node is sending to it.
@@ -147,7 +151,7 @@ impl Consensus {
 
     /// Returns the leader that a majority answers, if there is one. Cheaper than the whole status.
     pub fn leader_with_quorum(&self) -> Option<NodeId> {
-        Leadership::from_metrics(&self.0, &self.0.raft.metrics().borrow_watched()).leader_with_quorum
+        leader_with_quorum(&self.0)
     }
 
     /// Returns true if this node had a leader with a quorum, and has been without one for longer than an election takes.
@@ -182,6 +186,10 @@ impl Leadership {
     }
 }
 
+pub(super) fn leader_with_quorum(inner: &Inner) -> Option<NodeId> {
+    Leadership::from_metrics(inner, &inner.raft.metrics().borrow_watched()).leader_with_quorum
+}
+
 pub(super) fn collect(inner: &Inner) -> ClusterStatus {
     // Cloned, because openraft publishes through the same lock.
     let metrics = inner.raft.metrics().borrow_watched().clone();
@@ -191,6 +199,7 @@ pub(super) fn collect(inner: &Inner) -> ClusterStatus {
     let voters: Vec<u64> = membership.voter_ids().collect();
     let sets = membership.get_joint_config().iter().map(|set| set.iter().copied().map(NodeId).collect());
     let leads = metrics.replication.is_some();
+    let progress = inner.progress();
     let member = |(id, peer): (&u64, &Peer)| {
         let itself = leads && *id == inner.node.0;
         let acked = metrics.heartbeat.as_ref().and_then(|acks| acks.get(id).copied().flatten());
@@ -199,6 +208,7 @@ pub(super) fn collect(inner: &Inner) -> ClusterStatus {
         let absence = reported.contact.absence.clone().map(|(why, since)| (why, since.elapsed()));
         Member {
             round_trip: reported.contact.round_trip(),
+            write_latency: if *id == inner.node.0 { progress.write_latency } else { reported.write_latency },
             // A peer that has lost log entries that it acknowledged counts as absent even if it answers probes.
             absence: match reported.contact.lost.is_some() {
                 true => Some((Absence::Reverted, absence.map(|(_, age)| age).unwrap_or_default())),
@@ -237,7 +247,7 @@ pub(super) fn collect(inner: &Inner) -> ClusterStatus {
     if let Some(at) = quorum_age.filter(|_| has_epoch).and_then(|age| moment.checked_sub(age)) {
         catch_up.record_commit(applied, at, applied);
     }
-    let max_age = CAUGHT_UP_WITHIN.max(40 * inner.options.heartbeat);
+    let max_age = CAUGHT_UP_WITHIN.max(40 * inner.options.heartbeat) + progress.allowance();
     ClusterStatus {
         node: inner.node,
         cluster: inner.client.ids().cluster(),
@@ -260,5 +270,6 @@ pub(super) fn collect(inner: &Inner) -> ClusterStatus {
             stats: inner.log.stats(),
         },
         watchdogs: inner.watchdogs.stats(),
+        address_change: inner.address_change.borrow().clone(),
     }
 }

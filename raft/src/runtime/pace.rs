@@ -1,4 +1,4 @@
-//! Slows the clock of openraft while the nodes are far apart.
+//! Slows the clock of openraft while the nodes are far apart, and during an election with slow disks.
 //!
 //! openraft reads its timeouts once, at its start. But it takes all time from its runtime. So if that time runs at a
 //! third of the speed, its leases, election timeouts and pauses are all three times as long
@@ -30,13 +30,15 @@ pub struct Pace {
 #[derive(Debug, Clone, Copy)]
 struct Segment {
     began: PacedInstant,
-    factor: u32,
+    for_distance: u32,
+    /// It can be in the hundreds, and can fall to 1 at any time.
+    for_disks: u32,
 }
 
 impl Pace {
     /// Starts at full speed. Without `adapts`, it stays there.
     pub fn new(lease: Duration, adapts: bool) -> Self {
-        let segment = Segment { began: PacedInstant::unpaced(), factor: 1 };
+        let segment = Segment { began: PacedInstant::unpaced(), for_distance: 1, for_disks: 1 };
         Self {
             segment: Arc::new(Mutex::new(segment)),
             lease,
@@ -46,12 +48,17 @@ impl Pace {
 
     /// Returns the factor by which the configured timeouts are currently stretched.
     pub fn factor(&self) -> u32 {
-        self.lock().factor
+        self.lock().factor()
     }
 
     /// Returns how long a configured time takes now.
     pub fn stretch(&self, configured: Duration) -> Duration {
         configured.saturating_mul(self.factor())
+    }
+
+    /// Returns how long a configured time takes now, if it includes no write to a disk.
+    pub fn stretch_for_distance(&self, configured: Duration) -> Duration {
+        configured.saturating_mul(self.lock().for_distance)
     }
 
     /// Returns how long the lease of a leader is now.
@@ -66,18 +73,29 @@ impl Pace {
 
     /// Makes the timeouts just long enough for this round trip.
     pub fn set(&self, round_trip: Duration) {
-        self.change(|_| self.factor_for(round_trip));
+        self.change(|segment| segment.for_distance = self.factor_for(round_trip));
     }
 
     /// Makes the timeouts longer if this round trip needs that.
     pub fn raise(&self, round_trip: Duration) {
-        self.change(|factor| factor.max(self.factor_for(round_trip)));
+        self.change(|segment| segment.for_distance = segment.for_distance.max(self.factor_for(round_trip)));
     }
 
-    /// Returns when the slowed time reaches `deadline`, if the factor stays.
-    pub(super) fn real(&self, deadline: PacedInstant) -> Instant {
-        let Segment { began, factor } = *self.lock();
-        began.real + (deadline - began).saturating_mul(factor)
+    /// Makes a `configured` timeout last at least the time that the disks need.
+    pub fn set_for_disks(&self, needed: Duration, configured: Duration) {
+        self.change(|segment| segment.for_disks = divide(needed, configured));
+    }
+
+    /// Returns when to check whether the slowed time has reached `deadline`. The factor for the disks can fall meanwhile,
+    /// so a timer never relies on it for long. openraft waits again if a timer ends early.
+    pub(super) fn wake_time(&self, deadline: PacedInstant) -> Instant {
+        let segment = *self.lock();
+        let reached = segment.began.real + (deadline - segment.began).saturating_mul(segment.factor());
+        if segment.for_disks <= segment.for_distance {
+            return reached;
+        }
+        let now = segment.now();
+        reached.min(now.real + (deadline - now).saturating_mul(segment.for_distance).max(self.lease / 3))
     }
 
     fn factor_for(&self, round_trip: Duration) -> u32 {
@@ -85,11 +103,12 @@ impl Pace {
             .min(self.max_factor)
     }
 
-    fn change(&self, to: impl FnOnce(u32) -> u32) {
+    fn change(&self, change: impl FnOnce(&mut Segment)) {
         let mut segment = self.lock();
-        let factor = to(segment.factor);
-        if factor != segment.factor {
-            *segment = Segment { began: segment.now(), factor };
+        let before = *segment;
+        change(&mut segment);
+        if segment.factor() != before.factor() {
+            segment.began = before.now();
         }
     }
 
@@ -99,9 +118,13 @@ impl Pace {
 }
 
 impl Segment {
+    fn factor(&self) -> u32 {
+        self.for_distance.max(self.for_disks)
+    }
+
     fn now(&self) -> PacedInstant {
         let real = Instant::now();
-        PacedInstant { slowed: self.began.slowed + (real - self.began.real) / self.factor, real }
+        PacedInstant { slowed: self.began.slowed + (real - self.began.real) / self.factor(), real }
     }
 }
 
@@ -226,7 +249,7 @@ mod tests {
         tokio::time::sleep(millis(100)).await;
         pace.raise(millis(200));
         pace.raise(millis(1));
-        tokio::time::sleep_until(pace.real(start + millis(200))).await;
+        tokio::time::sleep_until(pace.wake_time(start + millis(200))).await;
         assert_eq!((pace.lock().now() - start, start.age()), (millis(200), millis(400)));
         pace.set(millis(1));
         tokio::time::sleep(millis(100)).await;

@@ -17,11 +17,13 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftMetrics;
 use tokio::time::Instant;
 
-use super::{REMOVED, RETRY_INTERVAL, bootstrap, join, stop_if_duplicate};
+use super::{PROBE_TIMEOUT, REMOVED, RETRY_INTERVAL, bootstrap, join};
 use crate::consensus::Inner;
 use crate::identity::NodeOrigin;
+use crate::transport::client::Target;
+use crate::transport::hello;
 use crate::transport::message::{JoinRequest, JoinResponse, KnownMember};
-use crate::types::{StoredMembership, TypeConfig};
+use crate::types::{Peer, StoredMembership, TypeConfig};
 use crate::{quarantine, runtime};
 
 /// The interval between two checks of the membership.
@@ -38,14 +40,15 @@ pub(super) async fn run(inner: Weak<Inner>, origin: NodeOrigin) {
         if missing.iter().any(|address| !reported.contains(address)) {
             tracing::warn!(
                 ?missing,
-                "cluster.peers lacks nodes: add them, or this node may not find its cluster after it loses its disk"
+                "cluster.peers lacks nodes: add them, or this node may not find its cluster after it loses its disk; \
+                 if one has moved to another address, see \"Change the address of a node\" in the manual"
             );
         }
         reported = missing;
-        stop_if_duplicate(&inner, &membership).await;
         let silence = inner.peer_service.time_since_leader().unwrap_or_else(|| started.elapsed());
         // The threshold, 2.4 s with the default settings, is longer than an election takes.
         let is_silent = silence >= 2 * inner.quorum_timeout();
+        check_address(&inner, &membership, is_silent).await;
         let next = state.next(inner.node.0, &inner.raft.metrics().borrow_watched(), is_silent);
         let is_removed = match next {
             NextAction::Wait => false,
@@ -58,6 +61,35 @@ pub(super) async fn run(inner: Weak<Inner>, origin: NodeOrigin) {
         drop(inner);
         tokio::time::sleep(if state.joins { RETRY_INTERVAL } else { runtime::poll_interval(CHECK_INTERVAL) })
             .await;
+    }
+}
+
+/// Checks the address at which the cluster knows this node, if it is not the configured one. Stops this node if another
+/// process responds there under its id. Reports the change if nothing does, and the leader `is_silent`.
+async fn check_address(inner: &Inner, members: &StoredMembership, is_silent: bool) {
+    let (node, own) = (inner.node.0, &inner.options.peer_address);
+    let Some(known) = members.get_node(&node).filter(|known| known.peer_address != *own) else { return };
+    // The only member may be a copy for a test. It must not contact the original.
+    if members.nodes().count() == 1 {
+        return;
+    }
+    let target = Target { address: known.peer_address.clone(), node };
+    let old = &target.address;
+    let change = match hello::request(&inner.client, &target, PROBE_TIMEOUT).await {
+        Ok(hello) if Peer::from(hello.peer.clone()).peer_address != *own => {
+            return inner.fatal.stop_for_operator(format!(
+                "the data directory is a copy of that of node {node}, which runs at {old}: start this node with an empty one"
+            ));
+        }
+        Err(_) if is_silent => Some(format!(
+            "the peer address has changed: node {node} is at {own}, but the cluster knows it at {old}; restore that address, or \
+             run `campanile cluster remove {node}` on another node and start this one with an empty data directory"
+        )),
+        _ => None,
+    };
+    let before = inner.address_change.send_replace(change.clone());
+    if let (None, Some(change)) = (before, change) {
+        tracing::error!("{change}");
     }
 }
 

@@ -41,6 +41,8 @@ pub const CERTIFICATE_EXPIRES_AT: HeaderName = HeaderName::from_static("campanil
 pub const LOG_END: HeaderName = HeaderName::from_static("campanile-log-end");
 /// The index of an entry that is committed and on its disk. Only in the response to `hello`.
 pub const LOG_KEPT: HeaderName = HeaderName::from_static("campanile-log-kept");
+/// The longest recent write to the log of the responding node, in milliseconds. Omitted by releases up to 0.2.0.
+pub const WRITE_LATENCY: HeaderName = HeaderName::from_static("campanile-write-latency");
 /// The id of the responding node, or 0 if it has none.
 pub const NODE: HeaderName = HeaderName::from_static("campanile-node");
 

@@ -160,7 +160,11 @@ impl PeerClient {
         if node.0 == auth::ANY_NODE || response.status() == StatusCode::CONFLICT {
             return Ok(());
         }
-        self.peers.update(node, |peer| peer.disk = disk);
+        let write_latency = Duration::from_millis(auth::number(headers, &auth::WRITE_LATENCY).unwrap_or(0));
+        self.peers.update(node, |peer| {
+            peer.disk = disk;
+            peer.write_latency = write_latency;
+        });
         if let Some(showed) = auth::number(headers, &auth::CLOCK).map(Timestamp::from_millis) {
             self.peers.record_clock(node, showed, received, received - started);
         }

@@ -39,6 +39,9 @@ use crate::runtime::Pace;
 use crate::snapshot::SnapshotData;
 use crate::types::{Entry, Payload, Peer, TypeConfig, Vote};
 
+/// An append can wait for a write in progress before its own, and should take at most half of its timeout.
+const WRITES_PER_APPEND: u32 = 4;
+
 /// The responses to a stream of appends.
 type Responses<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
@@ -118,13 +121,23 @@ impl PeerNetwork {
         {
             return Err(NetworkError::new(&std::io::Error::other("it is too far behind for the log")).into());
         }
-        let target = self.links.pace.lease().max(self.links.pace.stretch(self.links.append_timeout));
+        let mut target = self.links.pace.lease().max(self.links.pace.stretch(self.links.append_timeout));
+        if self.purpose == Purpose::Append {
+            target += self.disk_time();
+        }
         let (body, sent) = (message::append_bytes(request), Instant::now());
         let bytes = body.len();
         let ttl = target + Duration::from_secs(bytes as u64) / SLOWEST_LINK;
         let response = self.request(self.purpose, path::APPEND, body, ttl, RPCTypes::AppendEntries).await;
         self.append_size.adapt(bytes, response.is_ok().then(|| sent.elapsed()), target);
         message::append_response(&response?, request).map_err(|error| unread(&error))
+    }
+
+    /// Returns the time that the peer may need to make an append durable, beyond that of a fast disk. A late
+    /// acknowledgement would be lost, so a quorum of slow disks would commit nothing.
+    fn disk_time(&self) -> Duration {
+        let peer = self.links.client.peers().get(NodeId(self.target.node));
+        if peer.contact.absence.is_some() { Duration::ZERO } else { WRITES_PER_APPEND * peer.write_latency }
     }
 
     /// Fails if the log of the peer went back, and tells it so.

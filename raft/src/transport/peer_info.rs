@@ -1,7 +1,7 @@
 //! What this node knows about its peers: their reports, its own observations, and the progress of snapshots for them.
 //!
 //! Peers add a report to every response: their wall clock, their tz data, the format versions that they can read, their
-//! disk, and when their certificate expires. The node compares clocks and tz data, and its leader raises the format
+//! disk with its write latency, and when their certificate expires. The node compares clocks and tz data, and its leader raises the format
 //! version. Each clock reading is tied to the monotonic clock, so if this node's wall clock is changed, it immediately
 //! differs from every earlier reading.
 
@@ -37,6 +37,8 @@ pub struct PeerInfo {
     pub max_format: Option<(FormatVersion, Instant)>,
     pub certificate_expires_at: Option<Timestamp>,
     pub disk: Option<RandomId>,
+    /// See [`crate::Progress::write_latency`]. Zero until it is reported.
+    pub write_latency: Duration,
     /// What this node has observed in its requests to the peer.
     pub(crate) contact: Contact,
 }

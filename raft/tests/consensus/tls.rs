@@ -254,9 +254,11 @@ fn certificate_files_that_cannot_work_are_refused_with_the_reason() {
     let (cert, key) = authority.issue(&["node-1"], 2100);
     let (expired, expired_key) = authority.issue(&["node-1"], 2020);
     let (_, other_key) = authority.issue(&["node-1"], 2100);
+    let unknown_key = "-----BEGIN PRIVATE KEY-----\nMAMCAQA=\n-----END PRIVATE KEY-----\n".to_owned();
     for (cert, key, ca, expected) in [
         (&cert, &key, &authority.pem, ""),
         (&cert, &other_key, &authority.pem, "key.pem does not belong to the certificate in"),
+        (&cert, &unknown_key, &authority.pem, "P-256, P-384 or Ed25519"),
         (&expired, &expired_key, &authority.pem, "cert.pem has expired on"),
         (&key, &key, &authority.pem, "cert.pem has no certificate in PEM format"),
         (&cert, &cert, &authority.pem, "key.pem has no private key in PEM format"),

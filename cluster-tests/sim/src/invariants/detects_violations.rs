@@ -15,5 +15,6 @@ mod pings;
 mod requests;
 mod schedule_times;
 mod selection;
+mod slow_disks;
 mod timers;
 mod workers;

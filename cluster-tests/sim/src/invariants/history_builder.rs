@@ -389,12 +389,22 @@ impl HistoryBuilder {
         }
     }
 
+    /// Asserts that the invariant with this name finds no violation.
+    #[track_caller]
+    pub(super) fn assert_accepted(&self, invariant: &str) {
+        let found = self.findings_of(invariant);
+        assert!(found.is_clean(), "{found:#?}");
+    }
+
     /// Asserts that the invariant with this name finds a violation with this text.
     #[track_caller]
     pub(super) fn assert_found(&self, invariant: &str, words: &str) {
-        let mut known = super::all().into_iter();
-        let found = self
-            .check(&mut *known.find(|known| known.name() == invariant).expect("an invariant with that name"));
+        let found = self.findings_of(invariant);
         assert!(found.details.iter().any(|(_, what)| what.contains(words)), "no {words:?} in {found:#?}");
+    }
+
+    fn findings_of(&self, invariant: &str) -> Findings {
+        let mut known = super::all().into_iter();
+        self.check(&mut *known.find(|known| known.name() == invariant).expect("an invariant with that name"))
     }
 }

@@ -1,7 +1,7 @@
 //! Dismisses the failure of a schedule or a whole incident, for example after someone has done the work by hand. The
 //! ledger keeps the results.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,7 @@ use crate::primitives::id::ScheduleUid;
 use crate::state::MachineState;
 use crate::state::incident::{IncidentId, Member, MemberStatus, Subject};
 use crate::state::problem::Reason;
+use crate::state::roster::WorkerProfile;
 
 /// Forgets the failures and the lost work of a schedule, so that it is healthy until the next of them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,8 +42,16 @@ pub(in crate::machine) fn dismiss_incident(cx: &mut ApplyContext<'_>, command: &
     let by = &command.request.by;
     let id = format!("{:012x}", command.incident.0);
     let mut targets = BTreeSet::<String>::new();
+    // One schedule for each namespace and selection of a queue, because an incident can have a thousand workers.
+    let mut samples = BTreeMap::<Arc<str>, Vec<Arc<Schedule>>>::new();
     for (subject, reason) in &command.members {
-        targets.extend(affected(cx.state, subject).iter().map(|it| format!("{}/{id}", it.name.namespace())));
+        let sampled = affected(cx.state, subject, |queue, profile| {
+            let of_queue = samples.entry(Arc::clone(queue)).or_insert_with(|| {
+                cx.state.schedules_by_requirement(queue).iter().map(|group| Arc::clone(group[0])).collect()
+            });
+            of_queue.iter().filter(|schedule| profile.serves(schedule)).cloned().collect()
+        });
+        targets.extend(sampled.iter().map(|it| format!("{}/{id}", it.name.namespace())));
         if let Subject::Channel((Some(namespace), _)) = subject {
             targets.insert(format!("{namespace}/{id}"));
         }
@@ -70,8 +79,12 @@ pub(in crate::machine) fn dismiss_incident(cx: &mut ApplyContext<'_>, command: &
     Reply::Changed(true)
 }
 
-/// Returns the schedules that the problem of a subject affects.
-fn affected(state: &MachineState, subject: &Subject) -> Vec<Arc<Schedule>> {
+/// Returns the schedules that the problem of a subject affects. `served_by` returns those of a worker in a queue.
+fn affected(
+    state: &MachineState,
+    subject: &Subject,
+    mut served_by: impl FnMut(&Arc<str>, &WorkerProfile) -> Vec<Arc<Schedule>>,
+) -> Vec<Arc<Schedule>> {
     match subject {
         Subject::Schedule(uid) | Subject::LateRuns(uid) => {
             state.schedule(*uid).cloned().into_iter().collect()
@@ -81,7 +94,7 @@ fn affected(state: &MachineState, subject: &Subject) -> Vec<Arc<Schedule>> {
             let mut present = Vec::new();
             for ((queue, _), worker) in state.roster.workers().iter().filter(|((_, it), _)| it == name) {
                 let served = if worker.is_away { &mut away } else { &mut present };
-                served.extend(state.served_by(queue, &worker.profile).cloned());
+                served.extend(served_by(queue, &worker.profile));
             }
             // A worker that flaps can be present in all its queues.
             if away.is_empty() { present } else { away }
@@ -114,7 +127,12 @@ fn dismiss_member(cx: &mut ApplyContext<'_>, subject: &Subject, by: &str) -> boo
 
 /// Resolves pages from before format version 8. The leader does not know them, so only a notice can end them.
 fn resolve_unrecorded(cx: &mut ApplyContext<'_>, subject: &Subject, worker: Option<&Arc<str>>) {
-    for schedule in affected(cx.state, subject) {
+    if cx.state.problems.incidents().unrecorded.is_empty() {
+        return;
+    }
+    for schedule in
+        affected(cx.state, subject, |queue, profile| cx.state.served_by(queue, profile).cloned().collect())
+    {
         if cx.state.problems.incidents().unrecorded.contains(&schedule.uid) {
             notice::add(cx, schedule.uid, NoticeKind::CaughtUp(Needs), None, worker, 1);
         }

@@ -254,6 +254,18 @@ pub(in crate::machine) fn add(
     }
 }
 
+/// Adds a notice that workers have left, returned or been forgotten.
+pub(in crate::machine) fn workers_changed(
+    cx: &mut ApplyContext<'_>,
+    uid: ScheduleUid,
+    kind: NoticeKind,
+    names: &[Arc<str>],
+) {
+    let Some(notice) = problem::notice_of(cx, uid, kind) else { return };
+    let workers = Since(if cx.has(Gate::FailuresPerWorker) { names.to_vec() } else { Vec::new() });
+    problem::add(cx, Notice { workers, ..notice });
+}
+
 /// Like [`add`], for a condition that makes a schedule unhealthy without a grace period. Since version 6, it opens a
 /// problem.
 fn report(

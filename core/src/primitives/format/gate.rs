@@ -155,6 +155,8 @@ gates! {
     9 => {
         /// After a short outage, a short lease is extended in proportion, and not to ten seconds.
         ProportionalOutageGrace,
+        /// The workers that one command reports as away, back or forgotten add one event to the notice of a schedule.
+        WorkerChangesBatched,
         /// An attempt avoids the workers that have failed or refused its firing, and a worker can be paused.
         WorkerPlacement,
     }

@@ -124,7 +124,7 @@ const LINES: &[(u64, &str)] = &[
     (3, "workers <queue>[ needs=gpu][ added=(w|w,v|w,v,u)[ namespace=(a|b)]][ removed=(w|v)]"),
     (
         2,
-        "roster (<queue>|<queue>|<owned>) (present=(w|v,u)[ has=gpu][ namespace=a]|away=(w|v)|forgotten=w|(waiting|served)=<schedule>)",
+        "roster (<queue>|<queue>|<owned>) (present=(w|v,u)[ has=gpu][ namespace=a]|away=(w|v|u,v,w)|forgotten=(w|v,w)|(waiting|served)=<schedule>)",
     ),
     (1, "forget-worker <queue> (w|v)<request>"),
     (2, "(pause-worker|resume-worker|resume-worker) (<queue>|<queue>|<owned>) (w|v)<request>"),

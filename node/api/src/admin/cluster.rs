@@ -66,7 +66,7 @@ pub struct Cluster {
 /// Something that is wrong with the cluster itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterProblem {
-    /// `jobs_stopped`, `node_lost`, `node_unfit`, `disk_low`, `backup` (the node cannot write one), `certificate`,
+    /// `jobs_stopped`, `jobs_late`, `node_lost`, `node_unfit`, `disk_low`, `backup` (the node cannot write one), `certificate`,
     /// `api_certificate`, `restore_held`, `secrets_key` (no node can decrypt some secrets), `ledger_mismatch` or
     /// `notification_failed`.
     pub kind: String,
@@ -82,6 +82,8 @@ pub struct ClusterProblem {
 impl ClusterProblem {
     /// The kind for a cluster in which no job can start.
     pub const JOBS_STOPPED: &str = "jobs_stopped";
+    /// The kind for a cluster that commits so slowly that jobs start late.
+    pub const JOBS_LATE: &str = "jobs_late";
     /// The kind for a node that is not up.
     pub const NODE_LOST: &str = "node_lost";
     /// The kind for a cluster that starts nothing until a person ends the hold of its restore.
@@ -207,7 +209,7 @@ pub struct SnapshotTransfer {
 pub struct UnfitNode {
     /// `learner` (it does not vote yet), `behind` (it has not caught up with the leader), `clock` (its clock differs from
     /// those of a majority), `log_time` (its clock is too far from the log's time), `secrets_key` (it lacks a key that other
-    /// nodes have) or `other`.
+    /// nodes have), `disk` (its disk keeps stalling) or `other`.
     pub kind: String,
     /// The reason and the remedy, for people.
     pub detail: String,

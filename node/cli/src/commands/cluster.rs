@@ -1,5 +1,7 @@
 //! `campanile cluster`: shows the nodes and their problems, and manages them.
 
+use std::time::{Duration, Instant};
+
 use campanile_api::cluster::{Cluster, ClusterProblem, Node};
 use campanile_api::webhook_host::{WebhookHost, WebhookHostList};
 use campanile_client::{ApiRequest, Client};
@@ -7,7 +9,9 @@ use campanile_core::time::Timestamp;
 use clap::Subcommand;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use super::release;
 use crate::connection::connect;
@@ -29,7 +33,7 @@ pub(super) enum ClusterCommand {
     Status,
     /// List the hosts that the responding node sends webhooks to, including unresponsive hosts
     Hosts,
-    /// Transfer leadership to another node
+    /// Transfer leadership to another node, and wait until it leads
     Transfer {
         /// ID of the new leader [default: chosen by the cluster]
         #[arg(long, value_name = "ID")]
@@ -48,6 +52,8 @@ pub(super) enum ClusterCommand {
     },
 }
 
+const TRANSFER_POLL: Duration = Duration::from_millis(100);
+const SEE_STATUS: &str = "see `campanile cluster status`";
 /// The status shows certificates that expire within this number of days.
 const SHOWN_EXPIRY_DAYS: i64 = 60;
 
@@ -78,13 +84,7 @@ pub(super) async fn run(args: RemoteArgs<ClusterCommand>, io: &mut Io<'_>) -> Re
     match args.command {
         ClusterCommand::Status => status(&client, format, io).await,
         ClusterCommand::Hosts => print_hosts(&client, format, io).await,
-        ClusterCommand::Transfer { to } => {
-            let body = to.map_or_else(|| json!({}), |to| json!({ "to": to }));
-            let response = client.send(&ApiRequest::post("/v1/cluster/transfer", body)).await?;
-            let to = to.map_or_else(|| "another node".to_owned(), |to| format!("node {to}"));
-            let done = format!("leadership transferred to {to}");
-            print_one(io, format, &response.body, &done, |io, _| Ok(writeln!(io.out, "{done}")?))
-        }
+        ClusterCommand::Transfer { to } => transfer(&client, to, format, io).await,
         ClusterCommand::AcceptClock => accept_clock(&client, format, io).await,
         ClusterCommand::Release(args) => release::run(&client, &args, format, io).await,
         ClusterCommand::Remove { id } => {
@@ -94,6 +94,48 @@ pub(super) async fn run(args: RemoteArgs<ClusterCommand>, io: &mut Io<'_>) -> Re
             })
         }
     }
+}
+
+/// The part of the cluster status that a transfer changes.
+#[derive(Deserialize)]
+struct Leadership {
+    leader: Option<u64>,
+    term: u64,
+    #[serde(default)]
+    nodes: Vec<Node>,
+}
+
+/// Starts a transfer, and waits for its result, because the node only promises to try.
+async fn transfer(client: &Client, to: Option<u64>, format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
+    let before: Leadership = read_as(&client.send(&stale_status()).await?.body)?;
+    let unfit = |id: Option<u64>| before.nodes.iter().find(|node| Some(node.id) == id)?.unfit.as_ref();
+    if let (Some(id), Some(why), None) = (to, unfit(to), unfit(before.leader)) {
+        let detail = format!("node {id} is not ready, so it would hand the leadership back: {}", why.detail);
+        return Err(CliError::Input { exit: ExitStatus::Conflict, detail, hint: SEE_STATUS.into() });
+    }
+    let request = to.map_or_else(|| json!({}), |to| json!({ "to": to }));
+    let mut body = client.send(&ApiRequest::post("/v1/cluster/transfer", request)).await?.body;
+    let deadline = Instant::now() + client.timeout();
+    let leader = loop {
+        let Leadership { leader, term, .. } = read_as(&body)?;
+        // A repeated request can find its work done.
+        if let Some(leader) = leader.filter(|leader| term > before.term || Some(*leader) == to) {
+            break leader;
+        }
+        if Instant::now() >= deadline {
+            let detail = "the transfer has begun, but no new leader is known yet".into();
+            return Err(CliError::Input { exit: ExitStatus::TimedOut, detail, hint: SEE_STATUS.into() });
+        }
+        sleep(TRANSFER_POLL).await;
+        body = status_of_quorum(client).await?;
+    };
+    if to.map_or(Some(leader) == before.leader, |to| to != leader) {
+        let successor = to.map_or_else(|| "no other node has".to_owned(), |to| format!("node {to} has not"));
+        let detail = format!("{successor} taken over, and node {leader} leads");
+        return Err(CliError::Input { exit: ExitStatus::Failed, detail, hint: SEE_STATUS.into() });
+    }
+    let done = format!("leadership transferred to node {leader}");
+    print_one(io, format, &body, &done, |io, _| Ok(writeln!(io.out, "{done}")?))
 }
 
 /// Accepts the time that the clock shows now. The request names that time, so that a later jump is not accepted too.
@@ -114,8 +156,18 @@ pub(super) fn stale_status() -> ApiRequest {
     ApiRequest::get("/v1/cluster").query("consistency", "stale")
 }
 
-async fn status(client: &Client, format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
+/// Returns the cluster as a node of the quorum sees it, if there is one, and makes the client use that node. An isolated node
+/// believes that no jobs run.
+pub(super) async fn status_of_quorum(client: &Client) -> Result<Value, campanile_client::Error> {
     let first = client.send(&stale_status()).await?.body;
+    if !first["leader"].is_null() || !client.prefer_ready_node().await {
+        return Ok(first);
+    }
+    Ok(client.try_once(&stale_status()).await.map_or(first, |response| response.body))
+}
+
+async fn status(client: &Client, format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
+    let first = status_of_quorum(client).await?;
     let body = from_leader(client, &read_as(&first)?).await.unwrap_or(first);
     let cluster: Cluster = read_as(&body)?;
     match format {
@@ -142,6 +194,10 @@ async fn status(client: &Client, format: Format, io: &mut Io<'_>) -> Result<(), 
 fn verdict(cluster: &Cluster) -> &'static str {
     if cluster.problems.iter().any(|problem| problem.kind == ClusterProblem::RESTORE_HELD) {
         "No jobs start, because the cluster is held after a restore: see `campanile cluster release`. "
+    } else if cluster.committing == Some(true)
+        && cluster.problems.iter().any(|it| it.kind == ClusterProblem::JOBS_LATE)
+    {
+        "Firings are being committed, but late. "
     } else if cluster.committing == Some(true) {
         "Firings are being committed. "
     } else {

@@ -21,6 +21,7 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 
+use super::cluster::status_of_quorum;
 use super::maintenance;
 use crate::connection::connect;
 use crate::connection::response::{Summary, has_code, read_as};
@@ -134,21 +135,24 @@ pub(super) async fn run(args: StatusArgs, io: &mut Io<'_>) -> Result<(), CliErro
 
 async fn read(client: &Client, namespace: Option<&str>, io: &mut Io<'_>) -> Result<Status, CliError> {
     let stale = |path| ApiRequest::get(path).query("consistency", "stale");
-    let (jobs_run, summary, problems) = match client.send(&stale("/v1/cluster")).await {
+    let (jobs_run, summary, problems) = match status_of_quorum(client).await {
         // If no jobs run, this user sees it in the health of the schedules, or as an error of the next request.
         Err(error) if has_code(&error, Code::Forbidden) => {
             (None, "This user cannot see the nodes.".into(), Vec::new())
         }
         response => {
-            let Cluster { committing, leader, summary, problems, nodes, .. } = read_as(&response?.body)?;
+            let Cluster { committing, leader, summary, problems, nodes, .. } = read_as(&response?)?;
             if nodes.iter().any(|node| node.state_check.is_some_and(|check| !check.equal)) {
                 io.warn("the nodes have different data; see `campanile cluster status`");
             }
             (committing.or(Some(leader.is_some())), summary, problems)
         }
     };
-    // Without a quorum only stale reads succeed. Otherwise read current data, so that good news is never out of date.
-    let get = |path| if jobs_run == Some(false) { stale(path) } else { ApiRequest::get(path) };
+    // Without a quorum only stale reads succeed, and with slow commits only they are quick. Otherwise read current data, so
+    // that good news is never out of date.
+    let is_impaired =
+        jobs_run == Some(false) || problems.iter().any(|it| it.kind == ClusterProblem::JOBS_LATE);
+    let get = |path| if is_impaired { stale(path) } else { ApiRequest::get(path) };
     let overview: Overview =
         read_as(&client.send(&get("/v1/overview").query_if("namespace", namespace)).await?.body)?;
     let list = |status: &str| get("/v1/schedules").query("status", status).query_if("namespace", namespace);
@@ -159,23 +163,27 @@ async fn read(client: &Client, namespace: Option<&str>, io: &mut Io<'_>) -> Resu
     // Skip what is shown elsewhere: the first line says that no jobs run, and a restore has its own item with its time.
     let is_shown = |kind: &str| ![ClusterProblem::JOBS_STOPPED, ClusterProblem::RESTORE_HELD].contains(&kind);
     let problems = problems.into_iter().filter(|problem| is_shown(&problem.kind)).map(cluster_item);
-    let restore = if jobs_run == Some(true) { held_restore(client).await? } else { None };
+    let restore = if jobs_run == Some(true) && !is_impaired { held_restore(client).await? } else { None };
     let attention = restore
         .into_iter()
         .chain(problems)
         .chain(away_workers(&waiting))
         .chain(by_cause(&unhealthy))
         .collect();
-    let freezes =
-        if jobs_run == Some(false) { Vec::new() } else { active_freezes(client, namespace).await? };
+    let freezes = if jobs_run == Some(false) {
+        Vec::new()
+    } else {
+        active_freezes(client, get("/v1/freezes"), namespace).await?
+    };
     let open: Incidents = match client.send(&get("/v1/incidents").query_if("namespace", namespace)).await {
         // A node of an older release has no incidents.
         Err(error) if has_code(&error, Code::NotFound) => Incidents::default(),
         response => read_as(&response?.body)?,
     };
-    let (paused_workers, shared_worker_names) = match jobs_run {
-        Some(false) => (Vec::new(), Vec::new()),
-        _ => tokio::join!(workers_with(client, "paused"), workers_with(client, "shared_name")),
+    let (paused_workers, shared_worker_names) = if is_impaired {
+        (Vec::new(), Vec::new())
+    } else {
+        tokio::join!(workers_with(client, "paused"), workers_with(client, "shared_name"))
     };
     let Incidents { items: incidents, more: more_incidents } = open;
     Ok(Status {
@@ -200,8 +208,12 @@ async fn workers_with(client: &Client, flag: &'static str) -> Vec<String> {
 }
 
 /// Returns the freezes that now apply to a namespace, or to any. The hold after a restore has its own item.
-async fn active_freezes(client: &Client, namespace: Option<&str>) -> Result<Vec<Maintenance>, CliError> {
-    let mut freezes = match client.send(&ApiRequest::get("/v1/freezes").query("limit", "1000")).await {
+async fn active_freezes(
+    client: &Client,
+    list: ApiRequest,
+    namespace: Option<&str>,
+) -> Result<Vec<Maintenance>, CliError> {
+    let mut freezes = match client.send(&list.query("limit", "1000")).await {
         // A node of an older release has no freezes.
         Err(error) if has_code(&error, Code::NotFound) => Vec::new(),
         response => read_as::<Page<Maintenance>>(&response?.body)?.items,
@@ -315,6 +327,9 @@ fn print(io: &mut Io<'_>, status: &Status, namespace: Option<&str>) -> std::io::
     let verdict = match status.jobs_run {
         Some(true) if status.attention.iter().any(|item| item.reason == RESTORED) => "No jobs start.",
         Some(true) | None if status.is_frozen() => "Jobs are frozen.",
+        Some(true) if status.attention.iter().any(|item| item.reason == ClusterProblem::JOBS_LATE) => {
+            "Jobs run late."
+        }
         Some(true) => "Jobs run.",
         Some(false) => "No jobs run.",
         None => "The cluster has a quorum.",

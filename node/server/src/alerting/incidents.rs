@@ -4,6 +4,7 @@
 //! problem before the leader's next check.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use campanile_core::definition::NoticeKind;
 use campanile_core::health::Reason;
@@ -25,8 +26,13 @@ const RECENT: Span = Span::from_secs(2 * 3_600);
 
 /// Returns everything that has or lately had a problem, each with its place in an incident.
 pub(super) fn group(observer: Observer<'_>) -> Vec<(Observation<'_>, Member)> {
-    let mut grouping =
-        Grouping { observer, open: BTreeMap::new(), by_cause: BTreeMap::new(), recoveries: BTreeMap::new() };
+    let mut grouping = Grouping {
+        observer,
+        open: BTreeMap::new(),
+        by_cause: BTreeMap::new(),
+        recoveries: BTreeMap::new(),
+        departures: BTreeMap::new(),
+    };
     for (subject, member) in &observer.stored().members {
         grouping.record(subject, member);
     }
@@ -59,9 +65,11 @@ struct Grouping<'a> {
     by_cause: BTreeMap<Cause, Vec<Subject>>,
     /// For each incident, when one of its members has recovered.
     recoveries: BTreeMap<IncidentId, Timestamp>,
+    /// The workers among the open members, by a queue and the time when they left it.
+    departures: BTreeMap<(Arc<str>, Timestamp), Vec<Subject>>,
 }
 
-impl Grouping<'_> {
+impl<'a> Grouping<'a> {
     fn record(&mut self, subject: &Subject, member: &Member) {
         if member.status == Resolved && self.observer.now < member.stable_at {
             self.recoveries.entry(member.incident).or_insert(member.since);
@@ -70,7 +78,12 @@ impl Grouping<'_> {
             self.open.remove(subject);
             return;
         }
-        self.open.insert(subject.clone(), (member.incident, member.status));
+        let was_open = self.open.insert(subject.clone(), (member.incident, member.status)).is_some();
+        if !was_open {
+            for departure in self.departures_of(subject) {
+                self.departures.entry(departure.clone()).or_default().push(subject.clone());
+            }
+        }
         if let Some(cause) = &member.cause {
             self.by_cause.entry(cause.clone()).or_default().push(subject.clone());
         }
@@ -171,6 +184,7 @@ impl Grouping<'_> {
     fn join(&self, seen: &Observation<'_>, member: &mut Member, status: MemberStatus, since: Timestamp) {
         let cause = cause::find(self.observer, seen);
         let shared = cause.as_ref().and_then(|cause| self.incident_of(cause, &seen.subject, member));
+        let shared = shared.or_else(|| self.incident_of_departure(&seen.subject, member));
         // An unrelated earlier failure must not keep the incident of others open.
         member.is_flapping &= shared.is_none() || cause == member.cause;
         member.incident = shared.unwrap_or_else(|| new_id(&seen.subject, cause.as_ref(), since));
@@ -223,6 +237,26 @@ impl Grouping<'_> {
                 .is_none_or(|id| self.observer.now.since(id.scheduled_at.max(joined_at)) < RECENT);
             (is_recent && cause::find(self.observer, &seen)? == *cause).then_some(incident)
         })
+    }
+
+    /// Returns the incident of another worker that has left one of the same queues within a grace period of this one.
+    fn incident_of_departure(&self, subject: &Subject, member: &Member) -> Option<IncidentId> {
+        let within = self.observer.pace().grace_period;
+        let together = self.departures_of(subject).iter().flat_map(|(queue, since)| {
+            self.departures.range((Arc::clone(queue), *since - within)..=(Arc::clone(queue), *since + within))
+        });
+        together.flat_map(|(_, workers)| workers).filter(|other| *other != subject).find_map(|other| {
+            let (incident, Pending | Alerting) = *self.open.get(other)? else { return None };
+            let is_left = member.status.is_alerted() && incident == member.incident;
+            (!is_left).then_some(incident)
+        })
+    }
+
+    fn departures_of(&self, subject: &Subject) -> &'a [(Arc<str>, Timestamp)] {
+        subject
+            .worker()
+            .and_then(|name| self.observer.impact().of(name))
+            .map_or(&[], |absence| &absence.queues)
     }
 
     /// Returns true if some channel gets an alert. A problem that is over has one too, until the leader closes it.

@@ -356,7 +356,7 @@ pub(super) fn last_lines(event: &NotifyEvent) -> Option<String> {
 }
 
 /// Returns `a, b, c and 4 more`.
-fn names<'a>(mut all: impl ExactSizeIterator<Item = &'a String>) -> String {
+pub(super) fn names<'a>(mut all: impl ExactSizeIterator<Item = &'a String>) -> String {
     let first: Vec<&str> = all.by_ref().take(NAMED).map(String::as_str).collect();
     let more = if all.len() > 0 { format!(" and {} more", all.len()) } else { String::new() };
     format!("{}{more}", first.join(", "))

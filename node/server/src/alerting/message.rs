@@ -236,7 +236,7 @@ fn reason(machine: &Machine, notice: &Notice, time_zone: &str) -> Option<String>
 /// Returns the workers that a notice names. While it has waited, some of them can have come back or left again.
 fn workers(machine: &Machine, notice: &Notice) -> Vec<String> {
     let is_away = |name: &Arc<str>| {
-        machine.schedule(notice.uid).is_some_and(|it| machine.roster().away_for(it).any(|away| away == name))
+        machine.schedule(notice.uid).is_some_and(|it| machine.roster().is_away_for(it, name))
     };
     let still_holds = |name: &Arc<str>| match notice.kind {
         NoticeKind::WorkerAway(_) => is_away(name),

@@ -1,8 +1,8 @@
-//! Alerts when this node has had no leader for the grace period. Nothing can be committed then, so each node sends this
-//! alert by itself, under the same key.
+//! Alerts when this node has had no leader for the grace period, or leads and cannot get an entry committed within it. The
+//! usual alerts need a commit, so each node sends this one by itself, under the same key.
 //!
-//! The node resolves its alert when it has a leader again. In case it has been restarted by then, the leader resolves the
-//! page too, with the end of the outage or of the node's absence.
+//! The node resolves its alert when entries are committed again. In case it has been restarted by then, the leader resolves
+//! the page too, with the end of the outage. It also does so when it reports a lost node, which is then the only problem.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use campanile_core::format::Needs;
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
 use campanile_core::notice::Notice;
+use campanile_core::time::Span;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
@@ -22,29 +23,51 @@ use super::sender::in_time;
 use super::{NO_LEADER, Notifier, audience};
 use crate::clock::Clock;
 
-/// Runs forever. `read` returns the state of this node, and whether it has a leader with a quorum.
+/// Runs forever. `read` returns the state of this node, and how long its entries wait for their commit. The latter is
+/// `None` without a leader that has a quorum.
 pub(crate) async fn watch_leader(
     notifier: Arc<Notifier>,
     clock: Clock,
     node: NodeId,
-    read: impl Fn() -> (Arc<Machine>, bool) + Send,
+    read: impl Fn() -> (Arc<Machine>, Option<Duration>) + Send,
 ) {
     let grace_period = notifier.pace.grace_period;
-    let text = format!(
-        "node {node} has had no leader for {grace_period}, so no jobs run unless other nodes have a quorum: check the nodes and their network"
-    );
-    let mut misses = 0;
+    let grace = Duration::from_millis(grace_period.as_millis());
+    let interval = Duration::from_millis(grace_period.as_millis() / CHECKS);
+    let mut outage = Duration::ZERO;
+    let mut text = String::new();
     let mut alerted = BTreeSet::new();
     loop {
-        sleep(Duration::from_millis(grace_period.as_millis() / CHECKS)).await;
-        let (machine, has_leader) = read();
-        // A node that has never had a leader is still being set up.
-        misses = if has_leader || machine.epoch().0 == 0 { 0 } else { misses + 1 };
-        let kind = match misses {
-            0 if !alerted.is_empty() => NoticeKind::ClusterRecovered(Needs),
-            ..=CHECKS => continue,
-            _ => NoticeKind::ClusterProblem(Needs),
+        sleep(interval).await;
+        let (machine, commit_delay) = read();
+        let is_over = match commit_delay {
+            // A node that has never had a leader is still being set up.
+            _ if machine.epoch().0 == 0 => continue,
+            // The next check would be too late.
+            Some(delay) if delay + interval > grace => {
+                outage = outage.max(delay);
+                false
+            }
+            Some(delay) => {
+                outage = delay;
+                true
+            }
+            None => {
+                outage += interval;
+                if outage <= grace {
+                    continue;
+                }
+                false
+            }
         };
+        if is_over && alerted.is_empty() {
+            continue;
+        }
+        if alerted.is_empty() {
+            text = describe(node, grace_period, commit_delay.is_some());
+        }
+        let kind =
+            if is_over { NoticeKind::ClusterRecovered(Needs) } else { NoticeKind::ClusterProblem(Needs) };
         let notice = Notice::about_cluster(kind, &text, LogIndex(machine.epoch().0), clock.now());
         let mut recipients = BTreeSet::new();
         for settings in notifier.settings(&machine, None, None).into_iter().flat_map(|(_, all)| all) {
@@ -53,7 +76,7 @@ pub(crate) async fn watch_leader(
                 .extend(all.filter(|recipient| audience::interest(&settings, recipient, &notice).is_some()));
         }
         alerted.retain(|recipient| recipients.contains(recipient));
-        recipients.retain(|recipient| alerted.contains(recipient) == has_leader);
+        recipients.retain(|recipient| alerted.contains(recipient) == is_over);
 
         let unsent = [UnsentNotice { notice: Arc::new(notice), count: 1 }];
         let mut event = message::event(&unsent[0], &machine);
@@ -66,9 +89,21 @@ pub(crate) async fn watch_leader(
                 Err(error) if !error.is_permanent => {
                     tracing::debug!(%recipient, error.why, "cannot send a notification; retrying")
                 }
-                _ if has_leader => _ = alerted.remove(&recipient),
+                _ if is_over => _ = alerted.remove(&recipient),
                 _ => _ = alerted.insert(recipient),
             }
         }
+    }
+}
+
+fn describe(node: NodeId, grace_period: Span, has_leader: bool) -> String {
+    if has_leader {
+        format!(
+            "no jobs start on time, because the leader, node {node}, cannot commit within {grace_period}: check the disks of the nodes"
+        )
+    } else {
+        format!(
+            "node {node} has had no leader for {grace_period}, so no jobs run unless other nodes have a quorum: check the nodes and their network"
+        )
     }
 }

@@ -1,7 +1,7 @@
 //! Reads what is wrong with a schedule or a worker into one form, so that the same rules group and alert both.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use campanile_core::definition::{NoticeKind, NotifySettings};
 use campanile_core::firing::FiringId;
@@ -14,6 +14,7 @@ use campanile_core::problem::ScheduleProblem;
 use campanile_core::schedule::Schedule;
 use campanile_core::time::Timestamp;
 
+use super::impact::WorkerImpact;
 use super::{Notifier, Pace, audience};
 use crate::history::HistoryStore;
 
@@ -24,12 +25,17 @@ pub(crate) struct Observer<'a> {
     pub(crate) records: &'a HistoryStore,
     pub(crate) notifier: Option<&'a Notifier>,
     pub(crate) now: Timestamp,
+    /// Each observer needs its own, empty at first.
+    pub(crate) impact: &'a ImpactCache,
 }
+
+pub(crate) type ImpactCache = OnceLock<WorkerImpact>;
 
 /// What the state says about one subject.
 pub(super) struct Observation<'a> {
     pub(super) subject: Subject,
-    /// The affected schedules. A worker has all that it could run, first those that cannot do without it.
+    /// The affected schedules. A worker has [samples](super::impact) of all that it could run, first those that cannot do
+    /// without it.
     pub(super) schedules: Vec<&'a Arc<Schedule>>,
     /// What is wrong at the moment, unless a user has asked for it.
     pub(super) condition: Option<Condition>,
@@ -115,37 +121,22 @@ impl<'a> Observer<'a> {
     }
 
     fn observe_worker(self, name: &str, seen: &mut Observation<'a>) {
-        for ((queue, _), worker) in
-            self.machine.roster().workers().iter().filter(|((_, it), _)| **it == *name)
-        {
-            let served: Vec<_> = self.machine.served_by(queue, &worker.profile).collect();
-            // Once it is away from one queue, those in which it still works do not count.
-            if worker.is_away && seen.is_over && !served.is_empty() {
-                seen.schedules.clear();
-                seen.is_over = false;
-                seen.condition = Some(Condition {
-                    reason: Reason::WorkerAway,
-                    since: worker.since,
-                    firing: None,
-                    cause: None,
-                });
-            }
-            if worker.is_away || seen.is_over {
-                seen.schedules.extend(served);
-            }
-        }
-        seen.schedules.sort_by_cached_key(|schedule| !self.lacks_worker(schedule));
         seen.events.push(NoticeKind::WorkerAway(Needs));
+        let Some(absence) = self.impact().of(name) else { return };
+        seen.schedules.extend(&absence.samples);
+        if let Some(&(_, since)) = absence.queues.first() {
+            seen.is_over = false;
+            seen.condition = Some(Condition { reason: Reason::WorkerAway, since, firing: None, cause: None });
+        }
     }
 
-    /// Returns true if the absence of a worker keeps runs of a schedule from starting.
-    pub(super) fn lacks_worker(self, schedule: &Schedule) -> bool {
-        let roster = self.machine.roster();
-        let target = &schedule.definition.target;
-        let mut workers = target.queue().into_iter().flat_map(|queue| roster.workers_in(queue));
-        roster.away_for(schedule).next().is_some()
-            && (target.is_for_every_worker()
-                || !workers.any(|(_, it)| !it.is_away && it.profile.serves(schedule)))
+    pub(super) fn impact(self) -> &'a WorkerImpact {
+        self.impact.get_or_init(|| WorkerImpact::new(self))
+    }
+
+    /// Returns the schedules that one of [`Observation::schedules`] stands for.
+    pub(super) fn expand(self, seen: &Observation<'_>, schedule: &'a Arc<Schedule>) -> &'a [Arc<Schedule>] {
+        if seen.is_of_worker() { self.impact().class_of(schedule) } else { std::slice::from_ref(schedule) }
     }
 
     /// Returns the settings of a schedule that name a channel.
@@ -169,6 +160,10 @@ impl<'a> Observer<'a> {
 }
 
 impl Observation<'_> {
+    pub(super) const fn is_of_worker(&self) -> bool {
+        self.subject.worker().is_some()
+    }
+
     pub(super) fn reason(&self) -> Option<Reason> {
         self.condition.as_ref().map(|condition| condition.reason)
     }

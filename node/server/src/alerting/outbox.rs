@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::cluster::ClusterProblem;
 use campanile_core::collections::fair_semaphore::FairSemaphore;
 use campanile_core::collections::fair_share::ADMIN;
 use campanile_core::command::{IncidentChange, Operation, RemoveNotices};
@@ -50,8 +51,6 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 const MIN_RETRIES: u32 = 5;
 /// Maximum number of notices that one log entry removes.
 const MAX_REMOVED_PER_ENTRY: usize = 1_000;
-/// Number of notices that are grouped directly on an async worker. More take milliseconds.
-const INLINE: usize = 200;
 /// Maximum number of ends in a message to PagerDuty. Each is a request, and a retry repeats all of them.
 const MAX_RESOLVES: usize = 20;
 
@@ -128,7 +127,7 @@ impl<O: LeaderHandle> LeaderTask for NotificationTask<O> {
         self.report_dropped(&view);
         if !view.notices().is_empty() {
             let now = self.clock.now().max(view.clock());
-            let outbox = run_blocking_if(view.notices().len() > INLINE, || self.group(&view, now));
+            let outbox = run_blocking_if(true, || self.group(&view, now));
             self.remove(outbox.done).await;
             for message in self.due(outbox.unsent, now) {
                 self.send(&view, message);
@@ -137,11 +136,17 @@ impl<O: LeaderHandle> LeaderTask for NotificationTask<O> {
         let has_pages = self.send_pages(&view);
         let next_check = Instant::now() + runtime::poll_interval(self.notifier.pace.poll);
         while let Ok(Some((message, result))) = timeout_at(next_check, self.sending.next()).await {
+            let is_sent = result.is_ok();
             let changes = self.record(&message, result, self.clock.now().max(view.clock()));
             let mut is_recorded = true;
             for body in commands(&view, &changes) {
                 is_recorded &=
                     self.leader_handle.propose(self.clock.now(), move |_, _| Some(body)).await.is_ok();
+            }
+            // The commit has shown that there is a leader, so a node that has paged for the lack of one is only cut off.
+            if is_sent && is_recorded && stores_incidents(&view) && pages_for_lost_node(&view, &message) {
+                let (sender, service) = (self.sender.clone(), message.route.recipient.clone());
+                runtime::spawn(async move { sender.resolve_no_leader(&service).await });
             }
             if is_recorded && message.page.is_some() && Instant::now() < next_check {
                 self.send_pages(&self.leader_handle.state());
@@ -458,13 +463,22 @@ impl RouteState {
     }
 }
 
+fn pages_for_lost_node(view: &Machine, message: &Message) -> bool {
+    let started = message.unsent.iter().filter(|it| it.notice.kind == NoticeKind::ClusterProblem(Needs));
+    let is_about_lost_node = |text| {
+        let mut open = view.problems().of_cluster().iter();
+        open.any(|problem| problem.key.starts_with(ClusterProblem::NODE_LOST) && problem.text == text)
+    };
+    matches!(message.route.recipient, Recipient::PagerDuty(_))
+        && started.flat_map(|it| it.notice.about.0.texts.clone()).any(is_about_lost_node)
+}
+
 fn has_passed(at: Option<Instant>) -> bool {
     at.is_none_or(|at| at <= Instant::now())
 }
 
 fn is_away(view: &Machine, notice: &Notice, worker: &Arc<str>) -> bool {
-    view.schedule(notice.uid)
-        .is_some_and(|schedule| view.roster().away_for(schedule).any(|away| away == worker))
+    view.schedule(notice.uid).is_some_and(|schedule| view.roster().is_away_for(schedule, worker))
 }
 
 /// Returns true for the return of machines that left again, and were forgotten while it waited.
@@ -475,7 +489,9 @@ fn is_of_forgotten_workers(view: &Machine, notice: &Notice) -> bool {
     let queue = view.schedule(notice.uid).and_then(|schedule| schedule.definition.target.queue());
     is_only_return
         && queue.is_some_and(|queue| {
-            !view.roster().workers_in(queue).any(|(name, _)| notice.workers.0.contains(name))
+            let is_known =
+                |name: &Arc<str>| view.roster().workers().contains_key(&(queue.clone(), name.clone()));
+            !notice.workers.0.iter().any(is_known)
         })
 }
 

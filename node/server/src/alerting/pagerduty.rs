@@ -65,6 +65,10 @@ fn ended_keys(cluster: &ClusterInfo, end: &NotifyEvent) -> Vec<String> {
     keys
 }
 
+pub(super) fn no_leader_key(cluster: &ClusterInfo) -> String {
+    key(cluster, &format!("campanile/cluster/cluster_problem/{NO_LEADER}"))
+}
+
 /// Returns the key of the incident for a kind of event. A renamed task keeps the key of its open incident.
 pub(super) fn dedup_key(cluster: &ClusterInfo, event: &NotifyEvent, kind: &str) -> String {
     let schedule = event.reported_as.as_ref().unwrap_or(&event.schedule);

@@ -10,9 +10,9 @@ use campanile_core::command::IncidentChange;
 use campanile_core::definition::{NoticeKind, NotifySettings};
 use campanile_core::format::Since;
 use campanile_core::id::ScheduleUid;
-use campanile_core::incident::{MemberStatus, Page, PageKey, PageStatus, Subject};
+use campanile_core::incident::{MemberStatus, Page, PageKey, PageStatus};
 use campanile_core::machine::Machine;
-use campanile_core::notice::{About, Notice};
+use campanile_core::notice::{About, MAX_NAMED_WORKERS, Notice};
 use campanile_core::schedule::Schedule;
 
 use super::message::{self, UnsentNotice};
@@ -27,9 +27,19 @@ const MAX_UNSENT: usize = 10;
 struct Wanted<'a> {
     settings: NotifySettings,
     /// The schedules that have the problem now, outside of a silence.
-    affected: Vec<(&'a Observation<'a>, &'a Schedule, NoticeKind)>,
+    affected: Vec<Affected<'a>>,
+    /// The first workers that are away.
+    workers: Vec<Arc<str>>,
     /// Whether one of them has had it for the group wait.
     is_due: bool,
+}
+
+struct Affected<'a> {
+    seen: &'a Observation<'a>,
+    schedule: &'a Schedule,
+    kind: NoticeKind,
+    /// True if its runs cannot start, because a worker is away.
+    lacks_worker: bool,
 }
 
 /// Returns the changes of the pages. Reads the ledger.
@@ -91,12 +101,13 @@ pub(super) fn service(
 }
 
 fn wanted<'a>(
-    observer: Observer<'_>,
+    observer: Observer<'a>,
     notifier: &Notifier,
     all: &'a [Observation<'a>],
 ) -> BTreeMap<PageKey, Wanted<'a>> {
     let mut pages = BTreeMap::new();
     let mut listed = BTreeSet::new();
+    let mut expanded = BTreeSet::new();
     let mut services = BTreeMap::new();
     for seen in all {
         let member = &observer.stored().members[&seen.subject];
@@ -118,14 +129,26 @@ fn wanted<'a>(
                 let Some(channel) = *services.entry(settings.clone()).or_insert_with_key(find) else {
                     continue;
                 };
-                let new = Wanted { settings, affected: Vec::new(), is_due: false };
+                let new = Wanted { settings, affected: Vec::new(), workers: Vec::new(), is_due: false };
                 let page = pages.entry((member.incident, channel)).or_insert(new);
-                if is_current
-                    && !observer.is_silenced(schedule)
-                    && listed.insert((member.incident, channel, schedule.uid))
+                if !is_current || observer.is_silenced(schedule) {
+                    continue;
+                }
+                page.is_due |= has_waited;
+                if let Some(name) = seen.subject.worker()
+                    && page.workers.len() < MAX_NAMED_WORKERS
+                    && !page.workers.contains(name)
                 {
-                    page.affected.push((seen, schedule, kind));
-                    page.is_due |= has_waited;
+                    page.workers.push(Arc::clone(name));
+                }
+                let is_new = expanded.insert((member.incident, channel, schedule.uid));
+                if !is_new {
+                    continue;
+                }
+                let lacks_worker = seen.is_of_worker() && observer.impact().lacks_worker(schedule);
+                for schedule in observer.expand(seen, schedule) {
+                    let is_new = listed.insert((member.incident, channel, schedule.uid));
+                    page.affected.extend(is_new.then_some(Affected { seen, schedule, kind, lacks_worker }));
                 }
             }
         }
@@ -136,12 +159,9 @@ fn wanted<'a>(
 /// Returns the page for an incident that is due, with the key of its first schedule.
 fn new_page(observer: Observer<'_>, notifier: &Notifier, wanted: &Wanted<'_>) -> Page {
     let machine = observer.machine;
-    let is_worker = |seen: &Observation<'_>| matches!(seen.subject, Subject::Worker(_));
-    let stops_jobs = wanted.affected.iter().any(|(seen, it, _)| is_worker(seen) && observer.lacks_worker(it));
-    let shown =
-        wanted.affected.iter().filter(|(_, schedule, _)| !stops_jobs || observer.lacks_worker(schedule));
-    let notices: Vec<_> =
-        shown.map(|(seen, schedule, kind)| notice(observer, seen, schedule, *kind)).collect();
+    let stops_jobs = wanted.affected.iter().any(|it| it.lacks_worker);
+    let shown = wanted.affected.iter().filter(|it| it.lacks_worker || !stops_jobs);
+    let notices: Vec<_> = shown.map(|affected| notice(observer, affected, &wanted.workers)).collect();
     let events = message::events(&notices, observer.records, machine);
     let payload = pagerduty::payload(&notifier.cluster, &events, stops_jobs);
     let mut settings = wanted.settings.clone();
@@ -157,23 +177,15 @@ fn new_page(observer: Observer<'_>, notifier: &Notifier, wanted: &Wanted<'_>) ->
 }
 
 /// Describes the present problem of a schedule as a notice, so that a page has the same words as a message.
-fn notice(
-    observer: Observer<'_>,
-    seen: &Observation<'_>,
-    schedule: &Schedule,
-    kind: NoticeKind,
-) -> UnsentNotice {
+fn notice(observer: Observer<'_>, affected: &Affected<'_>, workers: &[Arc<str>]) -> UnsentNotice {
+    let &Affected { seen, schedule, kind, .. } = affected;
     let condition = seen.condition.as_ref();
     let text =
         condition.map(|condition| detail(observer.machine, observer.health(), schedule, condition).into());
     let count = if kind == NoticeKind::Failed { schedule.consecutive_failures.max(1).into() } else { 1 };
     let notice = Notice {
         firing: seen.failure().or(condition.and_then(|condition| condition.firing)),
-        workers: Since(if let Subject::Worker(name) = &seen.subject {
-            vec![Arc::clone(name)]
-        } else {
-            Vec::new()
-        }),
+        workers: Since(if seen.is_of_worker() { workers.to_vec() } else { Vec::new() }),
         about: Since(About { reason: seen.reason(), texts: text.into_iter().collect(), ..About::default() }),
         ..Notice::new(schedule.uid, schedule.name.clone(), kind, observer.machine.applied(), observer.now)
     };

@@ -19,7 +19,7 @@ use campanile_core::time::Span;
 use campanile_raft::runtime::run_blocking_if;
 use tokio::time::sleep;
 
-use super::observation::{Observation, Observer};
+use super::observation::{ImpactCache, Observation, Observer};
 use super::{Sender, audience, incidents, paging, refusals};
 use crate::clock::Clock;
 use crate::cluster::leadership::{LeaderHandle, LeaderTask};
@@ -32,8 +32,6 @@ pub(super) const CHECKS: u64 = 12;
 const MAX_OPENED_PER_ENTRY: usize = 200;
 /// Maximum number of problems that one log entry closes or mutes.
 const MAX_CLOSED_PER_ENTRY: usize = 1_000;
-/// Number of schedules that are read directly on an async worker. More take milliseconds.
-const INLINE: usize = 5_000;
 
 /// Opens and closes problems while this node leads.
 pub(crate) struct ProblemTask<O> {
@@ -74,11 +72,10 @@ impl<O: LeaderHandle> ProblemTask<O> {
         let Sender { notifier, records, .. } = self.sender.clone();
         let machine = self.leader_handle.state();
         let now = self.clock.now().max(machine.clock());
-        let observer = Observer { machine: &machine, records: &records, notifier: Some(&notifier), now };
-        let reads_ledger = machine.problems().schedules().next().is_some();
-        for body in
-            run_blocking_if(reads_ledger || machine.schedule_count() > INLINE, || plan(self, observer))
-        {
+        let impact = &ImpactCache::new();
+        let observer =
+            Observer { machine: &machine, records: &records, notifier: Some(&notifier), now, impact };
+        for body in run_blocking_if(true, || plan(self, observer)) {
             if let Err(why) = self.leader_handle.propose(self.clock.now(), move |_, _| Some(body)).await {
                 return tracing::debug!(%why, "cannot record changes of health; retrying");
             }

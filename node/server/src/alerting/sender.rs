@@ -57,6 +57,14 @@ impl Sender {
         in_time(self.notifier.page(service, vec![request])).await
     }
 
+    /// Resolves the page of [`super::no_leader`]. If that fails, the end of the next problem of the cluster does it.
+    pub(super) async fn resolve_no_leader(&self, service: &Recipient) {
+        let resolve = pagerduty::resolve(&pagerduty::no_leader_key(&self.notifier.cluster));
+        if let Err(error) = in_time(self.notifier.page(service, vec![resolve])).await {
+            tracing::debug!(%service, error.why, "cannot resolve the page of a node without a leader");
+        }
+    }
+
     /// Returns true if some notices end the last problem that can be in the [overflow](pagerduty::OVERFLOW) of a service.
     fn ends_overflow(&self, view: &Machine, recipient: &Recipient, unsent: &[UnsentNotice]) -> bool {
         let mut open = view

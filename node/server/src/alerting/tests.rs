@@ -86,6 +86,18 @@ async fn every_incident_can_be_dismissed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn workers_that_leave_together_are_one_incident() {
+    let mut site = site(&[(Fault::DeadRack, 2, 10), (Fault::DeadWorker, 2, 20)]);
+    assert_eq!(site.pages_at(9).await, (2, 2));
+    let mut subjects: Vec<_> =
+        site.status(&NamespaceFilter::default()).into_iter().map(|it| it.subject).collect();
+    subjects.sort();
+    assert_eq!(subjects, ["2 workers", "worker batch-1"]);
+    assert_eq!(site.inbox.lock().unwrap().pager.about("workers web-1, web-2 are away").len(), 1);
+    assert_eq!(site.pages_at(18).await, (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_failover_repeats_nothing_while_another_channel_is_down() {
     // The notice of an outage stays until PagerDuty has it too.
     let mut site = site(&[(Fault::NoQuorum, 1, 3), (Fault::PagerDown, 3, 8), (FAILS, 4, 20)]);

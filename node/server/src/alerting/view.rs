@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use campanile_api::cluster::ClusterProblem;
 use campanile_api::health::Health;
@@ -10,9 +11,10 @@ use campanile_api::time::Rfc3339;
 use campanile_core::definition::NoticeKind;
 use campanile_core::health::Reason;
 use campanile_core::incident::{Cause, IncidentId, Member, MemberStatus, Subject};
+use campanile_core::schedule::Schedule;
 
 use super::observation::{Observation, Observer};
-use super::{cluster_problems, id_text, incidents, short_hash};
+use super::{cluster_problems, id_text, incidents, layout, short_hash};
 use crate::history::NamespaceFilter;
 use crate::reports::health::detail;
 
@@ -135,15 +137,15 @@ fn ungrouped(
     of_cluster.chain(of_teams).collect()
 }
 
-fn describe(observer: Observer<'_>, members: &Members<'_>) -> Incident {
+fn describe<'a>(observer: Observer<'a>, members: &Members<'a>) -> Incident {
     let (seen, member) = &members[0];
     let schedule = seen.schedules[0];
-    let mut uids = BTreeSet::new();
-    let affected: Vec<_> =
-        members.iter().flat_map(|(seen, _)| &seen.schedules).filter(|it| uids.insert(it.uid)).collect();
+    let affected = affected(observer, members);
     let is_root = members[1..].iter().all(|(other, it)| {
         matches!(it.cause, Some(Cause::Subject(Subject::Schedule(_)))) && other.reason() != seen.reason()
     });
+    let away = members.iter().filter(|(seen, _)| !seen.is_over).filter_map(|(seen, _)| seen.subject.worker());
+    let away: Vec<String> = away.map(ToString::to_string).collect();
     let health = Health::of(seen.condition.as_ref(), None);
     let failure = seen.failure();
     let reason = seen.reason().or(seen.main_reason()).or(member.reasons.last().copied()).map(Reason::as_str);
@@ -154,7 +156,10 @@ fn describe(observer: Observer<'_>, members: &Members<'_>) -> Incident {
         subject: if is_root { schedule.name.to_string() } else { format!("{} schedules", affected.len()) },
         reason: reason.or(seen.events.last().copied().map(NoticeKind::as_str)).unwrap_or_default().into(),
         detail: match (&seen.subject, &seen.condition) {
-            (Subject::Worker(name), Some(_)) => format!("worker {name} is away; start it, or forget it"),
+            (Subject::Worker(_), _) if !away.is_empty() => match &away[..] {
+                [name] => format!("worker {name} is away; start it, or forget it"),
+                all => format!("workers {} are away; start them, or forget them", layout::names(all.iter())),
+            },
             (Subject::LateRuns(_), _) => "a run was late or skipped, and none has succeeded since".into(),
             (_, Some(condition)) => detail(observer.machine, observer.health(), schedule, condition),
             (_, None) if member.status == MemberStatus::Dismissed => "a run has not ended".into(),
@@ -173,7 +178,11 @@ fn describe(observer: Observer<'_>, members: &Members<'_>) -> Incident {
         let next = vec!["campanile worker ls".into()];
         return Incident {
             kind: "worker".into(),
-            subject: format!("worker {name}"),
+            subject: match &away[..] {
+                [] => format!("worker {name}"),
+                [name] => format!("worker {name}"),
+                all => format!("{} workers", all.len()),
+            },
             description: None,
             next,
             ..incident
@@ -183,6 +192,18 @@ fn describe(observer: Observer<'_>, members: &Members<'_>) -> Incident {
         incident.next.push("campanile dead-letter rerun --failing".into());
     }
     incident
+}
+
+/// Returns the schedules of the members, each once.
+fn affected<'a>(observer: Observer<'a>, members: &Members<'a>) -> Vec<&'a Arc<Schedule>> {
+    let mut expanded = BTreeSet::new();
+    let mut listed = BTreeSet::new();
+    let samples =
+        members.iter().flat_map(|(seen, _)| seen.schedules.iter().map(move |sample| (seen, *sample)));
+    let all = samples
+        .filter(|(_, sample)| expanded.insert(sample.uid))
+        .flat_map(|(seen, sample)| observer.expand(seen, sample));
+    all.filter(|schedule| listed.insert(schedule.uid)).collect()
 }
 
 fn state(members: &Members<'_>) -> &'static str {

@@ -15,12 +15,16 @@ mod sign_in;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use campanile_api::problem::{Code, Problem};
 use campanile_core::token::Access;
 use futures_util::future::BoxFuture;
 use jsonwebtoken::jwk::{Jwk, JwkSet};
-use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header, get_current_timestamp};
+use jsonwebtoken::{
+    Algorithm, DecodingKey, Header, Validation, decode, decode_header, get_current_timestamp,
+};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use tokio::sync::{Mutex, MutexGuard};
@@ -132,7 +136,7 @@ impl Oidc {
     /// Fails with `unauthenticated` if the token is not valid, `forbidden` if no role matches, and `not_ready` if the
     /// issuer does not respond.
     pub async fn authenticate(&self, token: &str) -> Result<Principal, Problem> {
-        let header = decode_header(token).map_err(|error| invalid(&error))?;
+        let header = header_of(token)?;
         if session::is_session(&header) {
             return session::open(&self.options, token);
         }
@@ -146,9 +150,9 @@ impl Oidc {
 
     /// Checks the signature, the issuer and the audience of a token of the issuer, and returns its claims.
     async fn verify(&self, token: &str, audience: &str) -> Result<Value, Problem> {
-        let header = decode_header(token).map_err(|error| invalid(&error))?;
+        let header = header_of(token)?;
         if !ALGORITHMS.contains(&header.alg) {
-            return Err(unauthenticated(&format!("the algorithm {:?} is not accepted", header.alg)));
+            return Err(unsupported(&format!("{:?}", header.alg)));
         }
         let key = self.key(header.kid.as_deref()).await?;
         let mut validation = Validation::new(header.alg);
@@ -328,6 +332,25 @@ fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
 /// issuers whose users cannot choose their address say nothing about it.
 fn is_unverified(claims: &Value, name: &str) -> bool {
     claim(claims, &format!("{name}_verified")).is_some_and(|value| *value != true && value != "true")
+}
+
+/// Parses the header of a token. The library takes one with an algorithm that it does not know for malformed.
+fn header_of(token: &str) -> Result<Header, Problem> {
+    let algorithm = || {
+        let json = URL_SAFE_NO_PAD.decode(token.split('.').next()?).ok()?;
+        let name = serde_json::from_slice::<Value>(&json).ok()?["alg"].as_str()?.to_owned();
+        let is_name = name.len() <= 16 && name.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        (is_name && name.parse::<Algorithm>().is_err()).then_some(name)
+    };
+    decode_header(token)
+        .map_err(|error| algorithm().map_or_else(|| invalid(&error), |name| unsupported(&name)))
+}
+
+fn unsupported(algorithm: &str) -> Problem {
+    let supported = ALGORITHMS.map(|algorithm| format!("{algorithm:?}")).join(", ");
+    unauthenticated(&format!(
+        "the algorithm {algorithm} is not accepted; let the issuer sign with one of {supported}"
+    ))
 }
 
 fn invalid(error: &jsonwebtoken::errors::Error) -> Problem {

@@ -21,6 +21,7 @@ use futures_util::future::BoxFuture;
 
 use crate::clock::skew::{ClockJump, ClockSkew};
 use crate::fitness::{Fitness, Statement};
+use crate::progress::Progress;
 use campanile_api::cluster::{Node, NodeProblem};
 
 /// Creates an operation from the timestamp of the new entry and the current state. `None` proposes nothing. All other
@@ -106,9 +107,19 @@ pub trait ClusterHandle: Send + Sync + 'static {
     /// Records what another node has said about itself, for [`Self::fitness`]. `None` if it has not responded.
     fn record_statement(&self, _node: NodeId, _statement: Option<Statement>) {}
 
-    /// Returns an error text if this node is the leader but does not commit the firings that are due.
-    fn overdue_ticks(&self) -> Option<String> {
-        None
+    /// Returns whether this node, as the leader, gets jobs started on time.
+    fn progress(&self) -> Progress {
+        Progress::OnTime
+    }
+
+    /// Returns how fast this node writes and commits. It is cheap enough for every request.
+    fn latencies(&self) -> campanile_raft::Progress {
+        campanile_raft::Progress::default()
+    }
+
+    /// Returns the time to add to a timeout that includes a commit. It is zero unless the disks of a quorum are slow.
+    fn allowance(&self) -> Duration {
+        self.latencies().allowance()
     }
 
     /// Returns true if the configuration names this node as the preferred leader.
@@ -227,6 +238,8 @@ pub struct ClusterStatus {
     pub last_log: LogIndex,
     /// Why the last snapshot of this node failed its verification.
     pub unsound_snapshot: Option<String>,
+    /// Why no leader reaches this node, if its peer address has changed.
+    pub address_change: Option<String>,
     /// What the comparisons of this node with the others have found.
     pub consistency: ConsistencyReport,
     pub nodes: Vec<Node>,

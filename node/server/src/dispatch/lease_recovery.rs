@@ -24,11 +24,25 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Finds out whether this node has the lease, and sends the request if it does. The lease was requested at
 /// `requested_at` or earlier.
 pub(super) async fn recover_lease(ready: ReadyFiring, requested_at: Instant, context: DispatchContext) {
-    let lease = tokio::time::timeout(TIMEOUT, wait_for_lease(&ready, &context)).await.ok().flatten();
+    let lease = tokio::select! {
+        biased;
+        lease = wait_for_lease(&ready, &context) => lease,
+        () = time_out(&context) => None,
+    };
     if let Some(lease) = lease {
         tracing::debug!(firing = %ready.firing.id, attempt = lease.attempt.0, "recovered a lease whose reply was lost");
         let requested_at = requested_at.min(started_at(&lease, &context));
         Attempt { ready, lease, requested_at }.run(context).await;
+    }
+}
+
+/// Waits for the timeout, which grows if the disks turn out to be slow meanwhile.
+async fn time_out(context: &DispatchContext) {
+    let started = Instant::now();
+    while let Some(left) = (TIMEOUT + context.cluster.allowance()).checked_sub(started.elapsed())
+        && !left.is_zero()
+    {
+        tokio::time::sleep(left).await;
     }
 }
 

@@ -91,7 +91,11 @@ fn can_retry(firing: &Firing, now: Timestamp) -> bool {
 async fn report(context: &DispatchContext, orphans: Vec<(NodeId, SettleAttempt)>) {
     for reports in split_reports(orphans.into_iter().map(|(_, report)| report).collect(), None) {
         let attempts = reports.settles.len();
-        match context.lease_commands.submit(reports, Instant::now() + TIMEOUT).await {
+        match context
+            .lease_commands
+            .submit(reports, Instant::now() + TIMEOUT + context.cluster.allowance())
+            .await
+        {
             Ok(_) => tracing::info!(attempts, "retrying the webhooks that were in flight on a lost node"),
             Err(error) => return tracing::debug!(%error, "the attempts of a lost node were not ended"),
         }

@@ -39,6 +39,18 @@ async fn resolve(policy: &EgressPolicy, name: &str) -> Result<Vec<String>, Strin
     Ok(found.map_err(|error| error.to_string())?.iter().map(IpAddr::to_string).collect())
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_request_through_a_proxy_waits_for_silent_dns_only_if_its_host_is_not_listed() {
+    let silent: DnsLookup = Arc::new(|_| Box::pin(std::future::pending()));
+    let policy = EgressPolicy::with_lookup(rules(&["listed.test"], &[]), Arc::new(Vec::new), silent);
+    for (host, is_sent) in [("listed.test", true), ("other.test", false)] {
+        let url = format!("http://{host}/").parse().unwrap();
+        let checked = policy.check_for_proxy(&url, ClientKind::Default);
+        let checked = tokio::time::timeout(Duration::from_millis(1_100), checked).await;
+        assert_eq!(matches!(checked, Ok(Ok(()))), is_sent, "{host}");
+    }
+}
+
 #[tokio::test]
 async fn every_notation_of_a_private_address_is_denied() {
     let never = |ip: &str| {

@@ -16,7 +16,15 @@ const LOG_TIME: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 
 fn healthy_facts() -> Facts {
     let (now, log_time) = (LOG_TIME, LOG_TIME);
-    Facts { is_caught_up: true, lag: 0, snapshot: None, now, skew: ClockSkew::default(), log_time }
+    Facts {
+        is_caught_up: true,
+        lag: 0,
+        snapshot: None,
+        is_disk_degraded: false,
+        now,
+        skew: ClockSkew::default(),
+        log_time,
+    }
 }
 
 /// Returns the view of each running node. Each word is a voter, and each letter one of its keys. `-` has no key, `!` is
@@ -77,6 +85,7 @@ fn a_node_is_unfit_until_it_votes_and_has_the_data() {
             Cause::Behind,
             "waits for 3 entries",
         ),
+        (true, Facts { is_disk_degraded: true, ..healthy_facts() }, Cause::Disk, "its disk keeps stalling"),
         (true, Facts { lag: 10_001, ..healthy_facts() }, Cause::Behind, "has not caught up"),
         (
             false,
@@ -96,7 +105,7 @@ fn a_node_is_unfit_until_it_votes_and_has_the_data() {
         view.own.verdict = view.evaluate(&view.own, &facts, POLICY);
         let unfit = view.unfit_for_clients().unwrap();
         assert!(unfit.cause == cause && unfit.detail.contains(text), "{unfit:?}");
-        assert!(!view.takes_attempts(), "not even if no other node is fitter");
+        assert_eq!(view.takes_attempts(), cause == Cause::Disk, "while no other node is fitter");
     }
     assert_eq!(letters(&views("-", "", |_| Facts { lag: 10_000, ..healthy_facts() })), "f");
 }

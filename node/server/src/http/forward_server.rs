@@ -90,8 +90,7 @@ async fn handle_frame(handlers: Router, service: &Arc<Service>, frame: &Bytes) -
         },
         fingerprint: fingerprint(&forwarded.head.method, path, &forwarded.body),
         deadline: Instant::now()
-            + Duration::from_millis(*timeout_ms)
-                .min(time_limit(service.options().write_timeout, &forwarded.body)),
+            + Duration::from_millis(*timeout_ms).min(time_limit(service.write_timeout(), &forwarded.body)),
     };
     let _permit = match forwarded.body.len() > BODY_LIMIT {
         true => match service.large_requests.permit().await {

@@ -104,7 +104,7 @@ impl ForwardableWrite {
             namespaces: (&*access).into(),
             origin: client.map(|client| client.origin(app.service.cluster_handle().node())),
             fingerprint: fingerprint(parts.method.as_str(), parts.uri.path(), &body),
-            deadline: Instant::now() + time_limit(app.service.options().write_timeout, &body),
+            deadline: Instant::now() + time_limit(app.service.write_timeout(), &body),
             key: RequestKey::from_header(
                 single_header(&parts.headers, &IDEMPOTENCY_KEY)?,
                 app.service.now(),

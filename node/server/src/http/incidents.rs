@@ -7,7 +7,7 @@ use campanile_api::incident::{IncidentDismissal, Incidents};
 use super::App;
 use super::query::QueryParams;
 use super::response::{ApiResult, ok, read_state};
-use crate::alerting::view;
+use crate::alerting::{ImpactCache, view};
 use crate::service::write::Caller;
 
 /// List the open incidents.
@@ -28,7 +28,7 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
     let consistency = params.finish_read()?;
     let found = app.service.cluster_problems_for(&user).await;
     read_state(&app, consistency, move |service, machine| {
-        Ok(view::list(service.observer(machine), &selected, &found))
+        Ok(view::list(service.observer(machine, &ImpactCache::new()), &selected, &found))
     })
     .await
 }

@@ -40,14 +40,12 @@ const CHECKS: u32 = 12;
 const PAUSE: Duration = Duration::from_secs(1);
 /// Number of workers in one request, so that a node responds in time however many workers a team has.
 const PAGE: usize = 1_000;
-/// Number of schedules that are read directly on an async worker. More take milliseconds.
-const INLINE: usize = 5_000;
 /// Maximum size of the names in one log entry, in bytes. An entry can have 100 KiB.
 const MAX_LIST_BYTES: usize = 80_000;
 /// A worker that is away for this long is forgotten.
 const FORGET_AFTER: Span = Span::from_secs(7 * 86_400);
-/// Maximum number of workers in one log entry. Each has up to 16 labels, and a notice for each of its schedules.
-const MAX_WORKERS_PER_ENTRY: usize = 10;
+/// Maximum number of workers in one log entry before format version 9, in which each has an event for each of its schedules.
+const MAX_UNBATCHED_WORKERS: usize = 10;
 /// Maximum number of schedules in one log entry.
 const MAX_SCHEDULES_PER_ENTRY: usize = 2_000;
 
@@ -127,11 +125,7 @@ impl<O: LeaderHandle> LeaderTask for WorkersTask<O> {
         }
         if tables.has_roster {
             while self.propose(|state| plan_workers(state, &self.view, self.clock.now())).await {}
-            self.propose(|state| {
-                let plan = || plan_waits(state, &self.view, self.clock.now(), self.grace_period);
-                run_blocking_if(state.roster().waits().nth(INLINE).is_some(), plan)
-            })
-            .await;
+            self.propose(|state| plan_waits(state, &self.view, self.clock.now(), self.grace_period)).await;
         }
         // Whether the interval ends or the tables change, the next step updates them.
         let _ = timeout(interval, self.wait_for_change(&tables)).await;
@@ -147,7 +141,7 @@ impl<O: LeaderHandle> WorkersTask<O> {
 
     /// Returns true if the state has changed. The next step repeats a proposal that has failed.
     async fn propose(&self, plan: impl FnOnce(&Machine) -> Option<Operation> + Send) -> bool {
-        let Some(update) = plan(&self.leader_handle.state()) else { return false };
+        let Some(update) = run_blocking_if(true, || plan(&self.leader_handle.state())) else { return false };
         let reply = self.leader_handle.propose(self.clock.now(), move |_, _| Some(update));
         matches!(reply.await, Ok(Some(Reply::Changed(true))))
     }
@@ -331,10 +325,26 @@ fn plan_workers(state: &Machine, view: &View, now: Timestamp) -> Option<Operatio
             update.forgotten.push(key.clone());
         }
     }
-    update.present.truncate(MAX_WORKERS_PER_ENTRY);
-    update.away.truncate(MAX_WORKERS_PER_ENTRY);
-    update.forgotten.truncate(MAX_WORKERS_PER_ENTRY);
+    let max_count = if state.has(Gate::WorkerChangesBatched) { usize::MAX } else { MAX_UNBATCHED_WORKERS };
+    let key_bytes = |(queue, name): &WorkerKey| queue.len() + name.len() + 16;
+    truncate(&mut update.present, max_count, |(key, profile)| {
+        let labels = profile.labels.iter().map(|(key, value)| key.len() + value.len() + 16);
+        key_bytes(key) + 16 + labels.chain(profile.namespaces.0.iter().map(|it| it.len() + 8)).sum::<usize>()
+    });
+    truncate(&mut update.away, max_count, key_bytes);
+    truncate(&mut update.forgotten, max_count, key_bytes);
     roster_operation(update)
+}
+
+/// Shortens one of the three lists of workers in a log entry. The first worker always stays.
+fn truncate<T>(workers: &mut Vec<T>, max_count: usize, bytes_of: impl Fn(&T) -> usize) {
+    let mut bytes = 0;
+    let fitting = workers.iter().take_while(|worker| {
+        bytes += bytes_of(worker);
+        bytes <= MAX_LIST_BYTES / 3
+    });
+    let count = fitting.count();
+    workers.truncate(count.clamp(1, max_count));
 }
 
 /// Returns the change for the schedules that no longer wait for a worker.

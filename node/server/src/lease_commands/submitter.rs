@@ -3,15 +3,16 @@
 //! At most [`MAX_IN_FLIGHT`] batches are in flight. Meanwhile, new commands are collected for the next batch. So a busy
 //! node writes few large log entries, and on an idle node no command waits.
 
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::command::{LeaseOps, Operation};
+use campanile_core::command::Operation;
 use campanile_core::id::Epoch;
 use campanile_core::reply::{LeaseOpsResult, Rejection, Reply};
 use campanile_raft::{runtime, versioned};
 use tokio::sync::{Semaphore, mpsc};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tokio_util::task::TaskTracker;
 
 use super::{Batch, PendingCommand, Route};
@@ -21,7 +22,9 @@ use crate::cluster::peer::lease_frame;
 
 /// Maximum number of batches in flight.
 const MAX_IN_FLIGHT: usize = 2;
-/// Timeout of one try. An old leader that does not know about a new one never replies.
+/// While the disks are slow, a batch stops counting after this time, so that further ones can share the next sync.
+const SLOW_BATCH: Duration = Duration::from_millis(250);
+/// Timeout of one try, unless the disks are slow. An old leader that does not know about a new one never replies.
 const TRY_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a new leader before the next try.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -53,8 +56,20 @@ pub(super) async fn run(
         }
         let (cluster, clock) = (Arc::clone(&cluster), Arc::clone(&clock));
         runtime::spawn_on(&tasks, async move {
-            submit_batch(&*cluster, &clock, batch).await;
-            drop(permit);
+            let submitted = submit_batch(&*cluster, &clock, batch);
+            let overtaken = async {
+                sleep(SLOW_BATCH).await;
+                while cluster.allowance().is_zero() {
+                    sleep(SLOW_BATCH).await;
+                }
+                drop(permit);
+                pending().await
+            };
+            tokio::select! {
+                biased;
+                () = submitted => {}
+                () = overtaken => {}
+            }
         });
     }
     tasks.close();
@@ -110,7 +125,7 @@ async fn try_once(
     batch: &Batch,
     is_leader: bool,
 ) -> Result<LeaseOpsResult, NotCommitted> {
-    let until = batch.deadline().unwrap_or_else(Instant::now).min(Instant::now() + TRY_TIMEOUT);
+    let until = batch.deadline().unwrap_or_else(Instant::now).min(Instant::now() + try_timeout(cluster));
     let unknown = || NotCommitted::Unknown("no answer in time".into());
     if is_leader {
         let work = batch.work();
@@ -128,10 +143,14 @@ async fn try_once(
     lease_frame::decode_response(&response)
 }
 
+fn try_timeout(cluster: &dyn ClusterHandle) -> Duration {
+    TRY_TIMEOUT + cluster.allowance()
+}
+
 /// Waits until a later leader has begun. The earlier one may hang, and never reply.
 async fn next_epoch(cluster: &dyn ClusterHandle, epoch: Epoch) {
     while cluster.state().epoch() == epoch {
-        tokio::time::sleep(PAUSE).await;
+        sleep(PAUSE).await;
     }
 }
 
@@ -151,17 +170,12 @@ pub(super) async fn handle_request(
     request: &[u8],
 ) -> bytes::Bytes {
     let result = match lease_frame::decode_request(request) {
-        Ok((work, within)) if cluster.is_leader() => submit_remote(lease_commands, work, within).await,
+        Ok((work, within)) if cluster.is_leader() => {
+            let deadline = Instant::now() + within.min(try_timeout(cluster));
+            lease_commands.submit_via(Route::ThisNode, work, deadline).await
+        }
         Ok(_) => Err(NotCommitted::NotSent("this node does not lead".into())),
         Err(why) => Err(NotCommitted::NotSent(why)),
     };
     lease_frame::encode_response(cluster.state().format_level(), &result)
-}
-
-async fn submit_remote(
-    lease_commands: &super::LeaseCommands,
-    work: LeaseOps,
-    within: Duration,
-) -> Result<LeaseOpsResult, NotCommitted> {
-    lease_commands.submit_via(Route::ThisNode, work, Instant::now() + within.min(TRY_TIMEOUT)).await
 }

@@ -8,9 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-use campanile_api::time::Rfc3339;
-use campanile_core::query;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::time::Timestamp;
 use campanile_raft::{Consensus, TimestampLimit, runtime};
 use tokio_util::sync::CancellationToken;
 
@@ -58,12 +56,6 @@ impl ClockSkewMonitor {
         self.policy.jump(self.clock.now(), self.consensus.machine().clock())
     }
 
-    /// Returns a text if firings have been due for too long without a committed tick.
-    pub(super) fn overdue_ticks(&self) -> Option<String> {
-        let view = self.consensus.machine();
-        overdue(query::next_due(&view), view.clock(), self.now(), self.policy.tolerance())
-    }
-
     /// Checks the clock until `stop`.
     pub(super) async fn watch(self, stop: CancellationToken) {
         let mut watch = SkewWatcher { clocks: self, last_logged: LastLogged::default() };
@@ -79,13 +71,6 @@ impl ClockSkewMonitor {
             () = checks => {}
         }
     }
-}
-
-/// Returns an error text if something has been `due` for longer than `tolerance` and the time of the `log` has not
-/// reached it. A leader that works off a backlog advances the log's time with each tick.
-fn overdue(due: Option<Timestamp>, log: Timestamp, now: Timestamp, tolerance: Span) -> Option<String> {
-    let due = due.filter(|due| now.since(*due) > tolerance && log <= *due)?;
-    Some(format!("ticks are not committed: runs have been due since {}", Rfc3339(due)))
 }
 
 struct SkewWatcher {
@@ -134,27 +119,6 @@ impl SkewWatcher {
                 ?versions,
                 "the nodes have different versions of the tz database: install the same release on all of them"
             );
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ticks_are_overdue_if_a_run_is_due_and_the_log_time_does_not_advance() {
-        let at = |seconds: i64| Timestamp::from_millis(1_000_000 + seconds * 1_000);
-        for (due, log, now, is_overdue, why) in [
-            (None, 0, 9_000, false, "nothing is due: everything is paused, or the cluster is idle"),
-            (Some(60), 0, 50, false, "the next run is in the future"),
-            (Some(10), 9, 15, false, "a failover"),
-            (Some(10), 9, 16, true, "nothing was committed since"),
-            (Some(10), 10, 16, true, "the last entry has exactly that time"),
-            (Some(10), 16, 16, false, "the leader works off a backlog"),
-        ] {
-            let found = overdue(due.map(at), at(log), at(now), Span::from_secs(5));
-            assert_eq!(found.is_some(), is_overdue, "{why}");
         }
     }
 }

@@ -80,6 +80,7 @@ impl FitnessView {
             is_caught_up: status.is_caught_up,
             lag: status.committed.0.saturating_sub(status.applied.0),
             snapshot: status.awaited_snapshot.clone(),
+            is_disk_degraded: self.consensus.progress().is_disk_degraded,
             now: self.clocks.now(),
             skew: self.clocks.skew(),
             log_time: machine.clock(),
@@ -107,6 +108,7 @@ impl FitnessView {
             is_caught_up: true,
             lag: member.lag.unwrap_or_default(),
             snapshot: None,
+            is_disk_degraded: false,
             now,
             skew: self.clocks.policy().compare(offsets.map(|other| Some(other?.saturating_sub(offset)))),
             // A node that is behind has an old log time.

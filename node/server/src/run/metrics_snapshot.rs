@@ -76,7 +76,7 @@ impl MetricsSource {
             ("state_mismatches", "Other nodes whose state differed from that of this node at the last comparison", cluster_status.consistency.states.values().filter(|it| !it.is_equal).count() as u64),
             ("format_version", "Version of the data format that the cluster writes", view.format_level().0.into()),
             ("disk_guard", "1 if the disks have less space than watchdog.min_free_disk, and users can only delete, pause and cancel; 2 below half of it, when no schedules run", self.service.disk_guard().level() as u64),
-            ("disk_hanging", "1 if a write to the log hangs; this node does not lead", status.watchdogs.disk_hangs_now.into()),
+            ("disk_hanging", "1 if a write to the log hangs; this node leaves the leadership to a faster one", status.watchdogs.disk_hangs_now.into()),
         ] {
             to.register(name, help, ConstGauge::new(value));
         }

@@ -7,9 +7,11 @@ use bytes::Bytes;
 use campanile_core::command::{Operation, Tick};
 use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
+use campanile_core::query;
 use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::consistency::ConsistencyReport;
+use campanile_raft::progress::is_slow;
 use campanile_raft::runtime::watch;
 use campanile_raft::tls::CertificateStore;
 use campanile_raft::{Absence, Consensus, Member, MembershipError, Proposer, TransferProgress};
@@ -23,6 +25,7 @@ use crate::cluster::handle::{
     ClusterHandle, ClusterStatus, Leader, MembershipChangeError, NotCommitted, Plan, detached,
 };
 use crate::fitness::{Fitness, Statement};
+use crate::progress::{self, Backlog, Progress};
 use crate::service::restore::WriteGate;
 use campanile_api::cluster::{Node, NodeProblem, SnapshotTransfer, StateCheck};
 use campanile_api::time::Rfc3339;
@@ -220,6 +223,7 @@ impl ClusterHandle for RaftCluster {
         };
         ClusterStatus {
             unsound_snapshot: self.consensus.unsound_snapshot(),
+            address_change: status.address_change.clone(),
             name: self.name.clone(),
             id: status.cluster.map(|id| id.to_string()),
             max_round_trip: Some(status.max_round_trip),
@@ -272,8 +276,23 @@ impl ClusterHandle for RaftCluster {
         self.fitness.record(node, statement);
     }
 
-    fn overdue_ticks(&self) -> Option<String> {
-        self.clocks.overdue_ticks().filter(|_| self.is_leader() && self.consensus.status().is_current())
+    fn progress(&self) -> Progress {
+        let status = self.consensus.status();
+        if status.leader != Some(status.node) {
+            return Progress::OnTime;
+        }
+        let state = self.state();
+        let due = if status.is_current() { query::next_due(&state) } else { None };
+        let overdue =
+            progress::overdue(due, state.clock(), self.clocks.now(), self.clocks.policy().tolerance());
+        let slow =
+            status.members.iter().filter(|it| it.voter && it.absence.is_none() && is_slow(it.write_latency));
+        let slow_disks = slow.map(|member| (member.node, member.write_latency)).collect();
+        Backlog { has_epoch: self.is_leader(), log: self.latencies(), overdue, slow_disks }.progress()
+    }
+
+    fn latencies(&self) -> campanile_raft::Progress {
+        self.consensus.progress()
     }
 
     fn is_preferred_leader(&self) -> bool {

@@ -41,6 +41,7 @@ use crate::history::HistoryStore;
 use crate::http::{self, App, AppState, BackupServices, ReadyFor};
 use crate::leader::{self, LeaderContext, Retention, Shutdown, WorkerFinder};
 use crate::metrics::Metrics;
+use crate::progress::Progress;
 use crate::service::output::OutputQuery;
 use crate::service::{Service, ServiceOptions, ServiceParts};
 
@@ -135,8 +136,12 @@ impl NodeServices {
         .with_api_certificate(dependencies.api_certificate)
         .with_preferred_leader(dependencies.is_preferred_leader == Some(true));
         let cluster = Arc::new(cluster);
-        let options =
-            ServiceOptions { plan, timer_limits: dependencies.timer_limits, ..ServiceOptions::default() };
+        let options = ServiceOptions {
+            plan,
+            max_clock_skew: guard.max_ahead,
+            timer_limits: dependencies.timer_limits,
+            ..ServiceOptions::default()
+        };
         let parts = ServiceParts {
             metrics: Some(Arc::clone(&metrics)),
             egress: Some(dependencies.egress),
@@ -209,7 +214,10 @@ impl NodeServices {
         if let Some(notifier) = dependencies.notifier.clone() {
             let cluster = Arc::clone(&cluster);
             let watch = alerting::watch_leader(notifier, clock, cluster.node(), move || {
-                (cluster.state(), cluster.has_majority())
+                let (state, status) = (cluster.state(), cluster.status());
+                // A leader counts only when it has committed its first entry.
+                let has_leader = status.leader.is_some() && state.current_leader().term.0 == status.term;
+                (state, has_leader.then(|| cluster.latencies().commit_delay.unwrap_or_default()))
             });
             let watch = stop.stop.clone().run_until_cancelled_owned(watch);
             runtime::spawn(essential("the alert about a missing leader", &stop.stop, watch));
@@ -386,7 +394,8 @@ fn unready_reasons(
     if status.leader_with_quorum.is_none() {
         reasons.push(no_quorum(&status));
     }
-    if status.watchdogs.disk_hangs_now {
+    reasons.extend(status.address_change.clone());
+    if status.watchdogs.disk_hangs_now && purpose == ReadyFor::Everything {
         reasons.push("the disk hangs: a write to the log has not completed".to_owned());
     }
     let fitness = service.cluster_handle().fitness();
@@ -396,9 +405,10 @@ fn unready_reasons(
     };
     reasons.extend(unfit.map(|unfit| format!("this node is not ready: {}", unfit.detail)));
     if purpose == ReadyFor::Everything {
-        reasons.extend(
-            service.cluster_handle().overdue_ticks().into_iter().chain(service.disk_guard().reason()),
-        );
+        if let Progress::Stopped(why) = service.cluster_handle().progress() {
+            reasons.push(why);
+        }
+        reasons.extend(service.disk_guard().reason());
     }
     reasons
 }

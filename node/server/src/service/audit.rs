@@ -75,8 +75,7 @@ impl Service {
 /// Handles an action from another node. Returns `None` for other frames.
 pub(crate) async fn handle_frame(service: &Service, frame: &Bytes) -> Option<Bytes> {
     let command: RecordAction = peer::request::decode(FrameType::Action, frame)?;
-    let recorded =
-        service.propose_action(command, Instant::now() + service.replica.options.write_timeout).await;
+    let recorded = service.propose_action(command, service.replica.write_deadline()).await;
     let why = recorded.err().map(|error| match error {
         WriteError::Problem(problem) => problem.detail,
         WriteError::NotCommitted(error) => error.to_string(),

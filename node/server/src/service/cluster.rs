@@ -17,8 +17,9 @@ use campanile_core::id::NodeId;
 use campanile_core::machine::Machine;
 use campanile_core::reply::Reply;
 use campanile_core::time::Span;
+use campanile_raft::progress::is_slow;
 
-use self::summary::Progress;
+use self::summary::Leadership;
 use super::Service;
 use super::audit::{ACCEPT_CLOCK, REMOVE_NODE, TRANSFER_LEADERSHIP};
 use super::write::{Caller, WriteError, rejection_error};
@@ -26,6 +27,7 @@ use crate::alerting::cluster_refusals;
 use crate::cluster::handle::{ClusterStatus, MembershipChangeError, detached};
 use crate::cluster::peer::node_report::{self, FitnessReport, LeaderReport, NodeReport};
 use crate::fitness::{self, Fitness};
+use crate::progress::Progress;
 
 /// Maximum difference between the time that an operator accepts and the clock. A larger one means that the clock has
 /// jumped again.
@@ -35,7 +37,7 @@ const CLOCK_TOLERANCE: Span = Span::from_secs(10 * 60);
 struct ClusterSurvey {
     status: ClusterStatus,
     reports: BTreeMap<u64, NodeReport>,
-    progress: Progress,
+    leadership: Leadership,
     /// The warnings about fitness and settings.
     warnings: Vec<String>,
 }
@@ -47,9 +49,14 @@ impl Service {
         let (cluster, status) = (self.cluster_handle(), self.cluster_handle().status());
         let fitness = cluster.fitness();
         let unfit = fitness.own.unfit();
+        let (stop, delay) = match cluster.progress() {
+            Progress::OnTime => (None, None),
+            Progress::Late(why) => (None, Some(ClusterProblem::of_cluster(ClusterProblem::JOBS_LATE, why))),
+            Progress::Stopped(why) => (Some(why), None),
+        };
         let obstacle = || {
             let stops_jobs = unfit.filter(|unfit| unfit.cause.stops_jobs()).map(|unfit| unfit.detail.clone());
-            stops_jobs.or_else(|| cluster.overdue_ticks()).or_else(|| self.disk.reason())
+            stops_jobs.or_else(|| stop.clone()).or_else(|| self.disk.reason())
         };
         let settings = fitness.own.statement.as_ref().map(|own| own.settings.clone()).unwrap_or_default();
         let followers = status.nodes.iter().filter(|node| node.is_up()).map(|node| node.id).collect();
@@ -69,9 +76,11 @@ impl Service {
                 && !self.replica.stopping.is_cancelled()
                 && has_space()
                 && unfit.is_none()
+                && !is_slow(cluster.latencies().write_latency)
                 && obstacle().is_none(),
             fitness: Some(FitnessReport { unfit: unfit.cloned(), settings }),
             problems: [
+                delay.into_iter().collect(),
                 problems::local_problems(&status, &self.disk, self.now()),
                 refusals.unwrap_or_default(),
             ]
@@ -86,9 +95,9 @@ impl Service {
         let others = others.into_iter().filter_map(|(node, report)| Some((node.0, report?)));
         let reports: BTreeMap<u64, NodeReport> =
             others.chain([(status.node.0, self.node_report())]).collect();
-        let progress = add_reports(&mut status, &reports);
+        let leadership = add_reports(&mut status, &reports);
         let warnings = add_fitness(&mut status, &cluster.fitness());
-        ClusterSurvey { status, reports, progress, warnings }
+        ClusterSurvey { status, reports, leadership, warnings }
     }
 
     /// Returns what is wrong with the cluster itself.
@@ -102,12 +111,17 @@ impl Service {
         let survey = self.survey().await;
         let (fitness, now) = (self.cluster_handle().fitness(), self.now());
         let problems = problems::cluster_problems(&survey, machine, &fitness, now);
-        let ClusterSurvey { status, progress, mut warnings, .. } = survey;
-        let (tolerates_failures, summary) = summary::summarize(&status.nodes, &progress);
+        let ClusterSurvey { status, leadership, mut warnings, .. } = survey;
+        let (tolerates_failures, summary) = summary::summarize(&status.nodes, &leadership);
         warnings.extend(problems::status_warnings(&status, now));
         let is_warning = |kind: &str| {
             kind.ends_with("certificate")
-                || [ClusterProblem::LEDGER_MISMATCH, ClusterProblem::NOTIFICATION_FAILED].contains(&kind)
+                || [
+                    ClusterProblem::LEDGER_MISMATCH,
+                    ClusterProblem::NOTIFICATION_FAILED,
+                    ClusterProblem::JOBS_LATE,
+                ]
+                .contains(&kind)
         };
         warnings.extend(problems.iter().filter(|it| is_warning(&it.kind)).map(|it| it.detail.clone()));
         warnings.extend(problems::full_tables(machine.shared_fills()));
@@ -117,7 +131,7 @@ impl Service {
         Cluster {
             name: status.name,
             id: status.id,
-            committing: Some(summary::is_committing(&status.nodes, &progress)),
+            committing: Some(summary::is_committing(&status.nodes, &leadership)),
             summary,
             tolerates_failures,
             node: status.node.0,
@@ -214,23 +228,24 @@ impl Service {
 }
 
 /// Adds what the nodes have reported to the status, and returns whether firings are committed.
-fn add_reports(status: &mut ClusterStatus, reports: &BTreeMap<u64, NodeReport>) -> Progress {
+fn add_reports(status: &mut ClusterStatus, reports: &BTreeMap<u64, NodeReport>) -> Leadership {
     let lead = status.leader.and_then(|leader| reports.get(&leader.0)?.lead.as_ref());
     for node in &mut status.nodes {
         node.free_disk_bytes = reports.get(&node.id).and_then(|report| report.free_disk);
         node.version =
             reports.get(&node.id).and_then(|report| report.version.clone().or_else(|| node.early_release()));
-        if node.is_up() && lead.is_some_and(|lead| !lead.followers.contains(&node.id)) {
+        let has_moved = node.id == status.node.0 && status.address_change.is_some();
+        if has_moved || node.is_up() && lead.is_some_and(|lead| !lead.followers.contains(&node.id)) {
             node.problem = Some(detached());
         }
     }
     if status.leader.is_some() {
-        return lead.and_then(|lead| lead.obstacle.clone()).map_or(Progress::Commits, Progress::Blocked);
+        return lead.and_then(|lead| lead.obstacle.clone()).map_or(Leadership::Commits, Leadership::Blocked);
     }
     // If the named leader has responded too, its own report decides whether it still leads.
     let leads = |leader: &u64| reports.get(leader).is_none_or(|report| report.leader == Some(*leader));
     let mut named = reports.values().filter_map(|report| report.leader);
-    named.find(leads).map_or(Progress::NoLeader, Progress::CommitsElsewhere)
+    named.find(leads).map_or(Leadership::NoLeader, Leadership::CommitsElsewhere)
 }
 
 /// Adds to each node why it is not ready and in which settings it differs. Returns the same as warnings.

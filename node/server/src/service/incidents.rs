@@ -13,16 +13,16 @@ use campanile_core::machine::Machine;
 use super::Service;
 use super::schedules::propose;
 use super::write::{Caller, PlanWrite, WriteError};
-use crate::alerting::{Observer, view};
+use crate::alerting::{ImpactCache, Observer, view};
 use crate::history::NamespaceFilter;
 
 /// Maximum number of members that one request dismisses.
 const MAX_DISMISSED: usize = 1_000;
 
 impl Service {
-    pub(crate) fn observer<'a>(&'a self, machine: &'a Machine) -> Observer<'a> {
+    pub(crate) fn observer<'a>(&'a self, machine: &'a Machine, impact: &'a ImpactCache) -> Observer<'a> {
         let now = self.now().max(machine.clock());
-        Observer { machine, records: self.history_store(), notifier: self.notifier.as_deref(), now }
+        Observer { machine, records: self.history_store(), notifier: self.notifier.as_deref(), now, impact }
     }
 
     /// Returns the problems of the cluster, if the user can see them.
@@ -46,7 +46,8 @@ impl Service {
         // An earlier try of this request may have ended the incident, although its response was lost.
         let is_repeated = matches!(machine.requests().lookup(&caller.request()), Ok(Some(_)));
         let members = self.run_blocking_for_write(move |service| {
-            let observer = service.observer(&machine);
+            let impact = ImpactCache::new();
+            let observer = service.observer(&machine, &impact);
             let members = view::members(observer, &selected, &found, incident);
             let members = members.or(is_repeated.then(Vec::new)).ok_or(not_found)?;
             members.iter().try_for_each(|(subject, _)| check_dismissal(observer, &selected, subject))?;

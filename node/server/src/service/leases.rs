@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_api::command::Command;
-use campanile_api::lease::{LeaseRequest, LeasedFiring as Shown};
+use campanile_api::lease::{LeaseRequest, LeasedFiring as Shown, MAX_TTL};
 use campanile_api::lease_id::LeaseId;
 use campanile_api::payload::Payload;
 use campanile_api::problem::{Code, Problem};
@@ -37,7 +37,7 @@ use campanile_core::machine::Machine;
 use campanile_core::model::placement;
 use campanile_core::query;
 use campanile_core::reply::{LeasedFiring, Reply};
-use campanile_core::time::Timestamp;
+use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -57,6 +57,7 @@ use crate::dispatch::firing_request::{body_of, traceparent};
 use crate::history::HistoryStore;
 use crate::lease_commands::LeaseCommands;
 use crate::metrics::Metrics;
+use crate::progress::rounded;
 
 /// Maximum time to wait for a scheduled time or a log entry before the wall clock is read again.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
@@ -74,6 +75,9 @@ const FRESH_FOR: Duration = Duration::from_millis(500);
 /// How long workers that were told to ask again get for that, before further ones are told. Otherwise a single firing
 /// would wake up every worker of its queue.
 const INVITATION_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// From this time for a commit on, leases get slack. The shortest automatic ttl outlasts a shorter one.
+const SLOW_COMMIT: Duration = Duration::from_secs(5);
 
 /// 9999-12-31T23:59:59Z, the deadline of runs without one. RFC 3339 has no later time.
 const NO_DEADLINE: Timestamp = Timestamp::from_millis(253_402_300_799_000);
@@ -379,9 +383,16 @@ impl Leases {
             is_alone: Since(false),
             handlers: Since(options.handlers),
             most: request.max,
-            ttl: request.ttl.0,
+            ttl: with_slack(request.ttl.0, self.slack()),
             request: caller.request_for_leases(version),
         }
+    }
+
+    /// Returns by how much leases are longer than requested, because the disks are slow. Heartbeats then need not wait for
+    /// their commits.
+    fn slack(&self) -> Option<Span> {
+        let allowance = self.replica.cluster.allowance();
+        (allowance >= SLOW_COMMIT).then(|| rounded(allowance))
     }
 
     /// Returns the views of leases after this node has applied them. Leaves out runs that have ended or were leased
@@ -438,7 +449,7 @@ impl Leases {
     }
 
     async fn view_at(&self, index: LogIndex) -> Result<Arc<Machine>, Problem> {
-        let deadline = Instant::now() + self.replica.options.read_timeout;
+        let deadline = self.replica.read_deadline();
         self.replica.wait_for_state(deadline, |view| view.applied() >= index).await.ok_or_else(|| {
             Problem::new(
                 Code::UnknownOutcome,
@@ -447,6 +458,10 @@ impl Leases {
             )
         })
     }
+}
+
+fn with_slack(ttl: Span, slack: Option<Span>) -> Span {
+    slack.map_or(ttl, |slack| Span::from_millis(ttl.as_millis() + slack.as_millis()).min(MAX_TTL))
 }
 
 fn too_many_waiters() -> Problem {

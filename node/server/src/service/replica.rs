@@ -39,7 +39,17 @@ impl Replica {
 
     /// Returns when a write that starts now times out.
     pub(super) fn write_deadline(&self) -> Instant {
-        Instant::now() + self.options.write_timeout
+        Instant::now() + self.write_timeout()
+    }
+
+    /// Returns the time that a write may take. It grows while the disks are slow.
+    pub(super) fn write_timeout(&self) -> Duration {
+        self.options.write_timeout + self.cluster.allowance()
+    }
+
+    /// Returns when a read that starts now times out.
+    pub(super) fn read_deadline(&self) -> Instant {
+        Instant::now() + self.options.read_timeout + self.cluster.allowance()
     }
 
     /// Returns the state for a read.
@@ -158,7 +168,7 @@ impl Replica {
 
     /// Retries the read barrier until it succeeds or the read timeout ends, so that an election does not fail the read.
     async fn wait_linearizable(&self) -> Result<(), Problem> {
-        let deadline = Instant::now() + self.options.read_timeout;
+        let deadline = self.read_deadline();
         loop {
             let why = match timeout_at(deadline, self.cluster.read_barrier()).await {
                 Ok(Ok(_)) => return Ok(()),

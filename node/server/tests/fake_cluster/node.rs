@@ -64,6 +64,8 @@ pub(crate) struct Node {
     pub(crate) state_reads: AtomicUsize,
     /// The number of leadership transfers.
     pub(crate) transfers: AtomicUsize,
+    /// The write latency of the quorum that it reports. Its commits take no longer for that.
+    pub(crate) quorum_latency: Mutex<Option<Duration>>,
 }
 
 impl Node {
@@ -79,6 +81,7 @@ impl Node {
             forwarded: AtomicUsize::new(0),
             state_reads: AtomicUsize::new(0),
             transfers: AtomicUsize::new(0),
+            quorum_latency: Mutex::default(),
         })
     }
 
@@ -170,6 +173,13 @@ impl ClusterHandle for Node {
             Ok(leader.ok_or_else(|| not_sent("this node does not lead"))?.propose(now, plan).await?)
         })
         .boxed()
+    }
+
+    fn latencies(&self) -> campanile_raft::Progress {
+        campanile_raft::Progress {
+            quorum_latency: *self.quorum_latency.lock().unwrap(),
+            ..Default::default()
+        }
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<LogIndex, NotCommitted>> {

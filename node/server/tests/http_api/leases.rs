@@ -87,6 +87,33 @@ async fn the_late_report_of_a_stopped_worker_keeps_its_output_but_not_its_outcom
 }
 
 #[tokio::test]
+async fn with_slow_disks_a_heartbeat_needs_no_commit_while_the_committed_lease_outlasts_it() {
+    let api = cluster().await;
+    *api.node.quorum_latency.lock().unwrap() = Some(Duration::from_secs(2));
+    api.next_minute();
+    let leased = single(&lease(&api, json!({"ttl": "6s"})).await);
+    assert_eq!(leased["until"], "2026-12-01T00:01:18Z");
+    let heartbeat =
+        async |ttl| send(&api, &leased, "heartbeat", json!({"ttl": ttl})).await.body["until"].clone();
+
+    api.node.faults.inject(Fault::Busy, usize::MAX);
+    assert_eq!(heartbeat("6s").await, "2026-12-01T00:01:18Z");
+    // This one would outlast the lease if the clocks differ.
+    let mut uncovered = Box::pin(heartbeat("17s"));
+    assert!(tokio::time::timeout(Duration::from_millis(200), &mut uncovered).await.is_err());
+    api.node.faults.clear();
+    assert_eq!(uncovered.await, "2026-12-01T00:01:29Z");
+
+    // A worker that has stopped waiting for its report gets the response when it repeats it.
+    let batch =
+        json!({"reports": [{"lease": leased["lease"], "outcome": "succeeded"}], "lease": {"worker": "w-1"}});
+    let settled = api.post("/v1/queues/batch/settle", &batch).await;
+    api.node.faults.inject(Fault::Busy, usize::MAX);
+    let repeated = api.post("/v1/queues/batch/settle", &batch).await;
+    assert!(settled.status == 200 && repeated.body == settled.body, "{}", repeated.text);
+}
+
+#[tokio::test]
 async fn a_worker_leases_extends_and_settles_a_firing_through_any_node() {
     let leader = cluster().await;
     let follower = Api::follower_of(&leader);

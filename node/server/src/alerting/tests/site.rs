@@ -37,7 +37,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::pager::Pager;
 use crate::alerting::{
-    NotificationTask, Notifier, Observer, PostJson, ProblemTask, Sender, view, watch_leader,
+    ImpactCache, NotificationTask, Notifier, Observer, PostJson, ProblemTask, Sender, view, watch_leader,
 };
 use crate::clock::{Clock, WallClock};
 use crate::cluster::leadership::{LeaderHandle, LeaderTask};
@@ -70,6 +70,8 @@ pub(super) enum Fault {
     Hang,
     /// `batch-1` is dead.
     DeadWorker,
+    /// The three machines of the queue `web` are dead. Each dies ten seconds after the one before.
+    DeadRack,
     /// `web-2` is down for three minutes out of ten.
     Reboots,
     /// The ordinary jobs of `web` and `db` print the same error.
@@ -209,14 +211,18 @@ impl Site {
 
     /// Returns what `campanile status` shows.
     pub(super) fn status(&self, user: &NamespaceFilter) -> Vec<Incident> {
-        view::list(self.observer(&self.log.state()), user, &[]).items
+        view::list(self.observer(&self.log.state(), &ImpactCache::new()), user, &[]).items
     }
 
     pub(super) fn dismiss(&self, id: &str) {
         let incident = IncidentId(u64::from_str_radix(id, 16).unwrap());
-        let members =
-            view::members(self.observer(&self.log.state()), &NamespaceFilter::default(), &[], incident)
-                .unwrap();
+        let members = view::members(
+            self.observer(&self.log.state(), &ImpactCache::new()),
+            &NamespaceFilter::default(),
+            &[],
+            incident,
+        )
+        .unwrap();
         self.commit(Operation::DismissIncident(DismissIncident {
             incident,
             members,
@@ -240,8 +246,9 @@ impl Site {
             .map(|it| it.1.clone())
     }
 
-    fn observer<'a>(&'a self, machine: &'a Machine) -> Observer<'a> {
+    fn observer<'a>(&'a self, machine: &'a Machine, impact: &'a ImpactCache) -> Observer<'a> {
         Observer {
+            impact,
             machine,
             records: &self.sender.records,
             notifier: Some(&self.sender.notifier),
@@ -279,7 +286,7 @@ impl Site {
         for node in [NodeId(1), NodeId(2)] {
             let state = self.log.state();
             let watch = watch_leader(Arc::clone(&self.sender.notifier), self.clock, node, move || {
-                (Arc::clone(&state), false)
+                (Arc::clone(&state), None)
             });
             runtime::spawn(self.term.clone().run_until_cancelled_owned(watch));
         }
@@ -381,7 +388,10 @@ impl Site {
     }
 
     fn is_up(&self, machine: &str, second: u64) -> bool {
+        let position = MACHINES.iter().position(|it| *it == (machine, "web"));
+        let rack = self.time_of(Fault::DeadRack).zip(position);
         match machine {
+            _ if rack.is_some_and(|(time, position)| second >= time.start + 10 * position as u64) => false,
             "laptop" => [9..12, 13..18].iter().any(|hours| hours.contains(&(second % DAY / HOUR))),
             "web-2" => match self.time_of(Fault::Reboots) {
                 Some(time) => (second - time.start) % (10 * MINUTE) >= 3 * MINUTE,

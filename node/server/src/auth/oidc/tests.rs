@@ -34,10 +34,7 @@ impl Issuer {
     fn add_key(&self, id: &str) -> EncodingKey {
         let pair = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).unwrap();
         let public = Ed25519KeyPair::from_pkcs8(pair.as_ref()).unwrap();
-        let x = base64::Engine::encode(
-            &base64::engine::general_purpose::URL_SAFE_NO_PAD,
-            public.public_key().as_ref(),
-        );
+        let x = URL_SAFE_NO_PAD.encode(public.public_key().as_ref());
         self.keys
             .lock()
             .unwrap()
@@ -159,6 +156,7 @@ async fn invalid_tokens_are_rejected_with_the_reason() {
         (token(&other, "a", &json!({})), "signature"),
         (token(&key, "b", &json!({})), "not one of the issuer's"),
         (symmetric, "HS256"),
+        (format!("{}.e30.x", URL_SAFE_NO_PAD.encode(r#"{"alg":"ES512"}"#)), "sign with one of RS256,"),
         ("eyJ.eyJ.x".into(), "malformed"),
     ] {
         let problem = oidc.authenticate(&token).await.unwrap_err();

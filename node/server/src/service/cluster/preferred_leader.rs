@@ -9,12 +9,15 @@ use std::time::Duration;
 use campanile_api::cluster::Node;
 use campanile_core::id::NodeId;
 use campanile_raft::runtime;
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::peer::node_report;
 use crate::service::Service;
 
 /// Time between two checks. A node must be ready in two in a row.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// The longest pause after a failed transfer.
+const MAX_BACKOFF: Duration = Duration::from_secs(600);
 /// The maximum number of log entries that it may be behind.
 const MAX_LAG: u64 = 1_000;
 
@@ -22,19 +25,41 @@ impl Service {
     /// Transfers the leadership whenever this node leads and the preferred one is ready. Never returns.
     pub(crate) async fn serve_preferred_leader(self: Arc<Self>) {
         let mut before = None;
+        let mut backoff = INTERVAL;
+        let mut tried_at = Instant::now();
         loop {
-            tokio::time::sleep(runtime::poll_interval(INTERVAL)).await;
+            sleep(runtime::poll_interval(INTERVAL)).await;
             let ready = self.ready_preferred_leader().await;
             let Some(to) = std::mem::replace(&mut before, ready).filter(|before| ready == Some(*before))
             else {
                 continue;
             };
-            match self.cluster.transfer_leadership(Some(to)).await {
+            if tried_at.elapsed() > 2 * MAX_BACKOFF {
+                backoff = INTERVAL;
+            }
+            tried_at = Instant::now();
+            match self.transfer_to(to).await {
                 Ok(()) => tracing::info!(to = to.0, "leadership transferred to the preferred leader"),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot transfer the leadership to the preferred leader")
+                    tracing::warn!(%error, "cannot transfer the leadership to the preferred leader");
+                    // Each failure costs an election.
+                    backoff = MAX_BACKOFF.min(4 * backoff);
+                    sleep(backoff).await;
                 }
             }
+        }
+    }
+
+    /// Transfers the leadership, and waits for the result.
+    async fn transfer_to(&self, to: NodeId) -> Result<(), String> {
+        let epoch = self.cluster.state().epoch();
+        self.cluster.transfer_leadership(Some(to)).await.map_err(|error| error.to_string())?;
+        let state =
+            self.replica.wait_for_state(self.replica.write_deadline(), |state| state.epoch() > epoch).await;
+        match state.map(|state| state.current_leader().node) {
+            Some(leader) if leader == to => Ok(()),
+            Some(leader) => Err(format!("node {to} has not taken over, and node {leader} leads")),
+            None => Err(format!("node {to} has not taken over")),
         }
     }
 

@@ -27,10 +27,10 @@ pub(super) fn cluster_problems(
     fitness: &Fitness,
     now: Timestamp,
 ) -> Vec<ClusterProblem> {
-    let ClusterSurvey { status: ClusterStatus { nodes, .. }, progress, reports, .. } = survey;
-    let stop = (!summary::is_committing(nodes, progress)).then(|| {
+    let ClusterSurvey { status: ClusterStatus { nodes, .. }, leadership, reports, .. } = survey;
+    let stop = (!summary::is_committing(nodes, leadership)).then(|| {
         // Put the consequence first, because the subject of an alert shows only a few words.
-        let summary = summary::summarize(nodes, progress).1;
+        let summary = summary::summarize(nodes, leadership).1;
         let (up, consequence) = summary.trim_end_matches('.').split_once(": ").unwrap_or_default();
         ClusterProblem::of_cluster(ClusterProblem::JOBS_STOPPED, format!("{consequence} ({up})"))
     });
@@ -120,6 +120,7 @@ fn unfit(node: &Node) -> Option<ClusterProblem> {
 /// clock.
 pub(super) fn status_warnings(status: &ClusterStatus, now: Timestamp) -> Vec<String> {
     let mut warnings = different_clocks(status);
+    warnings.extend(status.address_change.clone());
     warnings.extend(status.nodes.iter().filter_map(wrong_data));
     warnings.extend(status.unsound_snapshot.as_deref().map(|why| unsound_snapshot(status, why)));
     warnings.extend(state_mismatch(status));

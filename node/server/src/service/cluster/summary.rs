@@ -6,7 +6,7 @@ use crate::fitness::Cause;
 
 /// Whether a leader commits firings.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum Leadership {
     Commits,
     /// Another node has contact with this leader, but this one has not.
     CommitsElsewhere(u64),
@@ -21,14 +21,14 @@ fn voters(nodes: &[Node]) -> Vec<&Node> {
 }
 
 /// Returns true if firings are being committed.
-pub(super) fn is_committing(nodes: &[Node], progress: &Progress) -> bool {
+pub(super) fn is_committing(nodes: &[Node], leadership: &Leadership) -> bool {
     let voters = voters(nodes);
     let has_majority = 2 * voters.iter().filter(|node| node.is_up()).count() > voters.len();
-    has_majority && matches!(progress, Progress::Commits | Progress::CommitsElsewhere(_))
+    has_majority && matches!(leadership, Leadership::Commits | Leadership::CommitsElsewhere(_))
 }
 
 /// Returns how many nodes can fail now while the others continue to run jobs, and a sentence about it for people.
-pub(super) fn summarize(nodes: &[Node], progress: &Progress) -> (u64, String) {
+pub(super) fn summarize(nodes: &[Node], leadership: &Leadership) -> (u64, String) {
     let voters = voters(nodes);
     let up: Vec<&Node> = voters.iter().copied().filter(|node| node.is_up()).collect();
     // A node that is unfit for any other reason still counts towards the quorum.
@@ -37,9 +37,9 @@ pub(super) fn summarize(nodes: &[Node], progress: &Progress) -> (u64, String) {
     let lagging = up.iter().find(|node| is_behind(node));
     let current = up.iter().filter(|node| !is_behind(node)).count();
     let majority = voters.len() / 2 + 1;
-    let tolerated = if *progress == Progress::Commits { current.saturating_sub(majority) } else { 0 };
+    let tolerated = if *leadership == Leadership::Commits { current.saturating_sub(majority) } else { 0 };
     let recoverable = voters.iter().filter(|node| !node.lacks_its_data()).count();
-    let without_progress = match progress {
+    let without_progress = match leadership {
         _ if voters.is_empty() => Some("this node has not received the list of nodes yet".into()),
         _ if recoverable < majority && voters.iter().any(|node| node.is("foreign")) => Some(
             "no jobs run with this node, because most nodes belong to another cluster; if this node has the wrong data \
@@ -56,12 +56,12 @@ pub(super) fn summarize(nodes: &[Node], progress: &Progress) -> (u64, String) {
             let missing = majority - up.len();
             Some(format!("no jobs run until {missing} more {} back", count(missing, "node is", "nodes are")))
         }
-        Progress::NoLeader => Some("no jobs run until a leader is elected, which usually takes a second".into()),
-        Progress::Blocked(why) => Some(format!("no jobs run; the leader reports: {why}")),
-        Progress::CommitsElsewhere(leader) => {
+        Leadership::NoLeader => Some("no jobs run until a leader is elected, which usually takes a second".into()),
+        Leadership::Blocked(why) => Some(format!("no jobs run; the leader reports: {why}")),
+        Leadership::CommitsElsewhere(leader) => {
             Some(format!("jobs run, but this node has no contact with the leader, node {leader}"))
         }
-        Progress::Commits => None,
+        Leadership::Commits => None,
     };
     let consequence = without_progress.unwrap_or_else(|| match (tolerated, lagging) {
         (1.., _) => {
@@ -88,7 +88,7 @@ mod tests {
 
     /// Returns the summary for voters that are up (`u`), down (`d`), or up and far behind (`b`), and learners (`l`).
     fn summary(states: &str, has_leader: bool) -> (u64, String) {
-        summarize(&nodes(states), if has_leader { &Progress::Commits } else { &Progress::NoLeader })
+        summarize(&nodes(states), if has_leader { &Leadership::Commits } else { &Leadership::NoLeader })
     }
 
     /// Voters can also be empty (`e`), foreign (`f`) or detached (`x`).
@@ -111,38 +111,38 @@ mod tests {
 
     #[test]
     fn the_summary_says_why_no_jobs_run_and_names_a_recovery_only_if_waiting_cannot_help() {
-        for (states, progress, commits, text) in [
-            ("uuf", Progress::Commits, true, "2 of 3 nodes are up: no other node may fail"),
-            ("uux", Progress::Commits, true, "2 of 3 nodes are up: no other node may fail"),
-            ("ude", Progress::NoLeader, false, "1 of 3 nodes is up: no jobs run until 1 more node is back"),
+        for (states, leadership, commits, text) in [
+            ("uuf", Leadership::Commits, true, "2 of 3 nodes are up: no other node may fail"),
+            ("uux", Leadership::Commits, true, "2 of 3 nodes are up: no other node may fail"),
+            ("ude", Leadership::NoLeader, false, "1 of 3 nodes is up: no jobs run until 1 more node is back"),
             (
                 "uee",
-                Progress::NoLeader,
+                Leadership::NoLeader,
                 false,
                 "1 of 3 nodes is up: no jobs run, because most nodes have lost their data; restore",
             ),
             (
                 "uufff",
-                Progress::Commits,
+                Leadership::Commits,
                 false,
                 "2 of 5 nodes are up: no jobs run with this node, because most nodes belong to another",
             ),
             (
                 "uuu",
-                Progress::Blocked("a clock".into()),
+                Leadership::Blocked("a clock".into()),
                 false,
                 "3 of 3 nodes are up: no jobs run; the leader reports: a clock",
             ),
             (
                 "duu",
-                Progress::CommitsElsewhere(1),
+                Leadership::CommitsElsewhere(1),
                 true,
                 "2 of 3 nodes are up: jobs run, but this node has no contact",
             ),
         ] {
-            let (tolerated, summary) = summarize(&nodes(states), &progress);
+            let (tolerated, summary) = summarize(&nodes(states), &leadership);
             assert!(tolerated == 0 && summary.starts_with(text), "{states}: {summary}");
-            assert_eq!(is_committing(&nodes(states), &progress), commits, "{states}");
+            assert_eq!(is_committing(&nodes(states), &leadership), commits, "{states}");
         }
     }
 

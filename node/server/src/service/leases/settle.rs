@@ -25,10 +25,12 @@ use campanile_core::machine::Machine;
 use campanile_core::model::placement::Alternative;
 use campanile_core::reply::{LeaseError, SettleResult};
 use campanile_core::time::{Span, Timestamp};
+use campanile_raft::runtime;
+use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
-use super::{Leases, command_for_log, shown_deadline};
+use super::{Leases, command_for_log, shown_deadline, with_slack};
 use crate::history::AttemptHistory;
 use crate::lease_commands::split_reports;
 use crate::service::Consistency;
@@ -73,15 +75,27 @@ impl Leases {
         };
         // Workers always send the number, so it must not make a checkpoint fail during an upgrade.
         let sequence = sequence.filter(|_| self.replica.cluster.state().has(Gate::NumberedCheckpoints));
+        let slack = self.slack();
+        let may_respond_early = slack.is_some() && checkpoint.is_none();
         let extend = ExtendLease {
             firing: lease.firing,
             attempt: lease.attempt,
-            ttl,
+            ttl: with_slack(ttl, slack),
             checkpoint: Since(checkpoint),
             sequence: Since(sequence.unwrap_or(0)),
         };
         let deadline = self.replica.write_deadline();
-        match self.commands.extend(extend, deadline).await {
+        let commands = self.commands.clone();
+        let mut extension = Box::pin(async move { commands.extend(extend, deadline).await });
+        let extended = tokio::select! {
+            biased;
+            extended = &mut extension => extended,
+            Some(state) = self.once_covered(lease, ttl, deadline), if may_respond_early => {
+                runtime::spawn(extension.map(drop));
+                return Ok(state);
+            }
+        };
+        match extended {
             Ok(Ok(extended)) => Ok(HeartbeatResponse {
                 until: Rfc3339(extended.until),
                 deadline: shown_deadline(ends_by),
@@ -90,6 +104,20 @@ impl Leases {
             Ok(Err(error)) => Err(lease_lost(error).into()),
             Err(error) => Err(self.replica.submit_error(error).await.into()),
         }
+    }
+
+    /// Waits until earlier commits have extended a lease beyond `ttl` from now. A committed lease never gets shorter, so the
+    /// state of this node can be old. Its clock and that of the leader, which ends leases, can be wrong in opposite directions.
+    async fn once_covered(&self, lease: LeaseId, ttl: Span, deadline: Instant) -> Option<HeartbeatResponse> {
+        let (cluster, skew) = (&self.replica.cluster, self.replica.options.max_clock_skew);
+        if cluster.fitness().own.unfit().is_some_and(|unfit| unfit.cause.stops_jobs()) {
+            return None;
+        }
+        let needed = self.replica.now().max(cluster.state().clock()) + ttl + skew + skew;
+        let covered = |machine: &Machine| {
+            lease_state(machine, lease).filter(|state| state.until.0 >= needed.min(state.deadline.0))
+        };
+        covered(&*self.replica.wait_for_state(deadline, |machine| covered(machine).is_some()).await?)
     }
 
     /// Settles the attempt of a lease. If the attempt has already ended without a report, the output is stored, and
@@ -254,8 +282,11 @@ impl Leases {
         }
 
         let deadline = self.replica.write_deadline();
+        // With slow disks, a worker stops waiting and repeats its batch. Without a request for leases, that needs no commit
+        // once the reports are recorded.
         let logged = take
             .as_ref()
+            .filter(|_| self.slack().is_none())
             .map(|take| command_for_log(&self.replica.cluster.state(), take, self.replica.now()));
         let submitted =
             split_reports(items, logged).into_iter().map(|work| self.commands.submit(work, deadline));
@@ -289,8 +320,12 @@ impl Leases {
                 Err(lost) => result.lost.push(lost),
             }
         }
-        if let Some((taken, take)) = replies.into_iter().flat_map(|reply| reply.taken).next().zip(take) {
-            result.leases = self.lease_views(&taken.map_err(rejection_error)?, &take).await?;
+        if let Some(take) = take {
+            let taken = match replies.into_iter().flat_map(|reply| reply.taken).next() {
+                Some(taken) => taken.map_err(rejection_error)?,
+                None => self.granted(&take)?.unwrap_or_default(),
+            };
+            result.leases = self.lease_views(&taken, &take).await?;
         }
         Ok(result)
     }
