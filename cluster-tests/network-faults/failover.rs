@@ -5,10 +5,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use campanile_cluster_tests::receiver::now;
-use campanile_testkit::seed::Seed;
-use reqwest::Method;
+use campanile_testkit::seed::{Seed, env_number};
 
-use crate::jobs::{Jobs, KINDS};
+use crate::jobs::{Jobs, KINDS, REPLACED};
 use crate::lab::Lab;
 use crate::network::OWN;
 use crate::proxy::Route;
@@ -87,46 +86,60 @@ pub(crate) async fn measure(fault: Fault, victim: Victim, route: Route) -> Strin
     latest
 }
 
-/// The clients are 200 ms from every node, and so are the nodes from each other. None may leave the first node.
-pub(crate) async fn distant_clients() -> String {
-    let (lab, folder) = (Lab::idle().await, tempfile::tempdir().unwrap());
+/// What makes a cluster slow as a whole.
+#[derive(Clone, Copy)]
+pub(crate) enum Strain {
+    /// The clients are 200 ms from every node, and so are the nodes from each other.
+    Distance,
+    /// Two threads compete for the processor.
+    BusyLoops,
+}
+
+/// No node is better than another, so there must be no election, and no client may leave the first node. `MINUTES` sets the
+/// duration.
+pub(crate) async fn stay(strain: Strain) -> String {
+    let (mut lab, folder) = (Lab::idle().await, tempfile::tempdir().unwrap());
     let (_, endpoints) = Route::Direct.open(&lab.cluster, folder.path());
     let mut jobs = Jobs::start(&lab, &endpoints, folder.path()).await;
-    lab.network.delay([100; 3]);
-    lab.network.rules().client_delay = Duration::from_millis(100);
-    let first = now().as_millis() / 1_000;
-    let latest = latest_starts(&lab, &mut jobs, first..first + 40).await;
-    for node in 1..=3 {
-        let metrics = lab
-            .cluster
-            .api(node)
-            .request(Method::GET, "/metrics")
-            .send()
-            .await
-            .unwrap()
-            .text()
-            .await
-            .unwrap();
-        let has_served = ["/v1/queues/", "/v1/leases/"].iter().any(|route| metrics.contains(route));
-        assert_eq!(has_served, node == 1, "requests of workers on node {node}");
+    lab.begin().await;
+    match strain {
+        Strain::Distance => {
+            lab.network.delay([100; 3]);
+            lab.network.rules().client_delay = Duration::from_millis(100);
+        }
+        // They end with this process.
+        Strain::BusyLoops => (0..2).for_each(|_| {
+            drop(std::thread::spawn(|| {
+                loop {
+                    std::hint::spin_loop()
+                }
+            }))
+        }),
     }
+    let first = now().as_millis() / 1_000;
+    let latest = latest_starts(&lab, &mut jobs, first..first + 60 * env_number("MINUTES", 1) as i64).await;
+    assert_eq!(lab.new_terms().await, 0, "elections");
+    lab.assert_only_node_1_has_clients().await;
     latest
 }
 
 /// Asserts that each run of these seconds starts once, and returns the longest delay of each kind.
-async fn latest_starts(lab: &Lab, jobs: &mut Jobs, seconds: Range<i64>) -> String {
+pub(crate) async fn latest_starts(lab: &Lab, jobs: &mut Jobs, seconds: Range<i64>) -> String {
     jobs.observe_until(lab, (seconds.end + 3) * 1_000).await;
     assert!(jobs.are_running(), "a program has ended\n{}", jobs.logs());
     let latest = KINDS.map(|kind| {
         let runs: Vec<Vec<f64>> = seconds.clone().map(|second| jobs.delays(kind, second)).collect();
         // A webhook that was in flight is retried.
         let max = if kind == "webhook" { 2 } else { 1 };
+        let is_backlogged =
+            seconds.clone().flat_map(|second| jobs.delays("command", second)).any(|it| it >= 8.0);
+        let min = usize::from(!REPLACED.contains(&kind) || !is_backlogged);
         assert!(
-            runs.iter().all(|starts| (1..=max).contains(&starts.len())),
+            runs.iter().all(|starts| (min..=max).contains(&starts.len())),
             "{kind}: {runs:?}\n{}",
             jobs.logs()
         );
-        format!("{kind}={:.1}", runs.iter().map(|starts| starts[0]).fold(0.0, f64::max))
+        format!("{kind}={:.1}", runs.iter().filter_map(|starts| starts.first().copied()).fold(0.0, f64::max))
     });
     latest.join(" ")
 }

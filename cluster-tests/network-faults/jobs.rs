@@ -22,6 +22,8 @@ use crate::lab::{Lab, WITHIN};
 
 pub(crate) const KINDS: [&str; 9] =
     ["webhook", "command", "crontab", "python", "typescript", "go", "rust", "celery", "nestjs"];
+/// The kinds whose catch-up policy replaces a run that has waited for 8 seconds by a newer one.
+pub(crate) const REPLACED: [&str; 3] = ["crontab", "celery", "nestjs"];
 /// The drivers of the conformance suite, which print each job that starts.
 const DRIVERS: [(&str, &str); 4] = [
     ("python", r#""$VENV/python" "$SDK/conformance/driver.py""#),
@@ -30,7 +32,7 @@ const DRIVERS: [(&str, &str); 4] = [
     ("rust", r#""$CAMPANILE_RUST_DRIVER""#),
 ];
 const PROGRAMS: [(&str, &str); 5] = [
-    ("worker", r#""$BINARY" worker --concurrency 16"#),
+    ("worker", r#""$BINARY" worker --concurrency 64"#),
     ("redis", "redis-server --bind 127.0.0.1"),
     ("beat", r#""$VENV/celery" -A ticking beat"#),
     ("celery-worker", r#""$VENV/celery" -A ticking worker --pool threads --concurrency 8"#),
@@ -96,6 +98,11 @@ impl Jobs {
     pub(crate) fn delays(&self, kind: &str, second: i64) -> Vec<f64> {
         let starts = self.starts[kind].iter().filter(|(due, _)| due.as_millis() / 1_000 == second);
         starts.map(|(due, started)| started.since(*due).as_millis() as f64 / 1e3).collect()
+    }
+
+    /// Returns true if a job of this kind has started since a time in milliseconds.
+    pub(crate) fn has_started_since(&self, kind: &str, since: i64) -> bool {
+        self.starts[kind].iter().any(|(_, started)| started.as_millis() >= since)
     }
 
     pub(crate) fn are_running(&mut self) -> bool {

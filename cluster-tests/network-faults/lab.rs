@@ -10,6 +10,7 @@ use campanile_cluster_tests::schedule_fixtures::{create_all, every};
 use campanile_cluster_tests::wait::wait_for;
 use campanile_core::time::Timestamp;
 use campanile_testkit::seed::Seed;
+use reqwest::Method;
 
 use crate::network::{Network, OWN_IP};
 
@@ -117,6 +118,25 @@ impl Lab {
                 .map(|at| call.received_at.since(at).as_millis())
         });
         late.max().unwrap_or_default() as f64 / 1e3
+    }
+
+    /// Asserts that no worker has ever sent a request to another node.
+    pub(crate) async fn assert_only_node_1_has_clients(&self) {
+        for node in 1..=3 {
+            let response = self.cluster.api(node).request(Method::GET, "/metrics").send().await.unwrap();
+            let metrics = response.text().await.unwrap();
+            let has_served = ["/v1/queues/", "/v1/leases/"].iter().any(|route| metrics.contains(route));
+            assert_eq!(has_served, node == 1, "requests of workers on node {node}");
+        }
+    }
+
+    /// Asserts that the ledger accounts for every scheduled time once, and that no node has ended.
+    pub(crate) async fn verify(&mut self) {
+        assert_eq!(self.cluster.running(), [1, 2, 3]);
+        let leader = self.cluster.leader().await;
+        self.cluster.wait_ready_of(leader).await;
+        let verified = self.run_on(leader, &["verify"]);
+        assert_eq!(verified.code, Some(0), "{}{}", verified.stdout, verified.stderr);
     }
 
     /// Ends all faults, and asserts that each scheduled time was delivered and no node has ended or set its data aside.

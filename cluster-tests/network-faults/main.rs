@@ -11,6 +11,7 @@
     reason = "a test that reports to its terminal"
 )]
 
+mod disks;
 mod distance;
 mod failover;
 mod jobs;
@@ -28,7 +29,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use campanile_testkit::seed::{Seed, env_number};
 
-use crate::failover::{Fault, Victim};
+use crate::disks::Fault::{Slow, Stalls};
+use crate::disks::Victims;
+use crate::failover::{Fault, Strain, Victim};
 use crate::machine::Failure;
 use crate::proxy::Route;
 
@@ -97,7 +100,22 @@ scenarios! {
     "jobs-machine-suspend-follower" => machine::fail(Failure::Suspend, false),
     "jobs-machine-shutdown-leader" => machine::fail(Failure::Shutdown, true),
     "jobs-machine-shutdown-follower" => machine::fail(Failure::Shutdown, false),
-    "jobs-distant" => failover::distant_clients(),
+    "jobs-disk-2s-leader" => disks::measure(Slow(2), Victims::Leader),
+    "jobs-disk-2s-own" => disks::measure(Slow(2), Victims::Own),
+    "jobs-disk-2s-followers" => disks::measure(Slow(2), Victims::Followers),
+    "jobs-disk-2s-all" => disks::measure(Slow(2), Victims::All),
+    "jobs-disk-stalls-leader" => disks::measure(Stalls, Victims::Leader),
+    "jobs-disk-stalls-own" => disks::measure(Stalls, Victims::Own),
+    "jobs-disk-stalls-followers" => disks::measure(Stalls, Victims::Followers),
+    "jobs-disk-stalls-all" => disks::measure(Stalls, Victims::All),
+    "jobs-disk-5s-followers" => disks::measure(Slow(5), Victims::Followers),
+    "jobs-disk-5s-all" => disks::measure(Slow(5), Victims::All),
+    "jobs-disk-8s-followers" => disks::measure(Slow(8), Victims::Followers),
+    "jobs-disk-8s-all" => disks::measure(Slow(8), Victims::All),
+    "jobs-disk-25s-followers" => disks::measure(Slow(25), Victims::Followers),
+    "jobs-disk-25s-all" => disks::measure(Slow(25), Victims::All),
+    "jobs-distant" => failover::stay(Strain::Distance),
+    "jobs-busy" => failover::stay(Strain::BusyLoops),
 }
 
 fn main() -> ExitCode {

@@ -48,7 +48,11 @@ impl Route {
 /// Returns the code block of the manual in this language, for the addresses of a cluster.
 fn settings(language: &str, cluster: &Cluster) -> String {
     let block = MANUAL.split("```").find_map(|block| block.strip_prefix(language)).unwrap();
-    let lines: Vec<&str> = block.split('\n').map(|line| line.split(" ssl").next().unwrap()).collect();
+    let lines: Vec<&str> = block
+        .split('\n')
+        .map(|line| line.split(" ssl").next().unwrap())
+        .filter(|line| !line.contains("proxy_ssl_"))
+        .collect();
     cluster.node_numbers().fold(lines.join("\n").replace("https:", "http:"), |text, node| {
         text.replace(&format!("node{node}.example:7700"), cluster.url(node).trim_start_matches("http://"))
     })

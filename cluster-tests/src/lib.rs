@@ -22,6 +22,7 @@ pub mod nemesis;
 pub mod process;
 pub mod receiver;
 pub mod schedule_fixtures;
+pub mod slow_disk;
 pub mod stream_readers;
 pub mod verify_command;
 pub mod wait;

@@ -2,8 +2,6 @@
 //! acknowledged write is lost, and the states are equal at the end. `make crash-tests` sets `KILLS`.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -29,8 +27,11 @@ async fn killed_nodes_start_again_and_lose_nothing() {
     let mut rng = seed.rng("kills");
     let folder = tempfile::tempdir().unwrap();
     let [slow_file, hang_file] = ["slow", "hang"].map(|name| folder.path().join(name));
-    let slow_disk =
-        [("LD_PRELOAD", &*build_slow_disk(folder.path())), ("SLOW", &slow_file), ("HANG", &hang_file)];
+    let slow_disk = [
+        ("LD_PRELOAD", &*campanile_cluster_tests::slow_disk::build(folder.path())),
+        ("SLOW", &slow_file),
+        ("HANG", &hang_file),
+    ];
     let extra = toml::toml! {
         [watchdog]
         disk_step_down = "0s"
@@ -50,7 +51,7 @@ async fn killed_nodes_start_again_and_lose_nothing() {
         let writers = if kill % 3 == 0 {
             // As a follower, it catches up with many small entries.
             write_small_entries(&cluster, leader).await;
-            fs::write(&slow_file, "").unwrap();
+            fs::write(&slow_file, "200").unwrap();
             cluster.spawn_with(slow, &slow_disk);
             wait_for("the catch-up", WITHIN, async || {
                 assert!(cluster.is_running(slow), "node {slow} does not start");
@@ -147,15 +148,4 @@ async fn write_small_entries(cluster: &Cluster, node: usize) {
         }
     }))
     .await;
-}
-
-fn build_slow_disk(folder: &Path) -> PathBuf {
-    let library = folder.join("slow_disk.so");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/kills/slow_disk.c");
-    let built = Command::new("cc")
-        .args(["-Wall", "-Werror", "-shared", "-fPIC", source, "-o"])
-        .arg(&library)
-        .status();
-    assert!(built.unwrap().success());
-    library
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use campanile_cluster_tests::binary::{CommandOutput, campanile, run_to_end};
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::wait::wait_for;
+use campanile_testkit::ports::Reserved;
 use campanile_testkit::seed::Seed;
 use serde_json::json;
 
@@ -233,6 +234,31 @@ async fn a_clone_of_a_running_node_stops_and_its_original_says_so() {
     assert_eq!(cluster.exit_code(clone).await, Some(2));
     assert!(cluster.output(clone).contains("the data directory is a copy of that of node"));
     logged(&cluster, original, "it has a copy of the data of this node").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_at_a_new_address_names_both_addresses_and_the_remedy_works() {
+    let mut cluster = start(Seed::from_environment()).await;
+    let [leader, moved, _] = roles(&mut cluster).await;
+    let (id, old, port) = (cluster.id_of(moved).await, cluster.peer_address(moved), Reserved::take());
+    let new = port.address.to_string();
+    let peers: Vec<_> =
+        cluster.node_numbers().map(|node| cluster.peer_address(node).replace(&old, &new)).collect();
+    let values = json!({"peer": {"listen": new, "advertise": new}, "cluster": {"peers": peers}});
+    cluster.kill(moved);
+    cluster.configure(moved, &toml::Table::try_from(values).unwrap());
+    cluster.spawn(moved);
+    let change = format!("node {id} is at {new}, but the cluster knows it at {old}");
+    logged(&cluster, moved, &change).await;
+    status_with(&cluster, moved, &change).await;
+
+    cluster.kill(moved);
+    let remove = ["cluster", "remove", &id.to_string(), "--yes", "--endpoint", &cluster.url(leader)];
+    let removed = run_to_end(cluster.command(&remove));
+    assert_eq!(removed.code, Some(0), "{}", removed.stderr);
+    cluster.wipe(moved);
+    cluster.spawn(moved);
+    status_with(&cluster, moved, "3 of 3 nodes are up").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "printing is what a bench does")]
 
+mod absence;
 mod catch_up;
 mod cluster_fixture;
 mod commands;
@@ -33,8 +34,8 @@ use report::Report;
 use steal::CpuTimes;
 
 /// The phases in the order in which they run.
-const PHASES: [&str; 9] =
-    ["catch_up", "week", "size", "commit", "deliver", "drain", "commands", "lateness", "failover"];
+const PHASES: [&str; 10] =
+    ["catch_up", "week", "size", "commit", "deliver", "drain", "commands", "lateness", "absence", "failover"];
 
 /// The options of the benchmark.
 #[derive(Debug, Clone)]
@@ -94,6 +95,7 @@ async fn main() -> Result<()> {
             "drain" => drain::measure(&plan, &mut report).await?,
             "commands" => commands::measure(&plan, &mut report).await?,
             "lateness" => lateness::measure(&plan, &mut report).await?,
+            "absence" => absence::measure(&plan, &mut report).await?,
             _ => failover::measure(&plan, &mut report).await?,
         }
         if let Some(percent) = before.and_then(|before| CpuTimes::now()?.stolen_percent_since(before)) {
