@@ -66,7 +66,7 @@ check() {
   "$tools/python/bin/python" "deploy/tests/$2"
 }
 check "Kubernetes API server" api_server.py kube-apiserver kube-controller-manager kubectl etcd helm unshare
-check "nginx" nginx.py nginx node chromium
+check "nginx" nginx.py nginx node chromium openssl
 check "S3" bucket.py weed
 check "a client of Healthchecks" healthchecks.py
 check "systemd timers" timers.py systemd-analyze
