@@ -15,6 +15,8 @@ use crate::report::Report;
 use crate::{Plan, load};
 
 const WORKERS: usize = 2_000;
+/// A queue can have at most 100 selections of workers.
+const RACKS: usize = 90;
 const SCHEDULES: usize = 30_000;
 /// Workers are away after a minute.
 const REPORTED_WITHIN: Duration = Duration::from_secs(180);
@@ -35,7 +37,7 @@ pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     every("absence/webhook", "1s", &receiver.url("/")).create(&api).await?;
     for number in 0..WORKERS {
         let request =
-            json!({"worker": format!("host-{number}"), "max": 0, "labels": {"host": number.to_string()}});
+            json!({"worker": format!("host-{number}"), "max": 0, "labels": {"rack": (number % RACKS).to_string()}});
         let response = api.post("/v1/queues/default/lease?permanent=true", &request).await?;
         ensure!(response.is_success(), "{}", response.body);
     }
@@ -66,12 +68,12 @@ pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     fixture.end_undisturbed(report).await
 }
 
-/// Returns a yearly command. Each worker has one of its own, and any can run the others.
+/// Returns a yearly command. Some need a worker of one rack, and any worker can run the others.
 fn command(number: usize) -> Schedule {
     let mut schedule = every(&format!("absence/n{number}"), "8760h", "");
     schedule.body["target"] = json!({"command": {"run": "true"}});
     if number < WORKERS {
-        schedule.body["target"]["command"]["worker_labels"] = json!({"host": number.to_string()});
+        schedule.body["target"]["command"]["worker_labels"] = json!({"rack": (number % RACKS).to_string()});
     }
     schedule
 }
