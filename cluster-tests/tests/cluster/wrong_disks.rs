@@ -253,7 +253,7 @@ async fn a_node_at_a_new_address_names_both_addresses_and_the_remedy_works() {
     status_with(&cluster, moved, &change).await;
 
     cluster.kill(moved);
-    let remove = ["cluster", "remove", &id.to_string(), "--yes", "--endpoint", &cluster.url(leader)];
+    let remove = ["cluster", "remove", &id.to_string(), "--endpoint", &cluster.url(leader)];
     let removed = run_to_end(cluster.command(&remove));
     assert_eq!(removed.code, Some(0), "{}", removed.stderr);
     cluster.wipe(moved);
