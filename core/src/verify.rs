@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 
 use crate::model::definition::ScheduleName;
 use crate::model::event::EventRow;
+use crate::primitives::format::{FormatVersion, Gate};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::cron::timestamp_text;
@@ -70,12 +71,15 @@ struct CheckerState {
     calendars: CalendarTracker,
     /// The unfinished firings and their attempts.
     attempts: AttemptTracker,
+    /// The format version of the rows, if one of them has named it.
+    format: Option<FormatVersion>,
 }
 
 impl CheckerState {
     fn context(&mut self, at: Timestamp, position: Option<RowPosition>) -> CheckContext<'_> {
-        let Self { scope, findings, order, calendars, attempts } = self;
-        CheckContext { scope, findings, order, calendars, attempts, at, position }
+        let Self { scope, findings, order, calendars, attempts, format } = self;
+        let edits_record_pauses = format.is_some_and(|format| format.has(Gate::EditRecordsPausedTimes));
+        CheckContext { scope, findings, order, calendars, attempts, edits_record_pauses, at, position }
     }
 }
 
@@ -94,6 +98,7 @@ impl Verifier {
                 order,
                 calendars: CalendarTracker::default(),
                 attempts: AttemptTracker::default(),
+                format: None,
             },
             entry: LogIndex(0),
             pending: PendingDecisions::default(),
@@ -112,6 +117,11 @@ impl Verifier {
         self.first_row_at = Some(Timestamp::NEVER);
         // The deleted rows may have recorded a restore, after which a firing can end as `unknown` without an attempt.
         self.checker.attempts.may_be_restored = true;
+    }
+
+    /// Declares the format version of a ledger whose rows do not name it. Must be called before the first row.
+    pub const fn begins_in(&mut self, format: FormatVersion) {
+        self.checker.format = Some(format);
     }
 
     /// Adds the next row, in log order. The decisions of a log entry are checked when the next one starts.
@@ -212,6 +222,8 @@ struct CheckContext<'a> {
     order: &'a mut MonotonicChecks,
     calendars: &'a mut CalendarTracker,
     attempts: &'a AttemptTracker,
+    /// False for older rows, in which an edit can pass over the times of a pause.
+    edits_record_pauses: bool,
     /// The log's time at the row.
     at: Timestamp,
     /// The current row; `None` at the end of the ledger.

@@ -41,6 +41,7 @@ pub const fn expected(mutant: Mutant) -> Option<&'static str> {
         | Mutant::LaterRetryInDoubt
         | Mutant::PayloadsNotCounted
         | Mutant::StallCancelsQueued
+        | Mutant::PausedTimesUnrecorded
         | Mutant::FollowUpByName => return None,
     })
 }

@@ -196,6 +196,7 @@ pub(super) fn resolve_put(
     let current = cx.state.named(&staged.name);
     let before = match current {
         Some(schedule) if super::defer::outlasts_edit(cx, schedule, &staged.definition) => None,
+        Some(schedule) if schedule.is_paused() => staged.paused_times.0.as_deref().cloned(),
         Some(schedule) if !schedule.is_as_defined_by(&staged.definition) => decide_nothing(cx, schedule)?,
         _ => None,
     };
@@ -203,6 +204,9 @@ pub(super) fn resolve_put(
     // Calendars do not change the times of a schedule without specs: it has none.
     let is_current = rules_at == cx.state.rules_at() || staged.definition.specs.is_empty();
     let next_at = if is_current { staged.next_at } else { Some(since) };
+    // The definition of a paused schedule applies from where its times were recorded.
+    let earliest =
+        before.as_ref().filter(|_| current.is_some_and(|it| it.is_paused())).map_or(since, |it| it.mark);
     Ok(PutSchedule {
         name: staged.name.clone(),
         definition: staged.definition.clone(),
@@ -211,7 +215,7 @@ pub(super) fn resolve_put(
         before,
         since,
         // If the next time has passed or is unknown, the next tick processes the schedule and computes it.
-        next_at: next_at.map(|next_at| next_at.max(since.next_millis())),
+        next_at: next_at.map(|next_at| next_at.max(earliest.next_millis())),
         rules_at: cx.state.rules_at(),
         request: request.clone(),
     })

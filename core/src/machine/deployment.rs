@@ -91,7 +91,7 @@ pub(super) fn rename_task(cx: &mut ApplyContext<'_>, command: &RenameTask) -> Re
     let before = cx.state.clone();
     cx.state.rename(task.uid, to);
     let definition = Arc::new(with_handler(&task.definition, to.name()));
-    let renamed = StagedSchedule { name: to.clone(), definition, next_at: None };
+    let renamed = StagedSchedule { name: to.clone(), definition, next_at: None, paused_times: Since(None) };
     let put = bulk::resolve_put(cx, &renamed, cx.state.rules_at(), request);
     put.and_then(|put| schedule::put(cx, &put)).inspect_err(|_| *cx.state = before)
 }

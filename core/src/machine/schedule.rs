@@ -22,6 +22,7 @@ use crate::model::reply::{Change, Rejection, Reply, TickResult, WriteResult};
 use crate::model::schedule::{PAUSED_BY_DEFINITION, Schedule, ScheduleState, ScheduleVersion};
 use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::{LogIndex, Revision, ScheduleUid};
+use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::spec::Exclusion;
 
@@ -232,14 +233,22 @@ fn edit(
 ) -> Result<WriteResult, Rejection> {
     let uid = before.uid;
     let keeps_held_times = defer::outlasts_edit(cx, before, &command.definition);
+    let (mut mark, mut ends_pause_later) = (cx.commit.at.max(before.watermark), false);
     if keeps_held_times {
         defer::times(cx, uid);
+        mark = before.watermark;
+    } else if before.is_paused() && cx.has(Gate::EditRecordsPausedTimes) {
+        if !mutant::is_on(Mutant::PausedTimesUnrecorded) {
+            let has_unrecorded_times;
+            (mark, has_unrecorded_times) = record_paused_times(cx, before, command);
+            ends_pause_later = has_unrecorded_times && !before.is_paused_after(&command.definition);
+        }
     } else {
         decide_before(cx, before, command.before.as_ref())?;
     }
     let revision = Revision(before.revision.0 + 1);
     let commit = cx.commit;
-    let stays_paused = before.is_paused() && before.is_paused_after(&command.definition);
+    let stays_paused = ends_pause_later || before.is_paused() && before.is_paused_after(&command.definition);
     cx.state.update(uid, |schedule| {
         schedule.revision = revision;
         stamp(schedule, commit.at, commit.index, &command.request.by);
@@ -249,7 +258,6 @@ fn edit(
     });
     cx.state.redefine(uid, &command.definition);
     notice::expect_success(cx, uid);
-    let mark = if keeps_held_times { before.watermark } else { commit.at.max(before.watermark) };
     emit_defined(cx, uid, command, revision, mark);
     if before.is_paused() && !stays_paused {
         cx.emit(Event::Resumed { uid, mark, by: command.request.by.clone() });
@@ -268,10 +276,40 @@ fn edit(
     if !keeps_held_times {
         decide::move_watermark(cx, uid, mark, next_at);
     }
+    if ends_pause_later {
+        // Only the planner can count the remaining times. The next tick does, as for any pause with an end.
+        let paused = ScheduleState::Paused { note: PAUSED_BY_DEFINITION.into(), until: Some(commit.at) };
+        stop(cx, uid, paused, &command.request.by);
+    }
     defer::review_one(cx, uid);
     pause_by_definition(cx, command, uid);
     lifecycle::remove_if_done(cx, uid);
     Ok(WriteResult { uid, revision, updated_index: commit.index, change: Change::Changed })
+}
+
+/// Records the times of a pause as far as the proposer has counted them. Returns the watermark from which the new
+/// definition applies, and whether it can have times between that and now, as in a set that was staged a while ago.
+fn record_paused_times(
+    cx: &mut ApplyContext<'_>,
+    schedule: &Schedule,
+    command: &PutSchedule,
+) -> (Timestamp, bool) {
+    let now = cx.commit.at;
+    match command
+        .before
+        .as_ref()
+        .filter(|it| it.uid == schedule.uid && it.fire.is_empty() && decide::is_current(cx, it))
+    {
+        Some(decision) => {
+            decide::apply_decision(
+                cx,
+                &Decision { next_at: None, ..decision.clone() },
+                &mut TickResult::default(),
+            );
+            (decision.mark, decision.mark < now && command.next_at.is_some_and(|next_at| next_at <= now))
+        }
+        None => (schedule.watermark, schedule.watermark < now),
+    }
 }
 
 fn emit_defined(

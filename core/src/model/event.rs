@@ -235,6 +235,8 @@ pub enum Event {
         epoch: Epoch,
         /// The version of the time zone database that it uses.
         zones: Box<str>,
+        /// The format version, because the row that has set it can be deleted.
+        level: Since<9, Option<FormatVersion>>,
     },
     /// The state of a schedule, as part of a checkpoint.
     ScheduleCheckpoint {

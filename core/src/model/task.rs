@@ -18,6 +18,9 @@ pub const APPLICATION: &str = "application";
 /// The label with the namespace of the application that has created a schedule in another namespace. A schedule that
 /// several environments declare has all their namespaces, separated by commas.
 pub const OWNER: &str = "campanile.owner";
+/// The label with the configured namespaces of the applications that have declared a schedule, separated by
+/// commas. Unlike [`OWNER`], it does not depend on the names of their jobs.
+pub const ENVIRONMENT: &str = "campanile.environment";
 /// The label of a schedule that follows the settings of the task that it calls.
 pub const FOLLOWS: (&str, &str) = ("campanile.settings", "task");
 /// The maximum number of former names of one task. A further rename forgets the oldest.

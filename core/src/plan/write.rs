@@ -10,7 +10,7 @@ use crate::machine::command::{
 };
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::occurrences::SpecError;
@@ -77,7 +77,9 @@ impl Planner {
         let next_at = self.series(state, &definition)?.next(since).map(|occurrence| occurrence.at);
         Ok(PutSchedule {
             seen: schedule.map(|schedule| schedule.seen()),
-            before: schedule.and_then(|schedule| self.decide_before(state, schedule, at)),
+            before: schedule.and_then(|schedule| {
+                self.decide_before(state, schedule, at).or_else(|| self.paused_times(state, schedule, at))
+            }),
             name: wanted.name,
             definition,
             condition: wanted.condition,
@@ -191,6 +193,13 @@ impl Planner {
         schedule.is_active().then(|| self.decide(state, schedule, at))
     }
 
+    /// Returns the decision that skips the times of a pause so far, for an edit that would lose them.
+    fn paused_times(&mut self, state: &MachineState, schedule: &Schedule, at: Timestamp) -> Option<Decision> {
+        let is_needed = schedule.is_paused() && state.has(Gate::EditRecordsPausedTimes);
+        let decision = is_needed.then(|| self.skip_pause(state, schedule, at))?;
+        decision.error.is_none().then_some(decision)
+    }
+
     /// Returns the first watermark of a new schedule. This is now, or just before a single past `at` spec
     /// that the catch-up window still covers.
     fn since(&self, definition: &Definition, at: Timestamp) -> Timestamp {
@@ -262,7 +271,9 @@ impl Planner {
                 // applied.
                 _ => series.next(at).map(|occurrence| occurrence.at),
             };
-            staged.push(StagedSchedule { name, definition, next_at });
+            let paused_times =
+                state.named(&name).and_then(|it| self.paused_times(state, it, at)).map(Box::new);
+            staged.push(StagedSchedule { name, definition, next_at, paused_times: Since(paused_times) });
         }
         let part = StagedPart { rules_at: state.rules_at(), puts: staged, prunes, timers: Since::default() };
         Ok(Operation::StageSchedules(StageSchedules { set, part: Arc::new(part) }))

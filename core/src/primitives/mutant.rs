@@ -75,10 +75,12 @@ pub enum Mutant {
     FollowUpByName,
     /// A stall of the leader does not extend the catch-up window of a queued firing.
     StallCancelsQueued,
+    /// An edit moves the watermark of a paused schedule without a row for the times that it passes.
+    PausedTimesUnrecorded,
 }
 
 impl Mutant {
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 27] = [
         Self::NoDuplicateRefusal,
         Self::NoEpochCheck,
         Self::MarkBeforeCommit,
@@ -105,6 +107,7 @@ impl Mutant {
         Self::PayloadsNotCounted,
         Self::FollowUpByName,
         Self::StallCancelsQueued,
+        Self::PausedTimesUnrecorded,
     ];
 
     /// Returns the name on command lines and in reports.
@@ -136,6 +139,7 @@ impl Mutant {
             Self::FollowUpByName => "follow-up-by-name",
             Self::RetryIgnoresWorker => "retry-ignores-worker",
             Self::StallCancelsQueued => "stall-cancels-queued",
+            Self::PausedTimesUnrecorded => "paused-times-unrecorded",
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::machine::command::Decision;
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::firing::CommitPoint;
 use crate::model::reply::Rejection;
@@ -31,6 +32,8 @@ pub struct StagedSchedule {
     pub definition: Arc<Definition>,
     /// The first scheduled time after the part was planned.
     pub next_at: Option<Timestamp>,
+    /// The decision that skips the times of its pause until then.
+    pub paused_times: Since<9, Option<Box<Decision>>>,
 }
 
 /// A part of a set.

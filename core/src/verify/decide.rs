@@ -60,6 +60,11 @@ impl ScheduleTracker {
     fn is_allowed(&self, part: &DecisionRange, cx: &mut CheckContext<'_>) -> bool {
         let why = if self.state == TrackedState::Active {
             self.why_invalid(part)
+        } else if self.state == TrackedState::Paused
+            && self.is_edited
+            && part.skipped == Some(SkipReason::PausedGap)
+        {
+            None
         } else {
             let state = match self.state {
                 TrackedState::Paused => "paused",

@@ -63,9 +63,12 @@ impl Verifier {
             Event::CalendarCheckpoint { name, calendar, before } => {
                 self.checker.calendars.set_from_checkpoint(name, calendar, before);
             }
-            Event::TzdbVersionSet { version: zones } | Event::CheckpointStarted { zones, .. } => {
+            Event::TzdbVersionSet { version: zones } => self.checker.calendars.compare(zones),
+            Event::CheckpointStarted { zones, level, .. } => {
                 self.checker.calendars.compare(zones);
+                self.checker.format = level.0.or(self.checker.format);
             }
+            Event::FormatVersionSet { level, .. } => self.checker.format = Some(*level),
             Event::Held { uid, until, .. } => {
                 self.check_ranges_of(*uid);
                 if let Some(tracker) = self.schedules.get_mut(uid) {
@@ -91,7 +94,6 @@ impl Verifier {
             | Event::LedgerCompared { .. }
             | Event::MembersChanged { .. }
             | Event::LedgerTruncated { .. }
-            | Event::FormatVersionSet { .. }
             | Event::ReportedLate { .. }
             | Event::WorkerAssigned { .. }
             | Event::TokenCreated { .. }
@@ -202,6 +204,9 @@ impl Verifier {
         else {
             return;
         };
+        if let Some(tracker) = self.schedules.get_mut(uid) {
+            tracker.is_edited = matches!(row.event, Event::Defined { .. });
+        }
         self.check_ranges_of(*uid);
         let version = Version { revision: *revision, definition, mark: *mark };
         let mut cx = self.checker.context(row.at, Some(position));

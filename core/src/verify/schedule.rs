@@ -92,6 +92,8 @@ pub(super) struct ScheduleTracker {
     pub(super) due: Option<Due>,
     /// The planned end of a hold in which its times wait, if none was decided since.
     pub(super) held_until: Option<Timestamp>,
+    /// True while the decisions are checked that directly precede a new definition in their log entry.
+    pub(super) is_edited: bool,
 }
 
 /// A definition from a change or a checkpoint.
@@ -125,6 +127,7 @@ impl ScheduleTracker {
             excused: Timestamp::from_millis(i64::MIN),
             due: None,
             held_until: None,
+            is_edited: false,
         };
         tracker.switch_to(version, cx);
         tracker
@@ -132,6 +135,7 @@ impl ScheduleTracker {
 
     /// Switches to another definition.
     fn switch_to(&mut self, version: &Version<'_>, cx: &mut CheckContext<'_>) {
+        self.is_edited = false;
         self.defined_at = cx.at;
         self.revision = version.revision;
         self.definition = version.definition.clone();
@@ -341,6 +345,9 @@ impl ScheduleTracker {
         let keeps_held_times =
             self.held_until > Some(cx.at) && version.definition.has_times_of(&self.definition);
         self.decided_by(if keeps_held_times { version.mark.min(cx.at) } else { cx.at }, cx);
+        if self.state == TrackedState::Paused && cx.edits_record_pauses {
+            self.require_decided(version.mark, "although an edit during its pause has passed over it", cx);
+        }
         let (before, cursor) = (self.revision, self.cursor);
         let follows = version.revision.0 == before.0 + 1 && version.mark >= cursor;
         if self.state != TrackedState::Unknown && !follows {

@@ -128,6 +128,7 @@ fn random_sequences_find_the_known_bugs() {
         (Mutant::FollowUpByName, "a rename has lost a follow-up"),
         (Mutant::RetryIgnoresWorker, "a retry has gone to the same worker"),
         (Mutant::StallCancelsQueued, "while the leader was stalled"),
+        (Mutant::PausedTimesUnrecorded, "an edit during its pause"),
     ];
     let mut missed = Vec::new();
     for (bug, expected) in bugs {

@@ -32,6 +32,7 @@ pub fn verify(ledger: &[(LogIndex, EventRow)]) -> Report {
 
 pub fn verify_in(scope: Scope, ledger: &[(LogIndex, EventRow)]) -> Report {
     let mut verifier = Verifier::new(scope);
+    verifier.begins_in(FormatVersion::NEWEST);
     push_all(&mut verifier, ledger);
     verifier.finish()
 }

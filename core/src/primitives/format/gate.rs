@@ -153,6 +153,8 @@ gates! {
         PeriodsOutlastEdits,
     }
     9 => {
+        /// An edit records the times of a pause before it moves the watermark past them.
+        EditRecordsPausedTimes,
         /// After a short outage, a short lease is extended in proportion, and not to ten seconds.
         ProportionalOutageGrace,
         /// The workers that one command reports as away, back or forgotten add one event to the notice of a schedule.

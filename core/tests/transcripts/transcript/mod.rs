@@ -306,6 +306,12 @@ impl Runner {
         let grace_period = Span::from_secs(1_000_000_000);
         let mut verifier =
             Verifier::new(Scope { grace_period, capacities: *self.machine.capacities(), ..Scope::default() });
+        // A script starts in a version without a row that says so.
+        let first_change = self.rows.iter().find_map(|(_, row)| match row.event {
+            Event::FormatVersionSet { from, .. } => Some(from),
+            _ => None,
+        });
+        verifier.begins_in(first_change.unwrap_or(self.machine.format_level()));
         self.rows.iter().for_each(|(position, row)| verifier.push(*position, row));
         let mut offenders = verifier.finish().violations;
         offenders.retain(|violation| !self.is_early_retry_of_version_5(violation));

@@ -277,7 +277,12 @@ pub(crate) fn commands() -> Vec<Command> {
             set: Some(LogIndex(8)),
             part: Arc::new(StagedPart {
                 rules_at: LogIndex(3),
-                puts: vec![StagedSchedule { name: name(), definition: definition(), next_at: Some(at(60)) }],
+                puts: vec![StagedSchedule {
+                    name: name(),
+                    definition: definition(),
+                    next_at: Some(at(60)),
+                    paused_times: Since(None),
+                }],
                 prunes: vec![ScheduleUid(UID)],
                 timers: Since::default(),
             }),

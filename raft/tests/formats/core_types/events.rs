@@ -105,7 +105,7 @@ pub(crate) fn rows() -> Vec<EventRow> {
         Event::DeadLetterDiscarded { firing: firing(), by: "ann".into() },
         Event::Outage { from: at(1), to: at(4) },
         Event::LedgerCompared { end: end() },
-        Event::CheckpointStarted { epoch: Epoch(2), zones: "2026b".into() },
+        Event::CheckpointStarted { epoch: Epoch(2), zones: "2026b".into(), level: Since(None) },
         Event::ScheduleCheckpoint {
             uid,
             name: name(),
