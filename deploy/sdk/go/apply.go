@@ -303,6 +303,7 @@ func (d *deployment) restoreStopped(ctx context.Context) {
 func (d *deployment) post(ctx context.Context, query string) (*Changes, error) {
 	a := d.app
 	r := request{method: http.MethodPost, path: "/v1/apply" + query, body: d.body, onFailure: d.onFailure}
+	r.prefer = "environment=" + url.QueryEscape(a.namespace())
 	changes := &Changes{}
 	if err := a.client().send(ctx, r.repeatable(), changes); err != nil {
 		var rejected *Error
@@ -319,6 +320,9 @@ func (d *deployment) post(ctx context.Context, query string) (*Changes, error) {
 		if warning.Code != "no_worker" || d.process == "" {
 			a.client().logger().Warn(warning.Message, "schedule", changes.Warnings[i].Schedule)
 		}
+	}
+	for _, name := range changes.Pruned {
+		a.client().logger().Warn("deleted, because the application no longer declares it", "schedule", name)
 	}
 	return changes, nil
 }

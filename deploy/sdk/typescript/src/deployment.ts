@@ -59,6 +59,8 @@ export class Deployment {
   /** True after a node has accepted a claim of this process. */
   #hasOwnClaim = false;
   /** Also true if that node was too old to know processes. */
+  /** The configured namespace. That of the deployment differs if no job is in it. */
+  readonly #environment: string;
   #hasHeldClaim = false;
   /** What the last claim on which this process has acted says about other deployments. */
   #wasAlone: boolean | undefined;
@@ -77,6 +79,7 @@ export class Deployment {
       throw new TypeError("no job is declared; import the modules with the jobs first");
     }
     this.#application = application;
+    this.#environment = namespace;
     this.#definitions = [...definitions.values()];
     const namespaces = this.#definitions.map((definition) => definition.namespace).sort();
     this.#namespace = namespaces.includes(namespace) ? namespace : (namespaces[0] ?? namespace);
@@ -254,8 +257,9 @@ export class Deployment {
     const application = this.#application;
     const body = { schedules: this.#definitions, prune_label: { application }, dry_run: dryRun };
     type Response = Changes & { warnings: { code: string; pointer: string; message: string }[] };
+    const headers = { prefer: `environment=${encodeURIComponent(this.#environment)}` };
     const answer = await this.client
-      .request<Response>("POST", `/v1/apply${query(parameters)}`, body, options)
+      .request<Response>("POST", `/v1/apply${query(parameters)}`, body, { ...options, headers })
       .catch((error: unknown) => {
         if (!(error instanceof ApiError)) throw error;
         const errors = error.errors.map((field) => ({ ...field, pointer: this.#withName(field.pointer) }));
@@ -267,6 +271,9 @@ export class Deployment {
       if (code === "no_worker" && this.#hasOwnClaim) continue;
       if (this.framework?.ignoredWarnings.includes(code)) continue;
       this.logger.warn(`${this.#withName(pointer) || application}: ${message}`);
+    }
+    for (const name of dryRun ? [] : pruned) {
+      this.logger.warn(`${name}: deleted, because the application no longer declares it`);
     }
     return { created, changed, unchanged, pruned, ...(retired && { retired }) };
   }

@@ -121,6 +121,8 @@ pub struct ApplyParams {
     pub dry_run: bool,
     /// The deployment of an application whose schedules these are.
     pub deployment: Option<DeploymentId>,
+    /// The namespace that the application is configured with, if it has stated that.
+    pub environment: Option<Box<str>>,
     /// The former names of tasks, with their names in the set.
     pub formerly: BTreeMap<ScheduleName, ScheduleName>,
     /// Limits what the set changes.
@@ -244,7 +246,7 @@ fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &Vali
         let detail = format!("{former} is in the set, and is a former name of {name}");
         fields.add_error("schedules", detail, "remove it from `formerly`");
     }
-    ApplyParams { schedules, prune, dry_run, deployment: None, formerly, only: None }
+    ApplyParams { schedules, prune, dry_run, deployment: None, environment: None, formerly, only: None }
 }
 
 fn read_former_names(json: Json<'_>, name: &ScheduleName, definition: &CoreDefinition) -> Vec<ScheduleName> {

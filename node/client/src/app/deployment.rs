@@ -33,6 +33,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct Deployment {
     application: ScheduleName,
+    /// The configured namespace. That of `application` differs if no job is in it.
+    environment: String,
     /// The first 32 hex digits of the SHA-256 of the schedules.
     id: String,
     names: Vec<ScheduleName>,
@@ -67,6 +69,7 @@ enum ClaimState {
 impl Deployment {
     /// Creates the deployment of a set that is sorted by name.
     pub(super) fn new(name: &str, namespace: &str, set: Vec<(ScheduleName, Value)>) -> Result<Self, Error> {
+        let environment = namespace.to_owned();
         let (names, schedules): (Vec<_>, Vec<_>) = set.into_iter().unzip();
         let declared = || names.iter().map(ScheduleName::namespace);
         let Some(namespace) = declared().find(|declared| *declared == namespace).or(declared().min()) else {
@@ -81,6 +84,7 @@ impl Deployment {
         let body = json!({ "schedules": schedules, "prune_label": { APPLICATION: name } });
         Ok(Self {
             application,
+            environment,
             id,
             names,
             body,
@@ -225,7 +229,8 @@ impl Deployment {
     fn apply_call(&self, state: ClaimState) -> ApiRequest {
         let deployment =
             (state != ClaimState::Unsupported).then(|| format!("{}/{}", self.application, self.id));
-        ApiRequest::post("/v1/apply", self.body.clone()).query_if("deployment", deployment).raw()
+        let call = ApiRequest::post("/v1/apply", self.body.clone()).query_if("deployment", deployment).raw();
+        ApiRequest { prefer: Some(format!("environment={}", self.environment)), ..call }
     }
 
     /// Logs the result of an apply. Its errors name the schedules instead of their indexes in the set.
@@ -235,6 +240,9 @@ impl Deployment {
                 let ApplyResponse { created, changed, pruned, retired, warnings, .. } = &applied;
                 for warning in warnings {
                     tracing::warn!(field = self.with_name(&warning.pointer), "{}", warning.message);
+                }
+                for schedule in pruned {
+                    tracing::warn!(schedule, "deleted, because the application no longer declares it");
                 }
                 tracing::info!(
                     application = self.application.name(),

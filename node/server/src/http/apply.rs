@@ -11,6 +11,7 @@ use campanile_api::apply::{ApplyParams, ApplyRequest, ApplyResponse, PartialAppl
 use campanile_api::deployment::{DeploymentClaim, DeploymentStatus, deployment_id};
 use campanile_api::object_reader::read;
 use campanile_api::problem::Problem;
+use campanile_core::definition::ScheduleName;
 use campanile_core::deployment::DeploymentId;
 use campanile_core::time::Span;
 
@@ -38,6 +39,8 @@ use crate::service::write::Caller;
         ("only" = Option<String>, Query, description = "`missing_tasks` creates the tasks of the set that do not exist, and \
             changes nothing else. `stopped` creates all missing schedules, replaces those that another definition has paused, \
             and warns of all differences. Any deployment can do either."),
+        ("Prefer" = Option<String>, Header, description = "`environment=NAMESPACE` states the namespace that the application \
+            is configured with. A deployment then prunes no schedule that another environment may have declared."),
     ),
     request_body = ApplyRequest,
     responses((status = 200, description = "The result for each schedule.", body = ApplyResponse)),
@@ -47,9 +50,13 @@ pub(crate) async fn apply(
     Extension(principal): Extension<Principal>,
     Extension(caller): Extension<Caller>,
     mut params: QueryParams,
+    headers: HeaderMap,
     body: Body,
 ) -> ApiResult {
     let deployment = params.one("deployment")?.map(|text| read_deployment(&text)).transpose()?;
+    // An application whose jobs all have full names was never refused for its own namespace.
+    let environment =
+        preference(&headers, "environment").filter(|it| ScheduleName::new(it, "x").is_ok()).map(Into::into);
     let only = params.enum_value("only", &["missing_tasks", "stopped"])?.map(|word| match word {
         "stopped" => PartialApply::Stopped,
         _ => PartialApply::MissingTasks,
@@ -61,7 +68,7 @@ pub(crate) async fn apply(
     let namespaces = principal.namespaces();
     let user_namespaces = namespaces.clone();
     let set = app.service.run_blocking_for_write(move |service| {
-        let mut set = ApplyParams { deployment, only, ..read_apply(&body)? };
+        let mut set = ApplyParams { deployment, environment, only, ..read_apply(&body)? };
         let warnings = service.prepare_set(&mut set, &user_namespaces);
         Ok((set, warnings))
     });

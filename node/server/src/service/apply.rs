@@ -3,7 +3,7 @@
 
 mod deployment;
 mod dry_run;
-mod ownership;
+pub(super) mod ownership;
 mod prune;
 mod rename;
 mod staged;

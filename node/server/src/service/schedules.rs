@@ -23,6 +23,7 @@ use campanile_core::trace::TraceContext;
 use tokio::time::Instant;
 
 use super::Service;
+use super::apply::ownership::have_one_environment;
 use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::validate::cannot_evaluate;
 use super::write::{Caller, PlanOutcome, PlanWithService, PlanWrite, WriteError, rejection_error};
@@ -68,7 +69,7 @@ impl Service {
             let validated = match is_replay(machine, &wanted) {
                 true => Ok(()),
                 false => check_undeclared(machine, &wanted.name, &definition)
-                    .and_then(|()| check_owner(current, &wanted, &definition))
+                    .and_then(|()| check_owner(machine, &wanted, &definition))
                     .and_then(|()| {
                         NamespaceCheck::new(machine, &namespaces).check(&wanted.name, current, &definition)
                     })
@@ -263,10 +264,14 @@ fn check_undeclared(machine: &Machine, name: &ScheduleName, new: &Definition) ->
 
 /// Refuses to replace the schedule of one environment with that of another. An edit of a known version can change the
 /// owner.
-fn check_owner(current: Option<&Schedule>, wanted: &WriteTarget, new: &Definition) -> Result<(), Problem> {
-    let stored = current.and_then(|it| it.definition.about.labels.get(OWNER));
-    match stored.zip(new.about.labels.get(OWNER)) {
-        Some((stored, new)) if stored != new && wanted.condition == Precondition::None => {
+fn check_owner(machine: &Machine, wanted: &WriteTarget, new: &Definition) -> Result<(), Problem> {
+    let Some(current) = machine.named(&wanted.name).map(|it| &*it.definition) else { return Ok(()) };
+    match current.about.labels.get(OWNER).zip(new.about.labels.get(OWNER)) {
+        Some((stored, owner))
+            if stored != owner
+                && wanted.condition == Precondition::None
+                && !have_one_environment(machine, [(stored, current), (owner, new)]) =>
+        {
             let detail = format!(
                 "{} belongs to the application in the namespace {stored}, so nothing was changed: use another name, or \
                  delete it first",

@@ -1,6 +1,9 @@
 //! Tests that an application runs and prunes what it has created in any namespace, and nothing of its other environments.
 
+use std::collections::BTreeSet;
+
 use campanile_core::time::Span;
+use campanile_testkit::seed::Seed;
 use serde_json::{Value, json};
 
 use crate::fake_api::Api;
@@ -119,4 +122,114 @@ async fn a_team_cannot_give_work_to_the_application_of_another() {
         api.send("POST", "/v1/queues/shop/lease?namespace=production", &headers, body).await.body,
         json!([])
     );
+}
+
+#[tokio::test]
+async fn a_schedule_can_get_another_task_of_its_environment_only() {
+    let api = Api::leader();
+    let task = |namespace: &str| {
+        let mut task = caller(&json!({"application": "shop"}));
+        (task["namespace"], task["name"]) = (namespace.into(), "report".into());
+        task
+    };
+    for (home, set) in
+        [("production", vec![task("production"), task("reports")]), ("staging", vec![task("staging")])]
+    {
+        let applied =
+            api.post(&format!("/v1/apply?deployment={home}/shop/1"), &json!({"schedules": set})).await;
+        assert_eq!(applied.status, 200, "{}", applied.text);
+    }
+    for (owner, status) in [("production", 201), ("reports", 200), ("staging", 409), ("production", 200)] {
+        let put = api.put("/v1/schedules/customer/report", &caller(&json!({"campanile.owner": owner}))).await;
+        assert_eq!(put.status, status, "{owner}: {}", put.text);
+    }
+}
+
+/// An environment of the application `shop`, as an SDK deploys it.
+#[derive(Debug, Default)]
+struct Environment {
+    jobs: BTreeSet<String>,
+    /// False for the SDKs up to 0.2.0.
+    states_itself: bool,
+}
+
+impl Environment {
+    /// Returns the namespace of its deployment: its own, or else the first of its jobs.
+    fn home<'a>(&'a self, namespace: &'a str) -> &'a str {
+        let all = || self.jobs.iter().map(|job| job.split_once('/').unwrap().0);
+        all().find(|it| *it == namespace).or(all().min()).unwrap()
+    }
+
+    /// Returns the jobs that it has deleted.
+    async fn deploy(&self, api: &Api, namespace: &str, id: usize) -> Vec<String> {
+        let (home, labels) = (self.home(namespace), json!({"application": "shop"}));
+        let job = |job: &String| {
+            let (namespace, name) = job.split_once('/').unwrap();
+            json!({"namespace": namespace, "name": name, "specs": [], "target": {"queue": {"name": "shop"}}, "labels": labels})
+        };
+        api.put(&format!("/v1/applications/{home}/shop/deployments/{id}"), &json!({"force": true})).await;
+        let body = json!({"schedules": self.jobs.iter().map(job).collect::<Vec<_>>(), "prune_label": labels})
+            .to_string();
+        let prefer = if self.states_itself { format!("environment={namespace}") } else { String::new() };
+        let applied = api
+            .send("POST", &format!("/v1/apply?deployment={home}/shop/{id}"), &[("prefer", &prefer)], &body)
+            .await;
+        assert_eq!(applied.status, 200, "{}", applied.text);
+        serde_json::from_value(applied.body["pruned"].clone()).unwrap()
+    }
+}
+
+#[tokio::test]
+async fn an_environment_keeps_owning_its_jobs_when_their_first_namespace_changes() {
+    let api = Api::leader();
+    let steps: [(&[&str], &[&str]); 4] = [
+        (&["m/a", "z/b", "z/c"], &[]),
+        (&["a/a", "m/a", "z/b"], &["z/c"]),
+        (&["a/a", "z/b"], &["m/a"]),
+        (&["a/a"], &["z/b"]),
+    ];
+    for (id, (jobs, deleted)) in steps.into_iter().enumerate() {
+        let staging = Environment { jobs: jobs.iter().map(|&job| job.into()).collect(), states_itself: true };
+        assert_eq!(staging.deploy(&api, "staging", id).await, deleted);
+        api.log.pass(Span::from_secs(130));
+    }
+}
+
+#[tokio::test]
+async fn no_environment_deletes_a_job_that_only_the_other_one_declares() {
+    const NAMES: [&str; 2] = ["production", "staging"];
+    let mut random = Seed::from_environment().rng("ownership");
+    let mut pick = |count: usize| random.below(count as u64) as usize;
+    let mut deleted = 0;
+    for _ in 0..60 {
+        let (api, mut environments) = (Api::leader(), <[Environment; 2]>::default());
+        environments.iter_mut().for_each(|it| it.states_itself = pick(2) == 0);
+        let is_mixed = environments.iter().any(|it| !it.states_itself);
+        for step in 0..12 {
+            let own = pick(2);
+            let mut next = Environment {
+                jobs: BTreeSet::new(),
+                states_itself: environments[own].states_itself || pick(4) == 0,
+            };
+            next.jobs.extend(environments[own].jobs.iter().filter(|_| pick(3) > 0).cloned());
+            for _ in 0..=pick(2) {
+                let namespace = ["ENV", "production", "staging", "common", "reports-ENV"][pick(5)];
+                next.jobs.insert(
+                    format!("{namespace}/{}", ["a", "b", "job-ENV"][pick(3)]).replace("ENV", NAMES[own]),
+                );
+            }
+            // A released SDK shows its environment only by a job in its namespace, so the manual asks for one.
+            if !next.states_itself || is_mixed && next.home(NAMES[own]) == NAMES[1 - own] {
+                next.jobs.insert(format!("{}/own", NAMES[own]));
+            }
+            let pruned = next.deploy(&api, NAMES[own], step).await;
+            let lost: Vec<_> =
+                pruned.iter().filter(|job| environments[1 - own].jobs.contains(*job)).collect();
+            assert!(lost.is_empty(), "{} has deleted {lost:?}: {next:?} after {environments:?}", NAMES[own]);
+            (environments[own], deleted) = (next, deleted + pruned.len());
+            // Either both keep running, or both stop.
+            api.log.pass(Span::from_secs([1, 130][pick(2)]));
+        }
+    }
+    assert!(deleted > 30, "only {deleted} jobs were deleted");
 }

@@ -60,6 +60,7 @@ class Deployment:
         self._application = application
         self._schedules = dict(schedules)
         self._stop = stop
+        self._headers = {"prefer": f"environment={quote(namespace, safe='')}"}
         namespaces = {schedule["namespace"] for schedule in schedules.values()}
         self._namespace = quote(namespace if namespace in namespaces else min(namespaces), safe="")
         # Only after a round trip are all keys texts, which can be sorted.
@@ -185,7 +186,8 @@ class Deployment:
             "dry_run": dry_run,
         }
         try:
-            answer = self._client.send(Call("POST", f"/v1/apply{query}", body, aborted=self._stop), until)
+            call = Call("POST", f"/v1/apply{query}", body, aborted=self._stop, headers=self._headers)
+            answer = self._client.send(call, until)
         except ApiError as error:
             errors = [replace(item, pointer=_with_name(item.pointer, names)) for item in error.errors]
             raise ApiError(error.status, error.code, error.detail, errors) from None
@@ -195,6 +197,8 @@ class Deployment:
                 subject = _with_name(warning["pointer"], names) or f"application {self._application}"
                 logger.warning("%s: %s", subject, warning["message"].removeprefix(f"{subject} "))
         changes = Changes(*(answer.get(kind, []) for kind in ("created", "changed", "unchanged", "pruned", "retired")))
+        for name in [] if dry_run else changes.pruned:
+            logger.warning("%s: deleted, because the application no longer declares it", name)
         logger.info("application %s: %s", self._application, changes)
         return changes
 

@@ -1,40 +1,68 @@
 //! Records which environment of an application has declared a schedule, so that it prunes only its own.
 //!
 //! All environments have the same prune label. A schedule belongs to the environment of its namespace, unless its label
-//! [`OWNER`] names others.
+//! [`OWNER`] names others. That label has the namespace of a deployment, which an SDK takes from the names of the jobs if none
+//! is in its own. Two environments can then have the same. So newer SDKs also state their environment, which the label
+//! [`ENVIRONMENT`] records. A schedule is pruned only if both agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use campanile_api::apply::ApplyParams;
 use campanile_api::schedule::Warning;
-use campanile_core::definition::{MAX_LABELS, ScheduleName};
+use campanile_core::definition::{Definition, MAX_LABELS, ScheduleName};
 use campanile_core::machine::Machine;
 use campanile_core::query::owner::Owner;
 use campanile_core::schedule::Schedule;
-use campanile_core::task::OWNER;
+use campanile_core::task::{ENVIRONMENT, OWNER};
 use campanile_core::time::Timestamp;
 
 use crate::service::lint::warning;
 
-/// The application that applies a set, with its namespace and those of the set.
+/// The application that applies a set.
 pub(super) struct Environment {
     application: ScheduleName,
+    /// Its own namespace, and those of the set in which no other environment of it is known.
     namespaces: BTreeSet<Box<str>>,
+    /// The remaining namespaces of the set.
+    of_others: BTreeSet<Box<str>>,
+    stated: Option<Box<str>>,
 }
 
 impl Environment {
-    pub(super) fn of(params: &ApplyParams) -> Option<Self> {
+    pub(super) fn of(machine: &Machine, params: &ApplyParams) -> Option<Self> {
         let application = params.deployment.as_ref()?.application.clone();
-        let names = params.schedules.iter().map(|(name, _)| name).chain([&application]);
-        let namespaces = names.map(|name| name.namespace().into()).collect();
-        Some(Self { application, namespaces })
+        let has_another = |namespace: &&str| {
+            ScheduleName::new(namespace, application.name())
+                .is_ok_and(|other| machine.knows_application(&other))
+        };
+        let of_set: BTreeSet<&str> = params.schedules.iter().map(|(name, _)| name.namespace()).collect();
+        let (of_others, own): (Vec<_>, Vec<_>) = of_set.into_iter().partition(has_another);
+        let namespaces = own.into_iter().chain([application.namespace()]).map(Into::into).collect();
+        let of_others = of_others.into_iter().map(Into::into).collect();
+        Some(Self { application, namespaces, of_others, stated: params.environment.clone() })
     }
 
-    /// Returns true if no other environment has declared a schedule that has the prune label.
+    /// Returns the recorded owners of a schedule that can be other environments. The namespace of a deployment changes with
+    /// the names of its jobs, so an owner can also be this one before such a change.
+    fn other_owners<'a>(&self, schedule: &'a Schedule) -> impl Iterator<Item = &'a str> {
+        let is_stated =
+            self.stated.is_some() && label(&schedule.definition, ENVIRONMENT) == self.stated.as_deref();
+        let is_at_home = schedule.name.namespace() == self.application.namespace();
+        owners(schedule).filter(move |owner| {
+            !(self.namespaces.contains(*owner)
+                || is_stated && (is_at_home || self.of_others.contains(*owner)))
+        })
+    }
+
+    /// Returns true if no other environment can have declared a schedule that has the prune label.
     pub(super) fn owns(&self, schedule: &Schedule) -> bool {
-        schedule.name.namespace() == self.application.namespace()
-            || owners(schedule).all(|owner| self.namespaces.contains(owner))
+        let recorded = label(&schedule.definition, ENVIRONMENT);
+        self.other_owners(schedule).next().is_none()
+            && match self.stated.as_deref() {
+                Some(stated) => recorded.unwrap_or(schedule.name.namespace()) == stated,
+                None => recorded.is_none(),
+            }
     }
 
     /// Warns about the schedules outside the set that may be this application's, but that it neither prunes nor runs.
@@ -52,6 +80,11 @@ impl Environment {
             let may_have_moved = is_new && machine.running_deployments(&other, now).next().is_none();
             !self.namespaces.contains(namespace) && machine.knows_application(&other) && !may_have_moved
         };
+        let is_of_others = |it: &Schedule| match (label(&it.definition, ENVIRONMENT), self.stated.as_deref())
+        {
+            (Some(recorded), Some(stated)) if !is_new => recorded.split(',').all(|other| other != stated),
+            _ => owners(it).all(is_other_environment),
+        };
         let tasks: BTreeSet<_> =
             params.schedules.iter().map(|(_, it)| (it.target.queue(), it.handler())).collect();
         let is_unattributed_caller = |it: &Schedule| {
@@ -68,7 +101,7 @@ impl Environment {
         );
         let mut found: BTreeMap<&str, Vec<&ScheduleName>> = BTreeMap::new();
         for schedule in others {
-            if params.has_prune_label(&schedule.definition) && !owners(schedule).all(is_other_environment) {
+            if params.has_prune_label(&schedule.definition) && !is_of_others(schedule) {
                 found.entry(not_pruned).or_default().push(&schedule.name);
             } else if is_unattributed_caller(schedule) {
                 found.entry(&not_run).or_default().push(&schedule.name);
@@ -82,30 +115,64 @@ impl Environment {
     }
 }
 
-/// Labels the schedules that a deployment declares outside the namespace of its application. Warns about those that
-/// another environment declares too.
+/// Labels the schedules of a deployment with all environments that have declared them. Warns about those that another
+/// environment declares too.
 pub(super) fn record(machine: &Machine, params: &mut ApplyParams) -> Vec<Warning> {
     let mut warnings = Vec::new();
-    let Some(environment) = Environment::of(params) else { return warnings };
-    let home = environment.application.namespace();
-    for (name, definition) in params.schedules.iter_mut().filter(|(name, _)| name.namespace() != home) {
-        let recorded = machine.named(name).into_iter().flat_map(|schedule| owners(schedule));
-        let others = recorded.filter(|owner| !environment.namespaces.contains(*owner));
-        let all: Vec<&str> = others.chain([home]).collect::<BTreeSet<_>>().into_iter().collect();
-        if all.len() > 1 {
+    let Some(environment) = Environment::of(machine, params) else { return warnings };
+    let (home, stated) = (environment.application.namespace(), environment.stated.as_deref());
+    for (name, definition) in &mut params.schedules {
+        let stored = machine.named(name).map(|schedule| &**schedule);
+        let others = stored.into_iter().flat_map(|it| environment.other_owners(it));
+        let owners: BTreeSet<&str> = others.chain([home]).collect();
+        let mut environments: BTreeSet<&str> = stated.into_iter().collect();
+        let recorded = stored.and_then(|it| label(&it.definition, ENVIRONMENT));
+        environments.extend(recorded.into_iter().flat_map(|all| all.split(',')));
+        // For an older SDK, the namespace of its deployment stands in.
+        match (stated, recorded) {
+            (Some(_), None) => environments.extend(owners.iter().filter(|owner| **owner != home)),
+            (None, Some(_)) => environments.extend([home]),
+            _ => {}
+        }
+        if let Some(all) = [&environments, &owners].into_iter().find(|all| all.len() > 1) {
             let message = format!(
                 "{name} is declared by the environments {}, which overwrite and run each other's job; give it a different name \
                  in each, or delete it once if the application has moved",
-                all.join(" and ")
+                join(all, " and ")
             );
             warnings.push(warning("shared_schedule", "", message));
         }
-        if definition.about.labels.len() < MAX_LABELS {
-            let labels = &mut Arc::make_mut(&mut Arc::make_mut(definition).about).labels;
-            labels.insert(OWNER.into(), all.join(",").into());
+        let is_abroad = owners.iter().any(|it| *it != name.namespace());
+        for (key, all, is_needed) in
+            [(OWNER, &owners, is_abroad), (ENVIRONMENT, &environments, !environments.is_empty())]
+        {
+            if is_needed && definition.about.labels.len() < MAX_LABELS {
+                let labels = &mut Arc::make_mut(&mut Arc::make_mut(definition).about).labels;
+                labels.insert(key.into(), join(all, ",").into());
+            }
         }
     }
     warnings
+}
+
+/// Returns true if one environment has declared both tasks, each given by the owner and the definition of a caller.
+pub(in crate::service) fn have_one_environment(machine: &Machine, callers: [(&str, &Definition); 2]) -> bool {
+    let [one, other] = callers.map(|(owner, caller)| {
+        let name = caller.handler().and_then(|handler| ScheduleName::new(owner, handler).ok());
+        let task = name.and_then(|name| machine.named_now_or_before(&name));
+        let declared =
+            task.and_then(|task| label(&task.definition, ENVIRONMENT).or(label(&task.definition, OWNER)));
+        declared.unwrap_or(owner)
+    });
+    one == other && !one.contains(',')
+}
+
+fn label<'a>(definition: &'a Definition, key: &str) -> Option<&'a str> {
+    definition.about.labels.get(key).map(|value| &**value)
+}
+
+fn join(names: &BTreeSet<&str>, separator: &str) -> String {
+    names.iter().copied().collect::<Vec<_>>().join(separator)
 }
 
 fn owners(schedule: &Schedule) -> impl Iterator<Item = &str> {

@@ -43,7 +43,7 @@ pub(super) fn plan(
     }
     let wanted: BTreeSet<&ScheduleName> = params.schedules.iter().map(|(name, _)| name).collect();
     let set_namespaces: BTreeSet<&str> = wanted.iter().map(|name| name.namespace()).collect();
-    let environment = Environment::of(params);
+    let environment = Environment::of(machine, params);
     let (absent, staying): (Vec<_>, Vec<_>) = machine
         .by_name(Bound::Unbounded)
         .filter(|schedule| !wanted.contains(&schedule.name))
