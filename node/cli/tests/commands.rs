@@ -470,9 +470,12 @@ fn import_prints_schedules_that_put_accepts_and_can_apply_them() {
         applied.err
     );
     let requests = node.requests();
-    assert_eq!(requests[3].line(), "GET /v1/schedules?namespace=ops&limit=1000");
-    assert_eq!(requests[4].line(), "POST /v1/apply");
-    assert_eq!(requests[4].body["schedules"], json!([requests[1].body]));
+    assert_eq!(requests[2].line(), "GET /v1/schedules?namespace=ops&limit=1000");
+    assert_eq!(requests[3].line(), "POST /v1/apply");
+    let (mut expected, applied) = (requests[1].body.clone(), &requests[3].body["schedules"]);
+    expected["labels"]["campanile.source"] =
+        applied[0]["labels"]["campanile.source"].as_str().unwrap().into();
+    assert_eq!(*applied, json!([expected]));
     assert_eq!(requests[1].body["payload"], json!({"command": "/opt/sync.sh a", "stdin": "b\n"}));
 
     let strict = import(&["--apply", "--strict", "--endpoint", &node.url()]);

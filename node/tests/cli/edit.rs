@@ -177,7 +177,7 @@ fn flags_change_what_they_name_and_keep_the_rest() {
         ("--attempt-timeout 1h", json!({"/target/command/timeout": "1h"})),
         ("-l tier=1", json!({"/labels": {"team": "db", "tier": "1"}})),
         ("--payload {\"b\":null}", json!({"/payload": {"b": null}})),
-        ("--retry 3", json!({"/retry/max_attempts": 3})),
+        ("--retry 3", json!({"/retry/max_attempts": 3, "/retry_on": "any"})),
         ("--retry-on 2", json!({"/retry_on": [2]})),
         ("--retry 4", json!({"/retry/max_attempts": 4})),
         ("--catch-up latest", json!({"/catch_up": {"mode": "latest", "window": "unlimited"}})),
@@ -323,7 +323,7 @@ fn an_edit_warns_of_kept_exit_codes_and_of_a_retry_beside_a_remote_job() {
         ["schedule", "create", "a", "--manual", "--command", "ssh db dump", "--attempt-timeout", "1h"];
     assert!(node.run(&create).err.contains("ssh -tt"));
     for (flags, remedy, warns) in [
-        ("--retry 1", "ssh -tt", false),
+        ("--retry 1 --retry-on 75", "ssh -tt", false),
         ("--retry 3", "--retry-on any", true),
         ("--success-codes 1", "ssh -tt", true),
         ("--delivery at_most_once", "ssh -tt", false),

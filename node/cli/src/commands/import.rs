@@ -7,6 +7,7 @@
 mod earlier_names;
 mod machine;
 mod secrets;
+mod source;
 mod stored;
 mod systemd;
 mod worker_options;
@@ -18,7 +19,7 @@ use campanile_api::command::DEFAULT_QUEUE;
 use campanile_api::target::Target;
 use campanile_api::time::DurationText;
 use campanile_core::cron::known_zone;
-use campanile_core::definition::ScheduleName;
+use campanile_core::definition::{MAX_LABELS, ScheduleName};
 use campanile_core::time::Span;
 use clap::{Args, Subcommand};
 
@@ -38,6 +39,7 @@ use crate::terminal::local_time::machine_zone;
 use crate::terminal::ordered;
 use machine::ImportMachineArgs;
 use secrets::Secrets;
+use source::ImportSource;
 use stored::{Stored, refuse};
 use systemd::ImportSystemdArgs;
 use worker_options::WorkerOptions;
@@ -78,6 +80,9 @@ struct ImportFrom {
     /// File to import; `-` reads standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Name of this input, such as its machine; an import never replaces the jobs of another source [default for a crontab: its host, path and user]
+    #[arg(long, value_name = "NAME", value_parser = args::segment)]
+    source: Option<String>,
     #[command(flatten)]
     shared: SharedArgs,
 }
@@ -112,30 +117,36 @@ struct SharedArgs {
 }
 
 pub(super) async fn run(args: ImportArgs, io: &mut Io<'_>) -> Result<(), CliError> {
-    let (from, source, import) = match &args.command {
+    let mut source = None;
+    let (from, format, import) = match &args.command {
         ImportCommand::Crontab(given) => {
             let options = crontab_options(given, io);
+            source = Some(ImportSource::new(
+                given.from.source.as_deref(),
+                &given.from.file,
+                given.user.as_deref(),
+            ));
             let import = read(&given.from, io, |text| Ok(crontab::read(text, &options)))?;
-            (&given.from, Source { item: "command line", next_step: next_step_for_crontab }, import)
+            (&given.from, Format { item: "command line", next_step: next_step_for_crontab }, import)
         }
         ImportCommand::K8s(given) => {
             let options = options(&given.from.shared, &given.queue, given.url.as_ref(), io);
             let import = read(&given.from, io, |text| k8s::read(text, &options))?;
-            (&given.from, Source { item: "CronJob", next_step: next_step_for_k8s }, import)
+            (&given.from, Format { item: "CronJob", next_step: next_step_for_k8s }, import)
         }
         ImportCommand::Dkron(given) => {
             let options = options(&given.from.shared, &given.queue, given.url.as_ref(), io);
             let import = read(&given.from, io, |text| dkron::read(text, &options))?;
-            (&given.from, Source { item: "job", next_step: next_step_for_dkron }, import)
+            (&given.from, Format { item: "job", next_step: next_step_for_dkron }, import)
         }
         ImportCommand::Machine(given) => return machine::run(&args.connect, given, io).await,
         ImportCommand::Systemd(given) => return systemd::run(&args.connect, given, io).await,
     };
-    print_or_apply(&args.connect, from, &source, import, io).await
+    print_or_apply(&args.connect, from, (&format, source.as_ref()), import, io).await
 }
 
 /// A format, for messages.
-struct Source {
+struct Format {
     /// What one of its jobs is called.
     item: &'static str,
     /// Returns what to do after an import. The second parameter is true if the schedules are applied.
@@ -156,7 +167,7 @@ fn read(
 async fn print_or_apply(
     connection: &Connect,
     from: &ImportFrom,
-    source: &Source,
+    (format, source): (&Format, Option<&ImportSource>),
     mut import: Import,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
@@ -165,7 +176,14 @@ async fn print_or_apply(
         return Err(CliError::usage(format!("{file}: nothing to import"), ""));
     }
     set_attempt_timeout(&mut import, shared);
-    report(io, &file, source.item, &import);
+    for found in &mut import.schedules {
+        found
+            .draft
+            .definition
+            .labels
+            .extend(from.source.clone().map(|name| (source::LABEL.to_owned(), name)));
+    }
+    report(io, &file, format.item, &import);
     let fails_strict = shared.strict && import.error_count() > 0;
     if !shared.apply {
         let secrets = Secrets::extract(import.schedules.iter_mut(), shared.secrets, io);
@@ -173,12 +191,12 @@ async fn print_or_apply(
         secrets.print_needed(io);
         warn_of_paused(&import, io);
     } else if !fails_strict && !import.schedules.is_empty() {
-        apply(connection, shared, &file, &mut import, io).await?;
+        apply(connection, from, source, &mut import, io).await?;
     }
     if fails_strict {
         return Err(CliError::AlreadyReported(ExitStatus::Failed));
     }
-    if let Some(step) = (source.next_step)(&import, shared.apply) {
+    if let Some(step) = (format.next_step)(&import, shared.apply) {
         print_next_step(io, &step);
     }
     Ok(())
@@ -187,29 +205,52 @@ async fn print_or_apply(
 /// Stores the schedules and their secrets, unless that could replace another job.
 async fn apply(
     connection: &Connect,
-    shared: &SharedArgs,
-    file: &str,
+    from: &ImportFrom,
+    source: Option<&ImportSource>,
     import: &mut Import,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
-    let client = connect(connection)?;
+    let (client, shared, file) = (connect(connection)?, &from.shared, &from.file.display().to_string());
     let mut documents: Vec<_> = import.schedules.iter().map(|found| document(file, found)).collect();
-    let ambiguous = earlier_names::keep(&client, &mut documents, &import.derived).await?;
-    let stored = Stored::read(&client, &documents).await?;
+    let beside = stored::list_beside(&client, &documents).await?;
+    let renamed =
+        source.map(|source| earlier_names::rename(&mut documents, &import.derived, &beside, Some(source)));
+    let earlier_names::Outcome { ambiguous, unmatched } = renamed.unwrap_or_default();
+    let stored = Stored::among(beside, &documents)?;
     if !shared.replace {
         stored.check_queues(&documents)?;
+        from.source.iter().try_for_each(|stated| stored.check_sources(stated))?;
         let hint =
             "if you have edited the line, add --replace; if it is another job, write `# name: NAME` above it";
         refuse("the import would replace schedules that may be other jobs", &ambiguous, hint)?;
     }
     // A secret is named after its schedule, so with the derived name it could replace the secret of another job.
     for (found, renamed) in import.schedules.iter_mut().zip(documents) {
+        let (labels, sources) =
+            (&mut found.draft.definition.labels, renamed.body["labels"][source::LABEL].as_str());
+        labels.extend(
+            sources.filter(|_| labels.len() < MAX_LABELS).map(|it| (source::LABEL.to_owned(), it.to_owned())),
+        );
         found.draft.name = renamed.name;
     }
     let secrets = Secrets::extract(import.schedules.iter_mut(), shared.secrets, io);
     secrets.store(&client, io).await?;
     let documents = import.schedules.iter().map(|found| document(file, found)).collect();
-    stored.replace(&client, documents, None, io).await
+    stored.replace(&client, documents, None, io).await?;
+    if let Some(first) = import.schedules.first() {
+        warn_of_unmatched(first.draft.name.namespace(), &unmatched, file, io);
+    }
+    Ok(())
+}
+
+/// Names the stored jobs that may belong to an edited or removed line.
+fn warn_of_unmatched(namespace: &str, names: &[String], file: &str, io: &mut Io<'_>) {
+    for name in names {
+        io.warn(&escape_control(&format!("{namespace}/{name} still runs, but no line of {file} matches it")));
+        io.message(&format!(
+            "  hint: unless another crontab has its line, remove it: campanile schedule rm {namespace}/{name}"
+        ));
+    }
 }
 
 /// Prints the problems of a file, and the number of its jobs.

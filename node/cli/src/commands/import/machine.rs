@@ -110,8 +110,9 @@ pub(super) async fn run(
         let client = connect(connection)?;
         let mut documents: Vec<_> = schedules().map(|(file, found)| super::document(file, found)).collect();
         let derived = imports.iter().flat_map(|(_, import)| import.derived.clone()).collect();
-        earlier_names::keep(&client, &mut documents, &derived).await?;
-        let update = Update::prepare(&client, &machine, documents).await?;
+        let beside = stored::list_beside(&client, &documents).await?;
+        earlier_names::rename(&mut documents, &derived, &beside, None);
+        let update = Update::prepare(&client, &machine, documents, beside).await?;
         if !args.shared.replace {
             update.check_owner()?;
         }
@@ -224,9 +225,10 @@ impl<'a> Update<'a> {
         client: &Client,
         machine: &'a Machine,
         new: Vec<ScheduleManifest>,
+        beside: Vec<serde_json::Value>,
     ) -> Result<Self, CliError> {
         let old = stored::list(client, "label", &machine.selector()).await?;
-        Ok(Self { machine, old, stored: Stored::read(client, &new).await?, new })
+        Ok(Self { machine, old, stored: Stored::among(beside, &new)?, new })
     }
 
     /// Fails if the update would replace or delete the schedules of another machine.

@@ -11,6 +11,7 @@ use campanile_client::ProblemResponse;
 use campanile_client::{ApiRequest, Client, Error};
 use serde_json::{Value, json};
 
+use super::source;
 use crate::commands::changes::describe;
 use crate::commands::schedule::apply::apply_all;
 use crate::connection::response::{Summary, Target, read_as};
@@ -42,17 +43,40 @@ pub(super) async fn list(
     Ok(found)
 }
 
+/// Returns all schedules in the namespaces of the documents.
+pub(super) async fn list_beside(
+    client: &Client,
+    documents: &[ScheduleManifest],
+) -> Result<Vec<Value>, CliError> {
+    let mut all = Vec::new();
+    for namespace in documents.iter().map(|document| document.name.namespace()).collect::<BTreeSet<_>>() {
+        let mut pages = client.pages(ApiRequest::get("/v1/schedules").query("namespace", namespace), None);
+        while let Some(page) = pages.next().await? {
+            all.extend(page);
+        }
+    }
+    Ok(all)
+}
+
 /// The schedules that have the names of imported ones.
 pub(super) struct Stored(BTreeMap<String, Summary>);
 
 impl Stored {
-    pub(super) async fn read(client: &Client, documents: &[ScheduleManifest]) -> Result<Self, CliError> {
-        let namespaces: BTreeSet<&str> = documents.iter().map(|document| document.name.namespace()).collect();
-        let mut all = BTreeMap::new();
-        for namespace in namespaces {
-            all.append(&mut list(client, "namespace", namespace).await?);
-        }
+    pub(super) fn among(schedules: Vec<Value>, documents: &[ScheduleManifest]) -> Result<Self, CliError> {
+        let schedules: Vec<Summary> = read_as(&schedules.into())?;
+        let mut all: BTreeMap<_, _> =
+            schedules.into_iter().map(|schedule| (schedule.full_name(), schedule)).collect();
         Ok(Self(documents.iter().filter_map(|document| all.remove_entry(document.name.as_str())).collect()))
+    }
+
+    /// Fails if a document has the name of a schedule that was imported from another stated source.
+    pub(super) fn check_sources(&self, stated: &str) -> Result<(), CliError> {
+        let foreign = self.0.iter().filter_map(|(name, old)| {
+            let label = old.labels.get(source::LABEL)?;
+            source::is_stated_otherwise(stated, Some(label)).then(|| format!("{name} (from {label})"))
+        });
+        let hint = "rename these jobs, import into another namespace with --namespace, or add --replace to take them over";
+        refuse("the import would replace schedules of another source", &foreign.collect::<Vec<_>>(), hint)
     }
 
     pub(super) fn has(&self, document: &ScheduleManifest) -> bool {

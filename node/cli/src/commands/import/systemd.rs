@@ -12,7 +12,7 @@ use clap::Args;
 
 use super::stored::format_version;
 use super::worker_options::WorkerOptions;
-use super::{ImportFrom, Source, unreadable};
+use super::{Format, ImportFrom, unreadable};
 use crate::connection::connect;
 use crate::importers::systemd::files::{Location, UnitFile, Units, split};
 use crate::importers::systemd::name::Owner;
@@ -67,7 +67,8 @@ pub(super) async fn run(
     }
     let import = systemd::convert(&units, &super::options(shared, &args.queue, None, io));
     let next_step = if units.owner.is_some() { next_step_of_user } else { next_step };
-    super::print_or_apply(connection, &args.from, &Source { item: "timer", next_step }, import, io).await
+    super::print_or_apply(connection, &args.from, (&Format { item: "timer", next_step }, None), import, io)
+        .await
 }
 
 /// Returns how to move the jobs of the system.

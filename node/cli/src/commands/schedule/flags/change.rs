@@ -4,9 +4,9 @@
 use campanile_api::command::DEFAULT_QUEUE;
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::merge_patch::merge;
-use campanile_api::policy::{CatchUpFields, RetryOnCodes};
+use campanile_api::policy::{CatchUpFields, RetryFields, RetryOnCodes};
 use campanile_api::time::DurationText;
-use campanile_core::definition::{CatchUp, RetryOn};
+use campanile_core::definition::{CatchUp, RetryOn, RetryPolicy};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -46,7 +46,14 @@ pub(crate) fn apply(flags: &DefinitionFlags, mut definition: Value) -> Result<Va
     if let Some(key) = definition.pointer_mut("/target/queue/concurrency_key").map(Value::take) {
         replace_fields(&mut definition, json!({ "concurrency_key": key }));
     }
+    let usual_codes = json!(RetryOnCodes::from(&RetryOn::default()));
+    let has_chosen_retries = definition["retry_on"] != usual_codes
+        || definition["retry"] != json!(RetryFields::from(&RetryPolicy::default()));
     set_fields(flags, &kind, &mut definition);
+    // As in `schedule create`, --retry covers every failure, unless the user has chosen otherwise.
+    if flags.policy.retry.is_some() && flags.policy.retry_on.is_none() && !has_chosen_retries {
+        definition["retry_on"] = "any".into();
+    }
     if flags.tz.is_some() && zone_of(&definition).is_none() && !flags.exclude_weekends {
         let hint = "add --cron; intervals and single times have no time zone";
         return Err(CliError::usage("--tz needs a schedule with a cron expression", hint));
@@ -57,7 +64,7 @@ pub(crate) fn apply(flags: &DefinitionFlags, mut definition: Value) -> Result<Va
         && flags.policy.retry.is_none()
         && [COMMAND, QUEUE].contains(&kind.as_str())
     {
-        definition["retry_on"] = json!(RetryOnCodes::from(&RetryOn::default()));
+        definition["retry_on"] = usual_codes;
     }
     Ok(definition)
 }
