@@ -4,7 +4,7 @@
 # Builds the releases from the history of the repository, with their SDKs, and keeps them in target/compat.
 # RELEASES=5 selects releases by their format version. RELEASED_BINARY_5 names an existing binary of one; then only its
 # SDKs are built. SEED repeats a run. CONTRIBUTING.md explains CHECKS, LANGUAGES and TODAY.
-# Needs git, Python 3.10 with venv, Go 1.22 and Node.js 20.8.
+# Needs git, Python 3.10 with venv, Go 1.22 and Node.js 20.8. CHECKS=commands builds no SDK, and needs neither Go nor Node.js.
 set -euo pipefail
 # The commit of each format version.
 commits=(
@@ -16,7 +16,12 @@ commits=(
 )
 read -r -a versions <<<"${RELEASES:-${!commits[*]}}"
 read -r -a languages <<<"${LANGUAGES:-python go typescript rust}"
-read -r -a checks <<<"${CHECKS:-cluster tests conformance applications}"
+read -r -a checks <<<"${CHECKS:-cluster commands tests conformance applications}"
+# The check `commands` needs only the binaries.
+needs_sdks=false
+for check in "${checks[@]}"; do
+  [[ $check == commands ]] || needs_sdks=true
+done
 
 binaries=()
 for version in "${versions[@]}" ${TODAY:+"$TODAY"}; do
@@ -27,8 +32,12 @@ for version in "${versions[@]}" ${TODAY:+"$TODAY"}; do
   variable=RELEASED_BINARY_$version
   binaries[version]=${!variable:+$(realpath -e "${!variable}")}
 done
-for tool in git python3 go node npm; do
-  command -v "$tool" >/dev/null || { echo "$tool is not installed; the released SDKs need it" >&2; exit 2; }
+tools=(git python3)
+if $needs_sdks; then
+  tools+=(go node npm)
+fi
+for tool in "${tools[@]}"; do
+  command -v "$tool" >/dev/null || { echo "$tool is not installed; the selected checks need it" >&2; exit 2; }
 done
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
@@ -57,13 +66,16 @@ unpack() {
   { git show "$commit:Cargo.toml" | sections 0; sections 1 <Cargo.toml; } >"$cache/source/Cargo.toml"
 }
 
-# Builds the programs of a release, and its binary unless one is given.
+# Builds the programs of a release if a check needs them, and its binary unless one is given.
 build() {
-  local version=$1 cache=$2 wanted=(--example program)
+  local version=$1 cache=$2 wanted=()
   install -CD -m 644 cluster-tests/compat/rust-program.rs "$cache/source/node/client/examples/program/main.rs"
   install -C -m 644 "cluster-tests/compat/v$version/programs/program.rs" "$cache/source/node/client/examples/program/"
   [ -n "${binaries[version]}" ] || wanted+=(--bin campanile)
-  ((version < 6)) || wanted+=(--example driver)
+  if $needs_sdks; then
+    wanted+=(--example program)
+    ((version < 6)) || wanted+=(--example driver)
+  fi
   # All trees have one build folder, so that they share their compiled dependencies. Cargo would take a crate of one tree
   # for that of another, unless their profiles differ.
   local crates=(campanile campanile-{core,storage,raft,api,client,server,cli})
@@ -73,6 +85,7 @@ build() {
   done
   (cd "$cache/source" && CARGO_BUILD_BUILD_DIR=$target CARGO_INCREMENTAL=0 \
     cargo build --workspace --locked --profile "$profile" --target-dir "$cache/target" "${wanted[@]}")
+  $needs_sdks || return 0
   for language in python go typescript; do
     cluster-tests/compat/build-program.sh "$version" "$language" "$cache/source" "$cache/$language"
   done
@@ -80,9 +93,11 @@ build() {
 
 for version in "${versions[@]}" ${TODAY:+"$TODAY"}; do
   cache=$target/compat/v$version
-  echo "Building release ${commits[version]:0:8} of format version $version (some minutes the first time) ..."
-  unpack "${commits[version]}" "$cache"
-  build "$version" "$cache"
+  if $needs_sdks || [[ -z ${binaries[version]} ]]; then
+    echo "Building release ${commits[version]:0:8} of format version $version (some minutes the first time) ..."
+    unpack "${commits[version]}" "$cache"
+    build "$version" "$cache"
+  fi
   export "RELEASED_BINARY_$version=${binaries[version]:=$cache/target/$built/campanile}"
 done
 
@@ -91,13 +106,23 @@ if [[ -n ${TODAY:-} ]]; then
   tree=$cache/source binary=${binaries[TODAY]} examples=$cache/target/$built/examples
 else
   echo "Building this source tree ..."
-  cargo build --workspace --locked --profile "$profile" --bin campanile --example upgrade --example driver
+  programs=(--bin campanile)
+  if $needs_sdks; then
+    programs+=(--example upgrade --example driver)
+  fi
+  cargo build --workspace --locked --profile "$profile" "${programs[@]}"
   tree=$PWD binary=$target/$built/campanile examples=$target/$built/examples
 fi
 
 sdk_checks=()
 for check in "${checks[@]}"; do
-  if [[ $check != cluster ]]; then
+  if [[ $check == commands ]]; then
+    releases=()
+    for version in "${versions[@]}"; do
+      releases+=("$version=${binaries[version]}")
+    done
+    python3 -B cluster-tests/compat/commands/compare.py "${releases[@]}" --binary "$binary"
+  elif [[ $check != cluster ]]; then
     sdk_checks+=("$check")
   elif [[ -n ${TODAY:-} ]]; then
     echo "The upgrade of a cluster is NOT tested with TODAY, because it expects the format version of this tree"

@@ -39,7 +39,7 @@ def read_differences(languages: list[str]) -> set[Difference]:
         for line in paragraph.splitlines():
             if line.startswith("#"):
                 continue
-            entry = re.fullmatch(r"([\d,]+) (python|go|typescript|conformance)/(\S+) (.+)", line)
+            entry = re.fullmatch(r"([\d,]+) (python|go|typescript|conformance|commands)/(\S+) (.+)", line)
             if not entry or not paragraph.startswith("#"):
                 sys.exit(f"{EXPECTED}: write a comment with the reason, and then `VERSIONS SUITE/FILE TEST`: {line}")
             versions, suite, file, test = entry.groups()

@@ -36,8 +36,7 @@ pub(crate) async fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     load::create(&api, (0..SCHEDULES).map(command)).await?;
     every("absence/webhook", "1s", &receiver.url("/")).create(&api).await?;
     for number in 0..WORKERS {
-        let request =
-            json!({"worker": format!("host-{number}"), "max": 0, "labels": {"rack": (number % RACKS).to_string()}});
+        let request = json!({"worker": format!("host-{number}"), "max": 0, "labels": {"rack": (number % RACKS).to_string()}});
         let response = api.post("/v1/queues/default/lease?permanent=true", &request).await?;
         ensure!(response.is_success(), "{}", response.body);
     }
