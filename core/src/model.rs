@@ -6,6 +6,7 @@
 
 pub mod attempt;
 pub mod backfill;
+pub mod decision;
 pub mod definition;
 pub mod describe;
 pub mod event;

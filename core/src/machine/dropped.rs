@@ -6,26 +6,15 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use super::ApplyContext;
 use super::alerts::{missed_work, notice};
+pub use crate::model::decision::Skip;
 use crate::model::event::{BY_CATCH_UP, BY_EARLY_PING, BY_RESTORE, DropReason, Event, SkipReason};
 use crate::model::firing::Firing;
 use crate::model::follow_up::{FollowUp, FollowUpAction};
 use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::id::{Revision, ScheduleUid};
-use crate::primitives::time::Timestamp;
 use crate::state::problem::Reason;
-
-/// Consecutive skipped times with the same reason.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Skip {
-    pub reason: SkipReason,
-    pub from: Timestamp,
-    pub to: Timestamp,
-    pub count: u64,
-}
 
 /// Who cancels a firing.
 #[derive(Debug, Clone, Copy)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::machine::command::Decision;
+use crate::model::decision::Decision;
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::firing::CommitPoint;
 use crate::model::reply::Rejection;

@@ -45,8 +45,10 @@ use campanile_api::notify::{Notify, NotifyMessage, NotifyTestResponse, NotifyTes
 use campanile_core::command::{IncidentChange, Operation, UpdateIncidents};
 use campanile_core::definition::{Channel, NotifySettings};
 use campanile_core::format::{Gate, Needs};
+use campanile_core::id::ScheduleUid;
 use campanile_core::incident::{ChannelId, IncidentId};
 use campanile_core::machine::Machine;
+use campanile_core::notice::Notice;
 use campanile_core::schedule::Schedule;
 use campanile_core::time::Timestamp;
 use futures_util::future::{BoxFuture, join_all};
@@ -394,6 +396,11 @@ impl From<String> for SendError {
 /// Returns true if the format version of the cluster stores incidents. Until then, nothing flaps or shares a page.
 fn stores_incidents(machine: &Machine) -> bool {
     machine.has(Gate::Incidents)
+}
+
+/// Returns true if PagerDuty hears of a schedule through pages, and not through its notices.
+fn has_pages(view: &Machine, uid: ScheduleUid) -> bool {
+    stores_incidents(view) && uid != Notice::CLUSTER && !view.problems().incidents().unrecorded.contains(&uid)
 }
 
 /// Splits changes into log entries.

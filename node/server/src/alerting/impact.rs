@@ -13,8 +13,8 @@ use campanile_core::roster::PermanentWorker;
 use campanile_core::schedule::Schedule;
 use campanile_core::time::Timestamp;
 
+use super::has_pages;
 use super::observation::Observer;
-use super::paging::has_pages;
 
 /// What depends on the workers that are away or belong to an incident.
 #[derive(Debug, Default)]

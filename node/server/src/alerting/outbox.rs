@@ -266,7 +266,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 }
             }
         }
-        if paging::has_pages(view, notice.uid) {
+        if super::has_pages(view, notice.uid) {
             all.retain(|recipient, _| !matches!(recipient, Recipient::PagerDuty(_)));
         }
         all

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use campanile_core::command::IncidentChange;
 use campanile_core::definition::{NoticeKind, NotifySettings};
 use campanile_core::format::Since;
-use campanile_core::id::ScheduleUid;
 use campanile_core::incident::{MemberStatus, Page, PageKey, PageStatus};
 use campanile_core::machine::Machine;
 use campanile_core::notice::{About, MAX_NAMED_WORKERS, Notice};
@@ -17,7 +16,7 @@ use campanile_core::schedule::Schedule;
 
 use super::message::{self, UnsentNotice};
 use super::observation::{Observation, Observer};
-use super::{Notifier, Recipient, audience, id_text, pagerduty, stores_incidents};
+use super::{Notifier, Recipient, audience, has_pages, id_text, pagerduty};
 use crate::reports::health::detail;
 
 /// Maximum number of unsent triggers of one service, which accepts about 120 requests a minute. Others follow later.
@@ -82,11 +81,6 @@ pub(super) fn plan(observer: Observer<'_>, notifier: &Notifier) -> Vec<IncidentC
         changes.push(IncidentChange::Trigger(key, page));
     }
     changes
-}
-
-/// Returns true if PagerDuty hears of a schedule through pages, and not through its notices.
-pub(super) fn has_pages(view: &Machine, uid: ScheduleUid) -> bool {
-    stores_incidents(view) && uid != Notice::CLUSTER && !view.problems().incidents().unrecorded.contains(&uid)
 }
 
 /// Returns the service of a page, unless its routing key has left the secrets or the configuration.

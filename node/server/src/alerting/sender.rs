@@ -14,8 +14,8 @@ use campanile_raft::runtime;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
+use super::has_pages;
 use super::message::{self, UnsentNotice, is_end};
-use super::paging::has_pages;
 use super::{Notifier, Recipient, SendError, pagerduty};
 use crate::history::HistoryStore;
 

@@ -3,7 +3,7 @@
 
 mod deployment;
 mod dry_run;
-pub(super) mod ownership;
+mod ownership;
 mod prune;
 mod rename;
 mod staged;

@@ -18,12 +18,11 @@ use campanile_core::machine::Machine;
 use campanile_core::plan::{FiringOverrides, PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::reply::{DecidedFiring, Reply, WriteResult};
 use campanile_core::schedule::Schedule;
-use campanile_core::task::{APPLICATION, OWNER, is_task};
+use campanile_core::task::{APPLICATION, ENVIRONMENT, OWNER, is_task};
 use campanile_core::trace::TraceContext;
 use tokio::time::Instant;
 
 use super::Service;
-use super::apply::ownership::have_one_environment;
 use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::validate::cannot_evaluate;
 use super::write::{Caller, PlanOutcome, PlanWithService, PlanWrite, WriteError, rejection_error};
@@ -281,6 +280,19 @@ fn check_owner(machine: &Machine, wanted: &WriteTarget, new: &Definition) -> Res
         }
         _ => Ok(()),
     }
+}
+
+/// Returns true if one environment has declared both tasks, each given by the owner and the definition of a caller.
+fn have_one_environment(machine: &Machine, callers: [(&str, &Definition); 2]) -> bool {
+    let [one, other] = callers.map(|(owner, caller)| {
+        let name = caller.handler().and_then(|handler| ScheduleName::new(owner, handler).ok());
+        let task = name.and_then(|name| machine.named_now_or_before(&name));
+        let declared = task.and_then(|task| {
+            [ENVIRONMENT, OWNER].into_iter().find_map(|key| task.definition.about.labels.get(key))
+        });
+        declared.map_or(owner, |it| &**it)
+    });
+    one == other && !one.contains(',')
 }
 
 /// Returns true if the request was already committed. It then gets the recorded reply, and is not validated again.

@@ -155,18 +155,6 @@ pub(super) fn record(machine: &Machine, params: &mut ApplyParams) -> Vec<Warning
     warnings
 }
 
-/// Returns true if one environment has declared both tasks, each given by the owner and the definition of a caller.
-pub(in crate::service) fn have_one_environment(machine: &Machine, callers: [(&str, &Definition); 2]) -> bool {
-    let [one, other] = callers.map(|(owner, caller)| {
-        let name = caller.handler().and_then(|handler| ScheduleName::new(owner, handler).ok());
-        let task = name.and_then(|name| machine.named_now_or_before(&name));
-        let declared =
-            task.and_then(|task| label(&task.definition, ENVIRONMENT).or(label(&task.definition, OWNER)));
-        declared.unwrap_or(owner)
-    });
-    one == other && !one.contains(',')
-}
-
 fn label<'a>(definition: &'a Definition, key: &str) -> Option<&'a str> {
     definition.about.labels.get(key).map(|value| &**value)
 }

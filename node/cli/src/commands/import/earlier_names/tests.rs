@@ -1,3 +1,5 @@
+//! Tests which stored job each line of a crontab updates.
+
 use std::path::Path;
 
 use campanile_core::time::Timestamp;
@@ -31,11 +33,15 @@ fn file(path: &str) -> ImportSource {
 }
 
 fn name_of(job: &Value) -> String {
-    text(job, "/name").unwrap().to_owned()
+    text(job, "/name").expect("a name").to_owned()
 }
 
 fn line_of(job: &Value) -> String {
-    format!("{} {}", text(job, "/specs/0/cron").unwrap(), text(job, "/target/command/run").unwrap())
+    format!(
+        "{} {}",
+        text(job, "/specs/0/cron").expect("times"),
+        text(job, "/target/command/run").expect("a command")
+    )
 }
 
 fn names(crontab: &str, stored: &[(&str, &str, &str)]) -> Vec<String> {
