@@ -35,8 +35,6 @@ use crate::transport::hello;
 use crate::types::TypeConfig;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
-/// Slow writes of other nodes explain why they are silent, but not once they have taken this long.
-const HUNG_WRITE: Duration = Duration::from_secs(30);
 /// The maximum time counted between two samples. If this process was paused, the gap says nothing about the
 /// watched part.
 const MAX_SAMPLE_GAP: Duration = Duration::from_secs(1);
@@ -391,7 +389,6 @@ impl QuorumWatchdog {
 
     fn view(&self, metrics: &RaftMetrics<TypeConfig>) -> QuorumView {
         let progress = *self.peer_service.progress.borrow();
-        let of_quorum = progress.quorum_latency.filter(|latency| *latency < HUNG_WRITE);
         let role = match metrics.state {
             ServerState::Leader => Role::Leader,
             ServerState::Candidate => Role::Candidate,
@@ -405,7 +402,7 @@ impl QuorumWatchdog {
                 Role::Leader => metrics.last_quorum_acked.map(|at| at.age()),
                 _ => self.peer_service.time_since_leader(),
             },
-            write_latency: progress.write_latency.max(of_quorum.unwrap_or_default()),
+            write_latency: progress.write_latency.max(progress.quorum_latency.unwrap_or_default()),
         }
     }
 }

@@ -15,6 +15,8 @@ use crate::write_timer::WriteTimer;
 const INTERVAL: Duration = Duration::from_millis(250);
 /// A sample that comes later than this after its time means that the process was paused.
 const MAX_LATENESS: Duration = Duration::from_millis(750);
+/// A peer whose write has taken this long is not slow but hung, so no timeout waits for it.
+const HUNG_WRITE: Duration = Duration::from_secs(30);
 /// An election that has not succeeded after this time may need longer timeouts. With fast disks, it takes half as long.
 const SLOW_ELECTION: Duration = Duration::from_secs(1);
 /// An election timeout must last this many writes: the candidate and then a voter each wait for a write in progress, and
@@ -71,7 +73,7 @@ fn quorum_latency(inner: &Inner, own: Duration) -> Option<Duration> {
             return Some(own);
         }
         let peer = inner.peers.get(NodeId(voter));
-        peer.contact.absence.is_none().then_some(peer.write_latency)
+        (peer.contact.absence.is_none() && peer.write_latency < HUNG_WRITE).then_some(peer.write_latency)
     };
     progress::quorum_latency(
         members.voter_ids().filter_map(latency_of).collect(),
