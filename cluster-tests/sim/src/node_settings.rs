@@ -97,6 +97,18 @@ impl NodeSettings {
         settings
     }
 
+    /// Lets one sync store as many entries as in a real node. With tiny batches, a slow disk falls ever further behind.
+    pub(crate) fn restore_batches(&mut self) {
+        let (limits, real) = (&mut self.limits, Limits::default());
+        limits.log = log::Limits {
+            window_bytes: limits.log.window_bytes,
+            purge_step: limits.log.purge_step,
+            ..real.log
+        };
+        (limits.append_entries, limits.append_bytes) = (real.append_entries, real.append_bytes);
+        limits.min_append_bytes = real.min_append_bytes;
+    }
+
     /// Shrinks only some limits, because a small one can keep the next from being reached.
     fn shrink_limits(&mut self, rng: &mut Rng) {
         let Limits {

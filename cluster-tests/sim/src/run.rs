@@ -179,7 +179,10 @@ impl SimRun {
         // A random time in 2031, so that runs cover different minutes, hours and days.
         let base = 1_924_992_000_000 + (seed.rng("base").below(365 * 86_400) * 1_000) as i64;
         let time = SimTime::begin(Timestamp::from_millis(base));
-        let settings = NodeSettings::drawn(&mut seed.rng("settings"));
+        let mut settings = NodeSettings::drawn(&mut seed.rng("settings"));
+        if config.faults().faults.iter().any(|fault| fault.kind == FaultKind::DisksSlow) {
+            settings.restore_batches();
+        }
         let SimCluster { sim_nodes, net, api_network, history, on_applied, folder } =
             SimCluster::new(seed, MACHINES, settings, time, &trace);
         let nemesis = Nemesis {
