@@ -239,13 +239,15 @@ fn add_reports(status: &mut ClusterStatus, reports: &BTreeMap<u64, NodeReport>) 
             node.problem = Some(detached());
         }
     }
-    if status.leader.is_some() {
-        return lead.and_then(|lead| lead.obstacle.clone()).map_or(Leadership::Commits, Leadership::Blocked);
-    }
-    // If the named leader has responded too, its own report decides whether it still leads.
+    // If the named leader has responded too, its own report decides whether it still leads, and whether it commits.
     let leads = |leader: &u64| reports.get(leader).is_none_or(|report| report.leader == Some(*leader));
-    let mut named = reports.values().filter_map(|report| report.leader);
-    named.find(leads).map_or(Leadership::NoLeader, Leadership::CommitsElsewhere)
+    let named = reports.values().filter_map(|report| report.leader).find(leads);
+    let Some(leader) = status.leader.map(|leader| leader.0).or(named) else { return Leadership::NoLeader };
+    match reports.get(&leader).and_then(|report| report.lead.as_ref()?.obstacle.clone()) {
+        Some(obstacle) => Leadership::Blocked(obstacle),
+        None if status.leader.is_some() => Leadership::Commits,
+        None => Leadership::CommitsElsewhere(leader),
+    }
 }
 
 /// Adds to each node why it is not ready and in which settings it differs. Returns the same as warnings.
