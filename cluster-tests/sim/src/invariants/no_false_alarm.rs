@@ -30,18 +30,19 @@ impl Invariant for NoFalseAlarm {
 
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
         let (mut names, mut first_failures) = (BTreeMap::new(), BTreeMap::new());
-        // When a leader began, and when the steady sentinel succeeded.
-        let mut fresh_starts = BTreeSet::<Timestamp>::new();
+        // Each start of a leader and each success of the steady sentinel: when it was committed, and from when work can be
+        // due. With slow disks, a success is committed long after the next run was due.
+        let mut fresh_starts = BTreeSet::<(Timestamp, Timestamp)>::new();
         for (_, row) in end.rows {
             match &row.event {
                 Event::Defined { uid, name, .. } => _ = names.insert(*uid, name.as_str()),
-                Event::LeaderEpoch { .. } => _ = fresh_starts.insert(row.at),
+                Event::LeaderEpoch { .. } => _ = fresh_starts.insert((row.at, row.at)),
                 Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } => {
                     let Some(name) = names.get(&firing.uid) else { continue };
                     if state.is_failure() {
                         first_failures.entry(*name).or_insert(row.at);
                     } else if *state == FiringResult::Succeeded && *name == STEADY {
-                        fresh_starts.insert(row.at);
+                        fresh_starts.insert((row.at, firing.scheduled_at));
                     }
                 }
                 _ => {}
@@ -52,8 +53,9 @@ impl Invariant for NoFalseAlarm {
             let is_true = match event.kind.as_str() {
                 "failed" => first_failures.get(event.schedule.as_str()).is_some_and(|first| *first <= at),
                 _ => {
+                    let mut earlier = fresh_starts.iter().filter(|(committed, _)| *committed < at);
                     event.schedule != STEADY
-                        || fresh_starts.range(..at).all(|start| at.since(*start) >= self.0.grace_period)
+                        || earlier.all(|(_, start)| at.since(*start) >= self.0.grace_period)
                 }
             };
             if !is_true {

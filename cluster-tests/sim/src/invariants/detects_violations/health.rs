@@ -65,9 +65,11 @@ fn a_missing_message_and_an_early_all_clear_are_found() {
 
 #[test]
 fn a_message_about_a_job_that_works_is_found() {
-    for (schedule, kind) in [(STEADY, "missing"), ("n/a", "failed")] {
+    for (schedule, kind, moment) in
+        [(STEADY, "missing", 65_000), (STEADY, "missing", 149_000), ("n/a", "failed", 65_000)]
+    {
         let mut builder = watched();
-        alert(&mut builder, schedule, kind, 65_000);
+        alert(&mut builder, schedule, kind, moment);
         builder.assert_found("no false alarm", kind);
     }
 }
