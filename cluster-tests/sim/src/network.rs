@@ -22,6 +22,7 @@ use campanile_server::cluster::peer::forward_frame;
 use campanile_testkit::seed::Rng;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::trace::{Trace, digest};
@@ -132,6 +133,30 @@ impl SimNetwork {
         self.lock().dropped
     }
 
+    /// Waits until the sender of a request would close its connection. A peer that waits for its disk still responds to
+    /// pings, so a slow response alone closes nothing.
+    async fn connection_closed(self, from: String, to: String, purpose: Purpose) {
+        if matches!(purpose, Purpose::Snapshot | Purpose::Forward) {
+            return sleep(Duration::from_secs(60)).await;
+        }
+        loop {
+            sleep(KEEP_ALIVE).await;
+            if timeout(KEEP_ALIVE, self.ping(&from, &to)).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Waits for the response to a ping, which never comes over a cut link, and not while the process is frozen.
+    async fn ping(&self, from: &str, to: &str) {
+        let is_cut = self.conditions(from, to).cut || self.conditions(to, from).cut;
+        let server = self.lock().sim_nodes.get(to).and_then(|sim_node| sim_node.server.clone());
+        match server {
+            Some((process, _)) if !is_cut => drop(process.spawn(async {}).await),
+            _ => std::future::pending().await,
+        }
+    }
+
     fn deaths(&self, address: &str) -> u64 {
         self.lock().sim_nodes.get(address).map_or(0, |sim_node| sim_node.deaths)
     }
@@ -182,14 +207,17 @@ impl Network for Port {
             let headers = head.headers.iter().map(header).collect();
             let deaths = net.deaths(&from);
             let packet = Packet { net, from, to, uri: head.uri.to_string(), headers, body, deaths };
+            let closed =
+                packet.net.clone().connection_closed(packet.from.clone(), packet.to.clone(), purpose);
             let (sender, receiver) = oneshot::channel();
             packet.launch(purpose, sender);
-            match tokio::time::timeout(request_timeout(purpose), receiver).await {
-                Ok(Ok(response)) => response,
-                Ok(Err(_)) | Err(_) => {
-                    Err(RequestFailed { sent: true, why: "the connection is dead".into() })
-                }
-            }
+            let response = tokio::select! {
+                biased;
+                response = receiver => response.ok(),
+                () = closed => None,
+            };
+            response
+                .unwrap_or_else(|| Err(RequestFailed { sent: true, why: "the connection is dead".into() }))
         })
     }
 }
@@ -239,14 +267,6 @@ struct Packet {
     deaths: u64,
 }
 
-/// Returns the timeout for a request. Snapshots and forwarded requests may take long while the connection is open.
-fn request_timeout(purpose: Purpose) -> Duration {
-    match purpose {
-        Purpose::Snapshot | Purpose::Forward => Duration::from_secs(60),
-        Purpose::Heartbeat | Purpose::Append | Purpose::Vote => DEAD_AFTER,
-    }
-}
-
 type ResponseSender = oneshot::Sender<Result<Response<Body>, RequestFailed>>;
 
 impl Packet {
@@ -273,7 +293,7 @@ impl Packet {
 
     /// Runs as a task of the simulation, not of a process.
     async fn arrive(self, delay: Duration, sender: Option<ResponseSender>) {
-        tokio::time::sleep(delay).await;
+        sleep(delay).await;
         let server = self.net.lock().sim_nodes.get(&self.to).and_then(|sim_node| sim_node.server.clone());
         let Some((process, handler)) = server else {
             let refused = RequestFailed { sent: false, why: "connection refused".into() };
@@ -294,7 +314,7 @@ impl Packet {
         match fate {
             Fate::Lost => drop_later(sender).await,
             Fate::After(delay) | Fate::Twice(delay, _) => {
-                tokio::time::sleep(delay).await;
+                sleep(delay).await;
                 drop(sender.send(Ok(response)));
             }
         }
@@ -344,7 +364,7 @@ impl Packet {
 
 /// Fails a request after a lost packet, when the sender would close the connection.
 async fn drop_later(sender: ResponseSender) {
-    tokio::time::sleep(DEAD_AFTER).await;
+    sleep(DEAD_AFTER).await;
     drop(sender);
 }
 
@@ -367,5 +387,26 @@ mod tests {
             assert!(response.is_err_and(|failed| failed.sent));
             assert_eq!(started.elapsed(), DEAD_AFTER, "{purpose:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_response_arrives_unless_the_peer_is_frozen() {
+        let net = SimNetwork::new(Seed(1).rng("net"), Trace::begin(false));
+        let process = SimProcess::seeded(1);
+        let handler: Handler = Arc::new(|_| {
+            Box::pin(async {
+                sleep(3 * DEAD_AFTER).await;
+                Response::new(Bytes::new().into())
+            })
+        });
+        let host = Host { number: 1, server: Some((process.clone(), handler)), deaths: 0 };
+        net.lock().sim_nodes.insert("b".into(), host);
+        let append = || net.from("a").send("b", Purpose::Append, Request::new(full_body(Bytes::new())));
+
+        assert!(append().await.is_ok());
+        process.freeze();
+        let started = tokio::time::Instant::now();
+        assert!(append().await.is_err());
+        assert_eq!(started.elapsed(), DEAD_AFTER);
     }
 }

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::time::Instant;
 
-/// Number of lines that are kept.
-const KEPT: usize = 4_000;
+/// Number of lines that are kept, which is enough for five simulated minutes.
+const KEPT: usize = 100_000;
 /// Number of lines that are kept before a marked event.
 const MARKED: usize = 80;
 

@@ -7,7 +7,7 @@
 //! - `THREADS`: number of threads
 //! - `FAULTS`: the enabled kinds of faults, separated by commas
 //! - `FAULT_SCHEDULE`: faults as a run prints them, instead of random ones
-//! - `TRACE=1`: print the last 4,000 events
+//! - `TRACE=1`: print the last 100,000 events
 //! - `SHRINK`: maximum number of runs to shrink the faults of a failure; 0 to disable
 //! - `SEED_TIMEOUT`: maximum real time of one run in seconds
 //! - `SOAK=1` with `DAYS` and `SCHEDULES`: run a cluster without faults for months
