@@ -353,17 +353,7 @@ fn truncate_to_last_time(mut decision: Decision) -> Decision {
 
 /// Returns the decision that makes a schedule errored. It decides nothing and keeps the watermark.
 fn errored(schedule: &Schedule, rules_at: LogIndex, reason: String) -> Decision {
-    Decision {
-        uid: schedule.uid,
-        revision: schedule.revision,
-        after: schedule.watermark,
-        rules_at,
-        skips: Vec::new(),
-        fire: Vec::new(),
-        mark: schedule.watermark,
-        next_at: None,
-        error: Some(reason.into()),
-    }
+    Decision { next_at: None, error: Some(reason.into()), ..Decision::nothing_due(schedule, rules_at) }
 }
 
 /// Cluster settings that affect planning. Commands do not contain them, only the results.

@@ -108,14 +108,19 @@ pub fn blocking_channel_size(size: usize) -> usize {
     SimProcess::current().map_or(size, |_| tokio::sync::Semaphore::MAX_PERMITS)
 }
 
-/// Runs `work` on this thread. If it takes `long`, the other tasks of the thread continue on another one, so that
-/// heartbeats are not delayed. A single-threaded runtime only runs it.
-pub fn run_blocking_if<T>(long: bool, work: impl FnOnce() -> T) -> T {
-    if long && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+/// Runs `work` on this thread. The other tasks of the thread continue on another one, so that heartbeats are not delayed.
+/// A single-threaded runtime only runs it.
+pub fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
+    if Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
         tokio::task::block_in_place(work)
     } else {
         work()
     }
+}
+
+/// Like [`run_blocking`], for work that is usually too short to be worth a change of threads.
+pub fn run_blocking_if<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
+    if is_long { run_blocking(work) } else { work() }
 }
 
 /// Lets other tasks run until none is ready, or until 3 ms have passed. A task that writes batches calls this, because

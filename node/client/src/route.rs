@@ -18,7 +18,7 @@ pub(super) struct Route {
     pub(super) http: reqwest::Client,
     pub(super) last_check: Arc<tokio::sync::Mutex<Option<HealthCheck>>>,
     addresses: Addresses,
-    tls: Option<ClientConfig>,
+    tls: Option<Arc<ClientConfig>>,
 }
 
 /// The addresses that the name had at the last lookup, in the order in which they are tried.
@@ -27,13 +27,13 @@ struct Addresses(Arc<Mutex<Vec<IpAddr>>>);
 
 impl Route {
     pub(super) fn new(tls: Option<ClientConfig>) -> Result<Self, Error> {
-        Self::with_addresses(tls, Vec::new())
+        Self::with_addresses(tls.map(Arc::new), Vec::new())
     }
 
     /// Returns a route with the same settings, for another endpoint.
     pub(super) fn sibling(&self) -> Self {
         // The same settings have been accepted before.
-        Self::new(self.tls.clone()).unwrap_or_else(|_| self.clone())
+        Self::with_addresses(self.tls.clone(), Vec::new()).unwrap_or_else(|_| self.clone())
     }
 
     /// Returns a route to each other address of the name, the next one first.
@@ -58,12 +58,12 @@ impl Route {
         Arc::ptr_eq(&self.addresses.0, &other.addresses.0)
     }
 
-    fn with_addresses(tls: Option<ClientConfig>, addresses: Vec<IpAddr>) -> Result<Self, Error> {
+    fn with_addresses(tls: Option<Arc<ClientConfig>>, addresses: Vec<IpAddr>) -> Result<Self, Error> {
         let addresses = Addresses(Arc::new(Mutex::new(addresses)));
         // With HTTP/2, all requests to a node would wait for one connection, also after the node has lost its power.
         let mut builder = http_client(tls.is_some()).no_proxy().http1_only().dns_resolver(addresses.clone());
         if let Some(tls) = &tls {
-            builder = builder.tls_backend_preconfigured(tls.clone());
+            builder = builder.tls_backend_preconfigured(ClientConfig::clone(tls));
         }
         Ok(Self { http: builder.build().map_err(client_error)?, last_check: Arc::default(), addresses, tls })
     }

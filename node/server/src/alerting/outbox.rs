@@ -28,7 +28,7 @@ use campanile_core::incident::{MemberStatus, Page, PageKey, PageStatus, Subject}
 use campanile_core::machine::Machine;
 use campanile_core::notice::{Notice, ReportedNotice};
 use campanile_core::time::Timestamp;
-use campanile_raft::runtime::{self, run_blocking_if};
+use campanile_raft::runtime::{self, run_blocking};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -127,7 +127,7 @@ impl<O: LeaderHandle> LeaderTask for NotificationTask<O> {
         self.report_dropped(&view);
         if !view.notices().is_empty() {
             let now = self.clock.now().max(view.clock());
-            let outbox = run_blocking_if(true, || self.group(&view, now));
+            let outbox = run_blocking(|| self.group(&view, now));
             self.remove(outbox.done).await;
             for message in self.due(outbox.unsent, now) {
                 self.send(&view, message);

@@ -16,7 +16,7 @@ use campanile_core::machine::Machine;
 use campanile_core::problem::ScheduleProblem;
 use campanile_core::schedule::Schedule;
 use campanile_core::time::Span;
-use campanile_raft::runtime::run_blocking_if;
+use campanile_raft::runtime::run_blocking;
 use tokio::time::sleep;
 
 use super::observation::{ImpactCache, Observation, Observer};
@@ -75,7 +75,7 @@ impl<O: LeaderHandle> ProblemTask<O> {
         let impact = &ImpactCache::new();
         let observer =
             Observer { machine: &machine, records: &records, notifier: Some(&notifier), now, impact };
-        for body in run_blocking_if(true, || plan(self, observer)) {
+        for body in run_blocking(|| plan(self, observer)) {
             if let Err(why) = self.leader_handle.propose(self.clock.now(), move |_, _| Some(body)).await {
                 return tracing::debug!(%why, "cannot record changes of health; retrying");
             }

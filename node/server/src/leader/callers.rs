@@ -13,7 +13,7 @@ use campanile_core::plan::{BulkWrite, Planner, PlannerOptions, Prepared};
 use campanile_core::reply::{Rejection, Reply};
 use campanile_core::time::Timestamp;
 use campanile_raft::COMMAND_LIMIT;
-use campanile_raft::runtime::run_blocking_if;
+use campanile_raft::runtime::run_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::LeaderTask;
@@ -64,7 +64,7 @@ impl<O: LeaderHandle> CallerUpdater<O> {
     /// Proposes changes. If one is rejected, returns its index and the reason.
     async fn update(&self, machine: Arc<Machine>, puts: Puts) -> Result<(), (usize, String)> {
         let (options, at) = (self.options, self.clock.now().max(machine.clock()));
-        let prepared = run_blocking_if(true, move || plan(options, &machine, at, puts))?;
+        let prepared = run_blocking(move || plan(options, &machine, at, puts))?;
         match self.leader_handle.propose(self.clock.now(), |at, machine| prepared.at(at, machine)).await {
             Ok(Some(Reply::Rejected(Rejection::Part(index, why)))) => {
                 Err((index as usize, format!("{why:?}")))

@@ -23,7 +23,7 @@ use campanile_core::roster::{WorkerKey, WorkerProfile};
 use campanile_core::schedule::Schedule;
 use campanile_core::state::WorkerGroup;
 use campanile_core::time::{Span, Timestamp};
-use campanile_raft::runtime::run_blocking_if;
+use campanile_raft::runtime::run_blocking;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -141,7 +141,7 @@ impl<O: LeaderHandle> WorkersTask<O> {
 
     /// Returns true if the state has changed. The next step repeats a proposal that has failed.
     async fn propose(&self, plan: impl FnOnce(&Machine) -> Option<Operation> + Send) -> bool {
-        let Some(update) = run_blocking_if(true, || plan(&self.leader_handle.state())) else { return false };
+        let Some(update) = run_blocking(|| plan(&self.leader_handle.state())) else { return false };
         let reply = self.leader_handle.propose(self.clock.now(), move |_, _| Some(update));
         matches!(reply.await, Ok(Some(Reply::Changed(true))))
     }
