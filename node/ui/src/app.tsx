@@ -10,6 +10,7 @@ import { ClusterPage, sentence } from "./pages/cluster";
 import { DeadLettersPage } from "./pages/dead-letters";
 import { FiringPage } from "./pages/firing";
 import { FiringsPage } from "./pages/firings";
+import { IncidentPage } from "./pages/incident";
 import { MissedPage } from "./pages/missed";
 import { QueuesPage } from "./pages/queues";
 import { SchedulePage } from "./pages/schedule";
@@ -41,6 +42,8 @@ function Route() {
   switch (page) {
     case "schedules":
       return second ? <SchedulePage key={path.value} name={`${first}/${second}`} /> : <SchedulesPage />;
+    case "incidents":
+      return first ? <IncidentPage key={first} id={first} /> : <SchedulesPage />;
     case "upcoming":
       return <UpcomingPage />;
     case "firings":

@@ -44,3 +44,4 @@ export function setParams(change: Record<string, string | null>): void {
 /** The link to a schedule, from its `namespace/name`. */
 export const scheduleHref = (name: string) => href(["schedules", ...name.split("/")]);
 export const firingHref = (id: string) => href(["firings", id]);
+export const incidentHref = (id: string, namespace?: string | null) => href(["incidents", id], { namespace });

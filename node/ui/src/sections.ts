@@ -40,8 +40,10 @@ export const sections = computed<Section[]>(() => {
 });
 
 export const currentSection = computed(() => {
-  // `/queues` is another address of the page Workers.
-  const first = parts.value[0] === "queues" ? "/workers" : `/${parts.value[0]}`;
+  // `/queues` is another address of the page Workers, and the page Schedules lists the incidents.
+  const aliases: Record<string, string> = { "/queues": "/workers", "/incidents": "/schedules" };
+  const own = `/${parts.value[0]}`;
+  const first = aliases[own] ?? own;
   return sections.value.find(({ pages }) => pages.some((page) => page.path === first));
 });
 

@@ -72,6 +72,7 @@ export class Cluster {
 [api]
 listen = "${url.slice(7)}"
 advertise = "${url}"
+public_url = "${url}"
 token_file = "${this.#file("admin.token")}"
 [peer]
 listen = "${peer}"

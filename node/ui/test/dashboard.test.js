@@ -10,5 +10,6 @@ import "./waiting.js";
 import "./workers.js";
 import "./timers.js";
 import "./health.js";
+import "./incidents.js";
 import "./holds.js";
 import "./failures.js";

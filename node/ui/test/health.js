@@ -197,7 +197,7 @@ describe("health", () => {
       const rows = attention(page).getByRole("listitem");
       const shared = rows.filter({ hasText: "6 schedules" });
       for (const text of ["db2 is down", "and 3 more", description]) await shared.getByText(text).waitFor();
-      await find(shared, "link", "Dead letters").waitFor();
+      await find(shared, "link", "Open").waitFor();
       assert.equal(await rows.count(), 2);
       await inspect(page, "shared-error");
 

@@ -9,6 +9,7 @@ import { Button, Choices } from "../ui/controls";
 import { Export } from "../ui/csv";
 import { type Firing, isActive, KINDS, outputLine } from "../ui/firing-table";
 import { groupBy, Groups, selectedRanges } from "../ui/groups";
+import { NamespaceWarning } from "../ui/incident";
 import { Card, Empty, Notice, Page, Show } from "../ui/layout";
 import { Confirm } from "../ui/overlays";
 import { requestRerun, RunningAgain, usePlan } from "../ui/rerun";
@@ -18,6 +19,7 @@ import { WithTimes } from "./schedule/explain";
 import "../styles/firings.css";
 
 type DeadLetter = Api["DeadLetter"];
+type Filter = Api["DeadLetterFilter"];
 type Action = "rerun" | "discard";
 
 const STATES = { "": "All", failed: "Failed", timed_out: "Timed out", unknown: "Unknown" };
@@ -28,6 +30,9 @@ const MAX_PAGES = 10;
 const EXPLAINED = 30;
 
 const RUN_FAILING = "Run each failing schedule once";
+
+/** The most schedules that a confirmation names. */
+const NAMED = 20;
 
 /** The most re-runs that the page follows after it has started them. Each needs a request. */
 const FOLLOWED = 5;
@@ -47,17 +52,17 @@ const EXPORTED: Record<string, (letter: DeadLetter) => string | number | null | 
 };
 
 const keyOf = ({ firing }: DeadLetter) => firing;
-const errorOf = ({ error_line: line, error, status, state }: DeadLetter) => line || outputLine(status, error) || (state === "unknown" ? "The result is unknown" : "No error was reported");
+export const errorOf = ({ error_line: line, error, status, state }: DeadLetter) => line || outputLine(status, error) || (state === "unknown" ? "The result is unknown" : "No error was reported");
 /** What the dead letters of a group share. It leaves out the line of a command's output, which often has a time in it. */
 const causeOf = (letter: DeadLetter) => (!letter.status && letter.error && errorOf(letter).includes(letter.error) ? letter.error : errorOf(letter));
-const schedulesOf = (letters: DeadLetter[]) => [...new Set(letters.map(({ schedule }) => schedule))];
+export const schedulesOf = (letters: DeadLetter[]) => [...new Set(letters.map(({ schedule }) => schedule))];
 /** Returns the value of `before` that leaves out what has failed since this list was loaded. */
-const endOf = (letters: DeadLetter[]) => new Date(Date.parse(letters[0]!.ended_at) + 1).toISOString();
+export const endOf = (letters: DeadLetter[]) => new Date(Date.parse(letters[0]!.ended_at) + 1).toISOString();
 
 /** Returns filters that select exactly the chosen dead letters. Those that ended in the same millisecond as others need their own request. */
 function requestsFor(all: DeadLetter[], chosen: Set<DeadLetter>, state: string) {
   if (chosen.size === all.length) return { filters: [{ ...scheduleQuery(), state: state || null, before: endOf(all) }], single: [] };
-  const filters: Api["DeadLetterFilter"][] = [];
+  const filters: Filter[] = [];
   const single: DeadLetter[] = [];
   for (const own of groupBy(all, ({ schedule }) => schedule)) {
     const others = new Set(own.filter((letter) => !chosen.has(letter)).map(({ ended_at }) => ended_at));
@@ -79,7 +84,7 @@ interface Outcome {
   problems: string[];
 }
 
-async function rerun(filter: Api["DeadLetterFilter"], outcome: Outcome): Promise<void> {
+async function rerun(filter: Filter, outcome: Outcome): Promise<void> {
   for (;;) {
     const { rerun, refused, notifications, remaining, waiting } = await send<Api["RerunDeadLettersResponse"]>("POST", "/v1/dead_letters/rerun", { body: { ...filter, max: 1_000 } });
     outcome.started.push(...rerun.map(({ as }) => as));
@@ -102,36 +107,15 @@ async function rerunOne({ firing }: DeadLetter, outcome: Outcome): Promise<void>
   }
 }
 
-export function DeadLettersPage() {
-  const state = params.value.get("state") ?? "";
-  const list = useLoad(params.value.toString(), (signal) => getPages<DeadLetter>("/v1/dead_letters", { ...scheduleQuery(), state }, signal, MAX_PAGES), 15_000);
-  const [selected, setSelected] = useState<ReadonlySet<string>>(new Set());
-  const [action, setAction] = useState<Action>();
-  const [failing, setFailing] = useState<DeadLetter[]>();
+export const loadAll = async (filter: Filter) => (await getPages<DeadLetter>("/v1/dead_letters", filter, undefined, MAX_PAGES)).items;
+
+/** Discards the dead letters that match, and returns their number. */
+export const discardAll = async (filter: Filter) => (await send<Api["DiscardDeadLettersResponse"]>("POST", "/v1/dead_letters/discard", { body: filter })).discarded;
+
+/** Runs dead letters again. `notices` follow the new firings, and `reload` is called when they start and end. */
+export function useReruns(reload: () => Promise<void>) {
   const [started, setStarted] = useState<string[]>([]);
-
-  const all = list.data?.items ?? [];
-  const chosen = new Set(all.filter(({ firing }) => selected.has(firing)));
-  const groups = groupBy(all, (letter) => `${letter.schedule} ${causeOf(letter)}`).map((items, place) => ({
-    schedule: items[0]!.schedule,
-    title: causeOf(items[0]!),
-    label: <WithTimes text={errorOf(items[0]!)} />,
-    hint: place < EXPLAINED ? <Progress of={items[0]!} version={started[0]} /> : undefined,
-    status: "failed" as const,
-    items,
-    count: items.length,
-    latest: items[0]!.ended_at,
-  }));
-
-  const discard = async () => {
-    const { filters, single } = requestsFor(all, chosen, state);
-    let done = single.length;
-    for (const filter of filters) done += (await send<Api["DiscardDeadLettersResponse"]>("POST", "/v1/dead_letters/discard", { body: filter })).discarded;
-    for (const { firing } of single) await send("DELETE", `/v1/dead_letters/${firing}`);
-    const left = Math.max(0, all.length - done);
-    toast(`Discarded ${plural(done, "dead letter")}. ${left ? `${count(left)} left.` : "None is left."}`);
-  };
-  const runAgain = async ({ filters, single }: { filters: Api["DeadLetterFilter"][]; single: DeadLetter[] }) => {
+  const start = async ({ filters, single }: { filters: Filter[]; single: DeadLetter[] }) => {
     const outcome: Outcome = { started: [], waiting: 0, problems: [] };
     for (const filter of filters) await rerun(filter, outcome);
     for (const letter of single) await rerunOne(letter, outcome);
@@ -141,21 +125,70 @@ export function DeadLettersPage() {
     const running = ids.length > 0 ? `Running ${plural(ids.length, "firing")} again.` : "Nothing was started.";
     toast(waiting > 0 ? `${running} ${plural(waiting, "dead letter follows", "dead letters follow")} when the upstream has succeeded.` : running);
     if (problems.length > 0) toast(`${plural(problems.length, "dead letter")} cannot run again: ${problems[0]}`, "error");
+    await reload();
   };
-  const run = async () => {
-    await (action === "rerun" ? runAgain(requestsFor(all, chosen, state)) : discard());
-    setSelected(new Set());
-    await list.reload();
-  };
-  const findFailing = async () => {
-    const { items } = await getPages<DeadLetter>("/v1/dead_letters", { ...scheduleQuery(), failing: true }, undefined, MAX_PAGES);
-    if (items.length > 0) setFailing(items);
+  return { start, latest: started[0], notices: started.map((id) => <Started key={id} id={id} onEnd={reload} />) };
+}
+
+/** Runs the latest failure of each matching schedule again, after a confirmation that names the schedules. */
+export function RunFailing({ filter, reruns, kind, disabled }: { filter: Filter; reruns: ReturnType<typeof useReruns>; kind?: "primary"; disabled?: boolean }) {
+  const [failing, setFailing] = useState<DeadLetter[]>();
+  const find = async () => {
+    const letters = await loadAll({ ...filter, failing: true });
+    if (letters.length > 0) setFailing(letters);
     else toast("Nothing to run: these schedules have recovered, are paused, or only expect pings");
   };
-  const runFailing = async (letters: DeadLetter[]) => {
-    // Without `before`, a schedule that fails again immediately would be in the next batch too.
-    await runAgain({ filters: [{ ...scheduleQuery(), failing: true, before: endOf(letters) }], single: [] });
-    await list.reload();
+  // Without `before`, a schedule that fails again immediately would be in the next batch too.
+  const run = (letters: DeadLetter[]) => reruns.start({ filters: [{ ...filter, failing: true, before: endOf(letters) }], single: [] });
+  const schedules = schedulesOf(failing ?? []);
+  return (
+    <>
+      <Button kind={kind} icon="play" needs="operate" disabled={disabled} action={find}>
+        {RUN_FAILING}
+      </Button>
+      {failing && (
+        <Confirm title={`Run ${plural(schedules.length, "failing schedule")} once?`} confirm="Run once" action={() => run(failing)} onClose={() => setFailing(undefined)}>
+          <p>This runs the latest failure of each schedule again: {firstOf(schedules, NAMED)}.</p>
+          <NamespaceWarning schedules={schedules} />
+          <p class="muted">Older failures, and those of schedules that have recovered or are paused, stay in the list.</p>
+        </Confirm>
+      )}
+    </>
+  );
+}
+
+export function DeadLettersPage() {
+  const state = params.value.get("state") ?? "";
+  const list = useLoad(params.value.toString(), (signal) => getPages<DeadLetter>("/v1/dead_letters", { ...scheduleQuery(), state }, signal, MAX_PAGES), 15_000);
+  const [selected, setSelected] = useState<ReadonlySet<string>>(new Set());
+  const [action, setAction] = useState<Action>();
+  const reruns = useReruns(list.reload);
+
+  const all = list.data?.items ?? [];
+  const chosen = new Set(all.filter(({ firing }) => selected.has(firing)));
+  const groups = groupBy(all, (letter) => `${letter.schedule} ${causeOf(letter)}`).map((items, place) => ({
+    schedule: items[0]!.schedule,
+    title: causeOf(items[0]!),
+    label: <WithTimes text={errorOf(items[0]!)} />,
+    hint: place < EXPLAINED ? <Progress of={items[0]!} version={reruns.latest} /> : undefined,
+    status: "failed" as const,
+    items,
+    count: items.length,
+    latest: items[0]!.ended_at,
+  }));
+
+  const discard = async () => {
+    const { filters, single } = requestsFor(all, chosen, state);
+    let done = single.length;
+    for (const filter of filters) done += await discardAll(filter);
+    for (const { firing } of single) await send("DELETE", `/v1/dead_letters/${firing}`);
+    const left = Math.max(0, all.length - done);
+    toast(`Discarded ${plural(done, "dead letter")}. ${left ? `${count(left)} left.` : "None is left."}`);
+  };
+  const run = async () => {
+    if (action === "rerun") await reruns.start(requestsFor(all, chosen, state));
+    else await discard().then(list.reload);
+    setSelected(new Set());
   };
   const recovered = [...chosen].filter((letter) => letter.succeeded_since);
   return (
@@ -164,14 +197,10 @@ export function DeadLettersPage() {
         <ScheduleFilter />
         <Choices label="State" value={state} choices={Object.entries(STATES).map(([value, label]) => ({ value, label }))} onChange={(state) => setParams({ state })} />
         <div class="end">
-          <Button icon="play" needs="operate" disabled={all.length === 0} action={findFailing}>
-            {RUN_FAILING}
-          </Button>
+          <RunFailing filter={scheduleQuery()} reruns={reruns} disabled={all.length === 0} />
         </div>
       </div>
-      {started.map((id) => (
-        <Started key={id} id={id} onEnd={list.reload} />
-      ))}
+      {reruns.notices}
       <Card>
         <Show of={list}>
           {() =>
@@ -221,12 +250,6 @@ export function DeadLettersPage() {
           )}
         </Confirm>
       )}
-      {failing && (
-        <Confirm title={`Run ${plural(schedulesOf(failing).length, "failing schedule")} once?`} confirm="Run once" action={() => runFailing(failing)} onClose={() => setFailing(undefined)}>
-          <p>This runs the latest failure of each schedule again: {firstOf(schedulesOf(failing))}.</p>
-          <p class="muted">Older failures, and those of schedules that have recovered or are paused, stay in the list.</p>
-        </Confirm>
-      )}
     </Page>
   );
 }
@@ -253,7 +276,7 @@ function Progress({ of: { firing, kind }, version }: { of: DeadLetter; version: 
   return <RunningAgain plan={usePlan(kind === "notification" ? undefined : firing, version).data} />;
 }
 
-function Letter({ letter }: { letter: DeadLetter }) {
+export function Letter({ letter, withoutError }: { letter: DeadLetter; withoutError?: boolean }) {
   const { firing, scheduled_at, attempts, state, kind, timer } = letter;
   return (
     <span>
@@ -264,7 +287,7 @@ function Letter({ letter }: { letter: DeadLetter }) {
         {STATES[state as keyof typeof STATES]} after {plural(attempts, "attempt")}
         {kind === "scheduled" || kind === "timer" ? "" : ` · ${KINDS[kind]}`}
         {timer && <span class="timer-key">{` · Timer ${timer}`}</span>}
-        {errorOf(letter) !== causeOf(letter) && <span class="timer-key">{` · ${errorOf(letter)}`}</span>}
+        {!withoutError && errorOf(letter) !== causeOf(letter) && <span class="timer-key">{` · ${errorOf(letter)}`}</span>}
       </span>
     </span>
   );

@@ -330,7 +330,15 @@ function Workers({
 }
 
 /** Pauses or resumes a worker in all its queues. It has both buttons if it is paused in only some of them. */
-function PauseButtons({ name, queues, reload }: { name: string; queues: Worker[]; reload: () => Promise<void> }) {
+export function PauseButtons({
+  name,
+  queues,
+  reload,
+}: {
+  name: string;
+  queues: Worker[];
+  reload: () => Promise<void>;
+}) {
   const change = async (action: "pause" | "resume") => {
     for (const worker of queues) await send("POST", `${workerPath(worker)}/${action}`);
     toast(action === "pause" ? `Worker ${name} paused. Its running jobs continue.` : `Worker ${name} resumed`);

@@ -2,15 +2,23 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { type Api, get, send } from "../../api/client";
+import { type Api, get } from "../../api/client";
 import { nameOf } from "../../api/names";
 import { capitalize, count, roughly } from "../../format";
-import { firingHref, href, scheduleHref } from "../../router";
+import { firingHref, incidentHref, scheduleHref } from "../../router";
 import { isNarrow, now } from "../../state";
 import { Button } from "../../ui/controls";
 import { ScheduleName } from "../../ui/firing-table";
-import { failureOf, healthOf, isAboutWorkers, Reason, reasonText } from "../../ui/health";
-import { Confirm } from "../../ui/overlays";
+import { failureOf, healthOf, Reason } from "../../ui/health";
+import {
+  Condition,
+  DismissButton,
+  hasFailed,
+  helpingPage,
+  type Incident,
+  isOneSchedule,
+  sentence,
+} from "../../ui/incident";
 import { Recent } from "../../ui/recent";
 import { isBlocked, RerunButton, usePlan } from "../../ui/rerun";
 import type { ScheduleActions } from "../../ui/schedule-actions";
@@ -25,8 +33,6 @@ import "../../styles/attention.css";
 const LOADED = 100;
 /** The most other schedules that a row names. */
 const NAMED = 3;
-
-type Incident = Api["Incident"];
 
 export interface Problems {
   incidents: Incident[];
@@ -110,25 +116,6 @@ function AllWell({ loadedAt }: { loadedAt: number }) {
   );
 }
 
-/** Only this text is drawn again each second. */
-const Since = ({ at }: { at: string }) => <> for {roughly(now.value - Date.parse(at))}</>;
-
-/** Returns the address and the name of the page that helps with an incident. */
-function pageOf({ kind, reason, subject, schedules }: Incident, namespace: string | null): [string, string] {
-  if (kind === "cluster") return [href(["cluster"]), "Cluster"];
-  if (kind === "channel") return [href(["settings", "recipients"]), "Alerts"];
-  if (kind === "worker" || isAboutWorkers(reason)) return [href(["workers"]), "Workers"];
-  if (schedules[0] === subject) return [scheduleHref(subject), "Open"];
-  if (reason === "failed") return [href(["dead-letters"], { namespace }), "Dead letters"];
-  return [href(["schedules"], { status: "unhealthy", namespace }), "Schedules"];
-}
-
-/** Returns what is wrong, with commands as code. The name of a schedule keeps its case. */
-const sentence = (text: string) =>
-  (/^\S+\//.test(text) ? text : capitalize(text))
-    .split("`")
-    .map((part, place) => (place % 2 ? <code key={part}>{part}</code> : <WithTimes key={part} text={part} />));
-
 function Item({
   incident,
   schedule,
@@ -136,34 +123,27 @@ function Item({
   actions,
   reload,
 }: Context & { incident: Incident; schedule?: Schedule }) {
-  const { id, state, subject, reason, detail, error, firing, description, since, schedules } = incident;
-  const [isDismissing, setDismissing] = useState(false);
-  const isSchedule = schedules[0] === subject;
+  const { id, state, subject, reason, detail, error, firing, description, schedules } = incident;
+  const isSchedule = isOneSchedule(incident);
   const named = schedules.filter((name) => name !== subject).slice(0, NAMED);
   const others = incident.schedule_count - Number(isSchedule);
-  const hasFailed = Boolean(firing) && ["failed", "paused_by_rule"].includes(reason);
+  const isFailure = hasFailed(incident);
   const failures = schedule?.status.consecutive_failures ?? 0;
   const notes = [
-    hasFailed && failures > 1 && `${count(failures)} in a row`,
+    isFailure && failures > 1 && `${count(failures)} in a row`,
     schedule?.status.silence && "silenced",
     ["flapping", "dismissed"].includes(state) && state,
   ];
   // A schedule that flaps or is paused can have an incident without being unhealthy.
   const isCurrent = schedule && healthOf(schedule).reason === reason;
-  const [page, pageName] = pageOf(incident, namespace);
+  const ownPage = incidentHref(id, namespace);
+  const [page, pageName] = helpingPage(incident) ?? [ownPage, "Open"];
   const link = firing ? firingHref(firing) : page;
   const open = (
     <a class="button" href={page}>
       {pageName}
     </a>
   );
-  const dismiss = async () => {
-    const path = `/v1/incidents/${id}/dismiss`;
-    let remaining = 1;
-    while (remaining > 0)
-      ({ remaining } = await send<Api["IncidentDismissal"]>("POST", path, { query: { namespace } }));
-    await reload();
-  };
   return (
     <li>
       <StatusIcon status={state === "dismissed" ? "paused" : "failed"} label="Incident" />
@@ -171,11 +151,14 @@ function Item({
         <a href={isSchedule ? scheduleHref(subject) : page}>
           {isSchedule ? <ScheduleName name={subject} /> : <strong>{capitalize(subject)}</strong>}
         </a>
-        {isSchedule && others > 0 && ` ${hasFailed ? "failed, and " : ""}blocks\u00a0${count(others)}`}
+        {isSchedule && others > 0 && ` ${isFailure ? "failed, and " : ""}blocks\u00a0${count(others)}`}
         <small>
-          {reason === "failed" ? "Failing" : reasonText(reason)}
-          {since && <Since at={since} />}
+          <Condition of={incident} />
           {notes.map((note) => note && ` · ${note}`)}
+          {" · "}
+          <a href={ownPage} aria-label={`Details: ${subject}`}>
+            Details
+          </a>
         </small>
       </div>
       <div class="why">
@@ -203,31 +186,14 @@ function Item({
       </div>
       {schedule && <Recent schedule={schedule} />}
       <div class="remedy">
-        {hasFailed && (
+        {isFailure && (
           <a class="button quiet" href={link} aria-label={`Output: ${subject}`}>
             Output
           </a>
         )}
-        {state !== "dismissed" && (
-          <Button kind="quiet" needs="operate" label={`Dismiss: ${subject}`} onClick={() => setDismissing(true)}>
-            Dismiss
-          </Button>
-        )}
+        <DismissButton kind="quiet" incident={incident} namespace={namespace} reload={reload} />
         {isCurrent ? <Remedy schedule={schedule} actions={actions} fallback={open} /> : open}
       </div>
-      {isDismissing && (
-        <Confirm
-          title={`Dismiss this incident (${subject})?`}
-          confirm="Dismiss"
-          action={dismiss}
-          onClose={() => setDismissing(false)}
-        >
-          <p>
-            This resolves its alerts. Nothing runs, the dead letters stay, and the next failure alerts again. A problem
-            that lasts stays listed as dismissed until it ends.
-          </p>
-        </Confirm>
-      )}
     </li>
   );
 }
