@@ -96,21 +96,37 @@ fn check(cx: &ApplyContext<'_>, new: &Maintenance) -> Result<(), Rejection> {
     {
         return Err(Rejection::Invalid("only a silence with a namespace can name a schedule".into()));
     }
-    let is_other = |window: &&Arc<Maintenance>| (window.kind, &window.name) != (new.kind, &new.name);
-    let open = || cx.state.windows.iter().filter(is_other).filter(|window| window.until > cx.commit.at);
+    check_limits(cx, new)
+}
+
+fn check_limits(cx: &ApplyContext<'_>, new: &Maintenance) -> Result<(), Rejection> {
+    let is_separate = cx.has(Gate::SeparateWindowLimits);
+    let what = match new.kind {
+        _ if !is_separate => "freezes and silences",
+        MaintenanceKind::Freeze => "freezes",
+        MaintenanceKind::Silence => "silences",
+    };
+    let is_counted = |window: &&Arc<Maintenance>| {
+        let is_replaced = (window.kind, &window.name) == (new.kind, &new.name);
+        !is_replaced && window.until > cx.commit.at && (window.kind == new.kind || !is_separate)
+    };
+    let open = || cx.state.windows.iter().filter(is_counted);
     let (quota, tenant) = (cx.quota(|sizes| sizes.windows), tenant_of(&new.name));
     let own = || open().filter(|other| !quota.has_shares || tenant_of(&other.name) == tenant);
-    let (namespace, max) = (new.selector.namespace.as_ref(), cx.capacities().windows_per_namespace);
-    let of_namespace =
-        own().filter(|other| namespace.is_some() && other.selector.namespace.as_ref() == namespace);
-    let why = if of_namespace.count() >= max {
-        format!("the namespace has {max} freezes and silences; delete one").into()
+    let counts_in_namespace = |window: &Maintenance| {
+        window.selector.namespace.is_some() && (window.selector.schedule.0.is_none() || !is_separate)
+    };
+    let of_namespace = own()
+        .filter(|other| counts_in_namespace(other) && other.selector.namespace == new.selector.namespace);
+    let max = cx.capacities().windows_per_namespace;
+    let why = if counts_in_namespace(new) && of_namespace.count() >= max {
+        format!("the namespace has {max} {what}; delete one").into()
     } else if quota.admits(tenant, own().count(), open().count()) {
         return Ok(());
     } else if quota.has_shares {
-        quota.refusal(tenant, own().count(), "freezes and silences")
+        quota.refusal(tenant, own().count(), what)
     } else {
-        format!("the cluster has {} freezes and silences; delete one", quota.size).into()
+        format!("the cluster has {} {what}; delete one", quota.size).into()
     };
     Err(Rejection::Limit(why))
 }

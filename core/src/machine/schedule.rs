@@ -257,7 +257,7 @@ fn edit(
         }
     });
     cx.state.redefine(uid, &command.definition);
-    notice::expect_success(cx, uid);
+    notice::schedule_edited(cx, before, &command.definition);
     emit_defined(cx, uid, command, revision, mark);
     if before.is_paused() && !stays_paused {
         cx.emit(Event::Resumed { uid, mark, by: command.request.by.clone() });

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::{MachineState, dead_letter, deployment, join, late_reports, notice, roster, staged_sets};
 use crate::collections::fair_share::{Shares, tenant_of};
+use crate::model::maintenance::MaintenanceKind;
 use crate::model::{backfill, definition, idempotency, maintenance, namespace, queue, secret, timer, token};
 use crate::primitives::id;
 use crate::recurrence::calendar;
@@ -65,9 +66,9 @@ pub struct Capacities {
     pub namespaces: usize,
     /// Namespaces with their own numbers of ended firings.
     pub counted_namespaces: usize,
-    /// Freezes and silences that have not ended.
+    /// Freezes that have not ended, and as many silences.
     pub windows: usize,
-    /// Those of one namespace.
+    /// Those of one namespace, without the silences of single schedules.
     pub windows_per_namespace: usize,
     /// Freezes and silences that have ended.
     pub ended_windows: usize,
@@ -208,11 +209,13 @@ impl MachineState {
         }
         let running = self.backfills().filter(|backfill| backfill.is_running()).count();
         let open_windows = || self.windows.iter().filter(|window| window.until > self.clock);
+        let open_of = |kind| open_windows().filter(|window| window.kind == kind).count();
+        let freezes = open_of(MaintenanceKind::Freeze);
         // A restore is held even if the table is full.
-        let of_restore =
-            usize::from(self.held_gap().is_some() && open_windows().count() > self.capacities.windows);
-        let by_tenant =
-            open_windows().filter_map(|it| Some((tenant_of(&it.name), it.selector.namespace.as_ref()?)));
+        let of_restore = usize::from(self.held_gap().is_some() && freezes > self.capacities.windows);
+        let by_tenant = open_windows()
+            .filter(|it| it.selector.schedule.0.is_none())
+            .filter_map(|it| Some((it.kind, tenant_of(&it.name), it.selector.namespace.as_ref()?)));
         let queues: BTreeSet<_> = self.worker_groups.keys().map(|(queue, _)| queue).collect();
         let sizes = || queues.iter().map(|queue| self.count_selections(&self.worker_groups, queue));
         fills! {
@@ -234,7 +237,7 @@ impl MachineState {
             tokens: self.tokens.len(),
             namespaces: self.quotas.len().max(self.recipients.len()),
             counted_namespaces: self.ended.own_namespaces(),
-            windows: open_windows().count() - of_restore,
+            windows: (freezes - of_restore).max(open_of(MaintenanceKind::Silence)),
             windows_per_namespace: highest_frequency(by_tenant),
             // Windows that have ended since the last change of one are still in the table, and are only removed by the
             // next change.

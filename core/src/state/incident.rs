@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::problem::Reason;
 use crate::model::definition::NotifySettings;
+use crate::primitives::format::Since;
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 
@@ -120,6 +121,8 @@ pub struct Page {
     /// The schedule whose settings have named the service.
     pub schedule: ScheduleUid,
     pub status: PageStatus,
+    /// When its latest trigger was planned. Members that have joined since are not in it.
+    pub triggered_at: Since<9, Timestamp>,
 }
 
 /// What the service knows of a [`Page`].

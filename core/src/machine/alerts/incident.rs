@@ -1,10 +1,13 @@
 //! Stores what the leader has decided about [incidents](crate::state::incident), and what it has sent.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::machine::ApplyContext;
 use crate::model::reply::Reply;
-use crate::primitives::format::Needs;
+use crate::primitives::format::{Needs, Since};
+use crate::primitives::time::Timestamp;
 use crate::state::incident::{
     ChannelId, Member, MemberStatus, OwnedChannel, Page, PageKey, PageStatus, RefusingChannel, Subject,
 };
@@ -37,6 +40,8 @@ pub enum IncidentChange {
     Delivered(ChannelId, ReportedNotice),
     /// A channel refuses alerts, or no longer does.
     Refusal(OwnedChannel, Option<RefusingChannel>),
+    /// Sends the trigger of an open page again, with this JSON payload, as planned at this time.
+    Repeat { key: PageKey, payload: Arc<str>, at: Timestamp, needs: Needs<9> },
 }
 
 pub(in crate::machine) fn update(cx: &mut ApplyContext<'_>, command: &UpdateIncidents) -> Reply {
@@ -52,6 +57,15 @@ pub(in crate::machine) fn update(cx: &mut ApplyContext<'_>, command: &UpdateInci
                     incidents.pages.get_mut(key)
                 {
                     *status = PageStatus::Open;
+                }
+            }
+            IncidentChange::Repeat { key, payload, at, .. } => {
+                // A trigger in flight would confirm this one, and a resolve must not be undone.
+                if let Some(page) =
+                    incidents.pages.get_mut(key).filter(|page| page.status == PageStatus::Open)
+                {
+                    page.status = PageStatus::Triggering(Arc::clone(payload));
+                    page.triggered_at = Since(*at);
                 }
             }
             IncidentChange::Resolve(key) => {

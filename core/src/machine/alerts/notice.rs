@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 use super::{missed_work, problem};
 use crate::machine::ApplyContext;
 use crate::model::attempt::AttemptReport;
-use crate::model::definition::NoticeKind;
+use crate::model::definition::{Definition, NoticeKind};
 use crate::model::event::{DropReason, SkipReason};
 use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
 use crate::model::follow_up::FollowUp;
 use crate::model::maintenance::{Maintenance, MaintenanceKind};
 use crate::model::reply::Reply;
-use crate::model::schedule::ScheduleState;
+use crate::model::schedule::{Schedule, ScheduleState};
 use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::id::{RerunNumber, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
@@ -196,6 +196,19 @@ pub(in crate::machine) fn expect_success(cx: &mut ApplyContext<'_>, uid: Schedul
     let within = policy.and_then(|policy| policy.expect_success_within);
     let before = cx.state.set_success_due(uid, within.map(|within| cx.commit.at + within));
     before == Some(Timestamp::NEVER)
+}
+
+/// Starts the period of `expect_success_within` again after an edit. A success that is missing stays so, unless the edit
+/// changes when one can be expected.
+pub(in crate::machine) fn schedule_edited(cx: &mut ApplyContext<'_>, before: &Schedule, new: &Definition) {
+    let old = &before.definition;
+    let allows_more_time =
+        new.policy.expect_success_within.is_none_or(|within| Some(within) > old.policy.expect_success_within);
+    let has_new_times = !new.has_times_of(old) || new.upstream() != old.upstream();
+    let stays_missing = cx.state.is_missing(before.uid) && !allows_more_time && !has_new_times;
+    if !(stays_missing && cx.has(Gate::MissingSuccessOutlastsEdits)) {
+        expect_success(cx, before.uid);
+    }
 }
 
 /// Starts the period of `expect_success_within` again where it was moved behind the planned end of a freeze.

@@ -155,8 +155,14 @@ gates! {
     9 => {
         /// An edit records the times of a pause before it moves the watermark past them.
         EditRecordsPausedTimes,
+        /// An edit resolves a missing success only if it allows more time, or changes the scheduled times.
+        MissingSuccessOutlastsEdits,
         /// After a short outage, a short lease is extended in proportion, and not to ten seconds.
         ProportionalOutageGrace,
+        /// A page records when it was last triggered, and can be triggered again.
+        RepeatedPages,
+        /// Freezes and silences have separate limits, and silences of one schedule have none per namespace.
+        SeparateWindowLimits,
         /// The workers that one command reports as away, back or forgotten add one event to the notice of a schedule.
         WorkerChangesBatched,
         /// An attempt avoids the workers that have failed or refused its firing, and a worker can be paused.

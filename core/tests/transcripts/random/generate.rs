@@ -158,7 +158,11 @@ const LINES: &[(u64, &str)] = &[
     // Incidents
     (1, "member <subject> (pending|alerting|alerting|recovering|resolved|none)"),
     (1, "dismiss-incident (<subject>[,<subject>]|cluster:(lost|full)|channel:(a|b))<request>"),
-    (2, "page (trigger|triggered|resolve|resolved)[ channel=2]"),
+    (2, "page (trigger|repeat|triggered|triggered|resolve|resolved)[ channel=2]"),
+    (
+        1,
+        "put a/z queue=p expect=3s\nclock <later>\ntick\nput a/z queue=(p|q) expect=(3s|3s|1s|30s)[ label=app]",
+    ),
     (1, "delivered[ channel=2]"),
     (1, "refusal (a|b)[ count=(2|21)][ ended]"),
 ];

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use campanile_core::command::{DismissIncident, IncidentChange, Operation, UpdateIncidents};
 use campanile_core::definition::ScheduleName;
 use campanile_core::event::{DISMISS_INCIDENT, Event};
-use campanile_core::format::Needs;
+use campanile_core::format::{Needs, Since};
 use campanile_core::id::ScheduleUid;
 use campanile_core::incident::{
     ChannelId, IncidentId, Member, MemberStatus, Page, PageStatus, RefusingChannel, Subject,
@@ -14,6 +14,7 @@ use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::notice::{Notice, ReportedNotice};
 use campanile_core::reply::Reply;
+use campanile_core::time::Timestamp;
 
 use super::audit::Entry;
 use super::verbs::request;
@@ -30,7 +31,7 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
     let changes = match words.verb() {
         "dismiss-incident" => return Some(dismiss(runner, words)),
         "member" => vec![member(runner, words)],
-        "page" => vec![page(words, channel())],
+        "page" => vec![page(words, channel(), runner.now())],
         // `delivered [channel=N]`: the channel has accepted all notices that there are now.
         "delivered" => {
             let notices = runner.machine.notices().iter();
@@ -103,16 +104,22 @@ fn member(runner: &Runner, words: &Words) -> IncidentChange {
     IncidentChange::Member { subject, from, to }
 }
 
-/// `page trigger|triggered|resolve|resolved [channel=N]`.
-fn page(words: &Words, channel: ChannelId) -> IncidentChange {
+/// `page trigger|repeat|triggered|resolve|resolved [channel=N]`.
+fn page(words: &Words, channel: ChannelId, now: Timestamp) -> IncidentChange {
     let key = (INCIDENT, channel);
     match words.word(1) {
         "trigger" => {
             let status = PageStatus::Triggering("{}".into());
-            let page =
-                Page { dedup_key: "key".into(), settings: Arc::default(), schedule: Notice::CLUSTER, status };
+            let page = Page {
+                dedup_key: "key".into(),
+                settings: Arc::default(),
+                schedule: Notice::CLUSTER,
+                status,
+                triggered_at: Since::default(),
+            };
             IncidentChange::Trigger(key, page)
         }
+        "repeat" => IncidentChange::Repeat { key, payload: "{\"again\":1}".into(), at: now, needs: Needs },
         "triggered" => IncidentChange::Triggered(key),
         "resolve" => IncidentChange::Resolve(key),
         "resolved" => IncidentChange::Resolved(key),
@@ -144,7 +151,9 @@ pub fn check(entry: &Entry<'_>) {
     };
     a_dismissed_incident_has_no_open_alert(entry);
     a_page_stays_until_it_is_resolved(entry, changes);
+    a_repetition_replaces_no_trigger(entry, changes);
     a_delivery_hides_no_newer_event(entry, changes);
+    an_unrelated_edit_leaves_a_success_missing(entry);
     no_refusal_displaces_another(entry, changes);
     a_silence_of_one_schedule_mutes_no_other(entry);
 }
@@ -183,6 +192,44 @@ fn a_page_stays_until_it_is_resolved(entry: &Entry<'_>, changes: &[IncidentChang
                 "a page has disappeared without its resolve"
             ),
         }
+    }
+}
+
+/// An open page is sent again under its key. One that is being sent keeps its payload, whose confirmation is on its way.
+fn a_repetition_replaces_no_trigger(entry: &Entry<'_>, changes: &[IncidentChange]) {
+    let [IncidentChange::Repeat { key, payload, .. }] = changes else { return };
+    let [before, after] = [entry.before, entry.after].map(|it| it.problems().incidents().pages.get(key));
+    match before.zip(after) {
+        Some((before, after)) if before.status == PageStatus::Open => {
+            assert_eq!(
+                (&after.dedup_key, &after.status),
+                (&before.dedup_key, &PageStatus::Triggering(payload.clone()))
+            )
+        }
+        _ => assert_eq!(before, after, "a repetition has changed a page that is not open"),
+    }
+}
+
+/// "An edit does not resolve the alert, unless it lengthens or removes the period, or changes the times."
+fn an_unrelated_edit_leaves_a_success_missing(entry: &Entry<'_>) {
+    let is_only_edit = entry.rows.iter().all(|row| matches!(row.event, Event::Defined { .. }));
+    if entry.before.format_level().0 < 9 || !is_only_edit || entry.rows.len() != 1 {
+        return;
+    }
+    for before in entry.before.schedules_after(None).filter(|it| entry.before.is_missing(it.uid)) {
+        let Some(after) = entry.after.schedule(before.uid) else { continue };
+        let [old, new] = [before, after].map(|schedule| {
+            let it = &schedule.definition;
+            (
+                &it.specs,
+                &it.exclude,
+                &it.window,
+                it.max_firings,
+                it.upstream(),
+                it.policy.expect_success_within,
+            )
+        });
+        assert!(old != new || entry.after.is_missing(before.uid), "an edit has hidden a missing success");
     }
 }
 

@@ -17,6 +17,7 @@ pub fn check(entry: &Entry<'_>) {
         only_a_large_holder_loses_permanent_workers(entry);
         only_a_namespace_that_fills_a_queue_is_skipped(entry);
         timers_leave_room(entry);
+        only_its_own_kind_fills_a_namespace(entry);
     }
     if entry.before.format_level().0 >= 7 {
         waiting_payloads_count_in_the_quota(entry);
@@ -54,7 +55,9 @@ fn only_a_large_holder_is_refused(entry: &Entry<'_>) {
         }
         Operation::PutQueue(put) => (&put.name, machine.queues().map(|it| &**it.0).collect(), sizes.queues),
         Operation::PutMaintenance(put) => {
-            let open = machine.windows().iter().filter(|it| it.until > machine.clock());
+            // Since format version 9, a silence takes no room from a freeze.
+            let competes = |kind| kind == put.kind || machine.format_level().0 < 9;
+            let open = machine.windows().iter().filter(|it| it.until > machine.clock() && competes(it.kind));
             (&put.name, open.map(|it| &*it.name).collect(), sizes.windows)
         }
         _ => return,
@@ -65,6 +68,27 @@ fn only_a_large_holder_is_refused(entry: &Entry<'_>) {
         "a namespace within its share was refused: {name}"
     );
     assert!(!prefix(name).is_empty() || counts.contains_key(""), "the admin has no room");
+}
+
+/// The limit of a namespace counts neither the other kind of window, nor the silences of single schedules.
+fn only_its_own_kind_fills_a_namespace(entry: &Entry<'_>) {
+    let (Operation::PutMaintenance(put), Reply::Rejected(Rejection::Limit(why))) =
+        (&entry.command.body, entry.reply)
+    else {
+        return;
+    };
+    if entry.before.format_level().0 >= 9 && why.starts_with("the namespace has") {
+        let same = entry
+            .before
+            .windows()
+            .iter()
+            .filter(|it| it.kind == put.kind && it.selector.schedule.0.is_none());
+        let count = same.filter(|it| it.selector.namespace == put.selector.namespace).count();
+        assert!(
+            put.selector.schedule.0.is_none() && count >= entry.before.capacities().windows_per_namespace,
+            "{why}"
+        );
+    }
 }
 
 /// Whoever loses a dead letter to a full list had at least an equal part of it.

@@ -133,6 +133,7 @@ fn pages() -> Vec<IncidentChange> {
         settings: Arc::new(settings),
         schedule: ScheduleUid(UID),
         status: PageStatus::Triggering("{}".into()),
+        triggered_at: Since::default(),
     };
     let key = |channel| (INCIDENT, ChannelId(channel));
     let triggers = (1..=3).map(|channel| IncidentChange::Trigger(key(channel), page.clone()));

@@ -1,9 +1,14 @@
 //! Commands and a state with everything that format version 9 adds.
 
-use campanile_core::command::{Command, Operation, PauseWorker, ResumeWorker};
+use std::sync::Arc;
+
+use campanile_core::command::{
+    Command, IncidentChange, Operation, PauseWorker, ResumeWorker, UpdateIncidents,
+};
 use campanile_core::event::EventRow;
 use campanile_core::format::{FormatVersion, Needs, Since};
-use campanile_core::id::{Epoch, LogIndex};
+use campanile_core::id::{Epoch, LogIndex, ScheduleUid};
+use campanile_core::incident::{ChannelId, IncidentId, Page, PageStatus};
 use campanile_core::machine::Machine;
 use campanile_core::model::placement::Alternative;
 use campanile_core::queue::Namespaces;
@@ -14,7 +19,7 @@ use super::values::{at, plain};
 
 pub(super) fn commands() -> Vec<Command> {
     let resume = ResumeWorker { worker: ("q".into(), "w".into()), request: plain(), needs: Needs };
-    let new = [pause_worker(), Operation::ResumeWorker(resume)].map(|body| Command {
+    let new = [pause_worker(), Operation::ResumeWorker(resume), repeat_page()].map(|body| Command {
         at: at(1),
         epoch: Epoch(1),
         body,
@@ -30,6 +35,7 @@ pub(super) fn rows() -> Vec<EventRow> {
 pub(super) fn upgrade(mut machine: Machine) -> Machine {
     apply(&mut machine, Operation::SetFormatVersion(FormatVersion(9)));
     apply(&mut machine, pause_worker());
+    apply(&mut machine, repeat_page());
     machine
 }
 
@@ -49,6 +55,22 @@ fn pause_worker() -> Operation {
         worker: ("q".into(), "w".into()),
         profile,
         request: plain(),
+        needs: Needs,
+    })
+}
+
+fn repeat_page() -> Operation {
+    let key = (IncidentId(9), ChannelId(1));
+    let page = Page {
+        dedup_key: "c/a/b".into(),
+        settings: Arc::default(),
+        schedule: ScheduleUid(2),
+        status: PageStatus::Open,
+        triggered_at: Since(at(1)),
+    };
+    let repeat = IncidentChange::Repeat { key, payload: "{}".into(), at: at(2), needs: Needs };
+    Operation::UpdateIncidents(UpdateIncidents {
+        changes: vec![IncidentChange::Trigger(key, page), repeat],
         needs: Needs,
     })
 }
