@@ -257,6 +257,7 @@ fn a_flag_that_does_not_fit_the_schedule_changes_nothing() {
         ("--env A=1", "--env does not apply to a schedule whose target is a webhook"),
         ("--tz Asia/Tokyo", "--tz needs a schedule with a cron expression"),
         ("--every 1m --timeout 5m", "--timeout does not limit the job"),
+        ("--description x --timeout 5m", "--attempt-timeout 5m"),
     ] {
         let line = format!("schedule edit a {flags} --endpoint {}", node.url);
         let ran = cli(&line.split(' ').collect::<Vec<_>>());
@@ -333,5 +334,33 @@ fn an_edit_warns_of_kept_exit_codes_and_of_a_retry_beside_a_remote_job() {
         let ran =
             node.run(&["schedule", "edit", "a"].into_iter().chain(flags.split(' ')).collect::<Vec<_>>());
         assert_eq!(ran.err.contains(remedy), warns, "{flags}: {}", ran.err);
+    }
+}
+
+#[test]
+fn only_get_and_diff_show_the_query_of_a_url_and_the_value_of_a_header() {
+    let node = RealNode::start();
+    node.run(&["schedule", "create", "a", "--manual", "--url", "http://127.0.0.1:9/?key=old-s3cret"]);
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("a.yaml");
+    let text = "name: a\nspecs: []\ntarget: {webhook: {url: 'http://127.0.0.1:9/?key=s3cret', headers: {x-key: s3cret}}}\n\
+        on_failure: {webhook: {url: 'http://127.0.0.1:9/failed?key=s3cret'}}\n";
+    std::fs::write(&file, text).unwrap();
+    for (command, shows) in [
+        ("diff -f FILE", true),
+        ("apply -f FILE --dry-run", false),
+        ("put -f FILE --dry-run", false),
+        ("put -f FILE", false),
+        ("edit a --url http://127.0.0.1:9/?key=new-s3cret", false),
+        ("get a -o json", true),
+    ] {
+        let line =
+            format!("schedule {command} --endpoint {}", node.url).replace("FILE", file.to_str().unwrap());
+        let ran = cli(&line.split(' ').collect::<Vec<_>>());
+        let printed = format!("{}{}", ran.out, ran.err);
+        assert!(
+            printed.contains("127.0.0.1:9") && printed.contains("s3cret") == shows,
+            "{command}: {printed}"
+        );
     }
 }

@@ -10,6 +10,8 @@ use crate::terminal::io::Io;
 
 /// Maximum number of changes that are printed for one resource.
 const MAX_CHANGES: usize = 50;
+/// Stands for a value that is not shown.
+const HIDDEN: &str = "***";
 
 /// Reads a resource before it is replaced. Returns null if it does not exist, or if the user may not read it.
 pub(super) async fn read_current(client: &Client, path: &str) -> Result<Value, Error> {
@@ -88,18 +90,62 @@ pub(super) fn describe(pointer: &str, from: &Value, to: &Value) -> Vec<String> {
         let inside = |index: usize| describe(&format!("{pointer}/{index}"), &from[index], &to[index]);
         return (0..length).flat_map(inside).collect();
     }
-    let is_variable = pointer.split('/').any(|part| matches!(part, "env" | "headers"));
-    let is_channel = matches!(pointer.trim_start_matches("/notify"), "/slack" | "/pagerduty" | "/webhook");
-    let what = match (from, to) {
+    let (is_variable, is_channel) = (is_variable(pointer), is_channel(pointer));
+    let what = match (&redact(pointer, from), &redact(pointer, to)) {
         (_, Value::Null) if is_variable => "removed, but earlier revisions still show it".to_owned(),
         (_, Value::Null) if is_channel => "removed".to_owned(),
         (Value::Null, _) if is_variable || is_channel => "added".to_owned(),
         _ if is_variable || is_channel => "changed".to_owned(),
-        (_, Value::Null) => format!("{from} removed"),
-        (Value::Null, _) => format!("{to} added"),
-        _ => format!("{from} -> {to}"),
+        (from, Value::Null) => format!("{from} removed"),
+        (Value::Null, to) => format!("{to} added"),
+        (from, to) if from == to => format!("{to} changed in its hidden part"),
+        (from, to) => format!("{from} -> {to}"),
     };
     vec![format!("{pointer}: {what}")]
+}
+
+/// Returns the value of the field at a JSON pointer without what can be a password: the values of variables and headers,
+/// the addresses of notification channels, and the query and the user of each URL.
+pub(super) fn redact(pointer: &str, value: &Value) -> Value {
+    match value {
+        Value::Null => Value::Null,
+        Value::Object(fields) => fields
+            .iter()
+            .map(|(key, value)| (key.clone(), redact(&format!("{pointer}/{key}"), value)))
+            .collect(),
+        Value::Array(items) => items.iter().map(|item| redact(pointer, item)).collect(),
+        _ if is_variable(pointer) || is_channel(pointer) => HIDDEN.into(),
+        Value::String(text) => redact_urls(text).into(),
+        Value::Bool(_) | Value::Number(_) => value.clone(),
+    }
+}
+
+fn is_variable(pointer: &str) -> bool {
+    pointer.split('/').any(|part| matches!(part, "env" | "headers"))
+}
+
+fn is_channel(pointer: &str) -> bool {
+    matches!(pointer.trim_start_matches("/notify"), "/slack" | "/pagerduty" | "/webhook")
+}
+
+/// Hides the user and the query of the URLs in a text, such as a command line.
+fn redact_urls(text: &str) -> String {
+    let mut redacted = String::new();
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once("://") {
+        let url;
+        (url, rest) =
+            after.split_at(after.find(|it: char| it.is_whitespace() || it == '"').unwrap_or(after.len()));
+        // A single quote can be part of a query, or end the URL in a command.
+        let (url, quote) = url.strip_suffix('\'').map_or((url, ""), |url| (url, "'"));
+        let (address, query) =
+            url.split_once('?').map_or((url, String::new()), |(it, _)| (it, format!("?{HIDDEN}")));
+        let (authority, path) = address.split_at(address.find('/').unwrap_or(address.len()));
+        let host =
+            authority.rsplit_once('@').map_or(authority.to_owned(), |(_, host)| format!("{HIDDEN}@{host}"));
+        redacted += &format!("{before}://{host}{path}{query}{quote}");
+    }
+    redacted + rest
 }
 
 /// Returns the keys that either object has.
@@ -135,5 +181,25 @@ mod tests {
             r#"/deadline: "1h" added"#,
         ];
         assert_eq!(describe("", &from, &to), expected);
+    }
+
+    #[test]
+    fn no_url_shows_its_query_or_its_user() {
+        let [from, to] = ["old", "new"].map(|key| {
+            json!({"url": format!("https://a/hook?token={key}"), "run": format!("curl 'https://u:{key}@{key}/?k={key}' -f")})
+        });
+        let mut lines = describe("", &from, &to);
+        lines.sort();
+        let expected = [
+            r#"/run: "curl 'https://***@old/?***' -f" -> "curl 'https://***@new/?***' -f""#,
+            r#"/url: "https://a/hook?***" changed in its hidden part"#,
+        ];
+        assert_eq!(lines, expected);
+    }
+
+    #[test]
+    fn a_whole_target_is_redacted_like_its_fields() {
+        let target = |key: &str, query: &str| json!({"webhook": {"url": format!("http://a/?{query}"), "headers": {"x": key}}});
+        assert_eq!(redact("/target", &target("hunter2", "k=1")), target(HIDDEN, HIDDEN));
     }
 }

@@ -260,15 +260,16 @@ pub(super) struct RevisionsArgs {
 }
 
 pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) -> Result<(), CliError> {
-    let defining = match &args.command {
-        ScheduleCommand::Create(create) => Some((&create.flags, create.request_timeout)),
-        ScheduleCommand::Edit(edit) => Some((&edit.flags, edit.request_timeout)),
+    let given_timeout = args.connect.given.timeout.then_some(args.connect.timeout);
+    let request_timeout = match &args.command {
+        ScheduleCommand::Create(create) => {
+            flags::check_timeout(&create.flags, given_timeout, &Value::Null, io)?;
+            create.request_timeout
+        }
+        ScheduleCommand::Edit(edit) => edit.request_timeout,
         _ => None,
     };
-    if let Some((flags, request_timeout)) = defining {
-        flags::check_timeout(flags, &args.connect)?;
-        args.connect.timeout = request_timeout.unwrap_or(args.connect.timeout);
-    }
+    args.connect.timeout = request_timeout.unwrap_or(args.connect.timeout);
     let client = connect(&args.connect)?;
     let format = args.output.format;
     match args.command {
@@ -294,7 +295,7 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
         ScheduleCommand::Diff { set } => apply::diff(&client, &set.files, set.label, format, io).await,
         ScheduleCommand::Schema => unreachable!("returned to the caller as a `ServerCommand`"),
         ScheduleCommand::Create(args) => create::run(&client, &args, format, io).await,
-        ScheduleCommand::Edit(args) => edit::run(&client, &args, format, io).await,
+        ScheduleCommand::Edit(args) => edit::run(&client, &args, given_timeout, format, io).await,
         ScheduleCommand::Rm(args) => remove::run(&client, &args, format, io).await,
         ScheduleCommand::Pause { name, note, until, replace, waiting } => {
             let (end, replace) = (until.map(timestamp_text), replace.then_some(true));

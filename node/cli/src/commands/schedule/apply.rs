@@ -15,6 +15,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::defaults;
+use crate::commands::changes::redact;
 use crate::connection::response::{Summary, list_in, read_as};
 use crate::input::args;
 use crate::input::files::confirm_or_fail;
@@ -158,7 +159,7 @@ pub(super) async fn apply(
     let set = ScheduleSet::read(io, files, prune)?;
     if mode.dry_run {
         let changes = fetch_changes(client, &set, io).await?;
-        return print_set(io, format, &changes);
+        return print_set(io, format, &changes, Values::Redacted);
     }
     if !mode.yes {
         confirm_prune(client, &set, io).await?;
@@ -282,13 +283,35 @@ pub(super) async fn diff(
 ) -> Result<(), CliError> {
     let set = ScheduleSet::read(io, files, prune)?;
     let dry_run = fetch_changes(client, &set, io).await?;
-    print_set(io, format, &dry_run)?;
+    print_set(io, format, &dry_run, Values::Whole)?;
     let diffs = !list_in(&dry_run, "diffs").is_empty();
     if diffs { Err(CliError::AlreadyReported(ExitStatus::Failed)) } else { Ok(()) }
 }
 
+/// How the table view prints the values of fields.
+#[derive(Clone, Copy)]
+enum Values {
+    /// For `diff`, which exists to show them.
+    Whole,
+    /// For the report of a write, which ends up in logs.
+    Redacted,
+}
+
+impl Values {
+    fn show(self, pointer: &str, json: &str) -> String {
+        match (self, serde_json::from_str(json)) {
+            (Self::Redacted, Ok(value)) => match redact(pointer, &value) {
+                // The text of a payload keeps its order and its escape sequences.
+                same if same == value => json.to_owned(),
+                redacted => redacted.to_string(),
+            },
+            _ => json.to_owned(),
+        }
+    }
+}
+
 /// Prints the changes that a set of schedules would make.
-fn print_set(io: &mut Io<'_>, format: Format, dry_run: &Value) -> Result<(), CliError> {
+fn print_set(io: &mut Io<'_>, format: Format, dry_run: &Value, values: Values) -> Result<(), CliError> {
     match format {
         Format::Json => writeln!(io.out, "{}", ordered::json(dry_run)?)?,
         Format::Yaml => write!(io.out, "{}", ordered::yaml(dry_run)?)?,
@@ -299,7 +322,7 @@ fn print_set(io: &mut Io<'_>, format: Format, dry_run: &Value) -> Result<(), Cli
         }
         Format::Table => {
             let dry_run: ApplyResponse = read_as(dry_run)?;
-            dry_run.diffs.iter().flatten().try_for_each(|diff| print_diff(io, diff))?;
+            dry_run.diffs.iter().flatten().try_for_each(|diff| print_diff(io, diff, values))?;
             print_retired(io, &dry_run)?;
             if !dry_run.unchanged.is_empty() {
                 io.message(&format!("{} unchanged", dry_run.unchanged.len()));
@@ -315,10 +338,11 @@ pub(super) fn print_dry_run(io: &mut Io<'_>, name: &str, dry_run: ScheduleDryRun
     print_diff(
         io,
         &ScheduleDiff { schedule: name.to_owned(), change, fields, times: Some(times), text, next },
+        Values::Redacted,
     )
 }
 
-fn print_diff(io: &mut Io<'_>, diff: &ScheduleDiff) -> Result<(), CliError> {
+fn print_diff(io: &mut Io<'_>, diff: &ScheduleDiff, values: Values) -> Result<(), CliError> {
     let change = shown(&diff.change);
     let (sign, colour) = match change.as_str() {
         "created" => ("+", GREEN),
@@ -333,7 +357,7 @@ fn print_diff(io: &mut Io<'_>, diff: &ScheduleDiff) -> Result<(), CliError> {
     }
     for FieldChange { pointer, from, to } in &diff.fields {
         // The values are JSON, so that strings and numbers look different.
-        let line = match (&*from.0, &*to.0) {
+        let line = match (&*values.show(pointer, &from.0), &*values.show(pointer, &to.0)) {
             ("", to) => format!("{pointer}: {to}"),
             (from, "") => format!("{pointer}: {from} removed"),
             (from, to) => format!("{pointer}: {from} -> {to}"),

@@ -23,7 +23,7 @@ use serde_json::Value;
 use tokio::process::Command;
 
 use super::create::print_stored;
-use super::flags::{DefinitionFlags, change, warn_of_kept_codes, warn_of_unused_retry};
+use super::flags::{DefinitionFlags, change, check_timeout, warn_of_kept_codes, warn_of_unused_retry};
 use super::{apply, defaults};
 use crate::commands::changes;
 use crate::connection::response::{Summary, read_as};
@@ -68,11 +68,13 @@ const HELP: &str = "Save the file and close the editor to see the changes. An em
 pub(super) async fn run(
     client: &Client,
     args: &EditArgs,
+    given_timeout: Option<Span>,
     format: Format,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
     let name = &args.name;
     let response = client.send(&ApiRequest::get(path_of(name))).await?;
+    check_timeout(&args.flags, given_timeout, &response.body, io)?;
     let condition = response.etag.map_or(Precondition::None, Precondition::Unchanged);
     if !args.flags.is_empty() {
         return edit_with_flags(client, args, &response.body, condition, format, io).await;

@@ -16,7 +16,7 @@ use campanile_core::time::{Span, Timestamp};
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 
-use crate::input::args::{Connect, pair, segment, span};
+use crate::input::args::{pair, segment, span};
 use crate::input::files::payload;
 use crate::input::time_args::timestamp;
 use crate::terminal::error::CliError;
@@ -288,16 +288,29 @@ fn period(args: &DefinitionFlags, zone: &str) -> Option<Spec> {
     args.period.as_deref().map(|text| text.parse().map_or_else(|_| Spec::cron(text, zone), Spec::every))
 }
 
-/// Rejects `--timeout` without `--attempt-timeout`, because it looks like a limit for the job, and is not.
-pub(super) fn check_timeout(args: &DefinitionFlags, connect: &Connect) -> Result<(), CliError> {
-    let limit = connect.timeout;
-    if connect.given.timeout && !args.is_empty() && args.target.attempt_timeout.is_none() {
-        let flag = if change::has_attempt_timeout(&args.target) { "--attempt-timeout" } else { "--deadline" };
-        let hint =
-            format!("limit the job with {flag} {limit}, or this request with --request-timeout {limit}");
-        return Err(CliError::usage("--timeout does not limit the job", hint));
+/// Rejects `--timeout` without `--attempt-timeout`, because it looks like a limit for the job, and is not. Without other
+/// flags it is valid, and gets a warning. `stored` is the schedule that is edited, or null.
+pub(super) fn check_timeout(
+    args: &DefinitionFlags,
+    timeout: Option<Span>,
+    stored: &Value,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let Some(limit) = timeout.filter(|_| args.target.attempt_timeout.is_none()) else { return Ok(()) };
+    let flag = if change::has_attempt_timeout(&args.target, &stored["target"]) {
+        "--attempt-timeout"
+    } else {
+        "--deadline"
+    };
+    let (detail, hint) = (
+        "--timeout does not limit the job",
+        format!("limit the job with {flag} {limit}, or this request with --request-timeout {limit}"),
+    );
+    if args.is_empty() {
+        io.warn(&format!("{detail}; {hint}"));
+        return Ok(());
     }
-    Ok(())
+    Err(CliError::usage(detail, hint))
 }
 
 /// Warns if the stored schedule rules out `--retry`, as an imported crontab line does without its user choosing so.

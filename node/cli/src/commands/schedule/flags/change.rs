@@ -70,8 +70,8 @@ pub(crate) fn apply(flags: &DefinitionFlags, mut definition: Value) -> Result<Va
 }
 
 /// Returns true if the flags ask for a kind of target to which `--attempt-timeout` applies.
-pub(super) fn has_attempt_timeout(flags: &TargetArgs) -> bool {
-    kind_of(flags).is_some_and(|kind| TIMED.contains(&kind))
+pub(super) fn has_attempt_timeout(flags: &TargetArgs, old: &Value) -> bool {
+    changed_kind(flags, old).ok().or(kind_of(flags)).is_some_and(|kind| TIMED.contains(&kind))
 }
 
 /// Sets the fields of all flags. `kind` is the kind of target that the definition gets.
