@@ -12,10 +12,13 @@
 //! those of the schedule, else of its namespace, else of the cluster. HTTP requests pass the egress policy, because users
 //! choose the URLs. The mail server comes from the configuration.
 
+mod advice;
 mod audience;
 mod cause;
 mod cluster_problems;
 mod email;
+mod faulty_worker;
+mod fingerprint;
 mod flapping;
 mod impact;
 mod incidents;
@@ -408,7 +411,9 @@ fn commands(machine: &Machine, changes: &[IncidentChange]) -> Vec<Operation> {
     if !stores_incidents(machine) {
         return Vec::new();
     }
-    let is_small = |change: &IncidentChange| !matches!(change, IncidentChange::Trigger(..));
+    let is_small = |change: &IncidentChange| {
+        !matches!(change, IncidentChange::Trigger(..) | IncidentChange::Repeat { .. })
+    };
     let parts = changes
         .chunk_by(|one, next| is_small(one) && is_small(next))
         .flat_map(|it| it.chunks(MAX_CHANGES_PER_ENTRY));
@@ -420,6 +425,16 @@ fn commands(machine: &Machine, changes: &[IncidentChange]) -> Vec<Operation> {
 /// Returns an id as the API writes it.
 fn id_text(id: IncidentId) -> String {
     format!("{:012x}", id.0)
+}
+
+/// Returns the id of the incident that a problem of the cluster is.
+fn cluster_incident(key: &str) -> IncidentId {
+    IncidentId(short_hash(key))
+}
+
+/// Returns the address of an incident in the dashboard at `url`.
+fn incident_url(url: &str, id: &str) -> String {
+    format!("{}/#/incidents/{id}", url.trim_end_matches('/'))
 }
 
 /// Returns the first 48 bits of the SHA-256 of a text.

@@ -6,7 +6,7 @@
 mod audit;
 pub(crate) mod cancellation;
 pub(crate) mod changes;
-mod error_line;
+pub(crate) mod error_line;
 pub mod event_filter;
 mod firing_builder;
 pub(crate) mod index_keys;

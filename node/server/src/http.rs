@@ -281,6 +281,7 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(backup: release),
         routes!(cluster: list_hosts),
         routes!(incidents: list),
+        routes!(incidents: get),
         routes!(incidents: dismiss),
         routes!(notify: test),
         routes!(notify: list, put_for_cluster, delete_for_cluster),

@@ -84,6 +84,9 @@ pub struct DeadLetterFilter {
     pub after: Option<Rfc3339>,
     /// Only firings that ended before this time.
     pub before: Option<Rfc3339>,
+    /// Only the failures of the open incident with this id. A re-run takes only the latest one of each schedule, as with
+    /// `failing`.
+    pub incident: Option<String>,
     /// Only the latest failure of each schedule that still fails. Leaves out those that are paused or only expect pings.
     #[schema(required = false)]
     pub failing: bool,
@@ -178,7 +181,8 @@ impl DeadLetter {
 
 impl DeadLetterFilter {
     fn read(fields: &mut ObjectReader<'_>) -> Self {
-        const CRITERIA: [&str; 6] = ["schedule", "namespace", "queue", "state", "after", "before"];
+        const CRITERIA: [&str; 7] =
+            ["schedule", "namespace", "queue", "state", "after", "before", "incident"];
         let [all, failing] = ["all", "failing"].map(|name| fields.read(name).unwrap_or(false));
         if !all && !failing && CRITERIA.iter().all(|name| fields.get(name).is_none()) {
             fields.add_error(
@@ -194,12 +198,13 @@ impl DeadLetterFilter {
             state: fields.enum_value("state", &DEAD_LETTER_STATES),
             after: fields.read("after"),
             before: fields.read("before"),
+            incident: fields.read("incident"),
             failing,
             all,
         }
     }
 
-    /// Returns true if the dead letter matches all given fields but `failing`, which depends on its schedule.
+    /// Returns true if the dead letter matches all given fields but `failing` and `incident`, which depend on its schedule.
     #[must_use]
     pub fn matches(&self, letter: &DeadLetterRecord) -> bool {
         let queue = letter.queue.as_deref();

@@ -33,6 +33,9 @@ pub struct Incident {
     pub schedules: Vec<String>,
     /// The number of affected schedules.
     pub schedule_count: u64,
+    /// The workers on which the latest runs of its first schedules have failed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub machines: Vec<String>,
     /// The command lines that help with it.
     pub next: Vec<String>,
 }

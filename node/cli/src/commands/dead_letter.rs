@@ -26,7 +26,8 @@ use crate::terminal::table::{Column, TableSpec};
 /// States of a dead letter.
 const STATES: [&str; 3] = ["failed", "timed_out", "unknown"];
 /// Flags of [`DeadLetterFilterArgs`]. They are listed because a clap group cannot contain another group.
-const FILTER: [&str; 8] = ["schedule", "namespace", "queue", "state", "from", "after", "until", "failing"];
+const FILTER: [&str; 9] =
+    ["schedule", "namespace", "queue", "state", "from", "after", "until", "incident", "failing"];
 
 /// Subcommands of `campanile dead-letter`.
 #[derive(Debug, Subcommand)]
@@ -42,7 +43,7 @@ pub(super) enum DeadLetterCommand {
     },
     /// Rerun dead letters with the current definition of their schedule, oldest first; `ls` previews the selection
     #[command(override_usage = "campanile dead-letter rerun [OPTIONS] FIRING...\n       \
-        campanile dead-letter rerun [OPTIONS] <--schedule|--namespace|--queue|--state|--from|--until>... [--max N]\n       \
+        campanile dead-letter rerun [OPTIONS] <--schedule|--namespace|--queue|--state|--from|--until|--incident>... [--max N]\n       \
         campanile dead-letter rerun [OPTIONS] <--failing|--all> [--max N]")]
     #[command(alias = "retry")]
     Rerun {
@@ -61,7 +62,7 @@ pub(super) enum DeadLetterCommand {
     },
     /// Discard dead letters without rerunning them; the ledger keeps their history, and `ls` previews the selection
     #[command(override_usage = "campanile dead-letter discard [OPTIONS] FIRING...\n       \
-        campanile dead-letter discard [OPTIONS] <--schedule|--namespace|--queue|--state|--from|--until>...\n       \
+        campanile dead-letter discard [OPTIONS] <--schedule|--namespace|--queue|--state|--from|--until|--incident>...\n       \
         campanile dead-letter discard [OPTIONS] --all")]
     Discard {
         #[command(flatten)]
@@ -111,6 +112,9 @@ pub(super) struct DeadLetterFilterArgs {
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
     #[arg(alias = "before")]
     until: Option<Timestamp>,
+    /// Only the failures of this open incident. With `rerun`, it implies --failing
+    #[arg(long, value_name = "ID", value_parser = args::segment)]
+    incident: Option<String>,
     /// Only the latest failure of each schedule that is still failing
     #[arg(long)]
     failing: bool,
@@ -161,7 +165,8 @@ pub(super) async fn run(args: RemoteArgs<DeadLetterCommand>, io: &mut Io<'_>) ->
         DeadLetterCommand::Ls { filter, limit } => {
             print_list(&client, list(&filter), Some(limit), &LETTERS, format, io).await
         }
-        DeadLetterCommand::Rerun { chosen, max, overlap, yes } if chosen.firings.is_empty() => {
+        DeadLetterCommand::Rerun { mut chosen, max, overlap, yes } if chosen.firings.is_empty() => {
+            chosen.filter.failing |= chosen.filter.incident.is_some();
             let letters = preview(&client, &chosen.filter).await?;
             warn_of_recovered(&letters, yes, io)?;
             let named = if chosen.filter.failing { letters.as_slice() } else { &[] };
@@ -180,7 +185,7 @@ pub(super) async fn run(args: RemoteArgs<DeadLetterCommand>, io: &mut Io<'_>) ->
 }
 
 /// Returns the fields of a filter with their names in the API.
-fn fields(filter: &DeadLetterFilterArgs) -> [(&'static str, Option<String>); 6] {
+fn fields(filter: &DeadLetterFilterArgs) -> [(&'static str, Option<String>); 7] {
     [
         ("schedule", filter.schedule.as_ref().map(ToString::to_string)),
         ("namespace", filter.namespace.clone()),
@@ -188,6 +193,7 @@ fn fields(filter: &DeadLetterFilterArgs) -> [(&'static str, Option<String>); 6] 
         ("state", filter.state.clone()),
         ("after", time_args::exclusive_start(filter.from, filter.after).map(timestamp_text)),
         ("before", filter.until.map(timestamp_text)),
+        ("incident", filter.incident.clone()),
     ]
 }
 

@@ -22,12 +22,12 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::cluster::status_of_quorum;
-use super::maintenance;
+use super::{incident, maintenance};
 use crate::connection::connect;
 use crate::connection::response::{Summary, has_code, read_as};
 use crate::input::args::{self, Connect, Output};
 use crate::terminal::error::{CliError, ExitStatus};
-use crate::terminal::format::{escape_control, shown};
+use crate::terminal::format::{escape_control, names, shown};
 use crate::terminal::io::Io;
 use crate::terminal::print::{Format, print_one};
 
@@ -39,7 +39,6 @@ const MAX_SHOWN: usize = 6;
 const MAX_NAMED: usize = 3;
 /// The reason of the item for a cluster that is held after a restore.
 const RESTORED: &str = "restored";
-const DISMISSED: &str = "dismissed";
 
 /// Arguments of `campanile status`.
 #[derive(Debug, Args)]
@@ -275,7 +274,7 @@ fn away_workers(waiting: &[Summary]) -> Vec<Item> {
         reason: Reason::WorkerAway.as_str().into(),
         detail: format!(
             "it is away, and would run {}; start it, or use `campanile worker forget`",
-            names(&schedules, schedules.len() as u64)
+            names(&schedules, schedules.len() as u64, MAX_NAMED)
         ),
         next: "campanile worker ls".into(),
         ..Item::default()
@@ -314,15 +313,6 @@ fn by_cause(unhealthy: &BTreeMap<String, Health>) -> Vec<Item> {
     items
 }
 
-/// Returns `a, b, c and 4 more`, given the first of `total` names.
-fn names(first: &[String], total: u64) -> String {
-    let named = &first[..first.len().min(MAX_NAMED)];
-    match total.saturating_sub(named.len() as u64) {
-        0 => named.join(", "),
-        more => format!("{} and {more} more", named.join(", ")),
-    }
-}
-
 fn print(io: &mut Io<'_>, status: &Status, namespace: Option<&str>) -> std::io::Result<()> {
     let verdict = match status.jobs_run {
         Some(true) if status.attention.iter().any(|item| item.reason == RESTORED) => "No jobs start.",
@@ -356,7 +346,7 @@ fn print(io: &mut Io<'_>, status: &Status, namespace: Option<&str>) -> std::io::
     };
     // A suggested command must not dismiss more than the user has seen.
     let scope = namespace.map(|namespace| format!(" --namespace {namespace}")).unwrap_or_default();
-    incidents.iter().take(MAX_SHOWN).try_for_each(|incident| print_incident(io, incident, &scope))?;
+    incidents.iter().take(MAX_SHOWN).try_for_each(|it| incident::print(io, it, &scope, MAX_NAMED))?;
     let more = incidents.len().saturating_sub(MAX_SHOWN) as u64 + status.more_incidents;
     if more > 0 {
         writeln!(io.out, "and {more} more\n  $ campanile {list}{scope}")?;
@@ -392,35 +382,10 @@ fn print_workers(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
         if !workers.is_empty() {
             let line = io.wrapped(&escape_control(&format!(
                 "{before}: {}.{after}",
-                names(workers, workers.len() as u64)
+                names(workers, workers.len() as u64, MAX_NAMED)
             )));
             writeln!(io.out, "{line}")?;
         }
-    }
-    Ok(())
-}
-
-fn print_incident(io: &mut Io<'_>, incident: &Incident, scope: &str) -> std::io::Result<()> {
-    let Incident { id, state, subject, detail, error, schedule_count, .. } = incident;
-    let note =
-        if ["flapping", DISMISSED].contains(&state.as_str()) { format!(", {state}") } else { String::new() };
-    let since = incident.since.map(|since| format!(", since {}", io.short_time(since.0))).unwrap_or_default();
-    let problem = error.as_ref().map_or_else(|| detail.clone(), |error| format!("{detail}: {error}"));
-    let mut lines = vec![format!("{subject}{note}{since}"), io.local_times(&problem)];
-    let (verb, others, total) = match incident.schedules.as_slice() {
-        [first, blocked @ ..] if first == subject => ("blocks", blocked, schedule_count.saturating_sub(1)),
-        all => ("affects", all, *schedule_count),
-    };
-    if total > 0 {
-        lines.push(format!("{verb} {}", names(others, total)));
-    }
-    lines.extend(incident.description.as_deref().unwrap_or_default().lines().map(str::to_owned));
-    let text = io.wrapped(&lines.iter().map(|line| escape_control(line)).collect::<Vec<_>>().join("\n  "));
-    writeln!(io.out, "{text}")?;
-    incident.next.iter().try_for_each(|command| writeln!(io.out, "  $ {}", shown(command)))?;
-    let is_too_new = incident.since.is_none() && state == "pending";
-    if !id.is_empty() && state != DISMISSED && !is_too_new {
-        writeln!(io.out, "  $ campanile incident dismiss {}{scope}", shown(id))?;
     }
     Ok(())
 }

@@ -103,6 +103,15 @@ pub(crate) fn key_values(map: &BTreeMap<String, impl Display>) -> String {
     entries.collect::<Vec<_>>().join(" ")
 }
 
+/// Returns `a, b, c and 4 more`, given the first of `total` names.
+pub(crate) fn names(first: &[String], total: u64, max_named: usize) -> String {
+    let named = &first[..first.len().min(max_named)];
+    match total.saturating_sub(named.len() as u64) {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -5,11 +5,17 @@ use std::sync::Arc;
 use campanile_api::firing::{Attempt, Firing, LeaseHolder};
 use campanile_core::definition::{NoticeKind, Target};
 use campanile_core::health::Reason;
-use campanile_core::incident::{Cause, Subject};
+use campanile_core::incident::{Cause, Member, Subject};
 use url::{Position, Url};
 
+use super::fingerprint;
 use super::observation::{Observation, Observer};
+use crate::history::error_line;
+use crate::history::text::shortened;
 
+/// Maximum number of characters of an error line that are read, and of those that remain without the volatile parts.
+const MAX_CHARS_READ: usize = 1_000;
+const MAX_CHARS_COMPARED: usize = 300;
 /// The starts of error lines that many unrelated jobs can have.
 const UNSPECIFIC: [&str; 2] = ["exit code ", "killed by signal "];
 
@@ -59,17 +65,35 @@ fn failure_cause(firing: &Firing, target: &Target) -> Option<Cause> {
     {
         return Some(Cause::Subject(Subject::Worker(name.as_str().into())));
     }
-    let error = firing.error.as_deref()?;
+    // The usual line would be cut at a place that depends on the length of its volatile parts.
+    let whole = error_line::pick_within(firing.reason.as_deref(), firing.attempts.last(), MAX_CHARS_READ);
+    let error = firing.error.as_ref().and(whole)?;
     if let Some(host) = host(target) {
-        return Some(Cause::Text(format!("{host} {error}").into()));
+        return Some(of_error(&format!("{host} {error}")));
     }
     let is_silent = last.is_none_or(|last| last.output.is_none());
     let is_unspecific = UNSPECIFIC.iter().any(|start| error.starts_with(start))
         || is_silent
             && (firing.state == "timed_out" || outcome == Some("timed_out") || target.ping().is_some());
     // Two programs can pass on the same error with different exit codes.
-    let line = error.rsplit_once(" (exit code ").map_or(error, |(line, _)| line);
-    (!is_unspecific).then(|| Cause::Text(line.into()))
+    let line = error.rsplit_once(" (exit code ").map_or(&*error, |(line, _)| line);
+    (!is_unspecific).then(|| of_error(line))
+}
+
+fn of_error(line: &str) -> Cause {
+    Cause::Text(shortened(&fingerprint::of(line), MAX_CHARS_COMPARED).into())
+}
+
+/// Returns a stored member with its cause as [`find`] writes it. Release 0.2.0 stored error lines with their volatile parts.
+pub(super) fn normalized(member: &Member) -> Member {
+    let has_failed =
+        |reason: &Reason| matches!(reason, Reason::Failed | Reason::Retrying | Reason::PausedByRule);
+    match &member.cause {
+        Some(Cause::Text(line)) if member.reasons.last().is_some_and(has_failed) => {
+            Member { cause: Some(Cause::Text(fingerprint::of(line).into())), ..member.clone() }
+        }
+        _ => member.clone(),
+    }
 }
 
 fn host(target: &Target) -> Option<String> {

@@ -33,13 +33,19 @@ pub(super) fn group(observer: Observer<'_>) -> Vec<(Observation<'_>, Member)> {
         recoveries: BTreeMap::new(),
         departures: BTreeMap::new(),
     };
-    for (subject, member) in &observer.stored().members {
+    let mut stored: BTreeMap<&Subject, Member> = observer
+        .stored()
+        .members
+        .iter()
+        .map(|(subject, member)| (subject, cause::normalized(member)))
+        .collect();
+    for (subject, member) in &stored {
         grouping.record(subject, member);
     }
     let mut new = BTreeMap::<Option<&str>, usize>::new();
     let mut all = Vec::new();
     for seen in observer.observe_all() {
-        let mut member = observer.stored().members.get(&seen.subject).cloned().unwrap_or_default();
+        let mut member = stored.remove(&seen.subject).unwrap_or_default();
         let count = new.entry(seen.schedules.first().map(|schedule| schedule.name.namespace())).or_default();
         let was_open = member.status != Resolved;
         if was_open || *count < MAX_NEW {

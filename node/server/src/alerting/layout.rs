@@ -7,7 +7,7 @@ use campanile_api::notify::{NotifyEvent, NotifyMessage};
 use campanile_core::cron::local_text;
 use campanile_core::time::Timestamp;
 
-use super::refusals;
+use super::{advice, incident_url, refusals};
 use crate::history::text::{printable, printable_lines, shortened};
 
 /// Maximum number of sections with details, and of events with their runs.
@@ -58,6 +58,10 @@ pub(super) struct Section {
     pub(super) output: Option<String>,
     /// Command lines.
     pub(super) next: Vec<String>,
+    /// The id of the incident, while that is open.
+    pub(super) incident: Option<String>,
+    /// The number of its events.
+    pub(super) events: usize,
 }
 
 /// Returns the position of an event in a message. A stop of all jobs precedes the problems that cause it.
@@ -117,7 +121,12 @@ pub(super) fn subject(events: &[NotifyEvent]) -> String {
 pub(super) fn sections(message: &NotifyMessage) -> Vec<Section> {
     let is_resolved = |event: &NotifyEvent| message.events.iter().any(|end| resolves(end, event));
     let of_group = |same: &[&NotifyEvent]| match is_resolved(same[0]) {
-        true => Section { facts: vec![("State", "resolved".into())], next: Vec::new(), ..section(same) },
+        true => Section {
+            facts: vec![("State", "resolved".into())],
+            next: Vec::new(),
+            incident: None,
+            ..section(same)
+        },
         false => section(same),
     };
     shown(&message.events).chunk_by(|one, other| share_section(one, other)).map(of_group).collect()
@@ -130,8 +139,14 @@ pub(super) fn section(same: &[&NotifyEvent]) -> Section {
     let machine = (!machines.is_empty()).then(|| ("Machine", one_line(&names(machines.into_iter()))));
     let note =
         first.flapping.then(|| ("Flapping", "it stays one open problem until it is stable".to_owned()));
-    let mut section =
-        Section { title: title(same), cause: cause(first), next: first.next.clone(), ..Section::default() };
+    let mut section = Section {
+        title: title(same),
+        cause: cause(first),
+        next: next_steps(same),
+        incident: first.incident.clone().filter(|_| !first.next.is_empty()),
+        events: same.len(),
+        ..Section::default()
+    };
     if same.len() > 1 {
         let member = |(position, event): (usize, &&NotifyEvent)| {
             let target = target(event).filter(|_| position < DETAILED && first.kind == "failed");
@@ -139,11 +154,6 @@ pub(super) fn section(same: &[&NotifyEvent]) -> Section {
         };
         section.members = same.iter().enumerate().map(member).collect();
         section.facts = machine.filter(|_| !first.next.is_empty()).into_iter().chain(note).collect();
-        if let [_, rerun] = &mut section.next[..]
-            && first.kind == "failed"
-        {
-            *rerun = "campanile dead-letter rerun --failing".into();
-        }
     } else if !first.next.is_empty() || first.output.is_some() {
         let attempts = first.firing.as_ref().map(|firing| firing.attempts.len()).filter(|count| *count > 1);
         let facts = [
@@ -167,6 +177,25 @@ pub(super) fn section(same: &[&NotifyEvent]) -> Section {
     section
 }
 
+/// Returns the commands of the first event. Several failures are run again together, and name a worker only if they share it.
+fn next_steps(same: &[&NotifyEvent]) -> Vec<String> {
+    let first = same[0];
+    match (&first.next[..], &first.incident) {
+        ([logs, _, of_worker @ ..], Some(incident)) if same.len() > 1 && first.kind == "failed" => {
+            let rerun = advice::rerun(incident, same.iter().map(|event| event.schedule.as_str()));
+            let of_worker = if common_workers(same).is_empty() { &[] } else { of_worker };
+            [&[logs.clone(), rerun], of_worker].concat()
+        }
+        _ => first.next.clone(),
+    }
+}
+
+/// Returns the workers that each of these events is about, or none if they differ.
+fn common_workers<'a>(same: &[&'a NotifyEvent]) -> &'a [String] {
+    let names = &same[0].workers;
+    if same.iter().all(|event| event.workers == *names) { names } else { &[] }
+}
+
 /// Returns a section in one line, such as `billing/invoice-run failed 3 times: exit code 1`. `quote` gets the cause.
 pub(super) fn headline(section: &Section, quote: impl Fn(String) -> String) -> String {
     format!("{}{}", section.title, after_colon(section.cause.as_deref().map(one_line).map(quote)))
@@ -177,7 +206,7 @@ pub(super) fn text(message: &NotifyMessage) -> String {
     let (mut lines, mut sections) = (Vec::new(), sections(message));
     let is_output = message.events.first().is_some_and(|event| event.output.is_some());
     let listed = if is_output { Vec::new() } else { sections.split_off(sections.len().min(DETAILED)) };
-    for Section { title, cause, facts, members, output, next } in sections {
+    for Section { title, cause, facts, members, output, next, incident, .. } in sections {
         let facts = facts.into_iter().map(|(label, value)| format!("{label}: {value}"));
         if is_output {
             // As in cron's mail, the output is the message.
@@ -185,6 +214,7 @@ pub(super) fn text(message: &NotifyMessage) -> String {
         } else {
             lines.extend([title].into_iter().chain(cause).chain(facts));
             lines.extend(members.into_iter().map(|member| format!("- {member}")));
+            lines.extend(incident.map(|id| format!("Incident: {}", incident_reference(message, &id))));
             lines.extend(output.map(|output| format!("Output:\n> {}", output.replace('\n', "\n> "))));
             lines.extend((!next.is_empty()).then(|| format!("Next:\n{}", next.join("\n"))));
         }
@@ -195,6 +225,11 @@ pub(super) fn text(message: &NotifyMessage) -> String {
     lines.extend((!listed.is_empty() || message.more > 0).then(String::new));
     lines.push(footer(message));
     lines.join("\n")
+}
+
+/// Returns the address of an incident, or the command that shows it if other machines cannot open the dashboard.
+fn incident_reference(message: &NotifyMessage, id: &str) -> String {
+    message.url.as_deref().map_or_else(|| format!("campanile incident get {id}"), |url| incident_url(url, id))
 }
 
 pub(super) fn footer(message: &NotifyMessage) -> String {
@@ -288,7 +323,7 @@ fn verb(event: &NotifyEvent) -> &'static str {
 }
 
 fn title(same: &[&NotifyEvent]) -> String {
-    let first @ NotifyEvent { schedule, count, workers: names, .. } = same[0];
+    let first @ NotifyEvent { schedule, count, .. } = same[0];
     if is_about_workers(first) {
         let names: BTreeSet<&String> = same.iter().flat_map(|event| &event.workers).collect();
         let names: Vec<String> = names.into_iter().cloned().collect();
@@ -299,12 +334,16 @@ fn title(same: &[&NotifyEvent]) -> String {
         let of_one = if same.len() == 1 { format!(" ({schedule})") } else { String::new() };
         return format!("{} {verb} {state}{of_one}", workers(&names));
     }
+    let on = match common_workers(same) {
+        [] => String::new(),
+        names => format!(" on {}", workers(names)),
+    };
     if same.len() > 1 {
-        return format!("{} schedules {}", same.len(), verb(first));
+        let on = if first.kind == "failed" { on.as_str() } else { "" };
+        return format!("{} schedules {}{on}", same.len(), verb(first));
     }
     let state = first.firing.as_ref().map_or("failed", |firing| firing.state.as_str());
     let times = if *count == 1 { String::new() } else { format!(" {count} times") };
-    let on = if names.is_empty() { String::new() } else { format!(" on {}", workers(names)) };
     let what = match (first.kind.as_str(), first.health.as_deref()) {
         ("cluster_problem", _) => return "Cluster".into(),
         ("cluster_recovered", _) => return "Resolved".into(),

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use campanile_api::firing::{Firing, LeaseHolder};
+use campanile_api::firing::Firing;
 use campanile_api::health::Health;
 use campanile_api::ledger::hex;
 use campanile_api::notify::{NotifyEvent, NotifyMessage};
@@ -23,7 +23,7 @@ use sha2::{Digest, Sha256};
 use url::{Position, Url};
 
 use super::layout::{self, DETAILED};
-use super::{ClusterInfo, NO_LEADER, id_text};
+use super::{ClusterInfo, NO_LEADER, advice, cluster_incident, faulty_worker, id_text};
 use crate::history::{HistoryStore, pending};
 use crate::reports::health;
 
@@ -49,7 +49,7 @@ pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &
             .filter(|_| position < MAX_RUNS_READ)
             .and_then(|id| records.firing(machine, id).ok().flatten())
         {
-            Some(firing) => with_firing(event, firing),
+            Some(firing) => with_faulty_worker(with_firing(event, firing), id, records, machine),
             None => event,
         }
     };
@@ -113,7 +113,12 @@ fn events_of(unsent: &UnsentNotice, machine: &Machine) -> Vec<(NotifyEvent, Opti
                 let is_restore =
                     is_outage && machine.last_restore().is_some_and(|it| notice.since <= it.index);
                 let text = if is_restore { "the cluster was restored from a backup" } else { text };
-                (NotifyEvent { reason: Some(text.into()), problem, count: 1, ..event.clone() }, None)
+                let open = machine.problems().of_cluster().iter().find(|problem| *problem.text == *text);
+                let incident = open.map(|problem| id_text(cluster_incident(&problem.key)));
+                (
+                    NotifyEvent { reason: Some(text.into()), problem, incident, count: 1, ..event.clone() },
+                    None,
+                )
             };
             texts.map(|text| text_event(text)).collect()
         }
@@ -188,13 +193,27 @@ fn with_firing(event: NotifyEvent, firing: Firing) -> NotifyEvent {
         "skipped" => firing.reason.clone(),
         _ => event.reason,
     };
-    let machine = last.and_then(|last| match &last.holder {
-        LeaseHolder::Worker(name) => Some(name.clone()),
-        LeaseHolder::Node(_) => None,
-    });
+    let machine = faulty_worker::workers(&firing).last().map(str::to_owned);
     let printed = || firing.attempts.iter().rev().find_map(|attempt| attempt.output.clone());
     let output = event.output.map(|_| printed().unwrap_or_default());
     NotifyEvent { reason, machine, output, error: firing.error.clone(), firing: Some(firing), ..event }
+}
+
+/// Names the worker to which the failures of a schedule are confined.
+fn with_faulty_worker(
+    mut event: NotifyEvent,
+    id: Option<FiringId>,
+    records: &HistoryStore,
+    machine: &Machine,
+) -> NotifyEvent {
+    let schedule = id.and_then(|id| machine.schedule(id.uid));
+    if event.kind == "failed"
+        && let Some(name) = schedule.and_then(|schedule| faulty_worker::find(records, machine, schedule))
+    {
+        event.next.push(advice::pause_worker(&name));
+        event.workers = vec![name];
+    }
+    event
 }
 
 fn reason(machine: &Machine, notice: &Notice, time_zone: &str) -> Option<String> {

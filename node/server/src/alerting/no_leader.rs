@@ -4,7 +4,7 @@
 //! The node resolves its alert when entries are committed again. In case it has been restarted by then, the leader resolves
 //! the page too, with the end of the outage. It also does so when it reports a lost node, which is then the only problem.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use campanile_core::machine::Machine;
 use campanile_core::notice::Notice;
 use campanile_core::time::Span;
 use futures_util::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::message::{self, UnsentNotice};
 use super::problems::CHECKS;
 use super::sender::in_time;
-use super::{NO_LEADER, Notifier, audience};
+use super::{NO_LEADER, Notifier, Recipient, audience};
 use crate::clock::Clock;
 
 /// Runs forever. `read` returns the state of this node, and how long its entries wait for their commit. The latter is
@@ -36,7 +36,9 @@ pub(crate) async fn watch_leader(
     let interval = Duration::from_millis(grace_period.as_millis() / CHECKS);
     let mut outage = Duration::ZERO;
     let mut text = String::new();
-    let mut alerted = BTreeSet::new();
+    // The channels that have the alert, each with the time when it was last sent.
+    let mut alerted = BTreeMap::new();
+    let page_repeat = Duration::from_millis(notifier.pace.page_repeat.as_millis());
     loop {
         sleep(interval).await;
         let (machine, commit_delay) = read();
@@ -75,8 +77,15 @@ pub(crate) async fn watch_leader(
             recipients
                 .extend(all.filter(|recipient| audience::interest(&settings, recipient, &notice).is_some()));
         }
-        alerted.retain(|recipient| recipients.contains(recipient));
-        recipients.retain(|recipient| alerted.contains(recipient) == is_over);
+        alerted.retain(|recipient, _| recipients.contains(recipient));
+        recipients.retain(|recipient| match alerted.get(recipient) {
+            None => !is_over,
+            Some(sent_at) => {
+                is_over
+                    || matches!(recipient, Recipient::PagerDuty(_))
+                        && Instant::now() - *sent_at >= page_repeat
+            }
+        });
 
         let unsent = [UnsentNotice { notice: Arc::new(notice), count: 1 }];
         let mut event = message::event(&unsent[0], &machine);
@@ -90,7 +99,7 @@ pub(crate) async fn watch_leader(
                     tracing::debug!(%recipient, error.why, "cannot send a notification; retrying")
                 }
                 _ if is_over => _ = alerted.remove(&recipient),
-                _ => _ = alerted.insert(recipient),
+                _ => _ = alerted.insert(recipient, Instant::now()),
             }
         }
     }

@@ -17,6 +17,9 @@ pub struct Pace {
     /// The repeat interval: the minimum time between two messages to the same recipient, unless the second begins
     /// or ends a problem.
     pub gap: Duration,
+    /// An open page is triggered again after this time. It is less than an hour, so that a page that someone has resolved in
+    /// PagerDuty is back within one.
+    pub page_repeat: Span,
     /// The initial backoff after a failed message. It doubles with each failure in a row, up to `gap`.
     pub retry: Duration,
     /// The time between two checks.
@@ -36,6 +39,7 @@ impl Default for Pace {
         Self {
             group_wait: Span::from_secs(15),
             gap: Duration::from_secs(300),
+            page_repeat: Span::from_secs(59 * 60),
             retry: Duration::from_secs(10),
             poll: Duration::from_secs(1),
             give_up: Span::from_secs(24 * 60 * 60),
@@ -65,6 +69,7 @@ impl Pace {
         Self {
             group_wait: span(self.group_wait),
             gap: self.gap / factor,
+            page_repeat: span(self.page_repeat),
             retry: self.retry / factor,
             poll: self.poll / factor,
             give_up: self.give_up,

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::layout::{headline, last_lines, scheduled_at, section};
-use super::{ClusterInfo, NO_LEADER};
+use super::{ClusterInfo, NO_LEADER, incident_url};
+use crate::history::text::shortened;
 
 /// Maximum number of incidents that one message opens for schedules. Further ones share the key [`OVERFLOW`].
 const MAX_INCIDENTS: usize = 10;
@@ -19,6 +20,8 @@ pub(super) const OVERFLOW: &str = "more";
 const MAX_KEY: usize = 255;
 /// Maximum number of schedules that a payload names.
 const MAX_NAMED: usize = 50;
+/// Maximum number of characters of a text in the details. A payload must fit into a log entry.
+const MAX_DETAIL: usize = 2_000;
 
 /// Returns the requests for a message. A problem whose end is in the same message is only resolved.
 pub(super) fn requests(cluster: &ClusterInfo, message: &NotifyMessage) -> Vec<Value> {
@@ -98,16 +101,19 @@ pub(super) fn payload(cluster: &ClusterInfo, events: &[NotifyEvent], stops_jobs:
     let is_failure = matches!(event.kind.as_str(), "failed" | "missing" | "waiting" | "cluster_problem");
     let same: Vec<_> = events.iter().filter(|other| other.kind == event.kind).collect();
     let section = section(&same);
+    let brief = |text: Option<&String>| text.map(|text| shortened(text, MAX_DETAIL));
+    let machines: BTreeSet<&String> = same.iter().filter_map(|event| event.machine.as_ref()).collect();
     let details = json!({
         "scheduled_at": scheduled_at(event),
         "count": event.count,
         "error": event.error,
-        "command": event.command,
-        "url": event.url,
+        "command": brief(event.command.as_ref()),
+        "url": brief(event.url.as_ref()),
         "machine": event.machine,
+        "machines": Some(Vec::from_iter(machines.into_iter().take(MAX_NAMED))).filter(|all| all.len() > 1),
         "output": last_lines(event),
         "commands": Some(&section.next).filter(|next| !next.is_empty()),
-        "description": events.iter().find_map(|event| event.description.as_ref()),
+        "description": brief(events.iter().find_map(|event| event.description.as_ref())),
         "incident": event.incident,
         "schedules": events.iter().take(MAX_NAMED).map(|event| &event.schedule).collect::<Vec<_>>(),
     });
@@ -125,8 +131,11 @@ fn summary(cluster: &ClusterInfo, text: &str, severity: &str, details: &Value) -
 }
 
 pub(super) fn trigger(cluster: &ClusterInfo, dedup_key: &str, payload: &Value) -> Value {
-    let links: Vec<Value> =
-        cluster.url.iter().map(|url| json!({ "href": url, "text": "Campanile" })).collect();
+    let link = |url: &String| match payload["custom_details"]["incident"].as_str() {
+        Some(id) => json!({ "href": incident_url(url, id), "text": "Incident in Campanile" }),
+        None => json!({ "href": url, "text": "Campanile" }),
+    };
+    let links: Vec<Value> = cluster.url.iter().map(link).collect();
     json!({ "event_action": "trigger", "dedup_key": dedup_key, "payload": payload, "links": links })
 }
 

@@ -3,6 +3,7 @@
 use campanile_api::notify::NotifyMessage;
 use serde_json::{Value, json};
 
+use super::incident_url;
 use super::layout::{self, DETAILED, Section};
 
 /// Maximum length of a text block. Slack rejects messages with longer ones.
@@ -11,10 +12,14 @@ const MAX_BLOCK: usize = 3_000;
 const MAX_OUTPUT: usize = 1_500;
 /// Maximum number of sections with output.
 const WITH_OUTPUT: usize = 3;
-/// Further sections have only their headline once a message has this many bytes. Slack refuses about 13,000.
+/// Further sections have only their headline once a message has this many bytes.
 const DETAILED_BYTES: usize = 7_000;
-/// Maximum number of blocks before the footer. A message can have 50.
-const MAX_BLOCKS: usize = 48;
+/// Maximum size of the blocks before the footer, in bytes of JSON. Slack refuses a message of about 13,000.
+const MAX_BYTES: usize = 11_500;
+/// The bytes of JSON around the text of a block.
+const BLOCK_BYTES: usize = 70;
+/// The bytes of JSON that the schedules of one section can take.
+const MEMBER_BYTES: usize = 4_000;
 
 /// Returns the body of a request to `url`. Slack shows `text` only in notifications.
 pub(super) fn body(url: &str, message: &NotifyMessage) -> Value {
@@ -27,19 +32,24 @@ pub(super) fn body(url: &str, message: &NotifyMessage) -> Value {
         sections.push(escape(message.text.trim_end_matches(&layout::footer(message)).trim_end()));
     }
     let mut detailed = 0;
-    while detailed < DETAILED.min(parts.len()) && sections.concat().len() < DETAILED_BYTES {
+    while detailed < DETAILED.min(parts.len()) && size(&sections) < DETAILED_BYTES {
         // A message of the event `output` has no next steps, and exists only for its output.
-        sections.extend(blocks(details(
-            &parts[detailed],
-            detailed < WITH_OUTPUT || parts[detailed].next.is_empty(),
-        )));
+        let with_output = detailed < WITH_OUTPUT || parts[detailed].next.is_empty();
+        let added = blocks(details(&parts[detailed], with_output, message.url.as_deref()));
+        if size(&sections) + size(&added) > MAX_BYTES {
+            break;
+        }
+        sections.extend(added);
         detailed += 1;
     }
-    sections.extend(blocks(parts[detailed..].iter().map(headline)));
-    sections.truncate(MAX_BLOCKS);
+    let room = MAX_BYTES.saturating_sub(size(&sections) + BLOCK_BYTES * (MAX_BYTES / MAX_BLOCK + 2));
+    let headlines = within(parts[detailed..].iter().map(headline), room);
+    let omitted: usize = parts[detailed + headlines.len()..].iter().map(|section| section.events).sum();
+    sections.extend(blocks(headlines));
     let mut footer = format!("Campanile cluster {}", escape(&message.cluster));
-    if message.more > 0 {
-        footer = format!("and {} more · {footer}", message.more);
+    let more = message.more + omitted as u64;
+    if more > 0 {
+        footer = format!("and {more} more · {footer}");
     }
     if let Some(url) = &message.url {
         footer += &format!(" · <{url}|open>");
@@ -54,6 +64,29 @@ pub(super) fn body(url: &str, message: &NotifyMessage) -> Value {
         false => format!("{}\n{footer}", sections.join("\n")),
     };
     json!({ "text": text, "blocks": blocks.collect::<Vec<_>>() })
+}
+
+/// Returns the bytes of JSON that these texts take as blocks.
+fn size(blocks: &[String]) -> usize {
+    blocks.iter().map(|text| BLOCK_BYTES + json_len(shortened(text))).sum()
+}
+
+fn json_len(text: &str) -> usize {
+    Value::from(text).to_string().len()
+}
+
+/// Returns the first lines that fit into this many bytes of JSON.
+fn within(lines: impl Iterator<Item = String>, max_bytes: usize) -> Vec<String> {
+    let mut fitting = Vec::new();
+    let mut bytes = 0;
+    for line in lines {
+        bytes += json_len(&line);
+        if bytes > max_bytes {
+            break;
+        }
+        fitting.push(line);
+    }
+    fitting
 }
 
 /// Returns a text in which Slack looks for no mentions and links by itself.
@@ -77,16 +110,24 @@ fn headline(section: &Section) -> String {
     escape(&layout::headline(section, |cause| code(&cause)))
 }
 
-fn details(section: &Section, with_output: bool) -> Vec<String> {
+fn details(section: &Section, with_output: bool, dashboard: Option<&str>) -> Vec<String> {
     let mut lines = vec![headline(section)];
     lines.extend(section.facts.iter().map(|(label, value)| escape(&format!("{label}: {}", code(value)))));
-    lines.extend(section.members.iter().map(|member| escape(&format!("• {}", code(member)))));
+    let members =
+        within(section.members.iter().map(|member| escape(&format!("• {}", code(member)))), MEMBER_BYTES);
+    let omitted = section.members.len() - members.len();
+    lines.extend(members);
+    lines.extend((omitted > 0).then(|| format!("and {omitted} more")));
+    lines.extend(section.incident.iter().map(|id| match dashboard {
+        Some(url) => format!("<{}|Open incident {id}>", incident_url(url, id)),
+        None => code(&format!("campanile incident get {id}")),
+    }));
     if with_output && let Some(output) = &section.output {
         // Three backticks would end the block.
         let output = escape(&output.replace("```", "'''"));
         lines.push(format!("```\n{}\n```", campanile_core::attempt::tail(&output, MAX_OUTPUT)));
     }
-    lines.extend(section.next.iter().map(|command| code(command)));
+    lines.extend(section.next.iter().map(|command| escape(&code(command))));
     lines
 }
 
@@ -152,6 +193,22 @@ mod tests {
         let blocks = body("https://hooks.slack.com/services/x", &message)["blocks"].to_string();
         assert_eq!((blocks.matches("the end\\n```").count(), blocks.matches("```").count()), (3, 6));
         assert!(blocks.len() < 13_000, "{}", blocks.len());
+    }
+
+    #[test]
+    fn a_large_message_stays_within_the_limit_and_counts_what_it_leaves_out() {
+        let name = |n: usize| format!("namespace/{}-{n}.", "x".repeat(150));
+        for incident in [None, Some("1f".to_owned())] {
+            let mut message = sample((0..100).map(|n| (name(n), "failed", 1)));
+            for event in &mut message.events {
+                event.incident = incident.clone();
+                event.error = Some("\"<é>\" ".repeat(30));
+            }
+            let blocks = body("https://hooks.slack.com/services/x", &message)["blocks"].to_string();
+            let shown = (0..100).filter(|n| blocks.contains(&name(*n))).count();
+            assert!(blocks.len() <= 12_000 && shown > 5, "{} bytes for {shown}", blocks.len());
+            assert!(blocks.contains(&format!("and {} more", 100 - shown)), "{shown}: {blocks}");
+        }
     }
 
     #[test]

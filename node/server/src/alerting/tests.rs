@@ -1,18 +1,20 @@
-//! Tests the rules of incidents, one by one and in a whole [`week`].
+//! Tests the rules of incidents, one by one and in a whole [`week`], also with people [`on_call`].
 #![allow(clippy::unwrap_used, clippy::print_stderr)]
 
+mod on_call;
 mod pager;
 mod site;
 mod week;
 
 use std::sync::Arc;
 
-use campanile_core::command::{Operation, Precondition, SetRecipients};
+use campanile_core::command::{Operation, Precondition, SetRecipients, UpdateProblems};
 use campanile_core::definition::{NotifySettings, ScheduleName};
 use campanile_core::format::{FormatVersion, Needs};
+use campanile_core::problem::ClusterProblem;
 
 use crate::history::NamespaceFilter;
-use site::{Fault, MINUTE, Site, request};
+use site::{Fault, MINUTE, START, Site, request};
 
 const FAILS: Fault = Fault::Fails("db/export");
 
@@ -29,6 +31,11 @@ impl Site {
         self.run_until(minute * MINUTE).await;
         let pager = &self.inbox.lock().unwrap().pager;
         (pager.incidents.len(), pager.open().count())
+    }
+
+    /// Returns the minutes of the triggers of the first incident.
+    fn trigger_minutes(&self) -> Vec<u64> {
+        self.inbox.lock().unwrap().pager.incidents[0].triggers.iter().map(|(at, _)| at / MINUTE).collect()
     }
 
     fn states(&self) -> Vec<String> {
@@ -169,4 +176,78 @@ async fn another_kind_of_problem_is_not_flapping() {
     let mut site = site(&[(Fault::Fails("web/sync"), 1, 7), (Fault::Hang, 10, 35)]);
     assert_eq!(site.pages_at(34).await, (2, 1));
     assert_eq!(site.pages_at(36).await, (2, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_page_is_repeated_for_each_group_that_joins_and_hourly_but_not_for_a_failover() {
+    let [first, second, third] = ["db/export", "web/flaky", "db/sometimes-long"].map(Fault::Crashes);
+    let mut site = site(&[(first, 2, 200), (second, 10, 200), (third, 10, 200)]);
+    site.failovers = vec![5 * MINUTE, 11 * MINUTE, 40 * MINUTE, 70 * MINUTE];
+    assert_eq!(site.pages_at(130).await, (1, 1));
+    assert_eq!(site.trigger_minutes(), [2, 10, 69, 128]);
+
+    let incident = site.status(&NamespaceFilter::default()).remove(0);
+    let rerun = format!("campanile dead-letter rerun --incident {}", incident.id);
+    assert!(incident.next.contains(&rerun), "{incident:?}");
+    {
+        let inbox = site.inbox.lock().unwrap();
+        assert_eq!(inbox.pager.incidents[0].triggers[1].1["custom_details"]["commands"][1], rerun);
+        let [_, (_, joined)] = &inbox.messages[..] else { panic!("{:#?}", inbox.messages) };
+        assert!(joined.subject.starts_with("2 schedules failed"), "{}", joined.subject);
+        assert!(
+            joined.text.contains(&format!("Incident: campanile incident get {}", incident.id)),
+            "{}",
+            joined.text
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silenced_or_dismissed_problem_is_not_repeated() {
+    let mut site = site(&[(FAILS, 2, 200), (Fault::DeadWorker, 5, 200)]);
+    assert_eq!(site.pages_at(10).await, (2, 2));
+    site.silence("db", 90 * MINUTE);
+    site.dismiss(&site.status(&NamespaceFilter::only("batch"))[0].id);
+    assert_eq!(site.pages_at(110).await, (2, 1));
+    assert_eq!(site.trigger_minutes(), [2, 100]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_problem_of_the_cluster_is_repeated_under_its_key_until_it_ends() {
+    let mut site = site(&[]);
+    let report = |site: &Site, cluster| {
+        site.commit(Operation::UpdateProblems(UpdateProblems {
+            cluster: Some(cluster),
+            ..UpdateProblems::default()
+        }))
+    };
+    report(
+        &site,
+        vec![ClusterProblem { key: "disk/1".into(), since: START, text: "the disk is full".into() }],
+    );
+    assert_eq!(site.pages_at(125).await, (1, 1));
+    assert_eq!(site.trigger_minutes(), [0, 59, 118]);
+    report(&site, Vec::new());
+    assert_eq!(site.pages_at(200).await, (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_a_leader_repeats_its_page() {
+    let mut site = site(&[(Fault::NoQuorum, 1, 70)]);
+    assert_eq!(site.pages_at(65).await, (1, 1));
+    assert_eq!(site.trigger_minutes(), [2, 2, 61, 61]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_incident_of_format_8_keeps_its_key_and_is_joined_and_resolved_after_the_upgrade() {
+    let mut site = Site::new(1, FormatVersion(8));
+    site.faults = vec![(Fault::Volatile("db"), 0..80 * MINUTE)];
+    site.run_until(10).await;
+    site.trigger(ScheduleName::parse("db/job-1").unwrap());
+    assert_eq!(site.pages_at(1).await, (1, 1));
+    site.store_causes("2027-01-04T00:00:00Z job[7]: error: read tcp 192.0.2.5:40000->db.example:5432: reset");
+    site.commit(Operation::SetFormatVersion(FormatVersion::NEWEST));
+    assert_eq!(site.pages_at(79).await, (1, 1));
+    assert!(site.status(&NamespaceFilter::default())[0].schedule_count > 10);
+    assert_eq!(site.pages_at(82).await, (1, 0));
 }

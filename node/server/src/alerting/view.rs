@@ -10,17 +10,21 @@ use campanile_api::incident::{Incident, Incidents};
 use campanile_api::time::Rfc3339;
 use campanile_core::definition::NoticeKind;
 use campanile_core::health::Reason;
+use campanile_core::id::ScheduleUid;
 use campanile_core::incident::{Cause, IncidentId, Member, MemberStatus, Subject};
 use campanile_core::schedule::Schedule;
+use campanile_core::time::Timestamp;
 
 use super::observation::{Observation, Observer};
-use super::{cluster_problems, id_text, incidents, layout, short_hash};
+use super::{advice, cluster_incident, cluster_problems, faulty_worker, id_text, incidents, layout};
 use crate::history::NamespaceFilter;
 use crate::reports::health::detail;
 
 const MAX_INCIDENTS: usize = 1_000;
 /// Maximum number of schedules that an incident names.
 const MAX_NAMED: usize = 100;
+/// Maximum number of failing schedules of an incident whose workers are read from the ledger.
+const MAX_WORKERS_READ: usize = 20;
 
 /// The members of an incident that a user can see, the root cause first.
 type Members<'a> = Vec<(Observation<'a>, Member)>;
@@ -46,6 +50,38 @@ pub(crate) fn list(observer: Observer<'_>, visible: &NamespaceFilter, found: &[C
     items.extend(groups.iter().take(MAX_INCIDENTS).map(|members| describe(observer, members)));
     items.truncate(MAX_INCIDENTS);
     Incidents { more: (total - items.len()) as u64, items }
+}
+
+/// Returns the part of an incident that is in some namespaces. Reads all schedules.
+pub(crate) fn get(
+    observer: Observer<'_>,
+    visible: &NamespaceFilter,
+    found: &[ClusterProblem],
+    id: IncidentId,
+) -> Option<Incident> {
+    let single = ungrouped(observer, visible, found).into_iter().find(|(_, it)| it.id == id_text(id));
+    single
+        .map(|(_, incident)| incident)
+        .or_else(|| Some(describe(observer, &groups(observer, visible).remove(&id)?)))
+}
+
+/// Returns the schedules of an incident that a user can see, each with the start of its problem. Reads all schedules.
+pub(crate) fn schedules(
+    observer: Observer<'_>,
+    visible: &NamespaceFilter,
+    id: IncidentId,
+) -> Option<BTreeMap<ScheduleUid, Timestamp>> {
+    let start = |(seen, member): (Observation<'_>, Member)| {
+        let Subject::Schedule(uid) = seen.subject else { return None };
+        let starts = seen.since().into_iter().chain(seen.condition.map(|condition| condition.since));
+        Some((uid, starts.fold(member.since, Timestamp::min)))
+    };
+    let mut of_cluster = observer.machine.problems().of_cluster().iter().filter(|_| visible.is_all());
+    let is_of_channel = ungrouped(observer, visible, &[]).iter().any(|(_, it)| it.id == id_text(id));
+    if is_of_channel || of_cluster.any(|problem| cluster_incident(&problem.key) == id) {
+        return Some(BTreeMap::new());
+    }
+    Some(groups(observer, visible).remove(&id)?.into_iter().filter_map(start).collect())
 }
 
 /// Returns the members of an incident that a user can see and that are not dismissed, each with its present reason.
@@ -93,7 +129,7 @@ fn ungrouped(
     let of_cluster = found.iter().map(|problem| {
         let key = cluster_problems::key_of(problem);
         let since = reported.iter().find(|it| it.key == key).map(|it| Rfc3339(it.since));
-        let id = id_text(IncidentId(short_hash(&key)));
+        let id = id_text(cluster_incident(&key));
         let subject = Subject::Cluster(key);
         let state = match (observer.stored().status_of(&subject), since) {
             (MemberStatus::Dismissed, _) => "dismissed",
@@ -172,6 +208,7 @@ fn describe<'a>(observer: Observer<'a>, members: &Members<'a>) -> Incident {
         since: members.iter().map(|(seen, member)| seen.since().unwrap_or(member.since)).min().map(Rfc3339),
         schedules: affected.iter().take(MAX_NAMED).map(|it| it.name.to_string()).collect(),
         schedule_count: affected.len() as u64,
+        machines: machines(observer, members),
         next: vec![health.next_command(schedule.name.as_str())],
     };
     if let Subject::Worker(name) = &seen.subject {
@@ -189,9 +226,29 @@ fn describe<'a>(observer: Observer<'a>, members: &Members<'a>) -> Incident {
         };
     }
     if !is_root && seen.reason() == Some(Reason::Failed) {
-        incident.next.push("campanile dead-letter rerun --failing".into());
+        incident.next.push(advice::rerun(&incident.id, affected.iter().map(|it| it.name.as_str())));
+    }
+    if let [name] = &incident.machines[..]
+        && failing(members)
+            .all(|seen| faulty_worker::find(observer.records, observer.machine, seen.schedules[0]).is_some())
+    {
+        incident.detail = format!("{}, only on {}", incident.detail, layout::workers(&incident.machines));
+        incident.next.push(advice::pause_worker(name));
     }
     incident
+}
+
+/// Returns the first members whose problem is a failure.
+fn failing<'a, 'b>(members: &'b Members<'a>) -> impl Iterator<Item = &'b Observation<'a>> {
+    members.iter().map(|(seen, _)| seen).filter(|seen| seen.failure().is_some()).take(MAX_WORKERS_READ)
+}
+
+fn machines(observer: Observer<'_>, members: &Members<'_>) -> Vec<String> {
+    let firings = failing(members)
+        .filter_map(|seen| observer.records.firing(observer.machine, seen.failure()?).ok()?);
+    let names: BTreeSet<String> =
+        firings.filter_map(|firing| faulty_worker::workers(&firing).last().map(str::to_owned)).collect();
+    names.into_iter().collect()
 }
 
 /// Returns the schedules of the members, each once.

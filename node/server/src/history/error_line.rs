@@ -22,6 +22,12 @@ static NO_ERRORS: LazyLock<Regex> =
 
 /// Returns the line for a firing with this reason and this last attempt.
 pub(super) fn pick(reason: Option<&str>, last: Option<&Attempt>) -> Option<String> {
+    pick_within(reason, last, MAX_CHARS)
+}
+
+/// Like [`pick`], with another maximum for the characters of each part.
+pub(crate) fn pick_within(reason: Option<&str>, last: Option<&Attempt>, max_chars: usize) -> Option<String> {
+    let most_relevant_line = |text| most_relevant_line(text).map(|line| shortened(line.trim(), max_chars));
     let attempt = last.filter(|last| reason.is_none() || reason == last.error.as_deref());
     let Some(Attempt { status, error, output, .. }) = attempt else {
         return reason.and_then(most_relevant_line);
@@ -30,7 +36,7 @@ pub(super) fn pick(reason: Option<&str>, last: Option<&Attempt>) -> Option<Strin
         // The last line of a body is often only a bracket.
         let body = error.as_ref().or(output.as_ref()).map_or("", |body| page_title(body).unwrap_or(body));
         let body = printable(body);
-        let body = shortened(&body.split_whitespace().collect::<Vec<_>>().join(" "), MAX_CHARS);
+        let body = shortened(&body.split_whitespace().collect::<Vec<_>>().join(" "), max_chars);
         return Some(match body.as_str() {
             "" => format!("HTTP status {status}"),
             _ => format!("HTTP status {status}: {body}"),
@@ -54,7 +60,7 @@ fn page_title(body: &str) -> Option<&str> {
 fn most_relevant_line(text: &str) -> Option<String> {
     let lines = || text.rsplit(['\n', '\r']).map(printable).filter(|line| !line.trim().is_empty());
     let is_error = |line: &String| ERROR_WORDS.is_match(line) && !NO_ERRORS.is_match(line);
-    lines().find(is_error).or_else(|| lines().next()).map(|line| shortened(line.trim(), MAX_CHARS))
+    lines().find(is_error).or_else(|| lines().next())
 }
 
 fn pattern(text: &str) -> Regex {

@@ -118,6 +118,7 @@ const RULES: &[(&str, Needs, Area)] = &[
     ("GET /v1/verify", Needs::Read, Area::Filtered),
     ("GET /v1/audit", Needs::Read, Area::Filtered),
     ("GET /v1/incidents", Needs::Read, Area::Filtered),
+    ("GET /v1/incidents/{id}", Needs::Read, Area::Filtered),
     ("POST /v1/incidents/{id}/dismiss", Needs::Operate, Area::Filtered),
     ("POST /v1/notify/test", Needs::Operate, Area::Filtered),
     ("POST /v1/schedules/{namespace}/{name}/ping", Needs::Operate, Area::Namespace),

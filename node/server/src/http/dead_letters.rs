@@ -34,6 +34,7 @@ use crate::service::write::Caller;
         ("state" = Option<String>, Query, description = "`failed`, `timed_out` or `unknown`."),
         ("after" = Option<String>, Query, description = "Only firings that ended after this time."),
         ("before" = Option<String>, Query, description = "Only firings that ended before this time."),
+        ("incident" = Option<String>, Query, description = "Only the failures of the open incident with this id."),
         ("failing" = Option<bool>, Query, description = "`true` lists only the latest failure of each schedule that still fails."),
         PageParams,
         ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
@@ -139,6 +140,7 @@ fn selection(params: &mut QueryParams) -> Result<DeadLetterSelection, Problem> {
         state,
         after: params.instant("after")?.map(Rfc3339),
         before: params.instant("before")?.map(Rfc3339),
+        incident: params.one("incident")?,
         failing: params.flag("failing")?,
         all: false,
     };

@@ -2,7 +2,7 @@
 
 use axum::Extension;
 use axum::extract::{Path, State};
-use campanile_api::incident::{IncidentDismissal, Incidents};
+use campanile_api::incident::{Incident, IncidentDismissal, Incidents};
 
 use super::App;
 use super::query::QueryParams;
@@ -31,6 +31,31 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
         Ok(view::list(service.observer(machine, &ImpactCache::new()), &selected, &found))
     })
     .await
+}
+
+/// Get an open incident.
+///
+/// It has only the schedules that the user can see. An incident that has ended is not found.
+#[utoipa::path(
+    get, path = "/v1/incidents/{id}", operation_id = "get_incident", tag = "schedules",
+    params(
+        ("id" = String, Path),
+        ("namespace" = Option<String>, Query, description = "Only the schedules of this namespace."),
+        ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
+    ),
+    responses((status = 200, description = "The incident.", body = Incident)),
+)]
+pub(crate) async fn get(
+    State(app): State<App>,
+    Path(id): Path<String>,
+    mut params: QueryParams,
+) -> ApiResult {
+    let selected = params.namespaces()?;
+    let user = params.visible_namespaces();
+    let consistency = params.finish_read()?;
+    let found = app.service.cluster_problems_for(&user).await;
+    read_state(&app, consistency, move |service, machine| service.incident(machine, &id, &selected, &found))
+        .await
 }
 
 /// Dismiss an incident.

@@ -3,7 +3,7 @@
 //! A request for many dead letters consists of many writes. Their keys derive from the key of the request. If the reply
 //! is lost, the client can repeat the request: it continues and does nothing twice.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use campanile_api::problem::Problem;
 use campanile_core::command::{DiscardDeadLetters, Operation};
 use campanile_core::dead_letter::DeadLetterRecord;
 use campanile_core::firing::{FiringId, FiringKind};
+use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::plan::FiringOverrides;
 use campanile_core::repair;
@@ -46,7 +47,15 @@ pub struct DeadLetterSelection {
     pub namespaces: NamespaceFilter,
 }
 
-impl DeadLetterSelection {
+/// A selection whose incident has been looked up. It stays the same while a request repairs that incident.
+struct Selected {
+    filter: DeadLetterFilter,
+    namespaces: NamespaceFilter,
+    /// The schedules of the incident, each with the start of its problem.
+    incident: Option<BTreeMap<ScheduleUid, Timestamp>>,
+}
+
+impl Selected {
     /// Returns the selected dead letters before this cursor, newest first.
     fn newest<'a>(
         &'a self,
@@ -55,13 +64,46 @@ impl DeadLetterSelection {
     ) -> impl Iterator<Item = &'a Arc<DeadLetterRecord>> + 'a {
         let selected = self.filter.select(machine.dead_letters().newest(before));
         selected.filter(move |letter| {
+            let is_member = |all: &BTreeMap<_, _>| {
+                all.get(&letter.firing.uid).is_some_and(|since| letter.ended_at >= *since)
+            };
             self.namespaces.includes(&letter.schedule)
+                && self.incident.as_ref().is_none_or(is_member)
                 && (!self.filter.failing || is_latest_failure(machine, letter))
         })
     }
 }
 
 impl Service {
+    /// Looks up the incident of a selection. Slow, if it has one.
+    fn select(&self, machine: &Machine, selection: DeadLetterSelection) -> Result<Selected, Problem> {
+        let DeadLetterSelection { filter, namespaces } = selection;
+        let incident = filter.incident.as_deref().map(|id| self.incident_schedules(machine, id, &namespaces));
+        Ok(Selected { incident: incident.transpose()?, filter, namespaces })
+    }
+
+    /// Like [`Self::select`], for a write. An earlier try of the request may have ended the incident.
+    async fn select_for(
+        self: &Arc<Self>,
+        caller: &Caller,
+        selection: DeadLetterSelection,
+    ) -> Result<Selected, Problem> {
+        let machine = self.cluster_handle().state();
+        if selection.filter.incident.is_none() {
+            return self.select(&machine, selection);
+        }
+        let is_repeated = machine.requests().parts_of(&caller.request()).next().is_some();
+        self.run_blocking_for_write(move |service| match service.select(&machine, selection.clone()) {
+            Err(_) if is_repeated => Ok(Selected {
+                filter: selection.filter,
+                namespaces: selection.namespaces,
+                incident: Some(BTreeMap::new()),
+            }),
+            selected => selected,
+        })
+        .await
+    }
+
     /// Returns a page of dead letters, newest first.
     pub fn dead_letters(
         &self,
@@ -71,6 +113,7 @@ impl Service {
         page_token: Option<&str>,
     ) -> Result<Page<DeadLetter>, Problem> {
         let before = page_token.map(parse_page_token).transpose()?;
+        let selection = self.select(machine, selection.clone())?;
         // There are at most 10,000 dead letters, so a filter with few matches is cheap.
         let mut found = selection.newest(machine, before).peekable();
         let page: Vec<&Arc<DeadLetterRecord>> = found.by_ref().take(limit).collect();
@@ -113,7 +156,7 @@ impl Service {
         caller: &Caller,
         selection: DeadLetterSelection,
     ) -> Result<DiscardDeadLettersResponse, WriteError> {
-        let (selection, mut all) = (Arc::new(selection), 0);
+        let (selection, mut all) = (Arc::new(self.select_for(caller, selection).await?), 0);
         for part in 0.. {
             let caller = caller.for_step(&part.to_string());
             let (selection, request) = (selection.clone(), caller.request());
@@ -147,7 +190,10 @@ impl Service {
         request: &RerunDeadLettersRequest,
         namespaces: NamespaceFilter,
     ) -> Result<RerunDeadLettersResponse, WriteError> {
-        let selection = DeadLetterSelection { filter: request.filter.clone(), namespaces };
+        let mut filter = request.filter.clone();
+        // One run of each schedule shows whether the incident is repaired.
+        filter.failing |= filter.incident.is_some();
+        let selection = self.select_for(caller, DeadLetterSelection { filter, namespaces }).await?;
         let stop_at = caller.deadline - RESPONSE_MARGIN.min(self.replica.options.write_timeout / 3);
         let mut done = RerunDeadLettersResponse {
             rerun: self.rerun_before(caller),
@@ -193,7 +239,7 @@ impl Service {
         Ok(done)
     }
 
-    fn count_matching(&self, selection: &DeadLetterSelection) -> u32 {
+    fn count_matching(&self, selection: &Selected) -> u32 {
         let count = selection.newest(&self.cluster_handle().state(), None).count();
         u32::try_from(count).unwrap_or(u32::MAX)
     }
@@ -257,7 +303,7 @@ fn has_recovered_from(machine: &Machine, letter: &DeadLetterRecord) -> bool {
 /// Returns the dead letters that can be re-run, oldest first. Returns one per timer, or scheduled time and worker,
 /// because a re-run repeats the scheduled time and not a single run. A dead letter that only reports an upstream
 /// failure is replaced by the firings that failed upstream.
-fn oldest(machine: &Machine, selection: &DeadLetterSelection) -> Vec<FiringId> {
+fn oldest(machine: &Machine, selection: &Selected) -> Vec<FiringId> {
     let mut seen = BTreeSet::new();
     let letters = selection.newest(machine, None);
     let letters = letters.filter(|letter| !matches!(letter.kind, FiringKind::Notification(_)));

@@ -1,14 +1,17 @@
-//! Lists and dismisses incidents.
+//! Finds and dismisses incidents.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use campanile_api::cluster::ClusterProblem;
-use campanile_api::incident::IncidentDismissal;
+use campanile_api::incident::{Incident, IncidentDismissal};
 use campanile_api::problem::{Code, Problem};
 use campanile_core::command::{DismissIncident, Operation};
 use campanile_core::format::Needs;
+use campanile_core::id::ScheduleUid;
 use campanile_core::incident::{IncidentId, Subject};
 use campanile_core::machine::Machine;
+use campanile_core::time::Timestamp;
 
 use super::Service;
 use super::schedules::propose;
@@ -30,6 +33,29 @@ impl Service {
         if user.is_all() { self.cluster_problems().await } else { Vec::new() }
     }
 
+    /// Returns the part of an incident that is in the selected namespaces. Slow.
+    pub(crate) fn incident(
+        &self,
+        machine: &Machine,
+        id: &str,
+        selected: &NamespaceFilter,
+        found: &[ClusterProblem],
+    ) -> Result<Incident, Problem> {
+        view::get(self.observer(machine, &ImpactCache::new()), selected, found, parse_id(id)?)
+            .ok_or_else(|| not_found(id))
+    }
+
+    /// Returns the schedules of an incident in the selected namespaces, each with the start of its problem. Slow.
+    pub(super) fn incident_schedules(
+        &self,
+        machine: &Machine,
+        id: &str,
+        selected: &NamespaceFilter,
+    ) -> Result<BTreeMap<ScheduleUid, Timestamp>, Problem> {
+        view::schedules(self.observer(machine, &ImpactCache::new()), selected, parse_id(id)?)
+            .ok_or_else(|| not_found(id))
+    }
+
     /// Dismisses the part of an incident that is in the selected namespaces.
     pub(crate) async fn dismiss_incident(
         self: &Arc<Self>,
@@ -38,9 +64,8 @@ impl Service {
         user: NamespaceFilter,
         selected: NamespaceFilter,
     ) -> Result<IncidentDismissal, WriteError> {
-        let not_found =
-            Problem::not_found(format!("there is no open incident {id}: `campanile incident ls` lists them"));
-        let Ok(incident) = u64::from_str_radix(id, 16).map(IncidentId) else { return Err(not_found.into()) };
+        let incident = parse_id(id)?;
+        let not_found = not_found(id);
         let found = self.cluster_problems_for(&user).await;
         let machine = self.cluster_handle().state();
         // An earlier try of this request may have ended the incident, although its response was lost.
@@ -61,6 +86,14 @@ impl Service {
         self.write(caller, plan).await?;
         Ok(IncidentDismissal { remaining })
     }
+}
+
+fn parse_id(id: &str) -> Result<IncidentId, Problem> {
+    u64::from_str_radix(id, 16).map(IncidentId).map_err(|_| not_found(id))
+}
+
+fn not_found(id: &str) -> Problem {
+    Problem::not_found(format!("there is no open incident {id}: `campanile incident ls` lists them"))
 }
 
 fn check_dismissal(

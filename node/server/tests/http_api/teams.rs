@@ -426,3 +426,34 @@ async fn only_its_team_sees_the_dismissal_of_an_incident_in_the_audit_log() {
         assert_eq!(audit["items"].as_array().unwrap().len(), count, "{user}");
     }
 }
+
+#[tokio::test]
+async fn a_team_opens_and_repairs_only_its_part_of_one_incident() {
+    let api = Api::with_authenticator(authenticator());
+    for name in ["a/one", "a/two", "z/one"] {
+        send(&api, "admin", &format!("PUT /v1/schedules/{name}"), &minutely()).await;
+    }
+    for _ in 0..2 {
+        api.next_minute();
+        api.log.work(AttemptResult::Refused);
+    }
+    let get = async |user, path: String| send(&api, user, &format!("GET /v1/{path}"), &Value::Null).await;
+    let incidents = get("admin", "incidents".into()).await.body;
+    let incident =
+        incidents["items"].as_array().unwrap().iter().find(|it| it["schedules"][0] == "a/one").unwrap();
+    let id = incident["id"].as_str().unwrap();
+    let own: Vec<_> = incident["schedules"].as_array().unwrap().iter().filter(|it| *it != "z/one").collect();
+
+    assert_eq!(get("read@a", format!("incidents/{id}")).await.body["schedules"], json!(own));
+    for path in ["incidents/1f", "incidents/x", "dead_letters?incident=1f"] {
+        assert_eq!(get("admin", path.into()).await.status, 404, "{path}");
+    }
+    let listed = get("read@a", format!("dead_letters?incident={id}")).await.body;
+    assert_eq!(listed["items"].as_array().unwrap().len(), 2 * own.len());
+    let filter = json!({ "incident": id });
+    let rerun = send(&api, "operate@a", "POST /v1/dead_letters/rerun", &filter).await.body;
+    assert_eq!(rerun["rerun"].as_array().unwrap().len(), own.len(), "each schedule runs once: {rerun}");
+    let discarded = send(&api, "operate@a", "POST /v1/dead_letters/discard", &filter).await.body;
+    assert_eq!(discarded["discarded"], own.len());
+    assert_eq!(get("read@z", "dead_letters".into()).await.body["items"].as_array().unwrap().len(), 2);
+}

@@ -65,7 +65,7 @@ fn failure(schedule: &str, count: u64, error: &str) -> Vec<NotifyEvent> {
     let event = NotifyEvent {
         time_zone: "Europe/Berlin".into(),
         command: Some("/srv/run --all".into()),
-        incident: Some(error.into()),
+        incident: Some(format!("{:x}", error.len())),
         ..event
     };
     vec![with_firing(event, serde_json::from_value(firing).unwrap())]
@@ -92,6 +92,7 @@ Command: /srv/run --all
 Machine: db-1
 Scheduled: 2026-12-01 02:30:00 (Europe/Berlin)
 Attempts: 2
+Incident: https://jobs.example/#/incidents/1b
 Output:
 > no such table
 > rolled back
@@ -115,7 +116,7 @@ fn a_shared_cause_is_stated_once_and_comes_first() {
     assert_eq!(mixed.subject, "3 schedules failed: a/x, a/y, a/other");
     assert_eq!(mixed.text.matches("Connection refused").count(), 1);
     let start = "2 schedules failed\ndb-1: Connection refused\nMachine: db-1\n- a/x: /srv/run --all\n- a/y: ";
-    assert!(mixed.text.starts_with(start) && mixed.text.contains("rerun --failing"), "{}", mixed.text);
+    assert!(mixed.text.starts_with(start) && mixed.text.contains("rerun --incident"), "{}", mixed.text);
 }
 
 #[test]

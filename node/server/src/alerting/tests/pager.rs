@@ -6,8 +6,6 @@ use serde_json::Value;
 #[derive(Debug, Default)]
 pub(super) struct Pager {
     pub(super) incidents: Vec<PagerIncident>,
-    /// The keys of the triggers that found their incident open.
-    pub(super) repeated: Vec<String>,
 }
 
 #[derive(Debug, Clone)]
@@ -16,6 +14,21 @@ pub(super) struct PagerIncident {
     pub(super) payload: Value,
     pub(super) opened: u64,
     pub(super) closed: Option<u64>,
+    /// The payload of each trigger, with its second.
+    pub(super) triggers: Vec<(u64, Value)>,
+    /// PagerDuty stops escalating an acknowledged incident, and keeps it open until it is resolved.
+    pub(super) is_acknowledged: bool,
+}
+
+impl PagerIncident {
+    /// Returns true if a trigger has named a schedule.
+    pub(super) fn names(&self, schedule: &str) -> bool {
+        self.triggers.iter().any(|(_, payload)| schedules(payload).any(|name| name == schedule))
+    }
+}
+
+pub(super) fn schedules(payload: &Value) -> impl Iterator<Item = &str> {
+    payload["custom_details"]["schedules"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
 impl Pager {
@@ -29,8 +42,10 @@ impl Pager {
                 payload: request["payload"].clone(),
                 opened: second,
                 closed: None,
+                triggers: vec![(second, request["payload"].clone())],
+                is_acknowledged: false,
             }),
-            ("trigger", Some(_)) => self.repeated.push(key),
+            ("trigger", Some(open)) => open.triggers.push((second, request["payload"].clone())),
             ("resolve", Some(open)) => open.closed = Some(second),
             (action, _) => assert_eq!(action, "resolve"),
         }

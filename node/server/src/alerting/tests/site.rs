@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use campanile_api::incident::Incident;
 use campanile_api::notify::NotifyMessage;
+use campanile_api::time::Rfc3339;
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::{
-    Command, DismissIncident, LeaderEpoch, LeaseFromQueue, LeaseOps, Operation, Precondition, RequestMeta,
-    SettleAttempt,
+    Command, DismissIncident, IncidentChange, LeaderEpoch, LeaseFromQueue, LeaseOps, Operation, Precondition,
+    PutMaintenance, RequestMeta, SettleAttempt, UpdateIncidents,
 };
 use campanile_core::definition::{
     self, CatchUp, CatchUpMode, Definition, DeliverTo, NotifySettings, Overlap, Policy, ScheduleName, Target,
@@ -19,8 +20,9 @@ use campanile_core::definition::{
 };
 use campanile_core::format::{FormatVersion, Needs, Since};
 use campanile_core::id::{LogIndex, NodeId, Term};
-use campanile_core::incident::IncidentId;
+use campanile_core::incident::{Cause, IncidentId, Member};
 use campanile_core::machine::Machine;
+use campanile_core::maintenance::{MaintenanceKind, Selector};
 use campanile_core::plan::FiringOverrides;
 use campanile_core::plan::{Planner, PlannerOptions, WriteTarget};
 use campanile_core::reply::{LeasedFiring, Reply};
@@ -48,7 +50,7 @@ use crate::leader::{WorkerFinder, WorkersTask};
 use crate::metrics::Metrics;
 
 /// A Monday at midnight.
-const START: Timestamp = Timestamp::from_millis(1_799_020_800_000);
+pub(super) const START: Timestamp = Timestamp::from_millis(1_799_020_800_000);
 pub(super) const MINUTE: u64 = 60;
 pub(super) const HOUR: u64 = 60 * MINUTE;
 pub(super) const DAY: u64 = 24 * HOUR;
@@ -76,6 +78,10 @@ pub(super) enum Fault {
     Reboots,
     /// The ordinary jobs of `web` and `db` print the same error.
     Database,
+    /// The ordinary jobs of a namespace print one error, each time with another time stamp, process id and port.
+    Volatile(&'static str),
+    /// `web-1` has a full disk, and every job fails there.
+    BrokenWorker,
     NoQuorum,
     /// PagerDuty responds with 503.
     PagerDown,
@@ -145,6 +151,10 @@ pub(super) struct Site {
     pub(super) second: u64,
     pub(super) faults: Vec<(Fault, Range<u64>)>,
     pub(super) failovers: Vec<u64>,
+    /// When every schedule gets a new description.
+    pub(super) edits: Vec<u64>,
+    /// The jobs whose latest run has met a fault.
+    pub(super) failing: BTreeMap<String, Fault>,
     /// Whether `web/flaky`, `web/tolerant` and `db/sometimes-long` have bad runs now and then.
     pub(super) has_noise: bool,
     /// When a run first met each fault.
@@ -159,7 +169,7 @@ pub(super) struct Site {
     /// Ends the tasks of the present leader.
     term: CancellationToken,
     /// The attempts that run, by their end, each with its output.
-    running: BTreeMap<(u64, u64), (LeasedFiring, AttemptResult, &'static str)>,
+    running: BTreeMap<(u64, u64), (LeasedFiring, AttemptResult, String)>,
     _dir: tempfile::TempDir,
 }
 
@@ -175,6 +185,8 @@ impl Site {
             second: 0,
             faults: Vec::new(),
             failovers: Vec::new(),
+            edits: Vec::new(),
+            failing: BTreeMap::new(),
             has_noise: false,
             first_hits: BTreeMap::new(),
             inbox,
@@ -229,6 +241,34 @@ impl Site {
             request: request(),
             needs: Needs,
         }));
+    }
+
+    pub(super) fn silence(&self, namespace: &str, seconds: u64) {
+        self.commit(Operation::PutMaintenance(PutMaintenance {
+            kind: MaintenanceKind::Silence,
+            name: "quiet".into(),
+            selector: Selector { namespace: Some(namespace.into()), ..Selector::default() },
+            note: "".into(),
+            from: None,
+            until: self.clock.now() + Span::from_secs(seconds),
+            catch_up: Since::default(),
+            run_once: Since::default(),
+            condition: Precondition::None,
+            request: request(),
+            needs: Needs,
+        }));
+    }
+
+    /// Gives every member this cause, with its volatile parts, as release 0.2.0 has stored it.
+    pub(super) fn store_causes(&self, line: &str) {
+        let state = self.log.state();
+        let changes =
+            state.problems().incidents().members.iter().map(|(subject, member)| IncidentChange::Member {
+                subject: subject.clone(),
+                from: member.status,
+                to: Some(Member { cause: Some(Cause::Text(line.into())), ..member.clone() }),
+            });
+        self.commit(Operation::UpdateIncidents(UpdateIncidents { changes: changes.collect(), needs: Needs }));
     }
 
     pub(super) fn commit(&self, body: Operation) {
@@ -338,10 +378,33 @@ impl Site {
             let policy = Arc::new(Policy { overlap: Overlap::Skip, notify, catch_up, ..Policy::default() });
             let definition =
                 Definition { policy, ..Definition::new(specs, Target::Command(Box::new(command))) };
-            let wanted = WriteTarget { name, condition: Precondition::None, request: request() };
-            let put = self.planner.put(&self.log.state(), START, wanted, Arc::new(definition)).unwrap();
-            self.log.commit(START, put);
+            self.put(name, definition);
         }
+    }
+
+    /// Adds a job that nothing triggers, and that must succeed within some time.
+    pub(super) fn expect_success(&mut self, name: &str, within: u64) {
+        let policy = Policy { expect_success_within: Some(Span::from_secs(within)), ..Policy::default() };
+        let target = Target::Command(Box::new(definition::Command::new("job", "db")));
+        self.put(
+            ScheduleName::parse(name).unwrap(),
+            Definition { policy: Arc::new(policy), ..Definition::new(Vec::new(), target) },
+        );
+    }
+
+    fn edit_descriptions(&mut self) {
+        for schedule in self.log.state().schedules_after(None) {
+            let mut definition = Definition::clone(&schedule.definition);
+            Arc::make_mut(&mut definition.about).description = format!("Runbook {}", self.second).into();
+            self.put(schedule.name.clone(), definition);
+        }
+    }
+
+    fn put(&mut self, name: ScheduleName, definition: Definition) {
+        let wanted = WriteTarget { name, condition: Precondition::None, request: request() };
+        let put =
+            self.planner.put(&self.log.state(), self.clock.now(), wanted, Arc::new(definition)).unwrap();
+        self.commit(put);
     }
 
     fn step(&mut self, second: u64) {
@@ -374,6 +437,9 @@ impl Site {
         }
         while let Some(tick) = self.planner.tick(&self.log.state(), now) {
             self.log.commit(now, Operation::Tick(tick));
+        }
+        if self.edits.contains(&second) {
+            self.edit_descriptions();
         }
         if self.faults.iter().any(|(_, time)| time.end == second) {
             self.rerun_failing();
@@ -426,24 +492,40 @@ impl Site {
         };
         for leased in result.taken.into_iter().flatten().flatten() {
             let name = self.log.state().schedule(leased.firing.uid).unwrap().name.clone();
-            let (end, result, output) = self.play(&name, second);
+            let (end, result, output) = self.play(&name, worker, second);
             self.running.insert((end, leased.lease.fencing_token.0), (leased, result, output));
         }
     }
 
     /// Returns the end, the result and the output of a run.
-    fn play(&mut self, name: &ScheduleName, second: u64) -> (u64, AttemptResult, &'static str) {
-        let fails = |output| (second + STEP, AttemptResult::Refused, output);
+    fn play(&mut self, name: &ScheduleName, worker: &str, second: u64) -> (u64, AttemptResult, String) {
+        let fails = |output: &str| (second + STEP, AttemptResult::Refused, output.to_owned());
+        let succeeds_at = |end| (end, AttemptResult::Succeeded, String::new());
+        self.failing.remove(name.as_str());
         for (fault, time) in self.faults.iter().filter(|(_, time)| time.contains(&second)) {
             let run = match fault {
                 Fault::Fails(job) if *job == name.as_str() => fails(""),
                 Fault::Crashes(job) if *job == name.as_str() => fails("ImportError: no module named shop"),
-                Fault::Hang if name.name() == "sync" => (time.end, AttemptResult::Succeeded, ""),
+                Fault::Hang if name.name() == "sync" => succeeds_at(time.end),
                 Fault::Database if name.name().starts_with("job") && name.namespace() != "batch" => {
                     fails("psql: error: connection refused")
                 }
+                Fault::Volatile(namespace)
+                    if name.name().starts_with("job") && name.namespace() == *namespace =>
+                {
+                    let (pid, port) =
+                        (self.random.next_u64() % 99_999, 32_768 + self.random.next_u64() % 28_000);
+                    let time = Rfc3339(self.clock.now());
+                    fails(&format!(
+                        "{time} job[{pid}]: error: read tcp 192.0.2.5:{port}->{namespace}.example:5432: reset"
+                    ))
+                }
+                Fault::BrokenWorker if worker == "web-1" && name.name().starts_with("job") => {
+                    fails("cp: No space left on device")
+                }
                 _ => continue,
             };
+            self.failing.insert(name.to_string(), *fault);
             self.first_hits.entry(*fault).or_insert(second);
             return run;
         }
@@ -451,10 +533,8 @@ impl Site {
         match name.name() {
             "flaky" if self.has_noise && luck.is_multiple_of(5) => fails(""),
             "tolerant" if self.has_noise && (second / MINUTE).is_multiple_of(20) => fails(""),
-            "sometimes-long" if self.has_noise && luck.is_multiple_of(8) => {
-                (second + 230, AttemptResult::Succeeded, "")
-            }
-            _ => (second + STEP, AttemptResult::Succeeded, ""),
+            "sometimes-long" if self.has_noise && luck.is_multiple_of(8) => succeeds_at(second + 230),
+            _ => succeeds_at(second + STEP),
         }
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use campanile_api::notify::NotifyEvent;
 use campanile_core::format::FormatVersion;
 
+use super::pager::schedules;
 use super::site::{DAY, Fault, HOUR, MINUTE, Site};
 use crate::history::NamespaceFilter;
 
@@ -38,6 +39,8 @@ async fn in_a_week_each_cause_opens_one_incident_in_time() {
         let failovers =
             [time.clone(), 0..7 * DAY, 0..7 * DAY, 0..7 * DAY].map(|range| site.random_time(range));
         site.failovers.extend(failovers);
+        let edit = site.random_time(time.clone());
+        site.edits.push(edit);
         site.faults.push((fault, time));
     }
 
@@ -93,7 +96,15 @@ fn check_pager(site: &Site) {
     let flapping = FLAPPING.map(|name| pager.about(name).iter().map(|it| it.opened).collect::<Vec<_>>());
     assert!(flapping.iter().all(|times| most_on_a_day(times) <= 2), "{flapping:?}");
     assert_eq!(pager.incidents.len(), FAULTS.len() + 2 + flapping.concat().len(), "{pager:#?}");
-    assert!(pager.repeated.iter().all(|key| key.ends_with("no_leader")), "{:?}", pager.repeated);
+    // "A failover neither loses nor repeats an alert": a trigger is repeated for a new schedule, or once an hour.
+    for incident in pager.incidents.iter().filter(|it| !it.key.ends_with("no_leader")) {
+        for pair in incident.triggers.windows(2) {
+            let [(before, earlier), (after, later)] = pair else { unreachable!() };
+            let has_grown = schedules(later).any(|name| schedules(earlier).all(|other| other != name))
+                || later["summary"] != earlier["summary"] && schedules(later).count() > 1;
+            assert!(has_grown || after - before >= 55 * MINUTE, "{incident:#?}");
+        }
+    }
     eprintln!("the week had {} incidents", pager.incidents.len());
 }
 
@@ -128,6 +139,10 @@ fn check_messages(site: &Site) {
         || FAULTS.iter().map(|fault| fault.3).chain(FLAPPING).chain(["web-2", "campanile/cluster"]);
     let others =
         messages.iter().flat_map(|(_, it)| &it.events).filter(|event| !expected().any(|it| names(event, it)));
+    // A schedule that is edited while its worker is away is reported too, because the edit may have moved it there.
+    let others = others.filter(|event| {
+        !event.schedule.starts_with("batch/") || !matches!(&*event.kind, "waiting" | "served")
+    });
     let (failures, ends): (Vec<_>, Vec<_>) = others.partition(|event| is_alert(event));
     let causes: BTreeSet<_> = failures.iter().map(|event| (&event.incident, &event.error)).collect();
     assert_eq!(causes.len(), 1, "only the database outage is left: {causes:?}");
