@@ -77,7 +77,12 @@ pub(super) async fn run(args: RemoteArgs<IncidentCommand>, io: &mut Io<'_>) -> R
             let body = client.send(&request).await?.body;
             let scope = namespace.map(|namespace| format!(" --namespace {namespace}")).unwrap_or_default();
             print_typed(io, format, &body, &id, |io, incident: Incident| {
-                Ok(print(io, &incident, &scope, usize::MAX)?)
+                print(io, &incident, &scope, usize::MAX)?;
+                writeln!(io.out, "state: {}", shown(&incident.state))?;
+                if !incident.machines.is_empty() {
+                    writeln!(io.out, "failed on: {}", shown(&incident.machines.join(", ")))?;
+                }
+                Ok(())
             })?;
         }
         IncidentCommand::Dismiss { ids, namespace } => {

@@ -181,10 +181,10 @@ pub(super) fn section(same: &[&NotifyEvent]) -> Section {
 fn next_steps(same: &[&NotifyEvent]) -> Vec<String> {
     let first = same[0];
     match (&first.next[..], &first.incident) {
-        ([logs, _, of_worker @ ..], Some(incident)) if same.len() > 1 && first.kind == "failed" => {
+        ([of_worker @ .., logs, _], Some(incident)) if same.len() > 1 && first.kind == "failed" => {
             let rerun = advice::rerun(incident, same.iter().map(|event| event.schedule.as_str()));
             let of_worker = if common_workers(same).is_empty() { &[] } else { of_worker };
-            [&[logs.clone(), rerun], of_worker].concat()
+            [of_worker, &[logs.clone(), rerun]].concat()
         }
         _ => first.next.clone(),
     }

@@ -2,6 +2,7 @@
 //! its text.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use campanile_api::firing::Firing;
@@ -43,13 +44,16 @@ pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &
         unsent.iter().flat_map(|unsent| events_of(unsent, machine)).collect();
     events
         .sort_by_cached_key(|(event, _)| (layout::rank(event), Reverse(event.count), event.schedule.clone()));
+    let mut faulty_workers = BTreeMap::new();
     let with_run = |(position, (event, id)): (usize, (NotifyEvent, Option<FiringId>))| {
         // If its run cannot be read, the event is sent without it.
         match id
             .filter(|_| position < MAX_RUNS_READ)
             .and_then(|id| records.firing(machine, id).ok().flatten())
         {
-            Some(firing) => with_faulty_worker(with_firing(event, firing), id, records, machine),
+            Some(firing) => with_faulty_worker(with_firing(event, firing), &mut faulty_workers, || {
+                faulty_worker::find(records, machine, machine.schedule(id?.uid)?)
+            }),
             None => event,
         }
     };
@@ -199,18 +203,21 @@ fn with_firing(event: NotifyEvent, firing: Firing) -> NotifyEvent {
     NotifyEvent { reason, machine, output, error: firing.error.clone(), firing: Some(firing), ..event }
 }
 
-/// Names the worker to which the failures of a schedule are confined.
+/// Names the worker to which the failures of an incident are confined. `known` has it for the incidents of earlier events.
 fn with_faulty_worker(
     mut event: NotifyEvent,
-    id: Option<FiringId>,
-    records: &HistoryStore,
-    machine: &Machine,
+    known: &mut BTreeMap<String, Option<String>>,
+    find: impl FnOnce() -> Option<String>,
 ) -> NotifyEvent {
-    let schedule = id.and_then(|id| machine.schedule(id.uid));
-    if event.kind == "failed"
-        && let Some(name) = schedule.and_then(|schedule| faulty_worker::find(records, machine, schedule))
+    if event.kind != "failed" || event.machine.is_none() || !event.workers.is_empty() {
+        return event;
+    }
+    let key = event.incident.clone().unwrap_or_else(|| event.schedule.clone());
+    if let Some(name) =
+        known.entry(key).or_insert_with(find).clone().filter(|name| event.machine.as_ref() == Some(name))
     {
-        event.next.push(advice::pause_worker(&name));
+        // Otherwise a re-run can fail there again.
+        event.next.insert(0, advice::pause_worker(&name));
         event.workers = vec![name];
     }
     event

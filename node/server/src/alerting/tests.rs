@@ -251,3 +251,17 @@ async fn an_incident_of_format_8_keeps_its_key_and_is_joined_and_resolved_after_
     assert!(site.status(&NamespaceFilter::default())[0].schedule_count > 10);
     assert_eq!(site.pages_at(82).await, (1, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_is_blamed_only_if_the_jobs_have_succeeded_elsewhere() {
+    for (fault, is_blamed) in [(Fault::BrokenWorker, true), (Fault::Volatile("web"), false)] {
+        let mut site = site(&[(fault, 20, 60)]);
+        assert_eq!(site.pages_at(40).await, (1, 1));
+        let incident = site.status(&NamespaceFilter::default()).remove(0);
+        assert_eq!(incident.machines, ["web-1"]);
+        assert_eq!(incident.next[0] == "campanile worker pause web-1", is_blamed, "{incident:?}");
+        let inbox = site.inbox.lock().unwrap();
+        let (_, payload) = inbox.pager.incidents[0].triggers.last().unwrap();
+        assert_eq!(payload["summary"].to_string().contains("failed on worker web-1"), is_blamed, "{payload}");
+    }
+}

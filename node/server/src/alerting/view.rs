@@ -23,8 +23,6 @@ use crate::reports::health::detail;
 const MAX_INCIDENTS: usize = 1_000;
 /// Maximum number of schedules that an incident names.
 const MAX_NAMED: usize = 100;
-/// Maximum number of failing schedules of an incident whose workers are read from the ledger.
-const MAX_WORKERS_READ: usize = 20;
 
 /// The members of an incident that a user can see, the root cause first.
 type Members<'a> = Vec<(Observation<'a>, Member)>;
@@ -47,7 +45,7 @@ pub(crate) fn list(observer: Observer<'_>, visible: &NamespaceFilter, found: &[C
     let mut items: Vec<Incident> =
         ungrouped(observer, visible, found).into_iter().map(|(_, it)| it).collect();
     let total = items.len() + groups.len();
-    items.extend(groups.iter().take(MAX_INCIDENTS).map(|members| describe(observer, members)));
+    items.extend(groups.iter().take(MAX_INCIDENTS).map(|members| describe(observer, visible, members)));
     items.truncate(MAX_INCIDENTS);
     Incidents { more: (total - items.len()) as u64, items }
 }
@@ -62,7 +60,7 @@ pub(crate) fn get(
     let single = ungrouped(observer, visible, found).into_iter().find(|(_, it)| it.id == id_text(id));
     single
         .map(|(_, incident)| incident)
-        .or_else(|| Some(describe(observer, &groups(observer, visible).remove(&id)?)))
+        .or_else(|| Some(describe(observer, visible, &groups(observer, visible).remove(&id)?)))
 }
 
 /// Returns the schedules of an incident that a user can see, each with the start of its problem. Reads all schedules.
@@ -173,7 +171,7 @@ fn ungrouped(
     of_cluster.chain(of_teams).collect()
 }
 
-fn describe<'a>(observer: Observer<'a>, members: &Members<'a>) -> Incident {
+fn describe<'a>(observer: Observer<'a>, visible: &NamespaceFilter, members: &Members<'a>) -> Incident {
     let (seen, member) = &members[0];
     let schedule = seen.schedules[0];
     let affected = affected(observer, members);
@@ -228,19 +226,28 @@ fn describe<'a>(observer: Observer<'a>, members: &Members<'a>) -> Incident {
     if !is_root && seen.reason() == Some(Reason::Failed) {
         incident.next.push(advice::rerun(&incident.id, affected.iter().map(|it| it.name.as_str())));
     }
-    if let [name] = &incident.machines[..]
-        && failing(members)
-            .all(|seen| faulty_worker::find(observer.records, observer.machine, seen.schedules[0]).is_some())
+    let faulty = failing(members).next().filter(|_| incident.machines.len() == 1);
+    if let Some(schedule) = faulty.map(|seen| seen.schedules[0])
+        && let Some(name) = faulty_worker::find(observer.records, observer.machine, schedule)
     {
         incident.detail = format!("{}, only on {}", incident.detail, layout::workers(&incident.machines));
-        incident.next.push(advice::pause_worker(name));
+        if schedule.definition.target.queue().is_some_and(|queue| visible.owns_queue(observer.machine, queue))
+        {
+            incident.next.insert(0, advice::pause_worker(&name));
+        } else {
+            incident.detail += ", which an operator of the cluster can pause";
+        }
     }
     incident
 }
 
 /// Returns the first members whose problem is a failure.
 fn failing<'a, 'b>(members: &'b Members<'a>) -> impl Iterator<Item = &'b Observation<'a>> {
-    members.iter().map(|(seen, _)| seen).filter(|seen| seen.failure().is_some()).take(MAX_WORKERS_READ)
+    members
+        .iter()
+        .map(|(seen, _)| seen)
+        .filter(|seen| seen.failure().is_some())
+        .take(faulty_worker::MAX_SCHEDULES_READ)
 }
 
 fn machines(observer: Observer<'_>, members: &Members<'_>) -> Vec<String> {

@@ -93,7 +93,9 @@ fn parse_id(id: &str) -> Result<IncidentId, Problem> {
 }
 
 fn not_found(id: &str) -> Problem {
-    Problem::not_found(format!("there is no open incident {id}: `campanile incident ls` lists them"))
+    Problem::not_found(format!(
+        "there is no open incident {id}; it, or your part of it, may have ended: `campanile incident ls` lists the open ones"
+    ))
 }
 
 fn check_dismissal(

@@ -444,7 +444,12 @@ impl Site {
         if self.faults.iter().any(|(_, time)| time.end == second) {
             self.rerun_failing();
         }
-        for (name, queue) in MACHINES {
+        let mut machines = MACHINES;
+        // The first machine takes all the work, so the jobs succeed elsewhere until `web-1` breaks.
+        if self.faults.iter().any(|(fault, time)| *fault == Fault::BrokenWorker && second < time.start) {
+            machines.swap(0, 1);
+        }
+        for (name, queue) in machines {
             if self.is_up(name, second) {
                 let said = Announcement { is_permanent: name != "laptop", ..Announcement::default() };
                 self.registry.record((queue.into(), name.into()), said);
