@@ -12,7 +12,7 @@ import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, wait
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
 from datetime import datetime
 from typing import Any, TypeVar, cast, overload
 
@@ -21,6 +21,7 @@ from .client import Client
 from .connection import Connection
 from .deployment import Changes, Deployment
 from .fork import reset_after_fork
+from .hooks import AttemptHook, Hooks
 from .job import Job
 from .job_logging import logs_captured
 from .lease_timer import Ttl
@@ -31,6 +32,7 @@ from .runtime import Health, Runtime
 from .schedule import CatchUp, Duration, Overlap, RetryPolicy, definition, full_name
 from .schedules import Schedules
 from .task import Task
+from .token_rotation import RotationClient
 from .worker import INTERRUPT_GRACE, QueueWorker
 
 logger = logging.getLogger("campanile")
@@ -40,6 +42,7 @@ SIGNAL_CHECK = 0.2
 
 JobFunction = Callable[[], object] | Callable[[Job], object]
 Function = TypeVar("Function", bound=JobFunction)
+Hook = TypeVar("Hook", bound=AttemptHook)
 
 
 class Campanile:
@@ -89,6 +92,7 @@ class Campanile:
         """Creates, reads and changes schedules while the application runs."""
         self._schedules: dict[str, dict[str, Any]] = {}
         self._functions: dict[str, Callable[[Job], object]] = {}
+        self._hooks = Hooks()
         self._stop = threading.Event()
         self._runtime: Runtime | None = None
         self._event_loop: EventLoop | None = None
@@ -141,7 +145,8 @@ class Campanile:
             every: an interval of at least one second.
             at: a single time.
             name: the name of the schedule, such as `report` or `billing/report`. The default is that of the function.
-            payload: any JSON, up to 64 KiB. The function gets it as `job.payload`.
+            payload: any JSON, up to 64 KiB. The function gets it as `job.payload`. UUIDs, datetimes, dataclasses and
+                Pydantic models are converted to JSON.
             overlap: what happens at a scheduled time while another run of the job is active. The default is `allow`.
             retry: the attempts after errors. The default is 5 attempts.
             deadline: the limit for a run with all its attempts.
@@ -225,6 +230,24 @@ class Campanile:
             raise TypeError(f"{function!r} is not a function; write `@app.task(name={function!r})`")
         return declare if function is None else declare(function)
 
+    def around_attempt(self, hook: Hook) -> Hook:
+        """Runs each attempt within the context manager that `hook` returns, also in the test mode. Can be a decorator.
+
+        The hook takes the `Job`, or nothing, as in `app.around_attempt(flask_app.app_context)`. The first hook is the
+        outermost. The exception of a function passes through each hook, and an exception of a hook counts like one of
+        the function.
+
+        The context manager is an ordinary one for async functions too. It runs in a thread, where it can block, and the
+        function gets a copy of the `contextvars` that it has set.
+        """
+        function = inspect.unwrap(hook)
+        if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError("a hook cannot be async; use `@contextmanager`, which also works for async jobs")
+        if inspect.isgeneratorfunction(hook):
+            raise TypeError("a hook must return a context manager; add `@contextmanager` below `around_attempt`")
+        self._hooks.in_thread.append(cast(Callable[[Job], AbstractContextManager[object]], _with_job(hook)))
+        return hook
+
     def apply(self, *, dry_run: bool = False, timeout: float = 60.0) -> Changes:
         """Stores the declared jobs in the cluster, all or none.
 
@@ -289,11 +312,12 @@ class Campanile:
         """Runs the application like `run_async` within an `async with` block, such as the lifespan of a web server.
 
         The block starts at once, also without a cluster. Its end waits for the running jobs. An error that ends the
-        application earlier is logged, shown by `health`, and raised at the end of the block.
+        application earlier is logged, shown by `health`, and raised at the end of the block. A token that is
+        rejected after the start counts as an outage: the application keeps trying, and reads the token file again.
         """
         if self._stop.is_set():
             self._stop = threading.Event()
-        ended = self._start((), deploys=True, loop=asyncio.get_running_loop())
+        ended = self._start((), deploys=True, loop=asyncio.get_running_loop(), waits_for_token=True)
         ended.add_done_callback(self._log_error)
         try:
             yield
@@ -344,7 +368,12 @@ class Campanile:
         return Deployment(self.client, self.name, self.namespace, self._schedules).create_missing_tasks(until)
 
     def _start(
-        self, queues: Sequence[str], *, deploys: bool, loop: asyncio.AbstractEventLoop | None = None
+        self,
+        queues: Sequence[str],
+        *,
+        deploys: bool,
+        loop: asyncio.AbstractEventLoop | None = None,
+        waits_for_token: bool = False,
     ) -> Future[None]:
         """Runs the application in a thread. Returns its end."""
         self._check_declared()
@@ -352,11 +381,12 @@ class Campanile:
         if isinstance(self.client, MemoryClient):
             queues, deploys = (), False
         stop = self._stop
-        deployment = Deployment(self.client, self.name, self.namespace, self._schedules, stop) if deploys else None
+        client = RotationClient(self.client) if waits_for_token else self.client
+        deployment = Deployment(client, self.name, self.namespace, self._schedules, stop) if deploys else None
         event_loop = self._event_loop = EventLoop(loop)
         settings = (self._served(), self._functions, self.concurrency, self.ttl, self.drain_within, event_loop, stop)
-        workers = [QueueWorker(self.client, queue, *settings) for queue in queues]
-        runtime = self._runtime = Runtime(self._connection, deployment, workers, stop)
+        workers = [QueueWorker(client, queue, *settings, hooks=self._hooks) for queue in queues]
+        runtime = self._runtime = Runtime(self._connection, client, deployment, workers, stop)
         ended: Future[None] = Future()
         ended.set_running_or_notify_cancel()
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from .timer import ENCODER
-
 MAX_CHECKPOINT = 2048
 """Bytes of compact JSON."""
+ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+"""Converts nothing, unlike that of payloads, because a job expects to get back the value that it has saved."""
 
 
 def as_checkpoint(value: object) -> Any:

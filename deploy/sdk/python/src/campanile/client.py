@@ -22,6 +22,7 @@ from urllib.parse import SplitResult, urlsplit
 
 from .deadline import Deadline
 from .health_check import PROBE_TIMEOUT, Alternative, UnhealthyError, find_replacement
+from .payload import dumps
 from .pool import Pool, Response, exchange
 
 VERSION = "0.3.0"
@@ -34,8 +35,8 @@ FIRST_WAIT, LONGEST_WAIT = 0.1, 2.0
 worker only 10 seconds to renew its leases."""
 SUPPORT_RECHECK = 60.0
 """Seconds after which a request that the nodes did not support is tried again."""
-SIZE_LIMITS = (413, 414, 431)
-"""The statuses with which a proxy refuses a body, a URL or headers that are too long."""
+SIZE_LIMITS = {413: "client_max_body_size", 414: "large_client_header_buffers", 431: "large_client_header_buffers"}
+"""The statuses with which a proxy refuses a body, a URL or headers that are too long, and the settings of nginx."""
 USER_AGENT = f"campanile-python/{VERSION}"
 
 
@@ -129,7 +130,7 @@ class Call:
     ) -> None:
         self.method = method
         self.path = path
-        self.body = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
+        self.body = body if body is None or isinstance(body, bytes) else dumps(body).encode()
         self.content_type = "application/json"
         if isinstance(body, bytes) and not isinstance(body, Json):
             self.content_type = "application/octet-stream"
@@ -357,7 +358,7 @@ def _read(response: Response, pool: Pool) -> Any:
     # API gateways have codes too, such as `NotFound` or 404.
     if not re.fullmatch("[a-z_]+", code := str(problem.get("code"))):
         if status in SIZE_LIMITS:
-            remedy = "raise that limit, such as client_max_body_size in nginx"
+            remedy = f"raise that limit, such as {SIZE_LIMITS[status]} in nginx"
             detail = f"the request exceeds a size limit of a proxy at {url} (HTTP {status}); {remedy}"
             return ApiError(status, "unexpected_response", detail)
         # `/readyz` responds with plain text.

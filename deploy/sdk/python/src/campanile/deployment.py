@@ -17,6 +17,7 @@ from typing import Any
 from urllib.parse import quote
 
 from .client import ApiError, Call, CampanileError, Client, is_unsupported
+from .payload import dumps
 
 logger = logging.getLogger("campanile")
 
@@ -64,7 +65,7 @@ class Deployment:
         namespaces = {schedule["namespace"] for schedule in schedules.values()}
         self._namespace = quote(namespace if namespace in namespaces else min(namespaces), safe="")
         # Only after a round trip are all keys texts, which can be sorted.
-        text = json.dumps(json.loads(json.dumps(self._schedules)), sort_keys=True, separators=(",", ":"))
+        text = json.dumps(json.loads(dumps(self._schedules)), sort_keys=True, separators=(",", ":"))
         self._id = hashlib.sha256(text.encode()).hexdigest()[:32]
         self._path = f"/v1/applications/{self._namespace}/{quote(application, safe='')}/deployments/{self._id}"
         self._parameter = f"deployment={self._namespace}/{quote(application, safe='')}/{self._id}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import threading
 from collections import ChainMap
 from collections.abc import Mapping
@@ -10,13 +11,17 @@ from datetime import datetime
 from typing import Any
 from urllib.parse import parse_qs, unquote
 
-from .client import ApiError, Call, CampanileError, Client
+from .client import ApiError, Call, CampanileError, Client, FieldError
 from .lease_timer import parse_time
+from .payload import dumps
 from .timer import Timer, read_delay
+
+MAX_NAME = 200
+NAME_HINT = "a schedule is namespace/name, each of 1-200 letters, digits, '.', '_' and '-'"
 
 
 class MemoryClient(Client):
-    """Sends nothing. It does not check definitions, except for an empty time zone."""
+    """Sends nothing. It does not check definitions, except for names and an empty time zone."""
 
     def __init__(self, declared: dict[str, dict[str, Any]], now: datetime) -> None:
         super().__init__(["memory.invalid"], "")
@@ -47,8 +52,11 @@ class MemoryClient(Client):
         """Returns what a node would answer."""
         path, _, parameters = call.path.partition("?")
         query, body = parse_qs(parameters), json.loads(call.body or b"null")
+        segments = [unquote(segment) for segment in path.split("/")[2:]]
+        if len(segments) >= 3 and segments[0] == "schedules":
+            check_name(segments[1], segments[2])
         with self._lock:
-            match call.method, *map(unquote, path.split("/")[2:]):
+            match call.method, *segments:
                 case "POST", "schedules", namespace, name, "timers":
                     answer: Any = self._change_timers(f"{namespace}/{name}", body)
                 case "GET", "schedules", namespace, name, "timers":
@@ -63,7 +71,7 @@ class MemoryClient(Client):
                     answer = self._access_schedule(call, f"{namespace}/{name}", body)
                 case _:
                     raise CampanileError(f"the test mode has no {call.method} {path}; test it with a node")
-            return json.loads(json.dumps(answer))
+            return json.loads(dumps(answer))
 
     def _change_timers(self, name: str, body: Mapping[str, Any]) -> dict[str, Any]:
         keys = [new["key"] for new in body["set"]] + body["cancel"]
@@ -97,6 +105,29 @@ class MemoryClient(Client):
         namespace, _, short_name = name.partition("/")
         status = {"state": "active", "next": [], "timers": len(self.waiting(name))}
         return {**self.schedules[name], "namespace": namespace, "name": short_name, "status": status}
+
+
+def check_name(namespace: str, name: str, *, pointer: str = "") -> None:
+    """Raises the error of a node for a name that it refuses. `pointer` is put before the field in the error."""
+    for field, text in (("namespace", namespace), ("name", name)):
+        if problem := _problem_of(text):
+            error = FieldError(f"{pointer}/{field}", f"the {field} {problem}", NAME_HINT)
+            raise ApiError(422, "invalid_schedule", f"{error.pointer}: {error.detail}", [error])
+
+
+def _problem_of(segment: str) -> str | None:
+    """Follows `check_segment` of the node."""
+    if not segment:
+        return "is empty"
+    if len(segment) > MAX_NAME:
+        return f"is longer than {MAX_NAME} characters"
+    if not segment.strip("."):
+        return "consists of dots only"
+    if "/" in segment:
+        return "has a slash too many: only a schedule has one, as namespace/name"
+    if not re.fullmatch("[A-Za-z0-9._-]+", segment):
+        return "can only contain letters, digits, '.', '_' and '-'"
+    return None
 
 
 def _timer_json(timer: Timer) -> dict[str, Any]:

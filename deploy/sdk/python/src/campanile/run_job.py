@@ -5,19 +5,23 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import inspect
+import logging
 import threading
 import traceback
-from collections.abc import Callable, Coroutine
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, closing, suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
+from .hooks import PROCESS_HOOKS, Hooks
 from .job import Cancelled, Detached, Failed, Job, Retry
 from .job_logging import current_job
 from .output import error_text
 from .timer import read_delay
 from .tracing import consumer_span
+
+logger = logging.getLogger("campanile")
 
 TASK_CANCELLED = (asyncio.CancelledError, concurrent.futures.CancelledError)
 MAX_RETRY_DELAY = timedelta(days=7)
@@ -67,7 +71,8 @@ class EventLoop:
 class JobRun:
     """One call of a function."""
 
-    def __init__(self, function: Callable[[Job], object], job: Job, event_loop: EventLoop) -> None:
+    def __init__(self, function: Callable[[Job], object], job: Job, event_loop: EventLoop, hooks: Hooks) -> None:
+        self._hooks = hooks
         self._function = function
         self._job = job
         self._loop = event_loop.loop
@@ -96,15 +101,13 @@ class JobRun:
 
     def _call(self) -> Outcome:
         try:
-            with consumer_span(self._job):
-                result = self._function(self._job)
-                if inspect.iscoroutine(result):
-                    result = asyncio.run_coroutine_threadsafe(self._guard(result), self._loop).result()
+            result = self._call_within_hooks()
             if result is not None:
                 self._log_result(result)
         except Detached:
             raise
         except BaseException as error:  # `SystemExit` must not end the thread before the result is reported.
+            self._log_failure(error)
             try:
                 return self._outcome_of(error)
             except BaseException as broken:  # The text and the delay of an exception come from the application.
@@ -112,6 +115,33 @@ class JobRun:
                 return Outcome("failed" if isinstance(error, Failed) else "retry", error_text(text))
         # A function that returns after a cancellation may have done only a part of its work.
         return Outcome("cancelled" if self._job.cancelled.is_set() else "succeeded")
+
+    def _call_within_hooks(self) -> object:
+        with consumer_span(self._job), ExitStack() as stack:
+            for hook in [*PROCESS_HOOKS.in_thread, *self._hooks.in_thread]:
+                stack.enter_context(hook(self._job))
+            returned = self._function(self._job)
+            return self._await(returned) if inspect.iscoroutine(returned) else returned
+        return None  # A hook has suppressed an exception.
+
+    def _await(self, coroutine: Coroutine[Any, Any, object]) -> object:
+        managers = [hook(self._job) for hook in [*PROCESS_HOOKS.in_task, *self._hooks.in_task]]
+        return asyncio.run_coroutine_threadsafe(self._guard(coroutine, managers), self._loop).result()
+
+    def _log_failure(self, error: BaseException) -> None:
+        """Tells the application, which does not see the output of the run. That output omits this logger."""
+        job = self._job
+        # The arguments are separate, so that error trackers can group the records.
+        attempt = (job.schedule, job.firing, job.attempt)
+        # A handler or a filter of the application must not keep the result from being reported.
+        with suppress(Exception):
+            if isinstance(error, Failed):
+                logger.warning("%s %s, attempt %d: the job has failed permanently: %s", *attempt, _text(error))
+            elif not isinstance(error, Retry) and not self._is_cancellation(error):
+                logger.error("%s %s, attempt %d: the job raised %s", *attempt, type(error).__name__, exc_info=error)
+
+    def _is_cancellation(self, error: BaseException) -> bool:
+        return isinstance(error, Cancelled) or (self._job.cancelled.is_set() and isinstance(error, TASK_CANCELLED))
 
     def _log_result(self, result: object) -> None:
         """The function has done its work, so a result without a text must not run it again."""
@@ -123,7 +153,7 @@ class JobRun:
     def _outcome_of(self, error: BaseException) -> Outcome:
         if isinstance(error, Failed):
             return Outcome("failed", _text(error))
-        if isinstance(error, Cancelled) or (self._job.cancelled.is_set() and isinstance(error, TASK_CANCELLED)):
+        if self._is_cancellation(error):
             return Outcome("cancelled")
         if isinstance(error, Retry):
             return Outcome("retry", _text(error), _delay(error))
@@ -137,12 +167,20 @@ class JobRun:
         with suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._cancel_task)
 
-    async def _guard(self, coroutine: Coroutine[Any, Any, object]) -> object:
+    async def _guard(
+        self, coroutine: Coroutine[Any, Any, object], managers: Sequence[AbstractAsyncContextManager[object]]
+    ) -> object:
         self._task = asyncio.current_task()
         if self._job.cancelled.is_set():
             self._cancel_task()
         try:
-            return await coroutine
+            # If a hook fails, the coroutine never starts, and Python would warn about that.
+            with closing(coroutine):
+                async with AsyncExitStack() as stack:
+                    for manager in managers:
+                        await stack.enter_async_context(manager)
+                    return await coroutine
+            return None
         except (SystemExit, KeyboardInterrupt) as error:
             # asyncio would end the event loop.
             raise RuntimeError(repr(error)) from error

@@ -10,9 +10,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal
 
-from .client import LONGEST_WAIT, RESPONSE_TIMEOUT, ApiError, Call, CampanileError, UnavailableError
+from .client import LONGEST_WAIT, RESPONSE_TIMEOUT, ApiError, Call, CampanileError, Client, UnavailableError
 from .connection import Connection
 from .deployment import Deployment
+from .token_rotation import READINESS_PATH, TOKEN_PATH, RotationClient
 from .worker import QueueWorker
 
 logger = logging.getLogger("campanile")
@@ -34,7 +35,8 @@ class Health:
     """The state of an application in this process."""
 
     state: State
-    """`starting` until the schedules are stored, and `unreachable` after 5 seconds in which no node has answered."""
+    """`starting` until the schedules are stored, and `unreachable` after 5 seconds in which no node has answered.
+    Within `running`, a rejected token also makes the cluster `unreachable`."""
     running: int = 0
     """The number of jobs that run."""
     last_error: str | None = None
@@ -52,12 +54,13 @@ class Runtime:
     def __init__(
         self,
         connection: Connection,
+        client: Client,
         deployment: Deployment | None,
         workers: Sequence[QueueWorker],
         stop: threading.Event,
     ) -> None:
         self._connection = connection
-        self._client = connection.client
+        self._client = client
         self._deployment = deployment
         self._workers = workers
         self._stop = stop
@@ -134,6 +137,8 @@ class Runtime:
                 logger.warning("waiting for the upgrade of the cluster: %s", error)
             self._last_error = str(error)
             return False
+        if isinstance(self._client, RotationClient):
+            self._client.waits_for_token = True
         self._is_started.set()
         self._connection.end_apply()
         return True
@@ -149,6 +154,8 @@ class Runtime:
                 logged = outage.since
                 logger.warning("waiting for the cluster: %s", outage.reason)
             if self._is_started.is_set():
+                is_rejected = isinstance(self._client, RotationClient) and self._client.rejection is not None
+                path = TOKEN_PATH if is_rejected else READINESS_PATH
                 with suppress(CampanileError):
-                    call = Call("GET", "/readyz?for=clients", timeout=LONGEST_WAIT / 2, aborted=self._stop)
+                    call = Call("GET", path, timeout=LONGEST_WAIT / 2, aborted=self._stop)
                     self._client.send(call, time.monotonic() + LONGEST_WAIT)

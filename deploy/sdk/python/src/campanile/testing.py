@@ -23,7 +23,8 @@ from .application import Campanile
 from .checkpoint import as_checkpoint
 from .job import Job
 from .job_logging import logs_captured
-from .memory_client import MemoryClient
+from .memory_client import MemoryClient, check_name
+from .payload import dumps
 from .run_job import EventLoop, JobRun
 from .schedule import full_name
 from .task import Task
@@ -49,7 +50,8 @@ class InMemory:
 
     Timers wait in memory until `advance` runs them. `app.schedules` can create, put, get, list and delete, but these
     schedules have no scheduled times. `run` and `running` of the application take no jobs, and are healthy. Each
-    function is called once: there are no retries, deadlines or overlap rules.
+    function is called once: there are no retries, deadlines or overlap rules. A name that a node would refuse raises
+    the same `ApiError`, which for a declared job or task happens at the start of the block.
     """
 
     def __init__(self, app: Campanile, *, now: datetime | None = None) -> None:
@@ -58,6 +60,8 @@ class InMemory:
         self._firings = count(1)
 
     def __enter__(self) -> InMemory:
+        for name in self._app._schedules:
+            check_name(*name.split("/", 1), pointer=name)
         self._real_client, self._app.client = self._app.client, self._client
         return self
 
@@ -121,7 +125,7 @@ class InMemory:
         if not (schedule := self._client.schedules.get(name)):
             raise ValueError(f"there is no job, task or schedule {name}; use one of {sorted(self._client.schedules)}")
         job = Job(
-            payload=json.loads(json.dumps(schedule["payload"] if payload is None else payload)),
+            payload=json.loads(dumps(schedule["payload"] if payload is None else payload)),
             schedule=name,
             scheduled_at=self.now,
             firing=f"frg_test{next(self._firings)}",
@@ -132,5 +136,5 @@ class InMemory:
         )
         function = self._app._functions[schedule["target"]["queue"].get("handler", name)]
         with logs_captured(self._app.capture_logs):
-            outcome = JobRun(function, job, event_loop).run()
+            outcome = JobRun(function, job, event_loop, self._app._hooks).run()
         return Result(job, outcome.name, job.output.text(), outcome.error)

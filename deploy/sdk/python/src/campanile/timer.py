@@ -13,6 +13,7 @@ from functools import lru_cache
 from typing import Any
 
 from .lease_timer import parse_time
+from .payload import encode_object
 from .schedule import Duration, to_json
 
 MAX_KEY = 256
@@ -20,7 +21,7 @@ MAX_PAYLOAD = 64 * 1024
 MAX_DELAY = timedelta(days=36_525)
 DURATION = re.compile("".join(f"(?:([0-9]{{1,9}}){unit})?" for unit in ("d", "h", "m", "s", "ms")))
 MILLISECONDS = (86_400_000, 3_600_000, 60_000, 1000, 1)
-ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=encode_object)
 TRACE, TRACE_LENGTH = re.compile(rb',"traceparent":"[0-9a-f-]{55}"}'), 73
 """The end of a timer with a trace context."""
 

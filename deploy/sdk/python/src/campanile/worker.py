@@ -12,7 +12,7 @@ import uuid
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from contextvars import Context
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import cache
 from typing import Any
@@ -30,6 +30,7 @@ from .client import (
     UnavailableError,
     is_unsupported,
 )
+from .hooks import Hooks
 from .job import Detached, Failed, Job, Retry, read_job
 from .lease import WATCH_DELAY, Lease, duration_text
 from .lease_clock import CLOCK
@@ -44,6 +45,8 @@ MAX_LEASES = 100
 """Leases that the API grants in one response."""
 MAX_IN_QUERY = 100
 """Functions that the query of a request can name. More are named in the body."""
+MAX_QUERY_LENGTH = 7000
+"""Bytes of a query above which the functions are named in the body. nginx and Apache accept a request line of 8 KiB."""
 MAX_HANDLERS = 5000
 """Functions that a request can name. A worker with more gets all firings of its queue."""
 MAX_WAIT = 20.0
@@ -79,12 +82,15 @@ class QueueWorker:
     stop: threading.Event
     error: Exception | None = None
     """An error that a retry cannot fix, such as a wrong token. It ends all workers of the process."""
+    hooks: Hooks = field(default_factory=Hooks)
 
     def __post_init__(self) -> None:
         self._name = f"{socket.gethostname()}/{os.getpid()}"
         self._slots = threading.Semaphore(self.concurrency)
         self._request: Call | None = None
         self._handlers = Support()
+        self._handlers_in_body = Support()
+        self._max_query_length = MAX_QUERY_LENGTH
         preferences = [*self.namespaces.preferences, ASK_AGAIN, f"process={_process_id(os.getpid())}"]
         self._headers = {"prefer": ", ".join(preferences)}
         self._shares_name = False
@@ -155,8 +161,12 @@ class QueueWorker:
     def _route(self, action: str) -> tuple[str, dict[str, Any]]:
         """Returns the path of a request for work, and the fields of its body that name the functions."""
         handlers = list(self.functions) if len(self.functions) <= MAX_HANDLERS and self._handlers.is_likely() else []
-        is_in_body = len(handlers) > MAX_IN_QUERY
-        query = urlencode({"namespace": self.namespaces.names(), "handler": [] if is_in_body else handlers}, doseq=True)
+        namespaces = {"namespace": self.namespaces.names()}
+        query = urlencode({**namespaces, "handler": handlers[:MAX_IN_QUERY]}, doseq=True)
+        is_long = bool(handlers) and len(query) > self._max_query_length
+        is_in_body = len(handlers) > MAX_IN_QUERY or (is_long and self._handlers_in_body.is_likely())
+        if is_in_body:
+            query = urlencode(namespaces, doseq=True)
         path = f"/v1/queues/{self.queue}/{action}?{query}".removesuffix("?")
         return path, {"handlers": handlers} if is_in_body else {}
 
@@ -182,16 +192,32 @@ class QueueWorker:
         except UnavailableError:
             leases = self._recover(self._request)
         except ApiError as error:
-            is_refused = is_unsupported(error) or error.code == "unknown_field" or error.status == 413
-            if is_refused and (handlers or "handler=" in path):
-                self._handlers.deny()
-            elif not self.namespaces.fall_back(namespaces, error):
+            if handlers or "handler=" in path:
+                can_retry = self._move_handlers(error, were_in_body=bool(handlers))
+                if can_retry:
+                    return []
+            if not self.namespaces.fall_back(namespaces, error):
                 raise
             return []
         if not leases and self._request.response_header("preference-applied") != ASK_AGAIN:
             self.stop.wait(sent + IDLE - CLOCK.now())
         # A lease above the requested number would have no slot. It ends by itself.
         return leases[:free]
+
+    def _move_handlers(self, error: ApiError, *, were_in_body: bool) -> bool:
+        """Names the functions elsewhere in the next request, or omits them. Returns false if that cannot help."""
+        is_url_too_long = error.status in (414, 431) and not were_in_body
+        is_refused = is_unsupported(error) or error.code == "unknown_field" or error.status == 413
+        if is_url_too_long and self._handlers_in_body.is_likely():
+            self._max_query_length = 0
+        elif is_refused and were_in_body and len(self.functions) <= MAX_IN_QUERY:
+            # An old node reads the names only from the query.
+            self._handlers_in_body.deny()
+        elif is_url_too_long or is_refused:
+            self._handlers.deny()
+        else:
+            return False
+        return True
 
     def _note_shared_name(self, shares_name: bool) -> None:
         if shares_name and not self._shares_name:
@@ -223,7 +249,7 @@ class QueueWorker:
     def _run_job(self, leased: Mapping[str, Any], sent: float) -> Reported:
         job = read_job(leased)
         function = self._function_of(job, leased.get("handler"))
-        run = JobRun(function, job, self.event_loop)
+        run = JobRun(function, job, self.event_loop, self.hooks)
         lease = Lease(self.client, leased, self.ttl, sent, output=job.output, stop=run.stop, alarms=self._alarms)
         if not lease.may_start():
             return Reported()

@@ -14,12 +14,12 @@ from typing import Any, NoReturn
 from django.db import InterfaceError, OperationalError
 
 from ..application import Campanile
+from ..django_connections import close_connections
 from ..job import Cancelled, Failed, Job, Retry
 from . import database_rows as tables
 from .database_rows import Row
 from .database_schedules import RowSchedules
 from .delivery import Delivery
-from .django_connections import close_connections
 from .entries import ScheduleNames, Timing, message_of
 from .message import Message
 from .settings import DATABASE, TIMERS, is_scheduled

@@ -18,8 +18,8 @@ from typing import Any
 from ..application import Campanile
 from ..client import ApiError, Call, CampanileError
 from ..connection import Connection, schedule_path
+from ..django_connections import close_connections
 from ..lease_timer import parse_time
-from .django_connections import close_connections
 from .entries import Timing
 from .last_runs import StateFile, last_run, latest, recent_firings, to_schedule_clock
 from .settings import DUE_AFTER

@@ -18,8 +18,8 @@ from celery.backends.rpc import RPCBackend
 from celery.result import EagerResult
 from kombu.exceptions import OperationalError
 
+from ..django_connections import close_connections
 from ..job import Failed, Retry
-from .django_connections import close_connections
 from .message import Message, Sent
 
 QUEUE_TIMEOUT = 10.0

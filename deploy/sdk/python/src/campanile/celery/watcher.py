@@ -17,12 +17,12 @@ from kombu.exceptions import SerializationError
 
 from ..client import CampanileError, Client
 from ..connection import schedule_path
+from ..django_connections import close_connections
 from ..job import Job
 from ..lease import Lease
 from ..lease_timer import parse_time
 from ..output import error_text
 from ..timer import read_delay
-from .django_connections import close_connections
 from .message import Sent
 from .settings import TTL, is_scheduled
 from .workers import Progress, WorkerMonitor

@@ -1,0 +1,103 @@
+"""Gives each attempt new database connections, and slows the worker down while a database restarts."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
+from typing import Any
+
+from asgiref.sync import ThreadSensitiveContext, sync_to_async
+from django.db import connections
+
+from ..django_connections import close_connections, thread_connections
+from ..job import Job
+
+logger = logging.getLogger("campanile")
+
+DATABASE_WAIT = 30.0
+"""Seconds for which a failed attempt waits for a database that refuses connections."""
+PROBE_INTERVAL = 0.5
+"""Seconds between two tries to connect."""
+
+
+@contextmanager
+def usable_connections(job: Job) -> Iterator[None]:
+    """Manages the connections of the thread of an attempt."""
+    close_connections()
+    has_failed = False
+    try:
+        yield
+    except Exception:
+        has_failed = True
+        raise
+    finally:
+        _clean_up(job, has_failed)
+
+
+def usable_connections_async(job: Job) -> AbstractAsyncContextManager[None]:
+    """Manages the connections of the thread in which `sync_to_async` runs the queries of an async function."""
+    # Only in the test mode can the calling thread be in a transaction. The job must see the rows of that test.
+    return _own_thread(job, [connection for connection in thread_connections() if connection.in_atomic_block])
+
+
+@asynccontextmanager
+async def _own_thread(job: Job, borrowed: Sequence[Any]) -> AsyncIterator[None]:
+    # As for a request under ASGI. Otherwise the queries of all async jobs would share one thread and one connection.
+    async with ThreadSensitiveContext():
+        has_failed = False
+        for connection in borrowed:
+            connection.inc_thread_sharing()
+        try:
+            await sync_to_async(_prepare)(borrowed)
+            yield
+        except Exception:
+            has_failed = True
+            raise
+        finally:
+            for connection in borrowed:
+                connection.dec_thread_sharing()
+            await sync_to_async(_clean_up)(job, has_failed)
+
+
+def _prepare(borrowed: Sequence[Any]) -> None:
+    close_connections()
+    for connection in borrowed:
+        connections[connection.alias] = connection
+
+
+def _clean_up(job: Job, has_failed: bool) -> None:
+    for connection in thread_connections():
+        if connection.errors_occurred and not connection.in_atomic_block:
+            if has_failed:
+                _wait_for_database(connection, job)
+            # Django resets this only when it connects, and the next job of the thread may not use this database.
+            connection.errors_occurred = False
+    close_connections()
+
+
+def _wait_for_database(connection: Any, job: Job) -> None:
+    """Keeps the slot of a failed attempt until its database is back.
+
+    Without a database, attempts fail within milliseconds, so a backlog would use up its retries during one restart.
+    """
+    if _reconnects(connection):
+        return
+    message = "%s %s: the database %r is unavailable, waiting for up to %d s"
+    logger.warning(message, job.schedule, job.firing, connection.alias, DATABASE_WAIT)
+    until = time.monotonic() + DATABASE_WAIT
+    while time.monotonic() < until and not job.cancelled.wait(PROBE_INTERVAL):
+        if _reconnects(connection):
+            return
+
+
+def _reconnects(connection: Any) -> bool:
+    with suppress(Exception):
+        connection.close()
+    try:
+        connection.ensure_connection()
+        # A connection pool or a proxy can hand out a connection without a server behind it.
+        return bool(connection.is_usable())
+    except Exception:
+        return False

@@ -1,0 +1,59 @@
+"""The command `manage.py campanile`."""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser
+from dataclasses import asdict
+from typing import Any
+
+from django.core.management.base import BaseCommand, CommandError
+
+from ....application import Campanile
+from ....client import CampanileError
+from ....django_connections import close_connections
+from ...settings import application, job_modules
+
+
+class Command(BaseCommand):  # type: ignore[misc]
+    """Calls `run`, `apply` or `work` of the application."""
+
+    help = "Runs the jobs and tasks of the installed apps, or stores them in the Campanile cluster."
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        """Adds a subcommand for each method."""
+        actions = parser.add_subparsers(dest="action", required=True)
+        actions.add_parser("run", help="store the jobs, and run them until SIGTERM or Ctrl-C")
+        apply = actions.add_parser("apply", help="only store the jobs, and print the changes")
+        apply.add_argument("--dry-run", action="store_true", help="print the changes without making them")
+        work = actions.add_parser("work", help="only run the jobs")
+        work.add_argument("queues", nargs="*", help="the default is the queues of all jobs")
+
+    def handle(self, *_: str, **options: Any) -> None:
+        """Prints an error of the cluster without a traceback."""
+        app = application()
+        if not app._schedules:
+            files = " or ".join(f"{module}.py" for module in job_modules()) or "a module"
+            raise CommandError(f"no jobs are declared; declare them in {files} of an app in INSTALLED_APPS")
+        try:
+            if options["action"] == "apply":
+                self._apply(app, options["dry_run"])
+            else:
+                self._run(app, options)
+        except CampanileError as error:
+            raise CommandError(str(error)) from error
+
+    def _apply(self, app: Campanile, dry_run: bool) -> None:
+        for change, names in asdict(app.apply(dry_run=dry_run)).items():
+            for name in names:
+                self.stdout.write(f"{change} {name}")
+
+    def _run(self, app: Campanile, options: dict[str, Any]) -> None:
+        if options["verbosity"] > 0:
+            self.stdout.write(f"Application {app.name} has these jobs and tasks: {', '.join(sorted(app._schedules))}")
+            self.stdout.flush()
+        # The system checks can have opened a connection, which this thread never uses again.
+        close_connections()
+        if options["action"] == "work":
+            app.work(*options["queues"])
+        else:
+            app.run()
