@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import sys
 from collections.abc import Mapping
 from concurrent.futures import Future, wait
@@ -19,6 +20,7 @@ from .entries import ScheduleNames, Timing, message_of, report_invalid, schedule
 from .poller import Poller
 from .sender import publication
 from .settings import DATABASE, RETRY, application_of, declare_timers
+from .sources import log_sources, warn_of_unread_sources
 from .specs import specs_of
 from .timers import read_message
 
@@ -48,6 +50,7 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
     _poller: Poller
     _database: Database | None = None
     _ended: Future[None] | None = None
+    _has_logged_sources = False
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         self._unread: dict[str, tuple[Mapping[str, Any], str]] = {}
@@ -74,6 +77,7 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
             ApiError: the cluster rejected a schedule or the token.
         """
         if not self._application:
+            warn_of_unread_sources(self.app, type(self))
             self._application = application_of(self.app)
             self._delivery = Delivery(self, self._application.client)
         if not self._ended:
@@ -82,6 +86,7 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
             except UnavailableError as error:
                 logger.warning("waiting for the cluster: %s", error)
             return STARTING_TICK
+        self._log_sources()
         if self._ended.done():
             self._ended.result()
         return TICK
@@ -130,6 +135,14 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
         self._delivery.watcher.start()
         self._poller = Poller(self, application, self._all_timings, self._delivery.sent_at)
         self._ended = application._start((), deploys=True)
+
+    def _log_sources(self) -> None:
+        """Logs them once, as soon as the rows of django-celery-beat are loaded."""
+        database = self._database
+        if self._has_logged_sources or (database and database._loaded_at == -math.inf):
+            return
+        self._has_logged_sources = True
+        log_sources(self.app, self.schedule.keys() | self._unread.keys(), len(database._rows) if database else None)
 
     def _all_timings(self) -> dict[str, Timing]:
         return self._timings | (self._database.timings() if self._database else {})
