@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Tests the adapter for Celery, and compares it with django-celery-beat in a generated Django project. Installs its Python
-# packages into `target`. Needs the programs of Redis and PostgreSQL, and starts its own servers.
+# Tests the adapter for Celery, and compares it with django-celery-beat in a generated Django project. Also runs the
+# Django and Flask projects of the manual. Installs its Python packages into `target`.
+# Needs the programs of Redis and PostgreSQL, and starts its own servers.
 # SHORT=1 runs the form for CI. CAMPANILE_BINARY names another program than that of `cargo build`, and SEED repeats a run.
 # Arguments go to pytest.
 set -euo pipefail

@@ -63,6 +63,10 @@ class Postgres:
     def create(self, *arguments: str) -> None:
         assert self._run("createdb", *arguments).wait(LIMIT) == 0
 
+    def query(self, database: str, statement: str) -> str:
+        words = ["--host=127.0.0.1", f"--port={self.port}", "--username=shop", "--no-psqlrc", "-At", "-c", statement]
+        return str(self._lab.run("psql", *words, database, env={"PATH": self._path})).strip()
+
     def _run(self, *command: str) -> Process:
         environment = {"PATH": self._path, "PGDATA": self._data, "PGPORT": str(self.port), "LC_ALL": "C"}
         environment |= {"PGHOST": "127.0.0.1", "PGUSER": "shop"}
