@@ -70,6 +70,13 @@ type App struct {
 	// Traceparent, if set, returns the W3C trace context of a caller, or "". The jobs of its timers and triggers get it
 	// as [Job.Traceparent].
 	Traceparent func(ctx context.Context) string
+	// IgnoreSignals leaves SIGTERM and interrupts to the program, so that only their context stops [App.Run] and
+	// [App.Work]. Set it if the process also does something else, such as serving HTTP.
+	IgnoreSignals bool
+	// WaitForToken treats a token that the cluster rejects after a successful start as an outage: the state becomes
+	// [Unreachable], and the application retries and reads the token file each time. By default, [App.Run] and [App.Work]
+	// return the error, so that a supervisor restarts the process. A wrong token at the start is always an error.
+	WaitForToken bool
 
 	// schedules have names with a namespace.
 	schedules []Schedule
@@ -198,7 +205,8 @@ func (a *App) Run(ctx context.Context) error {
 }
 
 // Work runs jobs until ctx is done or the process receives SIGTERM or an interrupt. Then it takes no new jobs, waits
-// for the running ones, and returns nil. A second signal ends the process at once.
+// for the running ones, and returns nil. A second signal ends the process at once. The first one stops only the jobs, so
+// set [App.IgnoreSignals] in a web server.
 //
 // It works on the given queues, or else on the queues of all declared schedules. While no node responds, it retries.
 func (a *App) Work(ctx context.Context, queues ...string) error {
@@ -210,14 +218,31 @@ func (a *App) Work(ctx context.Context, queues ...string) error {
 }
 
 // live calls run with a context that also ends at a signal or by stop, and tracks the health meanwhile.
-func (a *App) live(ctx context.Context, run func(ctx context.Context, stop func()) error) error {
-	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+func (a *App) live(parent context.Context, run func(ctx context.Context, stop func()) error) error {
+	ctx, stop := a.runContext(parent)
 	defer stop()
 	context.AfterFunc(ctx, stop)
 	end := a.health.begin(ctx, a.client())
 	err := run(ctx, stop)
 	end(err)
+	// The end is also logged, because `go app.Run(ctx)` drops the result.
+	if log := a.client().logger(); err != nil {
+		log.Error("the application has stopped running jobs", "application", a.Name, "error", err)
+	} else if parent.Err() == nil {
+		log.Info("the application has stopped running jobs after a signal", "application", a.Name)
+	}
 	return err
+}
+
+// runContext returns the context of one call of Run or Work.
+func (a *App) runContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	if a.WaitForToken {
+		ctx = context.WithValue(ctx, tokenWaitKey{}, a)
+	}
+	if a.IgnoreSignals {
+		return context.WithCancel(ctx)
+	}
+	return signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 }
 
 // work runs a worker for each queue. If one fails, it stops the others. It returns after the last job. The caller must

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"runtime"
 	"runtime/debug"
 	"strings"
 	"sync/atomic"
@@ -23,9 +24,31 @@ const (
 	otherVersionWait = 30 * time.Second
 	// maxRetryWait is the longest wait that a job can ask for.
 	maxRetryWait = time.Hour
+	// maxPanicFrames is the maximum number of calls that the error of a panic keeps.
+	maxPanicFrames = 100
 )
 
 var errExited = errors.New("the function called runtime.Goexit")
+
+// A panicError is the panic of a job.
+type panicError struct {
+	message string
+	stack   string
+	callers []uintptr
+}
+
+// newPanicError must be called by the deferred function that has recovered, while the stack still has the panic.
+func newPanicError(reason any) *panicError {
+	callers := make([]uintptr, maxPanicFrames)
+	// Skips runtime.Callers, this function and the deferred one.
+	count := runtime.Callers(3, callers)
+	return &panicError{message: fmt.Sprintf("panic: %v", reason), stack: string(debug.Stack()), callers: callers[:count]}
+}
+
+func (e *panicError) Error() string { return e.message }
+
+// StackTrace returns where the job panicked. Error trackers such as Sentry look for a method with this name.
+func (e *panicError) StackTrace() []uintptr { return e.callers }
 
 // A lease is the right to run one attempt of a firing, and the job.
 type lease struct {
@@ -86,6 +109,7 @@ func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 	stopped := context.Cause(jobCtx)
 	stopHeartbeats()
 	stopWatching()
+	w.logFailure(l, err, stopped != nil)
 	// Most of the lease must be left for the report.
 	uploadTime := min(w.clock.until(l.timer.end)/4, lastUploadTime)
 	if lost := context.Cause(held); stopped != nil && lost != nil {
@@ -112,6 +136,16 @@ func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 		level, message, details = slog.LevelWarn, "the result does not count", append(details, "why", why)
 	}
 	w.log(level, message, l, details...)
+}
+
+// logFailure logs a panic or an unexpected error, before the report, which an outage can delay. An error is expected if
+// it comes from [Permanent] or [RetryAfter], or if the job was asked to stop.
+func (w *worker) logFailure(l *lease, err error, wasStopped bool) {
+	if panicked, ok := err.(*panicError); ok {
+		w.log(slog.LevelError, "job panicked", l, "error", err, "stack", panicked.stack)
+	} else if err != nil && !wasStopped && !errors.As(err, new(*jobError)) {
+		w.log(slog.LevelError, "job failed", l, "error", err)
+	}
 }
 
 // log writes a message about an attempt.
@@ -166,8 +200,9 @@ func call(ctx context.Context, handler Handler, job *Job) error {
 		err := errExited
 		defer func() {
 			if reason := recover(); reason != nil {
-				job.Logf("panic: %v\n\n%s", reason, debug.Stack())
-				err = fmt.Errorf("panic: %v", reason)
+				panicked := newPanicError(reason)
+				job.Logf("%s\n\n%s", panicked.message, panicked.stack)
+				err = panicked
 			}
 			result <- err
 		}()

@@ -67,6 +67,8 @@ type Client struct {
 	// lookup replaces the resolver in tests.
 	lookup      lookupFunc
 	nameWarning sync.Once
+	// isTokenRejected is true while an application waits for a valid token, until the token changes or a node accepts it.
+	isTokenRejected atomic.Bool
 
 	setup sync.Once
 	// The fields below are the configuration after setup.
@@ -199,7 +201,9 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 			c.preferred.Store(int64(index))
 			return nil
 		}
-		if !isTemporary(err) {
+		if c.waitsForToken(ctx, err) {
+			c.noteRejectedToken(err)
+		} else if !isTemporary(err) {
 			return err
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
@@ -264,6 +268,8 @@ func (c *Client) try(ctx context.Context, index int, via *route, r request, body
 	if token != "" {
 		httpRequest.Header.Set("Authorization", "Bearer "+token)
 	}
+	// A long poll that began before the revocation can still succeed, and /readyz needs no token.
+	testsToken := c.isTokenRejected.Load() && strings.HasPrefix(r.path, "/v1/")
 	response, err := via.http.Do(httpRequest)
 	if err != nil {
 		return noResponse(ctx, err)
@@ -274,6 +280,7 @@ func (c *Client) try(ctx context.Context, index int, via *route, r request, body
 		return noResponse(ctx, fmt.Errorf("the response of %s is incomplete: %w", endpoint, err))
 	}
 	if response.StatusCode == http.StatusUnauthorized && c.readToken() == nil && c.token.Load() != token {
+		c.isTokenRejected.Store(false)
 		return c.try(ctx, index, via, r, body, result)
 	}
 	if response.StatusCode < 200 || response.StatusCode > 299 {
@@ -285,6 +292,9 @@ func (c *Client) try(ctx context.Context, index int, via *route, r request, body
 		state.hasIdentified.Store(c.HTTPClient == nil)
 	} else if state.hasIdentified.Load() || len(answer) > 0 && string(answer) != readyText && !json.Valid(answer) {
 		return foreignResponse(endpoint, response.StatusCode)
+	}
+	if testsToken {
+		c.isTokenRejected.Store(false)
 	}
 	if r.onSuccess != nil {
 		r.onSuccess(response.Header)

@@ -18,15 +18,20 @@ func TestProgramsOfTheDocumentationRunUntilSIGTERM(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, page := range []string{"README.md", "../../../docs/guides/sdks.md"} {
-		t.Run(filepath.Base(page), func(t *testing.T) {
+	for name, example := range map[string]struct{ page, heading string }{
+		"README.md":  {"README.md", ""},
+		"web server": {"README.md", "## Run jobs in a web server"},
+		"sdks.md":    {"../../../docs/guides/sdks.md", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			n := startNode(t)
-			text, err := os.ReadFile(page)
+			text, err := os.ReadFile(example.page)
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, program, _ := strings.Cut(string(text), "```go\npackage main\n")
+			_, section, _ := strings.Cut(string(text), example.heading)
+			_, program, _ := strings.Cut(section, "```go\npackage main\n")
 			program, _, _ = strings.Cut(program, "```")
 			// The pages can have the path of a release, and the source tree has another name.
 			program = regexp.MustCompile(`"\S+/deploy/sdk/go"`).ReplaceAllString(program, `"example.com/campanile"`)
@@ -50,7 +55,7 @@ func TestProgramsOfTheDocumentationRunUntilSIGTERM(t *testing.T) {
 			ctx, stop := context.WithTimeout(context.Background(), patience)
 			defer stop()
 			process := exec.CommandContext(ctx, filepath.Join(folder, "quickstart"))
-			process.Env = append(os.Environ(), "CAMPANILE_ENDPOINT="+n.Endpoints[0], "CAMPANILE_TOKEN_FILE=")
+			process.Env = append(os.Environ(), "CAMPANILE_ENDPOINT="+n.Endpoints[0], "CAMPANILE_TOKEN_FILE=", "LISTEN=127.0.0.1:0")
 			log, err := process.StderrPipe()
 			if err != nil {
 				t.Fatal(err)

@@ -83,8 +83,12 @@ func foreignResponse(endpoint string, status int) error {
 	answer := &Error{Status: status, Code: "unexpected_response"}
 	switch status {
 	case http.StatusRequestEntityTooLarge, http.StatusRequestURITooLong, http.StatusRequestHeaderFieldsTooLarge:
+		setting := "large_client_header_buffers"
+		if status == http.StatusRequestEntityTooLarge {
+			setting = "client_max_body_size"
+		}
 		answer.Detail = fmt.Sprintf("the request exceeds a size limit of a proxy at %s (HTTP %d); "+
-			"raise that limit, such as client_max_body_size in nginx", endpoint, status)
+			"raise that limit, such as %s in nginx", endpoint, status, setting)
 		return answer
 	}
 	answer.Detail = fmt.Sprintf("%s does not answer like a Campanile node: HTTP %d", endpoint, status)
@@ -112,6 +116,12 @@ func isUnsupported(err error) bool {
 // isUnknownToCluster reports whether this is how an old node rejects a field, or a cluster with such a node.
 func isUnknownToCluster(err error) bool {
 	return hasCode(err, "unknown_field", "upgrade_required")
+}
+
+// hasStatus reports whether a node or a proxy rejected a request with one of the HTTP statuses.
+func hasStatus(err error, statuses ...int) bool {
+	var rejected *Error
+	return errors.As(err, &rejected) && slices.Contains(statuses, rejected.Status)
 }
 
 // hasCode reports whether the cluster rejected a request with one of the codes.

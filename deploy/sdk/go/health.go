@@ -24,7 +24,8 @@ const (
 	Starting State = "starting"
 	// Ready takes jobs.
 	Ready State = "ready"
-	// Unreachable means that no node has answered for 2 seconds. The application retries.
+	// Unreachable means that no node has answered for 2 seconds, or accepted the token with [App.WaitForToken]. The
+	// application retries.
 	Unreachable State = "unreachable"
 	// Stopping takes no new jobs, and waits for the running ones.
 	Stopping State = "stopping"
@@ -100,10 +101,18 @@ func (h *health) probe(ctx context.Context, client *Client) {
 		isFailing := h.hasAnswer && !h.failingSince.IsZero()
 		h.mutex.Unlock()
 		r := request{method: http.MethodGet, path: "/readyz?for=clients", tryTimeout: time.Second, until: time.Now()}
-		if isFailing && client.send(ctx, r, nil) == nil {
+		// This route needs no token, so its response says nothing about a rejected one.
+		if isFailing && !client.isTokenRejected.Load() && client.send(ctx, r, nil) == nil {
 			h.answered()
 		}
 	}
+}
+
+// hasStarted reports whether a node has answered a request for jobs.
+func (h *health) hasStarted() bool {
+	h.mutex.Lock()
+	defer h.mutex.Unlock()
+	return h.hasAnswer
 }
 
 func (h *health) answered() {

@@ -17,6 +17,9 @@ const (
 	maxPolls = 10
 	// maxNamesInPath is the maximum number of functions that the path of a request can name. More are in the body.
 	maxNamesInPath = 100
+	// maxNameBytesInPath limits the length of those names. By default, nginx accepts a request line of 8 KiB, which also
+	// has the queue and the namespaces.
+	maxNameBytesInPath = 6_000
 	// pollWait is how long a node waits for work or for a cancellation before it answers.
 	pollWait = 20 * time.Second
 	// idleWait is the minimum time between two requests without a result. A node answers at once for a paused queue.
@@ -63,6 +66,10 @@ type worker struct {
 	reports                      reportQueue
 	withoutNames, withoutBatches fallback
 	clock                        leaseClock
+	// withoutBody is active after a node has refused names in the body that it may accept in the path.
+	withoutBody fallback
+	// isPathRefused is true after a proxy has refused the length of a path with names.
+	isPathRefused atomic.Bool
 	// sharesName is true while the nodes say that another process uses the same name.
 	sharesName atomic.Bool
 }
@@ -247,10 +254,22 @@ func (w *worker) names() (inPath, inBody []string) {
 	switch {
 	case w.withoutNames.isActive():
 		return nil, nil
-	case len(w.handlerNames) > maxNamesInPath:
+	case !w.canNameInPath(), queryLength(w.handlerNames) > maxNameBytesInPath && !w.withoutBody.isActive():
 		return nil, w.handlerNames
 	}
 	return w.handlerNames, nil
+}
+
+func (w *worker) canNameInPath() bool {
+	return len(w.handlerNames) <= maxNamesInPath && !w.isPathRefused.Load()
+}
+
+// queryLength returns the number of bytes that the names of functions add to a path.
+func queryLength(names []string) (length int) {
+	for _, name := range names {
+		length += len("&handler=") + len(url.QueryEscape(name))
+	}
+	return length
 }
 
 // path returns the path of an action on the queue, with a query for these namespaces and handlers.
@@ -311,6 +330,10 @@ func (w *worker) poll(ctx context.Context, count int, wait time.Duration) (pollR
 		case ctx.Err() != nil:
 			result.leases = w.recoverLeases(r)
 			return result, nil
+		case len(inPath) > 0 && hasStatus(err, http.StatusRequestURITooLong, http.StatusRequestHeaderFieldsTooLarge):
+			w.isPathRefused.Store(true)
+		case len(inBody) > 0 && w.canNameInPath() && (isUnsupported(err) || isInvalid(err)):
+			w.withoutBody.start()
 		case len(inPath)+len(inBody) > 0 && isUnsupported(err), len(inBody) > 0 && isInvalid(err):
 			w.withoutNames.start()
 		case !w.namespaces.fallBack(namespaces, err):

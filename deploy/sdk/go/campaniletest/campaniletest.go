@@ -133,6 +133,10 @@ func (c *Cluster) newJob(name string, payload json.RawMessage) *campanile.Job {
 	if !isDeclared {
 		c.t.Fatalf("campaniletest: the application does not declare %s: use a name from App.Jobs", name)
 	}
+	namespace, local, _ := strings.Cut(name, "/")
+	if rejected := checkName(namespace, local); rejected != nil {
+		c.t.Fatalf("campaniletest: a node refuses %q: %v", name, rejected)
+	}
 	if len(payload) == 0 || string(payload) == "null" {
 		payload = c.encode(schedule.Payload)
 	}

@@ -18,6 +18,12 @@ type transport struct{ *http.ServeMux }
 
 func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	response := httptest.NewRecorder()
+	// The router would redirect a name that consists of dots.
+	if rejected := checkPath(r.URL.EscapedPath()); rejected != nil {
+		response.WriteHeader(rejected.Status)
+		err := json.NewEncoder(response).Encode(rejected)
+		return response.Result(), err
+	}
 	t.ServeHTTP(response, r)
 	return response.Result(), nil
 }
