@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { type Client, COMMAND_TIMEOUT, DEFAULT_TIMEOUT, shutdownTimeout, TRY_LIMIT } from "./client.js";
+import { COMMAND_TIMEOUT, DEFAULT_TIMEOUT, type Requester, shutdownTimeout, TRY_LIMIT } from "./client.js";
 import { ApiError, hasCode, isLeaseLost, messageOf, UnavailableError } from "./errors.js";
 import { execute, type JobHandler, type Report } from "./execute.js";
 import { JobStopped, type Logger, type StopReason } from "./job.js";
@@ -48,7 +48,7 @@ export class Attempt {
    * outage, and it has succeeded whenever it returns.
    */
   constructor(
-    private readonly client: Client,
+    private readonly client: Requester,
     private readonly leased: LeasedFiring,
     private readonly logger: Logger,
     ttl: Ttl,

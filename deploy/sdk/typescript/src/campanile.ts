@@ -2,10 +2,10 @@
 
 import { once, setMaxListeners } from "node:events";
 
-import { Client, type ClientOptions } from "./client.js";
+import { Client, type ClientOptions, ON_REJECTED_TOKEN, type Requester } from "./client.js";
 import { Connection } from "./connection.js";
 import { type Changes, Deployment } from "./deployment.js";
-import { messageOf } from "./errors.js";
+import { type ApiError, messageOf } from "./errors.js";
 import type { JobHandler } from "./execute.js";
 import { type Health, healthOf, probe, type Session } from "./health.js";
 import type { Logger } from "./job.js";
@@ -47,6 +47,12 @@ export interface WorkOptions {
    * firings are tried again. The default is no limit.
    */
   readonly drainWithin?: number;
+  /**
+   * If true, a token that the cluster rejects after a successful start is an outage: the state becomes `unreachable`,
+   * and the worker retries and reads the token file each time. By default, `run` and `work` reject, so that a supervisor
+   * restarts the process. They always reject if the token is wrong at the start.
+   */
+  readonly waitForToken?: boolean;
 }
 
 /** An application. Declare its jobs with `job` and `task`, then call `run`. */
@@ -75,7 +81,7 @@ export class Campanile {
     internals.set(this, {
       registry: this.#registry,
       connection: this.#connection,
-      run: (options, framework) => untraced(() => this.#serve(options, this.#deployment(framework), framework)),
+      run: (options, framework) => untraced(() => this.#serve(options, { deploys: true, framework })),
       findsOtherDeployments: async () => {
         await this.#session?.deployment?.reconcile(this.#session.stop);
         return this.#session?.deployment?.hasOthers ?? false;
@@ -124,7 +130,7 @@ export class Campanile {
    * the token is wrong.
    */
   async work(options: WorkOptions = {}): Promise<void> {
-    await untraced(() => this.#serve(options, undefined));
+    await untraced(() => this.#serve(options, { deploys: false }));
   }
 
   /**
@@ -132,7 +138,7 @@ export class Campanile {
    * limit. Rejects if a definition is invalid or belongs to another application.
    */
   async run(options: WorkOptions = {}): Promise<void> {
-    await untraced(() => this.#serve(options, this.#deployment()));
+    await untraced(() => this.#serve(options, { deploys: true }));
   }
 
   /** Returns the state of the last call of `run` or `work`. Sends no request. */
@@ -140,7 +146,13 @@ export class Campanile {
     return healthOf(this.client, this.#session);
   }
 
-  async #serve(options: WorkOptions, deployment: Deployment | undefined, framework?: Framework): Promise<void> {
+  async #serve(
+    options: WorkOptions,
+    { deploys, framework }: { deploys: boolean; framework?: Framework },
+  ): Promise<void> {
+    const hasStarted = (): boolean => workers.some((worker) => worker.isConnected);
+    const client = options.waitForToken ? this.#waitingForToken(hasStarted) : this.client;
+    const deployment = deploys ? new Deployment(client, this.#registry, this.#logger, framework) : undefined;
     this.#refuseInTestMode();
     const stop = new AbortController();
     // Each worker listens.
@@ -148,7 +160,7 @@ export class Campanile {
     const limits = limitsOf(options);
     const watchdog = framework && new Watchdog(this.client, limits.ttl, this.#logger);
     const handlers = this.#handlers((name) => framework?.takes(name, deployment?.hasOthers ?? false) ?? true);
-    const workers = this.#workers(options, { ...limits, handlers, framework, watchdog }, stop);
+    const workers = this.#workers(client, options, { ...limits, handlers, framework, watchdog }, stop);
     const session: Session = { stop: stop.signal, deployment, workers, hasEnded: false };
     this.#session = session;
     const disconnect = connectStop(stop, options.signal);
@@ -178,8 +190,22 @@ export class Campanile {
     }
   }
 
-  #deployment(framework?: Framework): Deployment {
-    return new Deployment(this.client, this.#registry, this.#logger, framework);
+  #deployment(): Deployment {
+    return new Deployment(this.client, this.#registry, this.#logger);
+  }
+
+  /** Returns a client for which a rejected token is an outage after the start. Other requests still fail immediately. */
+  #waitingForToken(hasStarted: () => boolean): Requester {
+    const { client } = this;
+    const log = ({ message }: ApiError) =>
+      this.#logger.error(`${this.name}: no job starts until the token file has a valid token: ${message}`);
+    return {
+      get outage() {
+        return client.outage;
+      },
+      request: (method, path, body, options) =>
+        client.request(method, path, body, { ...options, ...(hasStarted() && { [ON_REJECTED_TOKEN]: log }) }),
+    };
   }
 
   #handlers(takes: (name: string) => boolean): WorkerOptions["handlers"] {
@@ -192,6 +218,7 @@ export class Campanile {
   }
 
   #workers(
+    client: Requester,
     options: WorkOptions,
     shared: Omit<WorkerOptions, "queue" | "namespaces" | "logger">,
     stop: AbortController,
@@ -204,7 +231,7 @@ export class Campanile {
       : Namespaces.of(this.#registry, logger);
     return Array.from(
       new Set(queues),
-      (queue) => new Worker(this.client, { ...shared, queue, namespaces, logger }, call, stop),
+      (queue) => new Worker(client, { ...shared, queue, namespaces, logger }, call, stop),
     );
   }
 

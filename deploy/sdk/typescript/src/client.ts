@@ -34,6 +34,11 @@ export const LAZY = Symbol("lazy");
 export const ON_HEADERS = Symbol("onHeaders");
 /** The key of an internal option of a request: a `TryLimit` that replaces `nodeTimeout`. */
 export const TRY_LIMIT = Symbol("tryLimit");
+/**
+ * The key of an internal option of a request, which makes a rejected token an outage. Its function gets the error with
+ * which such an outage begins.
+ */
+export const ON_REJECTED_TOKEN = Symbol("onRejectedToken");
 
 export interface ClientOptions {
   /**
@@ -73,7 +78,11 @@ export interface RequestOptions {
 export interface InternalOptions extends RequestOptions {
   readonly [TRY_LIMIT]?: TryLimit;
   readonly [ON_HEADERS]?: (headers: http.IncomingHttpHeaders) => void;
+  readonly [ON_REJECTED_TOKEN]?: (error: ApiError) => void;
 }
+
+/** What a worker needs of a client. */
+export type Requester = Pick<Client, "request" | "outage">;
 
 /** A time in which no node has processed a request. */
 export interface Outage {
@@ -100,6 +109,8 @@ export class Client {
   /** Index of the endpoint that responded last. Requests start with it. */
   #preferred = 0;
   #outage: Outage | undefined;
+  /** True while a worker waits for a valid token, until the token changes or a node accepts it. */
+  #isTokenRejected = false;
 
   constructor(options: ClientOptions = {}) {
     const endpoints = options.endpoints ?? (process.env.CAMPANILE_ENDPOINT || "http://127.0.0.1:7700").split(",");
@@ -147,15 +158,19 @@ export class Client {
       const remaining = until - performance.now();
       if (remaining <= 0) break;
       limit.triedAt = performance.now();
+      // A long poll that began before the revocation can still succeed, and `/readyz` needs no token.
+      const testsToken = this.#isTokenRejected && path.startsWith("/v1/");
       try {
         const response = await this.#sendWithToken(index, route, call, Math.min(limit.current, remaining), signal);
         const result = read(endpoint, response);
         this.#preferred = index;
-        this.#outage = undefined;
+        if (testsToken) this.#isTokenRejected = false;
+        if (!this.#isTokenRejected) this.#outage = undefined;
         (options as InternalOptions)[ON_HEADERS]?.(response.headers);
         return result as T;
-      } catch (error) {
-        if (error instanceof ApiError) this.#outage = undefined;
+      } catch (thrown) {
+        const error = this.#asOutage(thrown, options) ?? thrown;
+        if (error instanceof ApiError && !this.#isTokenRejected) this.#outage = undefined;
         if (!(error instanceof TemporaryError)) throw error;
         // The failure of a try that the time limit cut short says less than the one before.
         if (remaining >= limit.current || !failures.has(endpoint.url)) failures.set(endpoint.url, error.message);
@@ -180,6 +195,14 @@ export class Client {
     }
     limit.endRound();
     throw new UnavailableError(`no node processed the request within ${seconds(timeout)} (${details()})`);
+  }
+
+  /** Returns a temporary error in place of a rejected token, if the request waits for a valid one. */
+  #asOutage(error: unknown, { [ON_REJECTED_TOKEN]: onRejected }: InternalOptions): TemporaryError | undefined {
+    if (!(onRejected && error instanceof ApiError && error.status === 401)) return undefined;
+    if (!this.#isTokenRejected) onRejected(error);
+    this.#isTokenRejected = true;
+    return new TemporaryError(error.message);
   }
 
   /** Returns the token and the certificates. The first call reads their files, and throws if one is missing. */
@@ -209,7 +232,10 @@ export class Client {
     const response = await send(route, candidates, { ...call, headers }, timeout, signal);
     if (response.status === 401 && this.#tokenFile) {
       credentials.token = tokenOf(await readFile(this.#tokenFile, "utf8").catch(() => "")) || credentials.token;
-      if (credentials.token !== token) return this.#sendWithToken(index, route, call, timeout, signal);
+      if (credentials.token !== token) {
+        this.#isTokenRejected = false;
+        return this.#sendWithToken(index, route, call, timeout, signal);
+      }
     }
     return response;
   }
@@ -230,7 +256,7 @@ export class Client {
 }
 
 /** Returns the milliseconds for a request at a shutdown, which must not wait for a cluster that is away. */
-export function shutdownTimeout({ outage }: Client): number {
+export function shutdownTimeout({ outage }: Requester): number {
   return outage ? 200 : 2_000;
 }
 
@@ -404,11 +430,8 @@ function read(endpoint: EndpointState, { status, text, isIdentified }: Response)
   if (!isIdentified && !/^[a-z_]+$/.test(problem.code ?? "")) {
     if (!SIZE_LIMITS.includes(status)) throw new TemporaryError(`HTTP ${status}, which is not from a Campanile node`);
     const cause = `the request exceeds a size limit of a proxy at ${endpoint.url} (HTTP ${status})`;
-    throw new ApiError(
-      status,
-      "unexpected_response",
-      `${cause}; raise that limit, such as client_max_body_size in nginx`,
-    );
+    const setting = status === 413 ? "client_max_body_size" : "large_client_header_buffers";
+    throw new ApiError(status, "unexpected_response", `${cause}; raise that limit, such as ${setting} in nginx`);
   }
   const detail = problem.detail || problem.title || `unexpected response from ${endpoint.url} (HTTP ${status})`;
   const isTemporary = status >= 500 || status === 429 || TEMPORARY.includes(problem.code ?? "");

@@ -21,7 +21,8 @@ export class Connection {
 
   /** Holds back requests until an apply has ended, unless an earlier one has succeeded. */
   holdDuring(apply: Promise<unknown>): void {
-    if (this.#hasApplied) return;
+    // The caller reports a failure. Without a handler here, it would also end the process as an unhandled rejection.
+    if (this.#hasApplied) return void apply.catch(() => {});
     const end = (hasApplied: boolean) => {
       this.#hasApplied ||= hasApplied;
       if (this.#applying === applying) this.#applying = undefined;

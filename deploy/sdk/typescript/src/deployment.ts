@@ -3,7 +3,7 @@
 import { createHash, randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { type Client, MAX_DELAY, query, type RequestOptions, shutdownTimeout } from "./client.js";
+import { MAX_DELAY, query, type Requester, type RequestOptions, shutdownTimeout } from "./client.js";
 import { ApiError, hasCode, isUnsupported, messageOf, UnavailableError } from "./errors.js";
 import type { Logger } from "./job.js";
 import type { Framework, Registry } from "./registry.js";
@@ -69,7 +69,7 @@ export class Deployment {
   #restoreAt = 0;
 
   constructor(
-    private readonly client: Client,
+    private readonly client: Requester,
     { application, namespace, definitions }: Registry,
     private readonly logger: Logger,
     private readonly framework?: Framework,

@@ -6,7 +6,7 @@ import type { StoreCheckpoint } from "./checkpoint.js";
 import { withOutput } from "./console.js";
 import { durationText } from "./duration.js";
 import { messageOf } from "./errors.js";
-import { Job, JobStopped, type Logger, PermanentError, Refusal, RetryError } from "./job.js";
+import { Job, JobStopped, type Logger, logThrown, PermanentError, Refusal, RetryError } from "./job.js";
 import type { LeasedFiring } from "./lease.js";
 import type { JobOutput } from "./output.js";
 import { inSpan } from "./tracing.js";
@@ -32,7 +32,7 @@ export async function execute(
   store: StoreCheckpoint,
 ): Promise<Report> {
   const job = new Job(leased, signal, output, logger, store);
-  if (isShutdown(signal)) return { ...failure(signal.reason, job, output), refused: true };
+  if (isShutdown(signal)) return { ...failure(signal.reason, job, output, logger), refused: true };
   try {
     signal.throwIfAborted();
     const result = await withOutput(output, () => inSpan(leased, () => handler(job)));
@@ -42,12 +42,12 @@ export async function execute(
     if (typeof result === "string" && result !== "") job.log(result);
     return { outcome: "succeeded" };
   } catch (error) {
-    return failure(error, job, output);
+    return failure(error, job, output, logger);
   }
 }
 
 /** Returns the report of a thrown value. If a part of it cannot be read, the report keeps the parts before. */
-function failure(error: unknown, job: Job, output: JobOutput): Report {
+function failure(error: unknown, job: Job, output: JobOutput, logger: Logger): Report {
   const { signal } = job;
   const report: Report = { outcome: "retry", error: "the error of the job cannot be printed" };
   try {
@@ -63,7 +63,8 @@ function failure(error: unknown, job: Job, output: JobOutput): Report {
     } else {
       report.error = String(messageOf(error));
       // The stack and the causes.
-      job.log(inspect(error));
+      output.write(`${inspect(error)}\n`);
+      logThrown(logger, `${job.name} ${job.idempotencyKey}, attempt ${job.attempt}`, error);
     }
   } catch {
     // A getter of the error or the logger has thrown.

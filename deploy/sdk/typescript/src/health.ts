@@ -14,7 +14,8 @@ export interface Health {
   /**
    * - `starting`: the worker has not reached the cluster yet.
    * - `ready`: it takes jobs.
-   * - `unreachable`: no node has processed a request for 3 seconds. The worker continues to try.
+   * - `unreachable`: no node has processed a request for 3 seconds, which with `waitForToken` includes a rejected
+   *   token. The worker continues to try.
    * - `stopping`: it waits for the running jobs.
    * - `stopped`: `run` or `work` has ended.
    */

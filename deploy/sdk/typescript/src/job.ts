@@ -1,6 +1,6 @@
 /** The input of a job function, and the errors with which it decides what happens next. */
 
-import { format } from "node:util";
+import { format, inspect } from "node:util";
 
 import { checkpointOf, type StoreCheckpoint } from "./checkpoint.js";
 import { withOutput } from "./console.js";
@@ -13,7 +13,15 @@ import type { JobOutput } from "./output.js";
 export interface Logger {
   info(message: string): void;
   warn(message: string): void;
-  error(message: string): void;
+  /** `error` is what a job has thrown, for an error tracker such as Sentry. Other messages have none. */
+  error(message: string, error?: unknown): void;
+}
+
+/** Logs what a job has thrown. The message has the stack and the causes, because many loggers ignore further arguments. */
+export function logThrown(logger: Logger, subject: string, error: unknown): void {
+  // The console prints the error itself.
+  const message = logger === console ? `${subject}:` : `${subject}: ${inspect(error)}`;
+  withOutput(undefined, () => logger.error(message, error));
 }
 
 /** Throw it to fail the run for good. After every other error, the run is tried again while attempts are left. */

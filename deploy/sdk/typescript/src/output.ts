@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 
-import type { Client } from "./client.js";
+import type { Requester } from "./client.js";
 import { isLeaseLost, UnavailableError } from "./errors.js";
 import type { Logger } from "./job.js";
 
@@ -95,7 +95,7 @@ export class OutputUpload {
   }, UPLOAD_INTERVAL);
 
   constructor(
-    private readonly client: Client,
+    private readonly client: Requester,
     private readonly path: string,
     private readonly output: JobOutput,
     private readonly logger: Logger,

@@ -39,6 +39,8 @@ export class Registry {
   readonly functions = new Map<string, JobHandler>();
   /** The declared names and the former ones, as `namespace/name`. */
   readonly names = new Set<string>();
+  /** A framework sets it to say why a name is declared twice, and what to do. */
+  explainDuplicate: (() => string) | undefined;
 
   constructor(
     readonly application: string,
@@ -52,7 +54,10 @@ export class Registry {
     const names = [name, ...formerly.map((former) => `${namespace}/${former}`)];
     const selectors = [target.queue.handler ?? name, ...formerly];
     const [sameName, sameSelector] = [firstTaken(names, this.names), firstTaken(selectors, this.functions)];
-    if (sameName !== undefined) throw new TypeError(`two jobs have the name ${sameName}, now or formerly`);
+    if (sameName !== undefined) {
+      const cause = this.explainDuplicate ? `: ${this.explainDuplicate()}` : "";
+      throw new TypeError(`two jobs have the name ${sameName}, now or formerly${cause}`);
+    }
     if (sameSelector !== undefined) throw new TypeError(`two tasks have the name ${sameSelector}; rename one`);
     if (isGeneratorFunction(handler)) throw new TypeError(`${name} is a generator, which would not run; remove its *`);
     this.definitions.set(name, definition);

@@ -1,6 +1,6 @@
 /** Sends the results that are ready together in one request, which also takes new leases. */
 
-import { type Client, COMMAND_TIMEOUT, DEFAULT_TIMEOUT, type InternalOptions, TRY_LIMIT } from "./client.js";
+import { COMMAND_TIMEOUT, DEFAULT_TIMEOUT, type InternalOptions, type Requester, TRY_LIMIT } from "./client.js";
 import { ApiError, hasCode, isUnsupported, UnavailableError } from "./errors.js";
 import type { LeasedFiring } from "./lease.js";
 import { MIN_TRY_LIMIT, TryLimit } from "./try-limit.js";
@@ -67,7 +67,7 @@ export class Reporter {
 
   /** `reserve` gets the number of reports in a request. `signal` ends all requests. */
   constructor(
-    private readonly client: Client,
+    private readonly client: Requester,
     private readonly reserve: (ended: number) => Reservation,
     private readonly signal: AbortSignal,
     private readonly concurrency: number,
@@ -127,7 +127,7 @@ export class Reporter {
 
 /** Reports the result of one lease in a request of its own. */
 export async function settleAlone(
-  client: Client,
+  client: Requester,
   lease: string,
   body: object,
   timeout: number,

@@ -20,6 +20,8 @@ import type { Task, Timer } from "./task.js";
 
 /** Maximum number of timers that one `advance` runs. */
 const MAX_RUNS = 20_000;
+const MAX_NAME_LENGTH = 200;
+const NAME_HINT = "a schedule is namespace/name, each of 1-200 letters, digits, '.', '_' and '-'";
 const QUIET = { info: () => {}, warn: () => {}, error: () => {} };
 
 /** The result of one call of a function. */
@@ -110,6 +112,7 @@ export class TestMode {
   async #run(name: string, payload: unknown, timer?: string, earlier?: unknown): Promise<TestResult> {
     const declared = this.#registry.definitions.get(name) ?? this.#schedules.get(name);
     if (!declared) throw new TypeError(`${name} is not declared; import the module that declares it`);
+    checkName(declared.namespace, declared.name);
     const output = new JobOutput();
     let saved = earlier == null ? {} : { checkpoint: checkpointOf(earlier) };
     const store = async (checkpoint: unknown) => {
@@ -152,6 +155,8 @@ export class TestMode {
   #answer(method: string, path: string, body: unknown, options?: RequestOptions): unknown {
     const [route = "", filter] = path.split("?");
     if (route === "/v1/schedules") return { items: this.#list(new URLSearchParams(filter)) };
+    const [, namespace, local] = /^\/v1\/schedules\/([^/]+)\/([^/]+)/.exec(route) ?? [];
+    if (namespace && local) checkName(decodeURIComponent(namespace), decodeURIComponent(local));
     const name = decodeURIComponent(/^\/v1\/schedules\/([^/]+\/[^/]+)$/.exec(route)?.[1] ?? "");
     if (name && method === "PUT") return this.#put(name, body, options?.headers?.["if-none-match"] === "*");
     if (name && method === "GET") return this.#get(name);
@@ -206,6 +211,25 @@ export class TestMode {
     for (const key of cancel) this.#timers.delete(`${task}/${key}`);
     return { existed };
   }
+}
+
+/** Throws the error of a node for an invalid name. */
+function checkName(namespace: string, name: string): void {
+  for (const [field, text] of Object.entries({ namespace, name })) {
+    const why = whyInvalid(text);
+    if (why === undefined) continue;
+    const error = { pointer: `/${field}`, detail: `the ${field} ${why}`, hint: NAME_HINT };
+    throw new ApiError(422, "invalid_schedule", `${error.pointer}: ${error.detail}`, [error]);
+  }
+}
+
+function whyInvalid(text: string): string | undefined {
+  if (text === "") return "is empty";
+  if ([...text].length > MAX_NAME_LENGTH) return "is longer than 200 characters";
+  if (/^\.+$/.test(text)) return "consists of dots only";
+  if (text.includes("/")) return "has a slash too many: only a schedule has one, as namespace/name";
+  if (/[^\w.-]/.test(text)) return "can only contain letters, digits, '.', '_' and '-'";
+  return undefined;
 }
 
 /** Rejects what a node would, if a schedule has no time, two times, or a time zone that is empty or has no pattern. */

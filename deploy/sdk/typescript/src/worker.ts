@@ -7,7 +7,7 @@ import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Attempt } from "./attempt.js";
-import { type Client, COMMAND_TIMEOUT, ON_HEADERS, query, shutdownTimeout } from "./client.js";
+import { COMMAND_TIMEOUT, ON_HEADERS, query, type Requester, shutdownTimeout } from "./client.js";
 import { ApiError, isUnsupported, UnavailableError } from "./errors.js";
 import type { JobHandler } from "./execute.js";
 import type { Logger } from "./job.js";
@@ -31,6 +31,8 @@ const SHUTDOWN_GRACE = 500;
 const INTERRUPT_GRACE = 1_000;
 /** Maximum number of handlers in the path of a request. */
 const MAX_IN_PATH = 100;
+/** Maximum bytes of those handlers. By default, nginx accepts a request line of 8 KiB, which also has the namespaces. */
+const MAX_BYTES_IN_PATH = 6_000;
 /** Maximum number of handlers in the body of a request. A worker with more names none. */
 const MAX_HANDLERS = 5_000;
 /** Offers to repeat a request that has waited, and so to show that the worker is alive before it gets a lease. */
@@ -70,6 +72,10 @@ export class Worker {
   #polls = 0;
   /** Until this time, requests name no handlers, because a node was too old for them. */
   #unnamedUntil = 0;
+  /** Until this time, long names stay in the path, because a node was too old for handlers in the body. */
+  #inPathUntil = 0;
+  /** True after a proxy has refused the length of a path with handlers. */
+  #isPathRefused = false;
   /** True while the nodes say that another process uses the same name. */
   #sharesName = false;
   /** Ends the reports when the worker does not wait for them anymore. */
@@ -80,7 +86,7 @@ export class Worker {
 
   /** The worker aborts `stop` itself after an error that a retry cannot fix. */
   constructor(
-    private readonly client: Client,
+    private readonly client: Requester,
     private readonly options: WorkerOptions,
     private readonly handler: JobHandler,
     private readonly stop: AbortController,
@@ -189,7 +195,7 @@ export class Worker {
     const reserved = Math.max(0, max - ended);
     this.#reserved += reserved;
     const isNamed = handlers.length <= MAX_HANDLERS && performance.now() >= this.#unnamedUntil;
-    const inPath = isNamed && handlers.length <= MAX_IN_PATH;
+    const inPath = isNamed && this.#prefersPath(handlers);
     // The leases are measured from here.
     const sent = leaseNow();
     return {
@@ -205,6 +211,29 @@ export class Worker {
         this.#wake();
       },
     };
+  }
+
+  #canNameInPath(handlers: readonly string[]): boolean {
+    return handlers.length <= MAX_IN_PATH && !this.#isPathRefused;
+  }
+
+  #prefersPath(handlers: readonly string[]): boolean {
+    if (!this.#canNameInPath(handlers)) return false;
+    return query({ handler: handlers }).length <= MAX_BYTES_IN_PATH || performance.now() < this.#inPathUntil;
+  }
+
+  /** Names the handlers in another way from now on, and returns true, if that can avoid the error of a request. */
+  #moveHandlers({ isNamed, handlers: inBody }: Reservation, error: unknown): boolean {
+    if (!(isNamed && error instanceof ApiError)) return false;
+    if (!inBody && [414, 431].includes(error.status)) {
+      this.#isPathRefused = true;
+      return true;
+    }
+    const refusesBody = inBody && (error.code === "unknown_field" || error.status === 413);
+    if (!refusesBody && !isUnsupported(error)) return false;
+    if (inBody && this.#canNameInPath(inBody)) this.#inPathUntil = performance.now() + RECHECK;
+    else this.#unnamedUntil = performance.now() + RECHECK;
+    return true;
   }
 
   async #poll(): Promise<void> {
@@ -229,11 +258,7 @@ export class Worker {
       if (leases.length === 0 && wait > 0 && !mustAskAgain) await idle();
     } catch (error) {
       if (this.stop.signal.aborted) return;
-      const refusesBody = error instanceof ApiError && (error.code === "unknown_field" || error.status === 413);
-      if ((reservation.isNamed && isUnsupported(error)) || (reservation.handlers && refusesBody)) {
-        this.#unnamedUntil = performance.now() + RECHECK;
-        return;
-      }
+      if (this.#moveHandlers(reservation, error)) return;
       if (!this.options.namespaces.replace(reservation.namespaces, error)) throw error;
     } finally {
       reservation.fill(leases);

@@ -54,7 +54,7 @@ export interface Seen {
 }
 
 /** Returns the status and the code of an error, or nothing to forward the request. */
-export type Refuse = (request: Seen) => readonly [number, string] | undefined;
+export type Refuse = (request: Seen, token: string | undefined) => readonly [number, string] | undefined;
 
 export async function proxy(t: TestContext, target: string, refuse?: Refuse): Promise<{ url: string; seen: Seen[] }> {
   const seen: Seen[] = [];
@@ -62,7 +62,7 @@ export async function proxy(t: TestContext, target: string, refuse?: Refuse): Pr
     const { method, headers, url: path = "" } = request;
     const body = await text(request).catch(() => "");
     seen.push({ path, body });
-    const [status, code] = refuse?.({ path, body }) ?? [];
+    const [status, code] = refuse?.({ path, body }, headers.authorization) ?? [];
     if (status) return void response.writeHead(status).end(JSON.stringify({ code, detail: code }));
     const sent = forward(target + path, { method, headers }, (answer) => {
       answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers));

@@ -16,6 +16,7 @@ const PACKAGE = fileURLToPath(new URL("../..", import.meta.url));
 /** A line of each program. */
 const PROGRAMS = [
   { page: "README.md", name: "readme", expected: "hello Ada" },
+  { page: "README.md", heading: "## Run jobs in a web server", name: "web", expected: "counting the orders" },
   { page: "../../../docs/guides/sdks.md", name: "guide", expected: "payments until" },
 ];
 
@@ -59,8 +60,9 @@ test("the programs of the documentation work and end after SIGTERM, and both mod
   // The tests have already built the package.
   execFileSync("npm", ["pack", "--ignore-scripts", "--silent", "--pack-destination", folder], { cwd: PACKAGE });
   execFileSync("npm", ["install", "--offline", "--silent", "./campanile-0.3.0.tgz"], { cwd: folder });
-  for (const { page, name } of PROGRAMS) {
-    const program = /```[jt]s\n(import .*?)```/s.exec(readFileSync(join(PACKAGE, page), "utf8"))?.[1];
+  for (const { page, heading = "", name } of PROGRAMS) {
+    const text = readFileSync(join(PACKAGE, page), "utf8");
+    const program = /```[jt]s\n(import .*?)```/s.exec(text.slice(text.indexOf(heading)))?.[1];
     assert(program, page);
     writeFileSync(join(folder, `${name}.mts`), program);
   }
@@ -77,7 +79,7 @@ test("the programs of the documentation work and end after SIGTERM, and both mod
 
   const node = await Node.start();
   t.after(() => node.remove());
-  const env = { ...process.env, CAMPANILE_ENDPOINT: node.url, CAMPANILE_TOKEN_FILE: "" };
+  const env = { ...process.env, CAMPANILE_ENDPOINT: node.url, CAMPANILE_TOKEN_FILE: "", PORT: "0" };
   for (const { name, expected } of PROGRAMS) {
     const child = spawn(process.execPath, [`${name}.mjs`], { cwd: folder, env, stdio: ["ignore", "pipe", "inherit"] });
     t.after(() => child.kill("SIGKILL"));

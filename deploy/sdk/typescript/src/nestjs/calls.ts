@@ -4,7 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { inspect } from "node:util";
 
 import { messageOf } from "../errors.js";
-import { type Job, type Logger, PermanentError, RetryError } from "../job.js";
+import { type Job, type Logger, logThrown, PermanentError, RetryError } from "../job.js";
 import type { Method } from "./methods.js";
 
 /** The number of firings whose success a replica remembers. */
@@ -63,15 +63,15 @@ export class Calls {
       await method.call();
     } catch (error) {
       if (error instanceof RetryError || job.signal.aborted) throw error;
-      this.#log(method, error);
-      // The shutdown can be the cause, such as through a listener for SIGTERM that closes a pool.
+      // The shutdown can be the cause, such as through a listener for SIGTERM that closes a pool. The worker logs it.
       if (this.shutdown.aborted) throw error;
+      this.#log(method, error);
       const message = error instanceof Error || typeof error === "string" ? messageOf(error) : inspect(error);
       throw new PermanentError(message, { cause: error });
     }
   }
 
   #log(method: Method, error: unknown): void {
-    this.logger.error(`${method.name}: ${inspect(error)}`);
+    logThrown(this.logger, method.name, error);
   }
 }

@@ -12,6 +12,8 @@ import { MetadataScanner, ModulesContainer } from "@nestjs/core";
 import { Campanile } from "../campanile.js";
 import { LAZY } from "../client.js";
 import type { Logger } from "../job.js";
+import { internals } from "../registry.js";
+import { explainDuplicate } from "./duplicates.js";
 import { LAST_MODULE, LastHooks, orderHooks } from "./lifecycle.js";
 import { NestScheduler } from "./methods.js";
 import { Runner } from "./runner.js";
@@ -33,7 +35,7 @@ const { ConfigurableModuleClass } = new ConfigurableModuleBuilder<CampanileModul
     imports: [...imports, LAST_MODULE],
     providers: [
       ...providers,
-      { provide: Campanile, inject: [OPTIONS], useFactory: createApplication },
+      { provide: Campanile, inject: [OPTIONS, ModulesContainer], useFactory: createApplication },
       { provide: Runner, inject: [OPTIONS, Campanile, ModulesContainer, LastHooks], useFactory: createRunner },
     ],
     exports: [Campanile],
@@ -46,10 +48,13 @@ const { ConfigurableModuleClass } = new ConfigurableModuleBuilder<CampanileModul
  */
 export class CampanileModule extends ConfigurableModuleClass {}
 
-function createApplication(options: CampanileModuleOptions): Campanile {
+function createApplication(options: CampanileModuleOptions, modules: ModulesContainer): Campanile {
   // Where the module is disabled, the files with the credentials often do not exist.
   const lazy = whyDisabled(options) ? { [LAZY]: true } : {};
-  return new Campanile(checkName(options), { ...options, ...lazy, logger: loggerOf(options) });
+  const app = new Campanile(checkName(options), { ...options, ...lazy, logger: loggerOf(options) });
+  const registry = internals.get(app)?.registry;
+  if (registry) registry.explainDuplicate = () => explainDuplicate(modules);
+  return app;
 }
 
 function createRunner(

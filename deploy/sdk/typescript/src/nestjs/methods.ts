@@ -25,6 +25,8 @@ interface Member {
   /** The class of the provider, and the name of the module that provides it. */
   readonly provider: { readonly name: string };
   readonly module: string;
+  /** NestJS creates one for each module that lists the provider. */
+  readonly instance: object;
   readonly call: () => unknown;
   /** Returns what a decorator has stored under this key. */
   readonly metadata: <T>(key: string) => T | undefined;
@@ -204,6 +206,7 @@ function memberOf(instance: object, key: string, module: string): Member | undef
     givenName,
     provider: instance.constructor,
     module,
+    instance,
     // Libraries for transactions or tracing replace methods in their own hooks.
     call: () => Reflect.get(instance, key).call(instance),
     metadata: (name) => Reflect.getMetadata(name, target),

@@ -8,6 +8,7 @@ import { type Logger, Refusal } from "../job.js";
 import { type Framework, internals } from "../registry.js";
 import { fullName } from "../schedule.js";
 import { Calls } from "./calls.js";
+import { providedTwice } from "./duplicates.js";
 import type { Method, NestScheduler } from "./methods.js";
 import { atMostOnce, cronJob, intervalJob } from "./options.js";
 import { type CampanileModuleOptions, checkDelivery, whyDisabled } from "./settings.js";
@@ -57,7 +58,7 @@ export class Runner {
     private readonly logger: Logger,
   ) {
     const { concurrency = CONCURRENCY, ttl = TTL } = options;
-    this.#work = { ...options, concurrency, ttl, signal: this.#stop.signal };
+    this.#work = { ...options, concurrency, ttl, waitForToken: true, signal: this.#stop.signal };
     // The start does not wait for the worker, so it would not see this error.
     limitsOf(this.#work);
     checkDelivery(options);
@@ -206,9 +207,8 @@ export class Runner {
     }
     const schedule = fullName(name, this.#internals.registry.namespace);
     const twin = this.#standIns.get(schedule)?.method;
-    if (twin && twin.provider === method.provider && twin.module !== method.module) {
-      const cause = `${method.provider.name} is a provider of both ${twin.module} and ${method.module}`;
-      throw new TypeError(`${cause}, so it exists twice; provide it in one module, and import that in the other`);
+    if (twin && twin.provider === method.provider && twin.instance !== method.instance) {
+      throw new TypeError(providedTwice(method.provider.name, twin.module, method.module));
     }
     const standIn = new StandIn(method, () => this.#calls.locally(method), this.logger);
     this.app.job(name, options, async (job) => {
