@@ -18,7 +18,9 @@ from lab import ROOT, TOKEN, Lab, Process, free_port
 
 TIMERS = 1000
 DOWNTIME = 5.0
-"""Seconds without a database. Without the wait in the worker, many timers use up their default retries in this time."""
+"""Seconds without a database."""
+MAX_FAILED_ATTEMPTS = 30
+"""Three for each slot. A worker that does not wait for the database fails hundreds of attempts."""
 
 ASYNC_JOBS = """
 
@@ -108,12 +110,13 @@ class Project:
         process = self.lab.start("worker", sys.executable, *worker)
         wait_for("the first reminders", lambda: reminded() >= 20)
         self.postgres.stop()
-        wait_for("a failed attempt in the log", lambda: "OperationalError" in self.read("worker.log"))
         time.sleep(DOWNTIME)
         self.postgres.start()
         wait_for("the end of the backlog", lambda: dead_letters() or reminded() == TIMERS)
-        print(f"{self.read('worker.log').count(': the job raised ')} failed attempts")
+        failed = self.read("worker.log").count(": the job raised ")
+        print(f"{failed} failed attempts")
         assert dead_letters() == []
+        assert 0 < failed <= MAX_FAILED_ATTEMPTS
         return process
 
 
