@@ -7,9 +7,6 @@ use serde_json::Value;
 /// construct a [`ProblemResponse`].
 const LASTING: &str = "a limit is reached";
 
-const SIZE_LIMIT: &str =
-    ": the request exceeds a size limit of a proxy; raise that limit, such as client_max_body_size in nginx";
-
 /// Reasons why a request has no result.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -31,7 +28,7 @@ pub enum Error {
         tried: Vec<TryOutcome>,
     },
     /// The server at this endpoint does not respond like a Campanile node.
-    #[error("unexpected response from {endpoint} (HTTP {status}){}", if is_size_limit(*status) { SIZE_LIMIT } else { "" })]
+    #[error("unexpected response from {endpoint} (HTTP {status}){}", size_limit_hint(*status))]
     UnexpectedResponse {
         /// Address of the server.
         endpoint: String,
@@ -80,6 +77,15 @@ impl Error {
         }
     }
 
+    /// Returns the status with which a node or a proxy has refused the request as too large.
+    pub(super) fn size_limit(&self) -> Option<u16> {
+        match self {
+            Self::UnexpectedResponse { status, .. } => Some(*status),
+            _ => self.status(),
+        }
+        .filter(|status| is_size_limit(*status))
+    }
+
     /// Returns true if a node has rejected the request with this code, such as `already_exists`.
     #[must_use]
     pub fn has_code(&self, code: &str) -> bool {
@@ -90,6 +96,15 @@ impl Error {
 /// Returns true for the statuses with which a proxy refuses a body, a URL or headers that are too long.
 pub(super) const fn is_size_limit(status: u16) -> bool {
     matches!(status, 413 | 414 | 431)
+}
+
+fn size_limit_hint(status: u16) -> String {
+    let setting = match status {
+        413 => "client_max_body_size",
+        414 | 431 => "large_client_header_buffers",
+        _ => return String::new(),
+    };
+    format!(": the request exceeds a size limit of a proxy; raise that limit, such as {setting} in nginx")
 }
 
 /// Formats an error with the failure of each endpoint.

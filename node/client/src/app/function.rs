@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::lease::LeasedFiring;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -13,19 +14,37 @@ use crate::worker::{Job, Outcome};
 /// The error of a function. `?` converts any error to one that is tried again while attempts are left.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
-pub struct Failure(Outcome);
+pub struct Failure {
+    outcome: Outcome,
+    /// False if the function has chosen how it fails.
+    is_unexpected: bool,
+}
 
 impl Failure {
     /// The firing has failed permanently, and is not tried again.
     #[must_use]
     pub fn permanent(error: impl Display) -> Self {
-        Self(Outcome::failed(error.to_string()))
+        Self { outcome: Outcome::failed(error.to_string()), is_unexpected: false }
     }
 
     /// The firing is tried again after at least `wait`, if it has attempts left. More than an hour counts as one.
     #[must_use]
     pub fn retry_after(error: impl Display, wait: Duration) -> Self {
-        Self(Outcome::retry(error.to_string()).retry_after(wait))
+        Self { outcome: Outcome::retry(error.to_string()).retry_after(wait), is_unexpected: false }
+    }
+
+    /// Writes the failure to the application's log, and returns its outcome.
+    fn log(self, job: &Job) -> Outcome {
+        let LeasedFiring { firing, schedule, attempt, .. } = job.leased();
+        let error = &self.outcome.request().error;
+        Job::outside(|| {
+            if self.is_unexpected {
+                tracing::error!(firing, schedule, attempt, error, "job failed");
+            } else {
+                tracing::warn!(firing, schedule, attempt, error, "job failed");
+            }
+        });
+        self.outcome
     }
 }
 
@@ -33,7 +52,10 @@ impl<E: Into<Box<dyn std::error::Error + Send + Sync>>> From<E> for Failure {
     fn from(error: E) -> Self {
         let error = error.into();
         let causes = std::iter::successors(Some(&*error as &dyn std::error::Error), |error| error.source());
-        Self(Outcome::retry(causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")))
+        Self {
+            outcome: Outcome::retry(causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")),
+            is_unexpected: true,
+        }
     }
 }
 
@@ -50,8 +72,10 @@ impl Function {
         T: Serialize,
     {
         Self(Arc::new(move |job| {
-            let running = function(job);
-            Box::pin(async move { running.await.map_or_else(|failure| failure.0, |value| success(&value)) })
+            let running = function(job.clone());
+            Box::pin(async move {
+                running.await.map_or_else(|failure| failure.log(&job), |value| success(&value))
+            })
         }))
     }
 
@@ -92,4 +116,44 @@ fn success(value: &impl Serialize) -> Outcome {
         Err(error) => format!("the returned value is not JSON: {error}"),
     };
     Outcome::succeeded().output(line + "\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::UNIX_EPOCH;
+
+    use tracing::Level;
+    use tracing_subscriber::prelude::*;
+
+    use super::*;
+    use crate::app::Definition;
+    use crate::app::testing::TestApp;
+    use crate::worker::LogWriter;
+
+    /// Records the level of each event.
+    struct Levels(std::sync::mpsc::Sender<Level>);
+
+    impl<S: tracing::Subscriber> tracing_subscriber::Layer<S> for Levels {
+        fn on_event(&self, event: &tracing::Event<'_>, _: tracing_subscriber::layer::Context<'_, S>) {
+            let _ = self.0.send(*event.metadata().level());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_failure_reaches_the_log_of_the_application_and_not_the_output() -> Result<(), crate::Error> {
+        let (sender, levels) = std::sync::mpsc::channel();
+        let output = tracing_subscriber::fmt::layer().with_writer(LogWriter::new);
+        let _guard = tracing::subscriber::set_default(
+            tracing_subscriber::registry().with(Levels(sender)).with(output),
+        );
+        let mut test = TestApp::new("shop", UNIX_EPOCH);
+        let charge = test.app().task("charge", Definition::new(), async |_job, is_intended: bool| {
+            Err::<(), _>(if is_intended { Failure::permanent("declined") } else { "no connection".into() })
+        })?;
+        for (is_intended, level) in [(false, Level::ERROR), (true, Level::WARN)] {
+            assert_eq!(test.run(&charge, &is_intended).await?.output, "");
+            assert_eq!(levels.try_iter().collect::<Vec<_>>(), [level]);
+        }
+        Ok(())
+    }
 }

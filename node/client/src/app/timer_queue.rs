@@ -132,7 +132,10 @@ impl TimerQueue {
                 self.request(&calls).await.map(|result| HashSet::<String>::from_iter(result.existed));
             let sets = calls.iter().filter(|call| call.change.cancelled().is_none()).count();
             match &result {
-                Err(error) if matches!(error.status(), Some(413 | 422)) && calls.len() > 1 => {
+                Err(error)
+                    if matches!(error.size_limit().or(error.status()), Some(413 | 422))
+                        && calls.len() > 1 =>
+                {
                     let second = calls.split_off(calls.len() / 2);
                     parts.extend([second, calls]);
                 }

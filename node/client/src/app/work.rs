@@ -33,7 +33,15 @@ pub(super) async fn run(app: &App, applying: Option<Applying>, stop: Cancellatio
     let status = &app.link.status;
     let _started = status.start();
     let result = start_and_work(app, applying, stop).await;
-    result.inspect_err(|error| status.contact.record(Some(error)))
+    result.inspect_err(|error| {
+        status.contact.record(Some(error));
+        // Nobody may look at the result of a task that runs beside a web server.
+        tracing::error!(
+            application = app.name,
+            error = describe(error),
+            "the application has stopped, and runs no jobs"
+        );
+    })
 }
 
 async fn start_and_work(app: &App, applying: Option<Applying>, stop: CancellationToken) -> Result<(), Error> {

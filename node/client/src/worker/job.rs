@@ -55,7 +55,7 @@ impl StopReason {
 
 tokio::task_local! {
     /// The job whose handler runs in this task.
-    static CURRENT: Job;
+    static CURRENT: Option<Job>;
 }
 
 /// One attempt of a firing.
@@ -93,12 +93,17 @@ impl Job {
     /// Returns the job whose handler calls this. Tasks and threads that the handler spawns have none.
     #[must_use]
     pub fn current() -> Option<Self> {
-        CURRENT.try_with(Self::clone).ok()
+        CURRENT.try_with(Clone::clone).ok().flatten()
     }
 
     /// Runs `work` with this job as the current one.
     pub(crate) fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
-        CURRENT.scope(self.clone(), work)
+        CURRENT.scope(Some(self.clone()), work)
+    }
+
+    /// Runs `log` without a current job, so that [`LogWriter`] does not copy its lines to an output.
+    pub(crate) fn outside(log: impl FnOnce()) {
+        CURRENT.sync_scope(None, log);
     }
 
     /// Returns the key of the timer that caused the firing.

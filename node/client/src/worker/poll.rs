@@ -62,6 +62,8 @@ pub(super) struct Poller {
     was_accepted: AtomicBool,
     /// True while the node says that another process uses the same name.
     shares_name: AtomicBool,
+    /// True once a proxy has refused the URL with the handlers. They are then sent in the body.
+    has_long_url: AtomicBool,
     permanence: NewFeature,
     handler_filter: NewFeature,
     namespace_filter: NewFeature,
@@ -114,6 +116,7 @@ impl Poller {
             shares_name: AtomicBool::new(false),
             user_agent: None,
             was_accepted: AtomicBool::new(false),
+            has_long_url: AtomicBool::new(false),
             permanence: NewFeature::default(),
             handler_filter: NewFeature::default(),
             namespace_filter: NewFeature::default(),
@@ -304,8 +307,9 @@ impl Poller {
         let namespaces = self.namespaces.iter().chain(own.iter().flatten());
         let mut call = namespaces.fold(call, |call, namespace| call.query("namespace", namespace));
         if self.handlers.len() <= state::MAX_HANDLERS && self.handler_filter.is_usable() {
+            let needs_body = self.handlers.len() > MAX_HANDLERS || self.has_long_url.load(Ordering::Relaxed);
             match &mut call.body {
-                Some(RequestBody::Json(body)) if self.handlers.len() > MAX_HANDLERS => {
+                Some(RequestBody::Json(body)) if needs_body => {
                     body["handlers"] = self.handlers.as_slice().into();
                 }
                 _ => call = self.handlers.iter().fold(call, |call, handler| call.query("handler", handler)),
@@ -320,8 +324,11 @@ impl Poller {
         let in_body = matches!(&call.body, Some(RequestBody::Json(body)) if body.get("handlers").is_some());
         let is_unknown = error.status() == Some(400);
         let has_own = has("namespace") && self.namespaces.is_empty();
-        let is_bad_body = in_body && (error.has_code("unknown_field") || error.status() == Some(413));
-        if is_bad_body || ((has("handler") || in_body) && (is_unknown || error.has_code("upgrade_required")))
+        let is_bad_body = in_body && (error.has_code("unknown_field") || error.size_limit() == Some(413));
+        if has("handler") && matches!(error.size_limit(), Some(414 | 431)) {
+            self.has_long_url.store(true, Ordering::Relaxed);
+        } else if is_bad_body
+            || ((has("handler") || in_body) && (is_unknown || error.has_code("upgrade_required")))
         {
             self.handler_filter.set_rejected();
         } else if has("permanent") && is_unknown {

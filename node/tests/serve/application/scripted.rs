@@ -303,3 +303,19 @@ async fn a_change_of_timers_creates_the_missing_tasks_and_is_repeated_once() {
     assert!(tasks[2].cancel("key").await.unwrap_err().has_code("not_found"));
     assert_eq!(node.lines().iter().filter(|line| line.contains("/never/")).count(), 2);
 }
+
+#[tokio::test]
+async fn handlers_move_into_the_body_when_a_proxy_refuses_the_url() {
+    let node = Node::start(|request| match request.query.len() {
+        8_000.. => json_response(414, json!("Request-URI Too Large")),
+        _ => json_response(200, json!([])),
+    });
+    let handlers = (0..100).map(|number| format!("billing/{number:063}"));
+    let worker =
+        Worker::new(client(&node.url()), Options::new("shop", "test")).unwrap().with_handlers(handlers);
+    let stop = CancellationToken::new();
+    let running = tokio::spawn(worker.run(|_job| async { Outcome::succeeded() }, stop.clone()));
+    until(|| node.requests().iter().any(|request| request.body["handlers"][99].is_string())).await;
+    stop.cancel();
+    in_time(running).await.unwrap().unwrap();
+}
