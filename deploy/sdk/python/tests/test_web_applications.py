@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime, timezone
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 from uuid import UUID
@@ -117,11 +118,12 @@ class Order:
     id: UUID
     at: datetime
     customer: Model
+    price: Decimal = Decimal("1.10")
 
 
 def test_each_payload_takes_common_objects(node: Node) -> None:
     order = Order(UUID(int=1), datetime(2030, 1, 2, tzinfo=timezone.utc), Model())
-    plain = {"id": str(order.id), "at": "2030-01-02T00:00:00+00:00", "customer": {"mode": "json"}}
+    plain = {"id": str(order.id), "at": "2030-01-02T00:00:00+00:00", "customer": {"mode": "json"}, "price": "1.10"}
     app = application(node, "payloads")
     task = app.task(name="ship", payload=order)(lambda: None)
     app.apply()

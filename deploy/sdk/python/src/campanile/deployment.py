@@ -195,7 +195,8 @@ class Deployment:
         for warning in answer["warnings"]:
             # An application that starts stores its schedules before it asks for work.
             if not (self._stop and warning.get("code") == "no_worker") and not _has_dst_rule(warning, schedules):
-                subject = _with_name(warning["pointer"], names) or f"application {self._application}"
+                is_of_job = warning["pointer"].startswith("/schedules/")
+                subject = _with_name(warning["pointer"], names) if is_of_job else f"application {self._application}"
                 logger.warning("%s: %s", subject, warning["message"].removeprefix(f"{subject} "))
         changes = Changes(*(answer.get(kind, []) for kind in ("created", "changed", "unchanged", "pruned", "retired")))
         for name in [] if dry_run else changes.pruned:

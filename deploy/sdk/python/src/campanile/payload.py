@@ -5,12 +5,13 @@ from __future__ import annotations
 import dataclasses
 import json
 from datetime import date, time
+from decimal import Decimal
 from uuid import UUID
 
 
 def encode_object(value: object) -> object:
-    """Returns the JSON form of a UUID, a date or time, a dataclass or a Pydantic model. It is a `default` of `json`."""
-    if isinstance(value, UUID):
+    """Returns the JSON form of a UUID, a decimal, a date or time, a dataclass or a Pydantic model, for `json`."""
+    if isinstance(value, UUID | Decimal):
         return str(value)
     if isinstance(value, date | time):
         return value.isoformat()

@@ -27,7 +27,7 @@ use crate::service::schedules::unexpected;
 use crate::service::write::{Caller, PlanOutcome, PlanWithService, WriteError, rejection_error};
 
 const WARNING_CODE: &str = "other_deployment";
-const REMEDY: &str = "unless a rollout is in progress, give all replicas the same definitions";
+const REMEDY: &str = "unless a rollout is in progress, give all replicas the same definitions, and each application its own name";
 
 impl Service {
     /// Claims that a deployment runs.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from argparse import ArgumentParser
 from dataclasses import asdict
 from typing import Any
@@ -12,6 +13,10 @@ from ....application import Campanile
 from ....client import CampanileError
 from ....django_connections import close_connections
 from ...settings import application, job_modules
+
+NOTICE_AFTER = 3.0
+"""The seconds after which `apply` says that it is waiting."""
+REMEDY = "if no node is running, start one with `campanile serve --dev`, or set CAMPANILE_ENDPOINT"
 
 
 class Command(BaseCommand):  # type: ignore[misc]
@@ -33,7 +38,8 @@ class Command(BaseCommand):  # type: ignore[misc]
         app = application()
         if not app._schedules:
             files = " or ".join(f"{module}.py" for module in job_modules()) or "a module"
-            raise CommandError(f"no jobs are declared; declare them in {files} of an app in INSTALLED_APPS")
+            remedy = f"declare them in {files} of an app in INSTALLED_APPS, or change JOB_MODULES"
+            raise CommandError(f"no jobs are declared; {remedy}")
         try:
             if options["action"] == "apply":
                 self._apply(app, options["dry_run"])
@@ -43,9 +49,15 @@ class Command(BaseCommand):  # type: ignore[misc]
             raise CommandError(str(error)) from error
 
     def _apply(self, app: Campanile, dry_run: bool) -> None:
-        for change, names in asdict(app.apply(dry_run=dry_run)).items():
+        notice = threading.Timer(NOTICE_AFTER, self.stderr.write, [f"waiting for the cluster; {REMEDY}"])
+        notice.start()
+        try:
+            changes = app.apply(dry_run=dry_run)
+        finally:
+            notice.cancel()
+        for change, names in asdict(changes).items():
             for name in names:
-                self.stdout.write(f"{change} {name}")
+                self.stdout.write(f"{change} {name}{' (dry run)' if dry_run else ''}")
 
     def _run(self, app: Campanile, options: dict[str, Any]) -> None:
         if options["verbosity"] > 0:
