@@ -30,6 +30,7 @@ mod self_reports;
 mod stalled_worker;
 mod teams;
 mod timers;
+mod webhook_rate;
 mod write_forwarding;
 mod wrong_disks;
 

@@ -74,6 +74,7 @@ mod queue;
 #[allow(clippy::wildcard_enum_match_arm, reason = "it has no rules of `apply`")]
 pub mod recreate;
 mod release;
+mod rename;
 mod restore;
 mod retention;
 mod schedule;

@@ -22,7 +22,7 @@ use crate::model::schedule::Schedule;
 use crate::primitives::id::{BackfillId, ScheduleUid};
 use crate::primitives::time::Timestamp;
 use crate::state::MachineState;
-use crate::state::due::{LOGGED_HANDLERS, Served, WorkerRef};
+use crate::state::due::{DispatchIndex, LOGGED_HANDLERS, Served, WorkerRef};
 
 /// Returns when the next tick has something to decide.
 pub fn next_due(state: &MachineState) -> Option<Timestamp> {
@@ -35,13 +35,26 @@ pub fn next_due(state: &MachineState) -> Option<Timestamp> {
 
 /// Returns when the next firing is ready for a node to send. Reads one firing per host.
 pub fn next_work(state: &MachineState) -> Option<Timestamp> {
-    state.due().sends().first_at()
+    let queued = state.due().queued_sends();
+    let queued = queued.filter_map(|(name, sends)| opens_at(state, name, sends.first_at()?, state.clock()));
+    queued.chain(state.due().sends().first_at()).min()
 }
 
-/// Returns the firings that nodes can send now, the longest waiting first. It iterates over all of them, so
-/// it is only for tests. The dispatcher queries host by host ([`crate::state::due::DispatchIndex`]).
+/// Returns how many further leases the pause and the `max_in_flight` of a queue allow.
+pub fn free_slots(state: &MachineState, name: &str) -> u32 {
+    state.queue(name).map_or(u32::MAX, |queue| queue.free_slots(state.due().queued().counts(name).leased))
+}
+
+/// Returns how many leases a queue can grant at `now`.
+pub fn available_leases(state: &MachineState, name: &str, now: Timestamp) -> u32 {
+    free_slots(state, name).min(state.queue(name).map_or(u32::MAX, |queue| queue.available_tokens(now)))
+}
+
+/// Returns the firings that nodes can send now, the longest waiting first, regardless of the limits of queues. It
+/// iterates over all of them, so it is only for tests. The dispatcher queries host by host ([`DispatchIndex`]).
 pub fn work_now(state: &MachineState, now: Timestamp) -> Vec<&Arc<Firing>> {
-    let mut work: Vec<_> = state.due().sends().iter().filter(|(at, _)| *at <= now).collect();
+    let waiting = state.due().all_sends().flat_map(DispatchIndex::iter);
+    let mut work: Vec<_> = waiting.filter(|(at, _)| *at <= now).collect();
     work.sort_unstable();
     work.into_iter().filter_map(|(_, id)| state.firing(id)).collect()
 }
@@ -95,18 +108,24 @@ pub fn queue_opens_at(
     let at = with_served(state, name, taker, now, |served| {
         state.due().queued().next_ready_at(name, worker, served)
     });
-    let at = at?.max(now);
-    let Some(queue) = state.queue(name) else { return Some(at) };
-    let leased = state.due().queued().counts(name).leased;
-    if queue.paused.is_some() || queue.settings.max_in_flight.is_some_and(|max| leased >= max) {
-        return None;
-    }
-    Some(queue.next_available_at(now).map_or(at, |opens| opens.max(at)))
+    let webhook_at = first_webhook_at(state, name).filter(|_| taker.is_none());
+    opens_at(state, name, at.into_iter().chain(webhook_at).min()?, now)
+}
+
+/// Returns when the limits of a queue allow a lease on a firing that is ready at `ready_at`. `None` if it is paused or full.
+fn opens_at(state: &MachineState, name: &str, ready_at: Timestamp, now: Timestamp) -> Option<Timestamp> {
+    let next_token = state.queue(name).and_then(|queue| queue.next_available_at(now));
+    (free_slots(state, name) > 0).then(|| next_token.unwrap_or(now).max(ready_at))
 }
 
 /// Returns from when on the first firing of a queue can start, without its pause and its limits.
 pub fn queue_ready_at(state: &MachineState, name: &Arc<str>) -> Option<Timestamp> {
-    state.due().queued().next_ready_at(name, None, Served::ALL)
+    let at = state.due().queued().next_ready_at(name, None, Served::ALL);
+    at.into_iter().chain(first_webhook_at(state, name)).min()
+}
+
+fn first_webhook_at(state: &MachineState, queue: &Arc<str>) -> Option<Timestamp> {
+    state.due().sends_in(Some(queue))?.first_at()
 }
 
 /// Returns the functions of a worker with the other names that its tasks have or had, sorted. `None` if there are none.
@@ -182,7 +201,7 @@ fn with_served<T>(
     })
 }
 
-/// What keeps workers from leasing the firings of a definition, although they may be there.
+/// What keeps workers and nodes from leasing the firings of a definition, although they may be there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum QueueLimit {
     /// The queue is paused.
@@ -197,14 +216,15 @@ pub enum QueueLimit {
 
 /// Returns the pause or the limit of a queue that holds the firings of a definition.
 pub fn queue_limit(state: &MachineState, definition: &Definition, now: Timestamp) -> Option<QueueLimit> {
-    let (name, queued) = (definition.target.queue()?, state.due().queued());
+    let (name, queued) = (definition.target.limiting_queue()?, state.due().queued());
     let of_settings = state.queue(name).and_then(|queue| {
         let is_full = |max: &u32| queued.counts(name).leased >= *max;
         (queue.paused.as_ref().map(|_| QueueLimit::Paused))
             .or_else(|| queue.settings.max_in_flight.filter(is_full).map(QueueLimit::InFlight))
             .or_else(|| queue.next_available_at(now).map(QueueLimit::Rate))
     });
-    let lacks_room = || definition.concurrency_key.as_ref().is_some_and(|key| !queued.has_room(name, key));
+    let key = definition.concurrency_key.as_ref().filter(|_| definition.target.queue().is_some());
+    let lacks_room = || key.is_some_and(|key| !queued.has_room(name, key));
     of_settings.or_else(|| lacks_room().then_some(QueueLimit::Key))
 }
 

@@ -543,7 +543,7 @@ impl MachineState {
     fn count_names(&mut self, definition: &Definition, by: i32) {
         self.calendar_users.count(definition.exclude.iter().filter_map(Exclusion::calendar), by);
         self.secret_users.count(definition.secrets().map(|name| &**name), by);
-        self.queue_users.count(definition.queues().map(|name| &**name), by);
+        self.queue_users.count(definition.limiting_queues().map(|name| &**name), by);
         self.count_worker_groups(definition, by);
     }
 

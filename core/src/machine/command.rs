@@ -12,7 +12,7 @@ use strum::{IntoStaticStr, VariantNames};
 use super::alerts::{dismiss, incident, notice, problem};
 use super::{
     ApplyContext, backfill, bulk, calendar, cluster, deployment, lease, maintenance, manual, namespace, ping,
-    queue, restore, retention, schedule, tick, token, workers,
+    queue, rename, restore, retention, schedule, tick, token, workers,
 };
 use crate::model::event::LedgerDigest;
 use crate::model::reply::Reply;
@@ -29,7 +29,7 @@ pub use super::bulk::{ApplyStaged, BulkApply, StageSchedules};
 pub use super::calendar::{DeleteCalendar, NextChange, PutCalendar, RecomputeNext, SetTzdbVersion};
 pub use super::cluster::{AdmitNode, LeaderEpoch, RecordIdentities};
 pub use super::decide::{Decision, Fire};
-pub use super::deployment::{ClaimDeployment, RenameTask};
+pub use super::deployment::ClaimDeployment;
 pub use super::dropped::Skip;
 pub use super::follow_up::FireFollowUp;
 pub use super::lease::{BeginAttempt, BeginAttempts, ExtendLease, LeaseFromQueue, LeaseOps};
@@ -41,6 +41,7 @@ pub use super::queue::{
     DeleteQueue, DeleteSecret, DiscardDeadLetters, PauseQueue, PutQueue, PutSecret, ReencryptSecrets,
     ReencryptedSecret, ResumeQueue,
 };
+pub use super::rename::{RenameSchedule, RenameTask};
 pub use super::restore::{RecordRestore, ReleaseRestore};
 pub use super::retention::{TruncateLedger, WriteCheckpoint};
 pub use super::schedule::{DeleteSchedule, PauseSchedule, PutSchedule, ResumeSchedule, SetWatermark};
@@ -219,7 +220,7 @@ operations! {
     /// Ends the hold of a restored cluster.
     ReleaseRestore(ReleaseRestore) by user => restore::release;
     /// Gives a task another name.
-    RenameTask(RenameTask) by user => deployment::rename_task;
+    RenameTask(RenameTask) by user => rename::task;
     /// Forgets the failures and the lost work of a schedule.
     DismissFailure(DismissFailure) by user => dismiss::dismiss;
     /// Records which problems form an incident, and what was sent about them.
@@ -230,6 +231,8 @@ operations! {
     PauseWorker(PauseWorker) by user => workers::pause;
     /// Ends the pause of a worker.
     ResumeWorker(ResumeWorker) by user => workers::resume;
+    /// Gives a schedule that is no task another name.
+    RenameSchedule(RenameSchedule) by user => rename::schedule;
 }
 
 #[cfg(test)]

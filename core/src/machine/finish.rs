@@ -139,7 +139,7 @@ fn record_end(
         let letter = DeadLetterRecord {
             firing: firing.id,
             schedule: name.clone(),
-            queue: firing.definition.target.queue().cloned(),
+            queue: firing.definition.target.limiting_queue().cloned(),
             kind: firing.kind,
             state,
             ended_at: cx.commit.at,

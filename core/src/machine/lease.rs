@@ -24,7 +24,7 @@ use crate::model::queue::{LEASE_TTL, MAX_LEASES, Namespaces, Queue};
 use crate::model::reply::{LeaseError, LeaseExtension, LeaseOpsResult, LeasedFiring, Rejection, Reply};
 use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::AttemptNumber;
-use crate::primitives::time::Span;
+use crate::primitives::time::{Span, Timestamp};
 use crate::query::{self, Taker};
 use crate::state::due::WorkerRef;
 
@@ -172,6 +172,12 @@ fn begin_one(cx: &mut ApplyContext<'_>, holder: &Holder, item: &BeginAttempt) ->
     if settle::end_overdue(cx, firing.id) {
         return Err(LeaseError::NotLive);
     }
+    if let Some(queue) = firing.definition.target.limiting_queue() {
+        if query::free_slots(cx.state, queue) == 0 {
+            return Err(LeaseError::Held);
+        }
+        take_token(cx, queue).map_err(LeaseError::NotYet)?;
+    }
     Ok(grant(cx, &firing, holder.clone(), item.ttl))
 }
 
@@ -208,7 +214,7 @@ pub(super) fn take(
             phase::postpone(cx, firing.id, cx.commit.at + SUSPECT_WAITS, Wait::Own);
             continue;
         }
-        if !take_token(cx, &command.queue) {
+        if take_token(cx, &command.queue).is_err() {
             break;
         }
         let lease = grant(cx, &firing, Holder::Worker(command.worker.clone()), ttl);
@@ -224,7 +230,6 @@ pub(super) fn take(
 
 /// Returns the next firing for a worker, unless the queue is paused or at its limit.
 fn next_firing(cx: &ApplyContext<'_>, command: &LeaseFromQueue) -> Option<Arc<Firing>> {
-    let (queued, name) = (cx.state.due().queued(), &command.queue);
     // In a flood of timers, other firings get every second lease. The parity of the time alternates the start, so that
     // this also holds when each entry grants a single lease.
     let prefers_others = (cx.commit.at.as_millis() % 2 == 0) == cx.leases_given.is_multiple_of(2);
@@ -233,22 +238,18 @@ fn next_firing(cx: &ApplyContext<'_>, command: &LeaseFromQueue) -> Option<Arc<Fi
     } else {
         usize::MAX
     };
-    let id = query::next_in_queue(cx.state, name, command.taker(), cx.commit.at, flood)?;
-    let leased = queued.counts(name).leased;
-    let is_open = cx.state.queue(name).is_none_or(|queue| {
-        queue.paused.is_none() && queue.settings.max_in_flight.is_none_or(|max| leased < max)
-    });
-    cx.state.firing(id).filter(|_| is_open).cloned()
+    let id = query::next_in_queue(cx.state, &command.queue, command.taker(), cx.commit.at, flood)?;
+    cx.state.firing(id).filter(|_| query::free_slots(cx.state, &command.queue) > 0).cloned()
 }
 
-/// Takes one lease from the rate of a queue. Returns `false` if none is available.
-fn take_token(cx: &mut ApplyContext<'_>, name: &Arc<str>) -> bool {
-    let Some(queue) = cx.state.queue(name) else { return true };
-    let (Some(rate), Some(bucket)) = (queue.settings.rate, queue.bucket) else { return true };
-    let Some(bucket) = bucket.taken(rate, cx.commit.at) else { return false };
+/// Takes one lease from the rate of a queue. Fails with the time of the next one if none is available.
+fn take_token(cx: &mut ApplyContext<'_>, name: &Arc<str>) -> Result<(), Timestamp> {
+    let (Some(queue), now) = (cx.state.queue(name), cx.commit.at) else { return Ok(()) };
+    let (Some(rate), Some(bucket)) = (queue.settings.rate, queue.bucket) else { return Ok(()) };
+    let bucket = bucket.taken(rate, now).ok_or_else(|| bucket.next_at(rate, now).unwrap_or(now))?;
     let queue = Queue { bucket: Some(bucket), ..Queue::clone(queue) };
     cx.state.queues.insert(name.clone(), Arc::new(queue));
-    true
+    Ok(())
 }
 
 /// Extends a lease, and stores its checkpoint. This writes no ledger row, because it decides nothing.

@@ -131,7 +131,7 @@ pub(super) fn delete(cx: &mut ApplyContext<'_>, command: &DeleteQueue) -> Result
     }
     cx.state.remove_queue(&command.name);
     // The queue may have been paused, so its deferred work is due again.
-    defer::review(cx, |schedule| schedule.definition.target.queue() == Some(&command.name));
+    defer::review(cx, |schedule| schedule.definition.target.limiting_queue() == Some(&command.name));
     cx.emit(Event::QueueDeleted { name: command.name.clone(), by: command.request.by.clone() });
     Ok(Reply::Deleted(true))
 }
@@ -158,7 +158,7 @@ pub(super) fn resume(cx: &mut ApplyContext<'_>, command: &ResumeQueue) -> Result
         return Ok(Reply::Queue(Change::Unchanged, index));
     }
     change_queue(cx, &command.name, &command.request.by, |queue, _| queue.paused = None)?;
-    defer::review(cx, |schedule| schedule.definition.target.queue() == Some(&command.name));
+    defer::review(cx, |schedule| schedule.definition.target.limiting_queue() == Some(&command.name));
     cx.emit(Event::QueueResumed { name: command.name.clone(), by: command.request.by.clone() });
     Ok(Reply::Queue(Change::Changed, cx.commit.index))
 }

@@ -109,10 +109,24 @@ pub struct SetWatermark {
 /// Creates or replaces a schedule.
 pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutSchedule) -> Result<Reply, Rejection> {
     check_put(cx, command)?;
-    if command.definition.actions().next().is_some() || !command.definition.upstream().is_empty() {
-        CycleCheck::default().check(cx, &command.name, &command.definition)?;
-    }
+    check_cycles(cx, command)?;
     write(cx, command, ScheduleUid::of(cx.commit.index, 0)).map(Reply::Schedule)
+}
+
+/// Gives a schedule a new revision, even if its definition is the same.
+pub(super) fn revise(cx: &mut ApplyContext<'_>, command: &PutSchedule) -> Result<Reply, Rejection> {
+    let schedule = cx.state.named(&command.name).cloned().ok_or(Rejection::NotFound)?;
+    check_put(cx, command)?;
+    check_cycles(cx, command)?;
+    edit(cx, command, &schedule).map(Reply::Schedule)
+}
+
+fn check_cycles(
+    cx: &ApplyContext<'_>,
+    PutSchedule { name, definition, .. }: &PutSchedule,
+) -> Result<(), Rejection> {
+    let has_links = definition.actions().next().is_some() || !definition.upstream().is_empty();
+    if has_links { CycleCheck::default().check(cx, name, definition) } else { Ok(()) }
 }
 
 /// Creates or replaces a schedule of a set. A new one gets `new_uid`. The caller checks for follow-up cycles.

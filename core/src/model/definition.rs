@@ -167,6 +167,11 @@ impl Definition {
         self.targets().filter_map(Target::queue)
     }
 
+    /// Like [`Definition::queues`], including the queues that limit its webhooks.
+    pub fn limiting_queues(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.targets().filter_map(Target::limiting_queue)
+    }
+
     /// Returns the queues in which its firings and notifications need certain workers, with these workers.
     pub fn worker_selections(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<WorkerSelection>)> {
         let queues = self.targets().filter_map(Target::queue_target);

@@ -397,6 +397,8 @@ impl Firing {
         }
         match (self.definition.policy.deadline, &self.definition.target) {
             (_, Target::Ping(ping, _)) => (from + ping.grace).min(self.deadline()),
+            // The limits of a queue can delay a firing for any time.
+            (_, Target::Webhook(webhook)) if webhook.queue.0.is_some() => self.deadline(),
             (Deadline::Unset, Target::Webhook(_) | Target::Backup(..)) => from + SEND_WITHIN,
             (Deadline::Unset, _) if self.worker.is_some() => from + LEASE_WITHIN,
             _ => self.deadline(),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::definition::Definition;
+use super::definition::{Definition, ScheduleName};
 use super::schedule::Schedule;
 use crate::primitives::format::Since;
 use crate::primitives::id::LogIndex;
@@ -148,6 +148,19 @@ impl Windows {
         let mut ended: Vec<_> = self.iter().filter(|window| window.until <= now).cloned().collect();
         ended.sort_by_key(|window| std::cmp::Reverse(window.until));
         ended.iter().skip(kept_ended).for_each(|window| self.remove(window));
+    }
+
+    /// Lets the windows of one schedule select it by its new name, unless they have ended by `now`.
+    pub(crate) fn rename(&mut self, from: &ScheduleName, to: &ScheduleName, now: Timestamp) {
+        for (key, mut window) in self.0.clone() {
+            let Selector { namespace, schedule, .. } = &window.selector;
+            if (namespace.as_deref(), schedule.0.as_deref()) == (Some(from.namespace()), Some(from.name()))
+                && window.until > now
+            {
+                Arc::make_mut(&mut window).selector.schedule = Since(Some(to.name().into()));
+                self.0.insert(key, window);
+            }
+        }
     }
 
     pub(crate) fn remove(&mut self, window: &Maintenance) {

@@ -1,4 +1,4 @@
-//! Queues, from which workers lease firings, and their limits.
+//! Queues and their limits. Workers lease firings from a queue, and a webhook can name one to share its limits.
 //!
 //! This module has only the settings. The firings of a queue are in the index ([`crate::state::due`]), in the order
 //! in which they are leased. A queue without settings exists with the defaults as soon as a schedule names
@@ -123,6 +123,11 @@ impl TokenBucket {
         Some(Self { units, ..filled })
     }
 
+    /// Returns how many leases are available at `now`.
+    fn available(self, rate: Rate, now: Timestamp) -> u32 {
+        u32::try_from(self.filled(rate, now).units / rate.per.as_millis()).unwrap_or(u32::MAX)
+    }
+
     /// Returns when the next lease is available, or `None` if one is available at `now`.
     pub(crate) fn next_at(self, rate: Rate, now: Timestamp) -> Option<Timestamp> {
         let filled = self.filled(rate, now);
@@ -132,6 +137,17 @@ impl TokenBucket {
 }
 
 impl Queue {
+    /// Returns how many further leases its pause and `max_in_flight` allow, if `leased` firings have one.
+    pub fn free_slots(&self, leased: u32) -> u32 {
+        let max = if self.paused.is_some() { Some(0) } else { self.settings.max_in_flight };
+        max.map_or(u32::MAX, |max| max.saturating_sub(leased))
+    }
+
+    /// Returns how many leases the rate allows at `now`.
+    pub fn available_tokens(&self, now: Timestamp) -> u32 {
+        self.bucket.zip(self.settings.rate).map_or(u32::MAX, |(bucket, rate)| bucket.available(rate, now))
+    }
+
     /// Returns when the rate allows the next lease, or `None` if it allows one now.
     pub fn next_available_at(&self, now: Timestamp) -> Option<Timestamp> {
         self.bucket?.next_at(self.settings.rate?, now)

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use super::{FiringOverrides, Planner};
 use crate::machine::command::{
-    BulkApply, Decision, DeleteSchedule, Operation, PauseSchedule, Precondition, PutSchedule, RequestMeta,
-    ResumeSchedule, StageSchedules, Trigger, WaitingFirings,
+    BulkApply, Decision, DeleteSchedule, Operation, PauseSchedule, Precondition, PutSchedule, RenameSchedule,
+    RenameTask, RequestMeta, ResumeSchedule, StageSchedules, Trigger, WaitingFirings,
 };
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::occurrences::SpecError;
@@ -88,6 +88,27 @@ impl Planner {
             rules_at: state.rules_at(),
             request: wanted.request,
         })
+    }
+
+    /// Plans to give a schedule or a task another name.
+    /// Fails if a spec cannot be evaluated.
+    pub fn rename(
+        &mut self,
+        state: &MachineState,
+        at: Timestamp,
+        (from, to): (ScheduleName, ScheduleName),
+        request: RequestMeta,
+    ) -> Result<Operation, SpecError> {
+        let Some(schedule) =
+            state.named(&from).filter(|it| !it.is_task() && state.has(Gate::ScheduleRenames))
+        else {
+            return Ok(Operation::RenameTask(RenameTask { from, to, request, needs: Needs }));
+        };
+        let wanted = WriteTarget { name: from, condition: Precondition::None, request };
+        let PutSchedule { name: from, seen, before, next_at, rules_at, request, .. } =
+            self.put_schedule(state, at, wanted, schedule.definition.clone())?;
+        let rename = RenameSchedule { from, to, seen, before, next_at, rules_at, request, needs: Needs };
+        Ok(Operation::RenameSchedule(rename))
     }
 
     pub fn delete(&mut self, state: &MachineState, at: Timestamp, wanted: WriteTarget) -> Operation {

@@ -240,7 +240,7 @@ impl HealthContext<'_> {
         if self.ongoing_problem(schedule).is_some() {
             return Timestamp::EPOCH;
         }
-        let queue = schedule.definition.target.queue().and_then(|name| self.state.queue(name));
+        let queue = schedule.definition.target.limiting_queue().and_then(|name| self.state.queue(name));
         let resumed = self.state.problems().missed_work_of(schedule.uid).and_then(|missed| missed.resumed_at);
         queue.map(|queue| queue.updated_at).max(resumed).unwrap_or(Timestamp::EPOCH)
     }

@@ -220,7 +220,7 @@ pub fn for_firing<'a>(state: &'a MachineState, firing: &'a Firing, now: Timestam
 }
 
 fn queue_pause<'a>(state: &'a MachineState, definition: &'a Definition) -> Option<Hold<'a>> {
-    let name = definition.target.queue()?;
+    let name = definition.target.limiting_queue()?;
     Some(Hold::QueuePause(name, state.queue(name)?.paused.as_ref()?.at))
 }
 

@@ -53,6 +53,8 @@ pub struct DueIndex {
     waits: OrdSet<(Timestamp, FiringId)>,
     /// For dispatchers: firings that nodes send.
     sends: DispatchIndex,
+    /// For dispatchers: webhooks that name a queue, by that queue. So a backlog behind its limits is skipped in one step.
+    queued_sends: OrdMap<Arc<str>, DispatchIndex>,
     /// For workers: firings in queues.
     queued: QueueIndex,
     /// Firings that are blocked by earlier ones, in the order of their decision.
@@ -97,8 +99,10 @@ impl DueIndex {
             Phase::Running(lease) => {
                 self.leases.insert((lease.until, id));
                 self.suspects.extend(suspect_of(firing));
-                if let Some(key) = queue_key(firing) {
-                    self.queued.enter_leased(key);
+                match waits_in(firing) {
+                    WaitsIn::Queue(key) => self.queued.enter_leased(key),
+                    WaitsIn::Host(_, Some(queue)) => self.queued.count(queue, |counts| counts.leased += 1),
+                    WaitsIn::Host(_, None) | WaitsIn::Nowhere => {}
                 }
             }
             // Its schedule is paused, so workers and dispatchers must not find it. A freeze sets a later start instead.
@@ -107,12 +111,19 @@ impl DueIndex {
                 WaitsIn::Queue(key) => {
                     self.queued.enter_waiting(with_owner(key, id, schedules), earliest_start(firing), id)
                 }
-                WaitsIn::Host(host) => self.sends.enter(
-                    (namespace_of(id, schedules), host),
-                    earliest_start(firing),
-                    id,
-                    firing.kind,
-                ),
+                WaitsIn::Host(host, queue) => {
+                    queue
+                        .into_iter()
+                        .for_each(|queue| self.queued.count(queue, |counts| counts.waiting += 1));
+                    self.change_sends(queue, |sends| {
+                        sends.enter(
+                            (namespace_of(id, schedules), host),
+                            earliest_start(firing),
+                            id,
+                            firing.kind,
+                        );
+                    });
+                }
                 WaitsIn::Nowhere => {}
             },
         }
@@ -138,8 +149,10 @@ impl DueIndex {
             Phase::Running(lease) => {
                 self.leases.remove(&(lease.until, id));
                 suspect_of(firing).iter().for_each(|suspect| _ = self.suspects.remove(suspect));
-                if let Some(key) = queue_key(firing) {
-                    self.queued.leave_leased(key);
+                match waits_in(firing) {
+                    WaitsIn::Queue(key) => self.queued.leave_leased(key),
+                    WaitsIn::Host(_, Some(queue)) => self.queued.count(queue, |counts| counts.leased -= 1),
+                    WaitsIn::Host(_, None) | WaitsIn::Nowhere => {}
                 }
             }
             Phase::Waiting { .. } | Phase::Ready if firing.is_on_hold.0 => {}
@@ -147,17 +160,34 @@ impl DueIndex {
                 WaitsIn::Queue(key) => {
                     self.queued.leave_waiting(with_owner(key, id, schedules), earliest_start(firing), id)
                 }
-                WaitsIn::Host(host) => self.sends.leave(
-                    (namespace_of(id, schedules), host),
-                    earliest_start(firing),
-                    id,
-                    firing.kind,
-                ),
+                WaitsIn::Host(host, queue) => {
+                    queue
+                        .into_iter()
+                        .for_each(|queue| self.queued.count(queue, |counts| counts.waiting -= 1));
+                    self.change_sends(queue, |sends| {
+                        sends.leave(
+                            (namespace_of(id, schedules), host),
+                            earliest_start(firing),
+                            id,
+                            firing.kind,
+                        );
+                    });
+                }
                 WaitsIn::Nowhere => {}
             },
         }
         if let Some(key) = concurrency_key(firing) {
             self.keyed.remove(&(key, id));
+        }
+    }
+
+    /// Changes the dispatch index of a queue, or that of the firings without one.
+    fn change_sends(&mut self, queue: Option<&Arc<str>>, change: impl FnOnce(&mut DispatchIndex)) {
+        let Some(queue) = queue else { return change(&mut self.sends) };
+        let sends = self.queued_sends.entry(queue.clone()).or_default();
+        change(sends);
+        if sends.is_empty() {
+            self.queued_sends.remove(queue);
         }
     }
 
@@ -309,9 +339,24 @@ impl DueIndex {
         self.deadlines.iter().copied()
     }
 
-    /// Returns the firings that nodes send.
+    /// Returns the firings that nodes send, except for those that name a queue.
     pub fn sends(&self) -> &DispatchIndex {
         &self.sends
+    }
+
+    /// Returns the waiting webhooks that name this queue, or those without one.
+    pub fn sends_in(&self, queue: Option<&Arc<str>>) -> Option<&DispatchIndex> {
+        queue.map_or(Some(&self.sends), |queue| self.queued_sends.get(queue))
+    }
+
+    /// Returns the waiting webhooks of each queue that has any.
+    pub fn queued_sends(&self) -> impl Iterator<Item = (&Arc<str>, &DispatchIndex)> {
+        self.queued_sends.iter()
+    }
+
+    /// Returns the firings that nodes send, with or without a queue.
+    pub fn all_sends(&self) -> impl Iterator<Item = &DispatchIndex> {
+        std::iter::once(&self.sends).chain(self.queued_sends.values())
     }
 
     /// Returns the firings in queues.
@@ -328,14 +373,18 @@ fn suspect_of(firing: &Firing) -> Option<(Arc<str>, FiringId)> {
 /// Where a firing waits until an attempt starts.
 enum WaitsIn<'a> {
     Queue(QueueKey),
-    Host(&'a str),
+    /// A host, and the queue that limits the firing.
+    Host(&'a str, Option<&'a Arc<str>>),
     /// A ping starts it.
     Nowhere,
 }
 
 fn waits_in(firing: &Firing) -> WaitsIn<'_> {
     let Some(target) = firing.definition.target.queue_target() else {
-        return firing.definition.target.host().map_or(WaitsIn::Nowhere, |(host, _)| WaitsIn::Host(host));
+        let target = &firing.definition.target;
+        return target
+            .host()
+            .map_or(WaitsIn::Nowhere, |(host, _)| WaitsIn::Host(host, target.limiting_queue()));
     };
     WaitsIn::Queue(QueueKey {
         queue: target.queue.clone(),
@@ -362,13 +411,6 @@ fn requirement_of(firing: &Firing, target: &QueueTarget) -> Option<Requirement> 
         Some(worker) => Some(Requirement::Name((**worker).clone())),
         None if firing.placement.0.is_some() => Some(Requirement::Avoiding(target.workers.clone())),
         None => target.workers.clone().map(Requirement::Labels),
-    }
-}
-
-fn queue_key(firing: &Firing) -> Option<QueueKey> {
-    match waits_in(firing) {
-        WaitsIn::Queue(key) => Some(key),
-        WaitsIn::Host(_) | WaitsIn::Nowhere => None,
     }
 }
 

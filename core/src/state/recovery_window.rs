@@ -141,7 +141,10 @@ impl Gap {
         let unfrozen = |definition: &Definition| {
             unless(analysis.is_some_and(|it| {
                 it.frozen.contains(&schedule.uid)
-                    || definition.target.queue().is_some_and(|queue| it.paused_queues.contains(queue))
+                    || definition
+                        .target
+                        .limiting_queue()
+                        .is_some_and(|queue| it.paused_queues.contains(queue))
             }))
         };
         let unheld = || unpaused.min(unfrozen(&schedule.definition));

@@ -32,7 +32,7 @@ impl MachineState {
         work.is_some_and(|work| work == Work::Timers || self.has(Gate::TasksKeptWhileBusy))
     }
 
-    /// Returns the schedule with this name, or else the task that had it.
+    /// Returns the schedule with this name, or else the one that had it before a rename.
     pub fn named_now_or_before(&self, name: &ScheduleName) -> Option<&Arc<Schedule>> {
         self.named(name).or_else(|| self.schedule(self.former_names.get(name)?))
     }
@@ -77,7 +77,7 @@ impl MachineState {
         })
     }
 
-    /// Gives a task a name that no schedule has, in its namespace. The caller then changes its handler.
+    /// Gives a schedule a name that no other has, in its namespace. The caller then writes its new revision.
     pub(crate) fn rename(&mut self, uid: ScheduleUid, to: &ScheduleName) {
         let Some(before) = self.schedule(uid).cloned() else { return };
         self.release_incident_name(uid);
@@ -92,6 +92,9 @@ impl MachineState {
         self.names.set(&before.name, None);
         self.names.set(to, Some(uid));
         self.former_names.rename(uid, &before.name, to);
+        if self.has(Gate::ScheduleRenames) {
+            self.windows.rename(&before.name, to, self.clock());
+        }
         for letter in self.dead_letters.of(uid).cloned().collect::<Vec<_>>() {
             let renamed = DeadLetterRecord { schedule: to.clone(), ..Arc::unwrap_or_clone(letter) };
             self.dead_letters.enter(Arc::new(renamed), TableQuota::UNLIMITED);

@@ -19,7 +19,7 @@ pub use targets::{action, backup, command, ping, queue, secret, sign, target, we
 
 // When a schedule runs, and what happens if its runs overlap, are late or fail.
 mod rules;
-pub use rules::{after, exclusion, policy, spec};
+pub use rules::{after, exclusion, policy, preset, spec};
 
 // Firings, the timers and backfills that create them, and the leases and outputs of their attempts.
 mod firings;

@@ -3,4 +3,5 @@
 pub mod after;
 pub mod exclusion;
 pub mod policy;
+pub mod preset;
 pub mod spec;

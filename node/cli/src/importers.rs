@@ -15,7 +15,6 @@ mod go_cron;
 pub mod k8s;
 mod labels;
 pub(crate) mod names;
-pub(crate) mod rhythm;
 mod spanned;
 pub mod systemd;
 
@@ -24,7 +23,7 @@ use std::collections::BTreeMap;
 use campanile_api::parse_definition;
 use campanile_api::payload::JsonBody;
 use campanile_api::policy::RetryFields;
-use campanile_api::time::DurationText;
+use campanile_api::preset;
 use campanile_client::draft::NewSchedule;
 use campanile_core::definition::{ScheduleName, check_payload};
 use campanile_core::time::{Span, Timestamp};
@@ -58,10 +57,9 @@ pub enum CommandTarget {
 /// Maximum duration of a request to a webhook. `core` rejects more.
 const MAX_ATTEMPT_TIME: Span = Span::from_secs(3600);
 
-/// Returns a retry rule for a webhook that outlasts a deployment of its receiver: five minutes on average.
+/// Returns the retries of the preset `cron` for a webhook, without the default factor.
 fn lasting_retry() -> RetryFields {
-    let [initial, max] = [5, 120].map(|seconds| Some(DurationText(Span::from_secs(seconds))));
-    RetryFields { max_attempts: 10, initial, max, factor: None, until_next: true }
+    RetryFields { factor: None, ..(&preset::cron_on_node(&[]).retry).into() }
 }
 
 /// Result of an import.

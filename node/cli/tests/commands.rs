@@ -490,7 +490,7 @@ fn an_invalid_command_line_exits_with_code_2_and_one_error() {
         &["schedule", "create", "x", "--url", "http://h/"],
         &["schedule", "create", "x", "--every", "soon", "--url", "http://h/"],
         &["schedule", "create", "x", "--every", "1m"],
-        &["schedule", "create", "x", "--every", "1m", "--url", "http://h/", "--queue", "batch"],
+        &["schedule", "create", "x", "--every", "1m", "--url", "http://h/", "--command", "true"],
         &["schedule", "create", "x", "--every", "1m", "--queue", "batch", "--method", "GET"],
         &["schedule", "create", "x", "--every", "1m", "--url", "http://h/", "--priority", "1"],
         &["schedule", "pause", "x", "--until", "someday"],

@@ -235,7 +235,8 @@ impl Dispatcher {
     /// dispatcher then uses the log's time for a moment, so that it does not repeat the request.
     fn skip(&mut self, ready: &ReadyFiring, refused: LeaseError) {
         tracing::debug!(firing = %ready.firing.id, ?refused, "lease rejected");
-        if let LeaseError::NotYet(_) = refused {
+        // A time in the future means that another node has used up the rate of a queue.
+        if matches!(refused, LeaseError::NotYet(at) if at <= self.context.clock.now()) {
             let log_time = self.context.cluster.state().clock();
             self.clock_ahead_by = self.clock_ahead_by.max(self.context.clock.now().since(log_time));
         }

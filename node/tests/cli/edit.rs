@@ -293,15 +293,21 @@ fn a_risky_default_is_noted_once_with_its_remedy() {
     std::fs::write(&file, "PATH=/bin\n0 3 * * * /opt/dump\n").unwrap();
     let import = format!("import crontab {} --tz UTC --apply", file.display());
     for (line, remedy) in [
-        ("create a --every 1d --command true", Some("--catch-up latest")),
+        ("create a --every 1d --command true", Some("--preset cron")),
+        ("create p --every 1d --command true --preset cron --attempt-timeout 1h --overlap skip", None),
+        ("create w --every 1d --url https://jobs.example/", Some("--catch-up latest")),
         ("create b --every 1d --command true --catch-up latest --expect-duration 1h", None),
-        ("create c --every 10m --command true --overlap skip --attempt-timeout 1m --retry 1", None),
-        ("edit a --attempt-timeout 1h", Some("--retry 1")),
-        ("edit a --attempt-timeout 2h", None),
+        (
+            "create c --every 10m --command true --overlap skip --attempt-timeout 1m --retry 1",
+            Some("at_most_once"),
+        ),
+        ("edit b --attempt-timeout 1h", Some("--delivery at_most_once")),
+        ("edit b --attempt-timeout 2h", None),
         ("create m --manual --command true", None),
-        ("edit m --every 1d", Some("--catch-up latest")),
+        ("edit m --every 1d", Some("--preset cron")),
         ("edit m --every 2d", None),
-        ("edit m --every 1m", Some("--overlap skip")),
+        ("edit m --overlap skip", Some("--delivery at_most_once")),
+        ("edit m --every 1m --preset cron", None),
         (import.as_str(), Some("import with --attempt-timeout")),
         (import.as_str(), None),
         ("create z --manual --backup-to /no/such/folder", Some("create it on all nodes")),

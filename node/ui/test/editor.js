@@ -43,7 +43,7 @@ test("the form opens with name, command and time, and these are enough", LIMIT, 
     const shown = await dialog(page)
       .locator("input:not([type=radio]), textarea, select")
       .evaluateAll((all) => all.filter((one) => one.checkVisibility()).map((one) => one.labels[0].textContent));
-    assert.deepEqual(shown, ["Name", "Command line", "Rule", "Cron expression", "Time zone"]);
+    assert.deepEqual(shown, ["Name", "Command line", "Rule", "Cron expression", "Time zone", "Preset"]);
     await field(page, "Name").fill("forms/plain");
     await field(page, "Command line").fill("true");
     await confirm(page, "Create");
@@ -52,6 +52,11 @@ test("the form opens with name, command and time, and these are enough", LIMIT, 
     await press(page, "Edit");
     await hasFocus(field(page, "Command line"));
     assert.deepEqual(await unfolded(page), []);
+
+    await field(page, "Preset").selectOption("cron");
+    await confirm(page, "Save");
+    const { delivery, catch_up } = await cluster.get("/v1/schedules/forms/plain");
+    assert.deepEqual([delivery, catch_up.mode, catch_up.in_queue], ["at_most_once", "latest", true]);
   }),
 );
 

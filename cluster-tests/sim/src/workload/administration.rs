@@ -35,7 +35,7 @@ pub(super) fn draw(rng: &mut Rng, now: Timestamp) -> Request {
     }
 }
 
-/// Declares a task under one of two names, and a schedule that follows it.
+/// Declares a task under one of two names, and a schedule that follows it and is renamed with it.
 fn application(rng: &mut Rng) -> Request {
     let [name, former] = rng.pick(&[["render", "deliver"], ["deliver", "render"]]);
     let target = |handler| json!({ "queue": { "name": names::QUEUES[0], "handler": handler } });
@@ -44,7 +44,8 @@ fn application(rng: &mut Rng) -> Request {
         "retry": { "max_attempts": 1 + rng.below(5) }, "labels": { "application": "shop" },
     });
     let caller = json!({
-        "namespace": "sets", "name": "caller", "specs": [{ "every": "10s" }], "target": target(former),
+        "namespace": "sets", "name": format!("call-{name}"), "formerly": [format!("call-{former}")],
+        "specs": [{ "every": "10s" }], "target": target(former),
         "labels": { "application": "shop", "campanile.settings": "task" },
     });
     let query = if rng.percent(20) { "?only=missing_tasks" } else { "" };

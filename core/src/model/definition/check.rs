@@ -180,9 +180,7 @@ fn check_backup(backup: &Backup, at: &str, report: &mut impl FnMut(&str, String,
 
 /// Checks a queue. `name` is the field at `at` with its name.
 fn check_queue(target: &QueueTarget, at: &str, name: &str, report: &mut impl FnMut(&str, String, &str)) {
-    if let Err(why) = check_segment(&target.queue) {
-        report(&format!("{at}/{name}"), format!("the name of a queue {why}"), "such as \"batch\"");
-    }
+    check_queue_name(&target.queue, &format!("{at}/{name}"), report);
     if let Some(Err(why)) = target.handler().map(check_segment) {
         report(&format!("{at}/handler"), format!("the name of a handler {why}"), "such as \"send_report\"");
     }
@@ -192,6 +190,12 @@ fn check_queue(target: &QueueTarget, at: &str, name: &str, report: &mut impl FnM
     if target.workers.as_ref().is_some_and(|selection| selection.labels.len() > MAX_WORKER_LABELS) {
         let detail = format!("more than {MAX_WORKER_LABELS} labels");
         report(&format!("{at}/worker_labels"), detail, "keep those that distinguish the workers");
+    }
+}
+
+fn check_queue_name(name: &str, at: &str, report: &mut impl FnMut(&str, String, &str)) {
+    if let Err(why) = check_segment(name) {
+        report(at, format!("the name of a queue {why}"), "such as \"batch\"");
     }
 }
 
@@ -221,6 +225,9 @@ fn check_command(command: &Command, at: &str, report: &mut impl FnMut(&str, Stri
 }
 
 fn check_webhook(webhook: &Webhook, at: &str, report: &mut impl FnMut(&str, String, &str)) {
+    if let Some(queue) = &webhook.queue.0 {
+        check_queue_name(queue, &format!("{at}/queue"), report);
+    }
     if webhook.timeout < Span::from_millis(100) || webhook.timeout > Span::from_secs(3600) {
         report(&format!("{at}/timeout"), format!("{}", webhook.timeout), "between 100ms and 1h");
     }

@@ -74,6 +74,8 @@ pub struct Webhook {
     pub content_type: Since<5, Option<Box<str>>>,
     /// Additional headers whose values are secrets.
     pub secret_headers: Since<5, SecretRefs>,
+    /// The queue whose pause, rate and `max_in_flight` apply to its attempts. Nodes still send them.
+    pub queue: Since<9, Option<Arc<str>>>,
 }
 
 /// The queue that each firing is added to.
@@ -202,6 +204,14 @@ impl Target {
         self.queue_target().map(|target| &target.queue)
     }
 
+    /// Returns the name of the queue whose pause and limits apply to the firings, whether workers or nodes run them.
+    pub fn limiting_queue(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Webhook(webhook) => webhook.queue.0.as_ref(),
+            Self::Queue(_) | Self::Command(_) | Self::Ping(..) | Self::Backup(..) => self.queue(),
+        }
+    }
+
     /// Returns the queue from which workers lease the firings, with the priority.
     pub fn queue_target(&self) -> Option<&QueueTarget> {
         match self {
@@ -243,6 +253,7 @@ impl Target {
                     + map_size(&webhook.secret_headers.0)
                     + webhook.url.len()
                     + content_type
+                    + webhook.queue.0.as_deref().map_or(0, str::len)
                     + 64
             }
             Self::Queue(target) => target.encoded_size(),
@@ -339,6 +350,7 @@ impl Webhook {
             cloud_events: false,
             content_type: Since(None),
             secret_headers: Since::default(),
+            queue: Since(None),
         }
     }
 

@@ -161,6 +161,8 @@ gates! {
         ProportionalOutageGrace,
         /// A page records when it was last triggered, and can be triggered again.
         RepeatedPages,
+        /// Any schedule can be renamed, and the silences that name it follow.
+        ScheduleRenames,
         /// Freezes and silences have separate limits, and silences of one schedule have none per namespace.
         SeparateWindowLimits,
         /// The workers that one command reports as away, back or forgotten add one event to the notice of a schedule.

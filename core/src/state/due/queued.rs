@@ -349,7 +349,8 @@ impl QueueIndex {
         }
     }
 
-    fn count(&mut self, queue: &Arc<str>, change: impl FnOnce(&mut Counts)) {
+    /// Changes the numbers of a queue. They include the webhooks that name it.
+    pub(super) fn count(&mut self, queue: &Arc<str>, change: impl FnOnce(&mut Counts)) {
         let mut counts = self.counts(queue);
         change(&mut counts);
         if counts == Counts::default() {

@@ -82,6 +82,10 @@ impl DispatchIndex {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.namespaces.is_empty()
+    }
+
     /// Returns the numbers of firings of a schedule that wait for a host.
     pub fn length(&self, host: &str, schedule: &Schedule) -> WaitingCounts {
         let index = self.namespaces.get(schedule.name.namespace()).and_then(|hosts| hosts.get(host));

@@ -113,12 +113,18 @@ const LINES: &[(u64, &str)] = &[
         1,
         "put a/z queue=q handler=z\nput a/y <times> <in-queue> on-success=a/z\nclock <soon>\ntrigger a/y\nrename a/z <name>",
     ),
+    (2, "[clock <soon>\n]rename <schedule> a/(x|y|z|w)<request>"),
     (1, "update-callers"),
     (1, "(take <queue> worker=w max=9 ttl=1s\nclock <later>\ntick\nclock <later>)"),
     // Queues and workers
     (
         1,
         "put-queue (<queue>|<queue>|<owned>)[ max=(1|2)][ per-key=2][ rate=(1|3)/2s][ namespace=a]<condition><request>",
+    ),
+    (
+        2,
+        "put-queue q( max=(1|2)| rate=(1|3)/2s)\nput <name> <times> url=http://one via=q<policy><actions>\n\
+        clock <later>\ntick\nbegin\n<take>",
     ),
     (1, "(delete-queue <queue><condition>|pause-queue <queue>|resume-queue <queue>)<request>"),
     (3, "workers <queue>[ needs=gpu][ added=(w|w,v|w,v,u)[ namespace=(a|b)]][ removed=(w|v)]"),
@@ -201,7 +207,10 @@ const PARTS: &[(&str, &str)] = &[
         "(every=(2s|5s|20s)|every=(2s|5s|20s)|at=(<soon>|<later>|<earlier>))[ exclude=(c|c|c|d)[ next-day]]\
         [ start=<soon>][ end=<later>][ max-firings=(1|3)][ jitter=(2s|auto)]",
     ),
-    ("target", "(url=http://(one|two)[ secret=s]|ping=(2s|10s)|[backup]|<in-queue>|<in-queue>)"),
+    (
+        "target",
+        "(url=http://(one|two)[ secret=s][ via=<queue>]|ping=(2s|10s)|[backup]|<in-queue>|<in-queue>)",
+    ),
     (
         "in-queue",
         "queue=<queue>[ priority=1][ needs=gpu][ handler=(h|i|x|z)[ follows][ owner=(a|b)]][ every-worker][ command[ secret=t]]",
@@ -214,7 +223,7 @@ const PARTS: &[(&str, &str)] = &[
     ),
     (
         "actions",
-        "[ on-success=(<name>|a/y,b/x)][ on-failure=<name>][ tell-success=queue:q][ tell-failure=http://one[ tell-secret=s]]",
+        "[ on-success=(<name>|a/y,b/x)][ on-failure=<name>][ tell-success=queue:q][ tell-failure=http://one[ tell-secret=s][ tell-via=<queue>]]",
     ),
 ];
 

@@ -32,7 +32,7 @@ const OPERATION: &str = "(pass <later>[ late]|pass <later>[ late]|pass <later>[ 
     |freeze (f|g)( run-once| run-once| catch-up|)[ label=app][ from=<later>] until=<minute>\
     |freeze h run-once until=<later>|delete-freeze (f|g)|(pause <schedule>[ until=<later>]|resume <schedule>[ catch-up])\
     |trigger <schedule>[ overlap=queue_all]|timer <schedule> set=k1 delay=9s)";
-const INSERTED: &str = "+ (describe <schedule>|describe <schedule>|reapply <schedule>|undo-(policy|after|times) <schedule>\
+const INSERTED: &str = "+ (describe <schedule>|describe <schedule>|reapply <schedule>|undo-name <schedule>|undo-(policy|after|times) <schedule>\
     |restart|leader node=(1|2) since=<now>|freeze other namespace=c[ run-once] until=<later>)";
 
 #[test]
@@ -108,6 +108,11 @@ fn runs_of(runner: &mut Runner, line: &str) -> BTreeSet<String> {
         ["work"] => _ = runner.execute(&format!("work-until {}", shown(runner.now()))),
         [kind @ ("describe" | "reapply" | "undo-policy" | "undo-after" | "undo-times"), name] => {
             edit(runner, kind, name)
+        }
+        ["undo-name", name] => {
+            for names in [format!("{name} {name}-renamed"), format!("{name}-renamed {name}")] {
+                runner.execute(&format!("rename {names}"));
+            }
         }
         _ => _ = runner.execute(line),
     }

@@ -24,6 +24,7 @@ use super::alerts::Alerts;
 use super::attempt_input::AttemptInput;
 use super::latest::Latest;
 use super::placement::Placements;
+use super::queue_limits::QueueLimits;
 use super::recovery::Recovery;
 use super::rules::Rules;
 use super::tasks::FollowUpTargets;
@@ -51,6 +52,7 @@ pub struct Audit {
     attempt_input: AttemptInput,
     latest: Latest,
     placements: Placements,
+    queue_limits: QueueLimits,
     pub cases: BTreeSet<Case>,
     /// The ids of the sets that were staged.
     pub staged: Vec<LogIndex>,
@@ -136,6 +138,7 @@ impl Audit {
         self.attempt_input.check(entry);
         self.latest.check(entry);
         self.placements.check(entry);
+        self.queue_limits.check(entry);
         shares::check(entry);
         incidents::check(entry);
         self.note_cases(entry);

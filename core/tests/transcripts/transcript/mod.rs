@@ -11,6 +11,7 @@ mod notices;
 mod orders;
 mod past_times;
 mod placement;
+mod queue_limits;
 mod queues;
 mod recovery;
 mod restore;

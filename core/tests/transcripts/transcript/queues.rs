@@ -208,7 +208,7 @@ fn settings(words: &Words) -> QueueSettings {
     }
 }
 
-/// `queue=Q [priority=N] [needs=LABEL] [handler=H] [every-worker] [command [secret=N]]`, `ping=GRACE`, `backup`, or `[url=U] [secret=N]`.
+/// `queue=Q [priority=N] [needs=LABEL] [handler=H] [every-worker] [command [secret=N]]`, `ping=GRACE`, `backup`, or `[url=U] [secret=N] [via=QUEUE]`.
 pub fn target(words: &Words) -> Target {
     if let Some(grace) = words.value("ping") {
         return Target::Ping(Ping { grace: span(grace) }, Needs);
@@ -231,7 +231,11 @@ pub fn target(words: &Words) -> Target {
                 Since(words.value("secret").map(|name| ("S".into(), name.into())).into_iter().collect());
             Target::Command(Box::new(Command { queue, secret_env, ..Command::new("true", "") }))
         }
-        None => webhook(words.value("url").unwrap_or("http://receiver"), words.value("secret")),
+        None => webhook(
+            words.value("url").unwrap_or("http://receiver"),
+            words.value("secret"),
+            words.value("via"),
+        ),
     }
 }
 
@@ -239,8 +243,9 @@ fn priority(words: &Words) -> i8 {
     words.value("priority").map_or(0, |text| text.parse().expect("a priority"))
 }
 
-fn webhook(url: &str, secret: Option<&str>) -> Target {
-    Target::Webhook(Box::new(Webhook { secret: secret.map(Into::into), ..Webhook::new(url) }))
+fn webhook(url: &str, secret: Option<&str>, queue: Option<&str>) -> Target {
+    let (secret, queue) = (secret.map(Into::into), Since(queue.map(Into::into)));
+    Target::Webhook(Box::new(Webhook { secret, queue, ..Webhook::new(url) }))
 }
 
 /// `on-failure=A[,B]` triggers schedules, `tell-failure=URL` (or `queue:NAME`) sends a notification. `on-success` and
@@ -253,7 +258,7 @@ pub fn action(words: &Words, end: &str) -> Option<Box<Action>> {
     let trigger = trigger.map(|names| if names.contains(',') { all(names) } else { one(names) });
     let notify = notify.map(|to| match to.strip_prefix("queue:") {
         Some(queue) => Target::Queue(Arc::new(QueueTarget::new(queue, 0))),
-        None => webhook(to, words.value("tell-secret")),
+        None => webhook(to, words.value("tell-secret"), words.value("tell-via")),
     });
     match (trigger, notify.map(Action::Notify)) {
         (Some(trigger), Some(notify)) => {

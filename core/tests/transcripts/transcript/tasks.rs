@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptEnd, Holder};
-use campanile_core::command::{Operation, RenameTask};
+use campanile_core::command::Operation;
 use campanile_core::definition::ScheduleName;
 use campanile_core::event::{DropReason, Event};
 use campanile_core::firing::{Firing, FiringId};
-use campanile_core::format::Needs;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
+use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::plan::BulkWrite;
 use campanile_core::reply::Reply;
 
@@ -23,8 +23,10 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
     match words.verb() {
         // `rename FROM TO`
         "rename" => {
-            let (from, to) = (words.name(1), words.name(2));
-            Some(Operation::RenameTask(RenameTask { from, to, request: request(words), needs: Needs }))
+            let (at, names) = (runner.now(), (words.name(1), words.name(2)));
+            let planned = runner.planner.rename(&runner.machine, at, names, request(words));
+            // A schedule can have a spec that cannot be evaluated.
+            Some(planned.unwrap_or_else(|_| Operation::Tick(Default::default())))
         }
         // `update-callers`: what the leader does after a task has changed.
         "update-callers" => {
@@ -74,6 +76,7 @@ impl FollowUpTargets {
 pub fn check(entry: &Entry<'_>) {
     a_prune_loses_no_work_of_a_task(entry);
     a_rename_keeps_everything(entry);
+    a_renamed_schedule_keeps_its_work_and_its_holds(entry);
     an_open_problem_keeps_its_incident(entry);
     no_worker_gets_a_second_suspect(entry);
     an_application_gets_only_its_own_work(entry);
@@ -135,6 +138,28 @@ fn a_rename_keeps_everything(entry: &Entry<'_>) {
         entry.after.dead_letters().len(),
         "a rename has lost a dead letter"
     );
+}
+
+fn a_renamed_schedule_keeps_its_work_and_its_holds(entry: &Entry<'_>) {
+    let (Operation::RenameSchedule(rename), Reply::Schedule(written)) = (&entry.command.body, entry.reply)
+    else {
+        return;
+    };
+    let (uid, now) = (written.uid, entry.after.clock());
+    let both = entry.before.schedule(uid).zip(entry.after.schedule(uid));
+    let Some((old, new)) = both.filter(|_| !entry.rows.is_empty()) else { return };
+    assert!(old.name == rename.from && new.name == rename.to && old.definition == new.definition);
+    assert!(entry.before.timers_of(uid) == entry.after.timers_of(uid), "a rename has changed timers");
+    assert!(!old.is_paused() || old.state == new.state, "a rename has changed a pause");
+    for kind in [MaintenanceKind::Freeze, MaintenanceKind::Silence] {
+        let is_kept = entry.before.windows().of(kind, old, now).is_none()
+            || entry.after.windows().of(kind, new, now).is_some();
+        assert!(is_kept, "a rename has ended a freeze or a silence");
+    }
+    // A time that was due can replace a firing, as it does in a tick.
+    let has_fired = entry.rows.iter().any(|row| matches!(row.event, Event::Fired { .. }));
+    let is_live = |firing: &Arc<Firing>| entry.after.firing(firing.id).is_some();
+    assert!(has_fired || entry.before.live_firings_of(uid).all(is_live), "a rename has ended a firing");
 }
 
 /// A pager knows an incident by its name, so that stays the same until the end of the problem has been sent.

@@ -178,32 +178,40 @@ impl FromJson for Jitter {
 
 impl FromJson for CatchUp {
     fn from_json(json: Json<'_>) -> Option<Self> {
-        json.object(|fields| {
-            let defaults = Self::default();
-            Some(Self {
-                mode: fields.enum_value("mode", &MODES).unwrap_or(defaults.mode),
-                window: fields.read_with("window", span_or_unlimited).unwrap_or(defaults.window),
-                in_queue: Since(fields.read("in_queue").unwrap_or(false)),
-            })
-        })
+        catch_up_or(json, Self::default())
     }
+}
+
+/// Reads a catch-up rule. The fields that it leaves out come from `defaults`.
+fn catch_up_or(json: Json<'_>, defaults: CatchUp) -> Option<CatchUp> {
+    json.object(|fields| {
+        Some(CatchUp {
+            mode: fields.enum_value("mode", &MODES).unwrap_or(defaults.mode),
+            window: fields.read_with("window", span_or_unlimited).unwrap_or(defaults.window),
+            in_queue: Since(fields.read("in_queue").unwrap_or(defaults.in_queue.0)),
+        })
+    })
 }
 
 impl FromJson for RetryPolicy {
     fn from_json(json: Json<'_>) -> Option<Self> {
-        json.object(|fields| {
-            let defaults = Self::default();
-            let initial = fields.read("initial").unwrap_or(defaults.initial);
-            Some(Self {
-                max_attempts: fields.read("max_attempts").unwrap_or(defaults.max_attempts),
-                initial,
-                // If only `initial` is set, and it is above the default maximum, the delay stays constant.
-                max: fields.read("max").unwrap_or(defaults.max.max(initial)),
-                factor: fields.read("factor").unwrap_or(defaults.factor),
-                until_next: fields.read("until_next").unwrap_or(defaults.until_next),
-            })
-        })
+        retry_or(json, Self::default())
     }
+}
+
+/// Reads a retry policy. The fields that it leaves out come from `defaults`.
+pub(crate) fn retry_or(json: Json<'_>, defaults: RetryPolicy) -> Option<RetryPolicy> {
+    json.object(|fields| {
+        let initial = fields.read("initial").unwrap_or(defaults.initial);
+        Some(RetryPolicy {
+            max_attempts: fields.read("max_attempts").unwrap_or(defaults.max_attempts),
+            initial,
+            // If only `initial` is set, and it is above the default maximum, the delay stays constant.
+            max: fields.read("max").unwrap_or(defaults.max.max(initial)),
+            factor: fields.read("factor").unwrap_or(defaults.factor),
+            until_next: fields.read("until_next").unwrap_or(defaults.until_next),
+        })
+    })
 }
 
 /// Reads the field `retry_on`. Its default depends on the field `retry`.
@@ -236,10 +244,10 @@ pub(crate) fn read_retry_on(fields: &mut ObjectReader<'_>, has_no_worker: bool) 
 }
 
 /// Reads the fields `catch_up` and `automatic_backfill`.
-pub(crate) fn read_catch_up(fields: &mut ObjectReader<'_>) -> CatchUp {
-    let given = fields.read("catch_up");
+pub(crate) fn read_catch_up(fields: &mut ObjectReader<'_>, defaults: CatchUp) -> CatchUp {
+    let given = fields.read_with("catch_up", |json| catch_up_or(json, defaults));
     if fields.read("automatic_backfill") != Some(true) {
-        return given.unwrap_or_default();
+        return given.unwrap_or(defaults);
     }
     // This field exists for users of the scheduler that Campanile replaces.
     let all = CatchUp::new(CatchUpMode::All, None);

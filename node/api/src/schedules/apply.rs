@@ -6,7 +6,7 @@ use std::sync::Arc;
 use campanile_core::definition::{Definition as CoreDefinition, ScheduleName};
 use campanile_core::deployment::DeploymentId;
 use campanile_core::state::staged_sets::MAX_SET;
-use campanile_core::task::{KEPT_FORMER_NAMES, is_task};
+use campanile_core::task::KEPT_FORMER_NAMES;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -58,7 +58,8 @@ pub struct NamedDefinition {
     /// The name of the schedule in its namespace.
     #[schema(max_length = 200, pattern = "^[A-Za-z0-9._-]*[A-Za-z0-9_-][A-Za-z0-9._-]*$")]
     pub name: String,
-    /// Only for a task: up to 8 names that it had in this namespace. The stored task is renamed, with its timers.
+    /// Up to 8 names that it had in this namespace. A stored schedule with one of them is renamed, and keeps its history,
+    /// pause, timers and unfinished firings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub formerly: Vec<String>,
     /// The definition.
@@ -230,7 +231,7 @@ fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &Vali
         }
         if let Some(definition) = parse_definition::read_definition(json, &name, &["formerly"]) {
             require_prune_label(&definition, prune.as_ref(), json);
-            for former in read_former_names(json, &name, &definition) {
+            for former in read_former_names(json, &name) {
                 if formerly.insert(former.clone(), name.clone()).is_some() {
                     json.add_error_inside(
                         "/formerly",
@@ -249,16 +250,10 @@ fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &Vali
     ApplyParams { schedules, prune, dry_run, deployment: None, environment: None, formerly, only: None }
 }
 
-fn read_former_names(json: Json<'_>, name: &ScheduleName, definition: &CoreDefinition) -> Vec<ScheduleName> {
+fn read_former_names(json: Json<'_>, name: &ScheduleName) -> Vec<ScheduleName> {
     let Some(mut fields) = json.fields() else { return Vec::new() };
     let names: Vec<String> = fields.read("formerly").unwrap_or_default();
-    if !names.is_empty() && !is_task(name, definition) {
-        fields.add_error(
-            "formerly",
-            "is only for a task",
-            "a task has no specs, and its own name as the handler",
-        );
-    } else if names.len() > KEPT_FORMER_NAMES {
+    if names.len() > KEPT_FORMER_NAMES {
         fields.add_error(
             "formerly",
             format!("has more than {KEPT_FORMER_NAMES} names"),

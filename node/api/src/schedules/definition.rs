@@ -18,8 +18,9 @@ use crate::rules::after::read_after;
 use crate::rules::exclusion::{Exclusion, if_excluded_name, read_window};
 use crate::rules::policy::{
     COMPLETIONS, CatchUpFields, DELIVERIES, RetryFields, RetryOnCodes, completion_name, deadline_text,
-    delivery_name, jitter_text, read_catch_up, read_retry_on, span_or_unlimited,
+    delivery_name, jitter_text, read_catch_up, read_retry_on, retry_or, span_or_unlimited,
 };
+use crate::rules::preset::read_defaults;
 use crate::rules::spec::{Spec, read_specs};
 use crate::targets::action::{Action, read_action};
 use crate::targets::target::{KeyedTarget, TARGET_HINT, Target};
@@ -90,6 +91,11 @@ pub struct ScheduleDefinition {
     /// Any JSON, at most 64 KiB. It is sent with each firing.
     #[serde(default)]
     pub payload: Payload,
+    /// `cron` gives `delivery`, `catch_up` and `retry` the values of an imported crontab line, unless the definition sets
+    /// them. It is expanded when the schedule is written, so responses show those fields instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(pattern = "^cron$")]
+    pub preset: Option<String>,
     /// The concurrency policy: what happens at a scheduled time while an earlier firing is still active. It is `allow`,
     /// `skip`, `queue_one`, `queue_all`, `replace` or `terminate`.
     #[schema(default = "allow", pattern = "^(allow|skip|queue_one|queue_all|replace|terminate)$")]
@@ -109,7 +115,8 @@ pub struct ScheduleDefinition {
     pub delivery: Option<String>,
     /// The time after which an unfinished firing ends as `timed_out`, counted from its decision. No attempt starts
     /// later, and no lease lasts longer. `unlimited` disables it. By default, a webhook times out if no attempt could
-    /// start for an hour, for example because its host does not respond. A firing in a queue never times out by default.
+    /// start for an hour, for example because its host does not respond. A firing in a queue, also a webhook that names one, never times
+    /// out by default.
     #[schema(examples("15m", "unlimited"))]
     pub deadline: Option<String>,
     /// How failed attempts are retried, with exponential backoff.
@@ -141,12 +148,13 @@ pub struct ScheduleDefinition {
 
 /// Reads the fields of the definition. `schedule` is its name.
 pub(super) fn read_fields(fields: &mut ObjectReader<'_>, schedule: &ScheduleName) -> Option<CoreDefinition> {
-    let defaults = Policy::default();
     let is_dependent = fields.get("specs").is_none() && fields.get("after").is_some();
     let specs = if is_dependent { Some(Vec::new()) } else { read_specs(fields) };
     let target: Option<KeyedTarget> = fields.required("target", "a schedule needs a target", TARGET_HINT);
     let key = target.as_ref().and_then(|target| target.concurrency_key.as_deref());
     let has_no_worker = target.as_ref().is_some_and(|target| target.target.queue().is_none());
+    let defaults =
+        read_defaults(fields, specs.as_deref().unwrap_or_default(), target.as_ref().map(|it| &it.target));
     Some(CoreDefinition {
         about: Arc::new(read_metadata(fields)),
         paused: fields.read("paused").unwrap_or(false),
@@ -163,7 +171,7 @@ pub(super) fn read_fields(fields: &mut ObjectReader<'_>, schedule: &ScheduleName
             jitter: fields.read("jitter").unwrap_or(defaults.jitter),
             overlap: fields.read("overlap").unwrap_or(defaults.overlap),
             queue_limit: fields.read("queue_limit"),
-            catch_up: read_catch_up(fields),
+            catch_up: read_catch_up(fields, defaults.catch_up),
             delivery: fields.enum_value("delivery", &DELIVERIES).unwrap_or(defaults.delivery),
             deadline: match fields.read_with("deadline", span_or_unlimited) {
                 None => Deadline::Unset,
@@ -171,7 +179,7 @@ pub(super) fn read_fields(fields: &mut ObjectReader<'_>, schedule: &ScheduleName
                 Some(Some(after)) => Deadline::After(after),
             },
             retry_on: read_retry_on(fields, has_no_worker),
-            retry: fields.read("retry").unwrap_or(defaults.retry),
+            retry: fields.read_with("retry", |json| retry_or(json, defaults.retry)).unwrap_or(defaults.retry),
             pause_after_failures: fields.read("pause_after_failures"),
             notify: fields.read("notify").map(Arc::new),
             expect_success_within: fields.read("expect_success_within"),
@@ -222,6 +230,7 @@ impl From<&CoreDefinition> for ScheduleDefinition {
             jitter: Some(jitter_text(policy.jitter)),
             target: Target::of(target, key),
             payload: Payload(payload.clone()),
+            preset: None,
             overlap: Some(policy.overlap.as_str().into()),
             queue_limit: policy.queue_limit,
             concurrency_key: key.filter(|_| !stands_in_target).map(str::to_owned),

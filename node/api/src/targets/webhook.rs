@@ -45,6 +45,11 @@ pub struct Webhook {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 200, examples("application/x-www-form-urlencoded"))]
     pub content_type: Option<String>,
+    /// A queue whose `rate`, `max_in_flight` and pause apply to the requests, including retries. Nodes still send them, and
+    /// no worker is needed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 200, examples("partner-api"))]
+    pub queue: Option<String>,
 }
 
 const DEFAULT_TIMEOUT: Span = Span::from_secs(30);
@@ -89,8 +94,17 @@ impl Webhook {
 
 impl From<&CoreWebhook> for Webhook {
     fn from(webhook: &CoreWebhook) -> Self {
-        let CoreWebhook { url, method, headers, timeout, secret, cloud_events, content_type, secret_headers } =
-            webhook;
+        let CoreWebhook {
+            url,
+            method,
+            headers,
+            timeout,
+            secret,
+            cloud_events,
+            content_type,
+            secret_headers,
+            queue,
+        } = webhook;
         Self {
             url: url.to_string(),
             method: Some(method.to_string()),
@@ -100,6 +114,7 @@ impl From<&CoreWebhook> for Webhook {
             secret_ref: secret.as_ref().map(|name| name.to_string()),
             cloud_events: *cloud_events,
             content_type: content_type.0.as_deref().map(str::to_owned),
+            queue: queue.0.as_deref().map(str::to_owned),
         }
     }
 }
@@ -122,6 +137,7 @@ impl FromJson for CoreWebhook {
                 secret: fields.read_with("secret_ref", read_secret_name),
                 cloud_events: fields.read("cloud_events").unwrap_or(false),
                 content_type: Since(fields.read_with("content_type", read_content_type)),
+                queue: Since(fields.text("queue").map(Into::into)),
                 url: url?,
             })
         })

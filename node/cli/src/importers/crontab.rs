@@ -19,17 +19,19 @@ use std::collections::BTreeMap;
 use campanile_api::command::{Command, check_variable_name};
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::notify::{Notify, is_address};
+use campanile_api::policy::delivery_name;
+use campanile_api::preset::{self, cron_spec};
 use campanile_api::spec::Spec;
 use campanile_api::webhook::Webhook;
 use campanile_client::draft::NewSchedule;
 use campanile_core::cron::{Cron, CronError, CronErrorKind, known_zone, open_ended_step};
+use campanile_core::definition::CatchUp;
 use campanile_core::definition::ScheduleName;
 use campanile_core::text::{self, NotText};
 use campanile_core::time::{Span, Timestamp};
 use serde_json::{Value, json};
 
 use super::names::UniqueNames;
-use super::rhythm::{self, cron_spec};
 use super::{CommandTarget, DerivedName, Import, ImportedSchedule, Severity, SourceLocation, lasting_retry};
 use crate::terminal::local_time::wall_clock;
 use line::{Entry, FieldCount, Line, TimeFields};
@@ -571,6 +573,7 @@ impl Reader<'_> {
             labels: self.options.labels.clone(),
             jitter: self.delay.map(|delay| delay.to_string()),
             notify: self.notify.clone(),
+            specs: vec![spec],
             ..ScheduleDefinition::default()
         };
         let user = entry.user.or(self.options.user.as_deref());
@@ -578,12 +581,15 @@ impl Reader<'_> {
             CommandTarget::Webhook(url) => {
                 definition.target = Webhook::new(url).into();
                 definition.payload = payload(&command, stdin, user).into();
-                definition.catch_up = rhythm::catch_up_of_webhook(&spec);
+                let catch_up = preset::cron_on_node(&definition.specs).catch_up;
+                definition.catch_up = (catch_up != CatchUp::default()).then(|| (&catch_up).into());
                 definition.retry = Some(lasting_retry());
             }
             CommandTarget::Queue(queue) => {
                 definition.target = self.command(&command, stdin, user, queue).into();
-                definition.catch_up = Some(rhythm::catch_up_of_command(&spec));
+                let policy = preset::cron_on_worker(&definition.specs);
+                definition.catch_up = Some((&policy.catch_up).into());
+                definition.delivery = Some(delivery_name(policy.delivery).to_owned());
                 if let Some(overlap) = exit_code::overlap_for_lock(&command) {
                     definition.overlap = Some(overlap.to_owned());
                     let detail = format!(
@@ -591,8 +597,6 @@ impl Reader<'_> {
                     );
                     self.report(Severity::Info, None, detail, "");
                 }
-                // Cron never starts a command again.
-                definition.delivery = Some("at_most_once".to_owned());
                 // With the flag, cron mails only the output of failures.
                 let events = definition.notify.as_mut().and_then(|notify| notify.on.as_mut());
                 events
@@ -601,7 +605,6 @@ impl Reader<'_> {
                     .for_each(|events| events.push("output".into()));
             }
         }
-        definition.specs = vec![spec];
         for flag in flags.chars() {
             self.apply_flag(flag, &mut definition);
         }

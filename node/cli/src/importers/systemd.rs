@@ -27,7 +27,8 @@ use campanile_core::time::Span;
 
 use super::names::{UniqueNames, segment_from};
 use super::spanned::Unreadable;
-use super::{CommandTarget, Import, ImportOptions, ImportedSchedule, Severity, rhythm};
+use super::{CommandTarget, Import, ImportOptions, ImportedSchedule, Severity};
+use campanile_api::preset;
 use files::{Units, split};
 use name::Name;
 use unit::{NOWHERE, Unit};
@@ -119,7 +120,7 @@ impl Job<'_> {
             Some(_) => {
                 Some(CatchUpFields { mode: "latest".into(), window: "unlimited".into(), in_queue: true })
             }
-            None => specs.first().map(rhythm::catch_up_of_command),
+            None => specs.get(..1).map(|first| (&preset::cron_on_worker(first).catch_up).into()),
         };
         let descriptions = [&mut timer, &mut service].map(|unit| {
             let text = unit.last("Unit", "Description")?;

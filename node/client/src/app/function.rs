@@ -131,7 +131,7 @@ mod tests {
     use crate::worker::LogWriter;
 
     /// Records the level of each event.
-    struct Levels(std::sync::mpsc::Sender<Level>);
+    struct Levels(std::sync::mpsc::SyncSender<Level>);
 
     impl<S: tracing::Subscriber> tracing_subscriber::Layer<S> for Levels {
         fn on_event(&self, event: &tracing::Event<'_>, _: tracing_subscriber::layer::Context<'_, S>) {
@@ -141,7 +141,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_failure_reaches_the_log_of_the_application_and_not_the_output() -> Result<(), crate::Error> {
-        let (sender, levels) = std::sync::mpsc::channel();
+        let (sender, levels) = std::sync::mpsc::sync_channel(10);
         let output = tracing_subscriber::fmt::layer().with_writer(LogWriter::new);
         let _guard = tracing::subscriber::set_default(
             tracing_subscriber::registry().with(Levels(sender)).with(output),

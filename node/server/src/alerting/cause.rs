@@ -46,7 +46,7 @@ pub(super) fn find(observer: Observer<'_>, seen: &Observation<'_>) -> Option<Cau
                 _ => target.queue()?.to_string(),
             }
         }
-        Reason::QueueLimit => target.queue()?.to_string(),
+        Reason::QueueLimit => target.limiting_queue()?.to_string(),
         Reason::UpstreamMissing | Reason::FollowUpMissing => other?.to_string(),
         Reason::NamespaceLimit => schedule.name.namespace().to_owned(),
         Reason::Unsent => host(target)?,

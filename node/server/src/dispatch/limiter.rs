@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use campanile_core::collections::fair_semaphore::FairSemaphore;
 use campanile_core::definition::ScheduleName;
-use campanile_core::due::HostIndex;
+use campanile_core::due::{DispatchIndex, HostIndex};
 use campanile_core::firing::{Firing, FiringId};
 use campanile_core::id::{AttemptNumber, ScheduleUid};
 use campanile_core::machine::Machine;
@@ -65,6 +65,8 @@ struct LimiterState {
     /// By namespace. A namespace is removed when it has no failing host.
     breakers: BTreeMap<Arc<str>, Breakers>,
     unanswered: Unanswered,
+    /// Counts the selections, so that the namespaces of a queue take turns to be first.
+    turn: usize,
 }
 
 /// The running requests to one host.
@@ -95,6 +97,13 @@ struct Candidates<'a> {
     scan_budget: usize,
 }
 
+impl Candidates<'_> {
+    /// Sorts the runs, the oldest first.
+    fn sort(&mut self) {
+        self.candidates.sort_unstable_by_key(|found| (found.at, found.id));
+    }
+}
+
 struct Candidate<'a> {
     at: Timestamp,
     id: FiringId,
@@ -106,6 +115,13 @@ struct Candidate<'a> {
 struct Route<'a> {
     namespace: &'a Arc<str>,
     host: &'a Arc<str>,
+}
+
+fn routes_of<'a>(
+    namespace: &'a Arc<str>,
+    hosts: impl Iterator<Item = (&'a Arc<str>, &'a HostIndex)>,
+) -> Vec<(Route<'a>, &'a HostIndex)> {
+    hosts.map(|(host, waiting)| (Route { namespace, host }, waiting)).collect()
 }
 
 /// A run that can start, with its permit and its guard.
@@ -145,7 +161,8 @@ impl DispatchLimiter {
 
     /// Returns up to `max` runs that can start at `now`, with their permits: round robin across namespaces, and oldest
     /// first within each. `is_preferred` returns whether this node should send a schedule after the given waiting time.
-    /// A run is skipped, without delaying others, if its host or schedule has no free permit or if the circuit is open.
+    /// A run is skipped, without delaying others, if its host or schedule has no free permit, if the circuit is open,
+    /// or if its queue is at a limit.
     pub(super) fn select_ready(
         &self,
         machine: &Machine,
@@ -164,7 +181,7 @@ impl DispatchLimiter {
         }
         let mut found = Candidates::default();
         for (namespace, hosts) in machine.due().sends().namespaces() {
-            let routes: Vec<_> = hosts.map(|(host, waiting)| (Route { namespace, host }, waiting)).collect();
+            let routes = routes_of(namespace, hosts);
             // Take this node's own schedules first. If every node helped the others while all are behind, they would
             // all request leases for the same oldest runs. This is decided for each namespace, so that the backlog of
             // one team does not keep this node from taking over the runs of another.
@@ -174,19 +191,54 @@ impl DispatchLimiter {
                 self.collect(&state, machine, &routes, now, &is_preferred, &mut found);
             }
         }
-        found.candidates.sort_unstable_by_key(|found| (found.at, found.id));
+        for (queue, sends) in machine.due().queued_sends() {
+            let allowed = query::available_leases(machine, queue, now) as usize;
+            if allowed > 0 {
+                self.collect_for_queue(&state, machine, (sends, allowed), now, &is_preferred, &mut found);
+            }
+        }
+        found.sort();
         let wanted = found.candidates.len();
         let round_robin =
             state.permits.round_robin(found.candidates.into_iter().map(|it| (&**it.route.namespace, it)));
         let acquired =
             round_robin.into_iter().filter_map(|(_, it)| self.acquire(&mut state, machine, it.id, it.route));
         let ready: Vec<ReadyFiring> = acquired.take(max).collect();
+        state.turn = state.turn.wrapping_add(usize::from(!ready.is_empty()));
         found.is_saturated |= wanted > free.min(max);
         match (ready.is_empty(), found.is_saturated) {
             (false, _) => Selection::Found(ready),
             (true, true) => Selection::Saturated,
             (true, false) => Selection::Idle,
         }
+    }
+
+    /// Collects as many runs as their queue allows: round robin across namespaces, and oldest first within each. If a node
+    /// took its own schedules first, as it does without a queue, the leader would win all leases.
+    fn collect_for_queue<'a>(
+        &self,
+        state: &LimiterState,
+        machine: &Machine,
+        (waiting, allowed): (&'a DispatchIndex, usize),
+        now: Timestamp,
+        sends: &impl Fn(ScheduleUid, Span) -> bool,
+        found: &mut Candidates<'a>,
+    ) {
+        let mut by_namespace = Vec::new();
+        for (namespace, hosts) in waiting.namespaces() {
+            let mut own = Candidates::default();
+            self.collect(state, machine, &routes_of(namespace, hosts), now, sends, &mut own);
+            own.sort();
+            found.is_saturated |= own.is_saturated;
+            by_namespace.push(own.candidates);
+        }
+        by_namespace.retain(|own| !own.is_empty());
+        let first = state.turn.checked_rem(by_namespace.len()).unwrap_or(0);
+        by_namespace.rotate_left(first);
+        let mut ranked: Vec<_> =
+            by_namespace.into_iter().flat_map(|own| own.into_iter().enumerate()).collect();
+        ranked.sort_by_key(|(rank, _)| *rank);
+        found.candidates.extend(ranked.into_iter().take(allowed).map(|(_, candidate)| candidate));
     }
 
     /// Collects the runs of one namespace that can be sent now, host by host.

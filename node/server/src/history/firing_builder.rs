@@ -286,7 +286,8 @@ impl FiringBuilder {
             }
             ("unknown", _) if self.was_in_doubt => Some(MAY_HAVE_RUN.to_owned()),
             ("queued", _) => live.map(|live| match &live.definition.target {
-                Target::Webhook(webhook) => format!("waits to be sent to {}", webhook.host()),
+                Target::Webhook(webhook) => pending::limit_reached(machine, &live.definition, now)
+                    .unwrap_or_else(|| format!("waits to be sent to {}", webhook.host())),
                 Target::Queue(_) | Target::Command(_) | Target::Ping(..) | Target::Backup(..) => {
                     pending::waiting_reason(machine, live, now, &[], false)
                 }

@@ -358,7 +358,7 @@ impl PastHolds {
         if self.freezes.iter().any(|(freeze, time)| time.contains(&at) && selects(freeze)) {
             return Some("frozen");
         }
-        let pauses = self.queue_pauses.get(schedule?.definition.target.queue()?)?;
+        let pauses = self.queue_pauses.get(schedule?.definition.target.limiting_queue()?)?;
         pauses.iter().any(|time| time.contains(&at)).then_some("queue_paused")
     }
 }

@@ -56,7 +56,8 @@ pub(crate) fn waiting_reason(
                 Some(WebhookHost { host, failures, open_until: Some(until), .. }) => format!(
                     "this node sends nothing to {host} until {until}, after {failures} requests without an answer"
                 ),
-                _ => "no node has sent it yet".to_owned(),
+                _ => limit_reached(machine, &firing.definition, now)
+                    .unwrap_or_else(|| "no node has sent it yet".to_owned()),
             }
         }
     }
@@ -78,7 +79,7 @@ pub(crate) fn describe_hold(machine: &Machine, definition: &Definition, hold: Ho
         Hold::Overlap(None) => "it waits for the firings before it to settle".to_owned(),
         Hold::QueueLimit(limit) => definition
             .target
-            .queue()
+            .limiting_queue()
             .map(|queue| describe_limit(machine, definition, queue, limit))
             .unwrap_or_default(),
         Hold::NamespaceLimit => "its namespace has reached its limit of firings".to_owned(),
@@ -135,12 +136,12 @@ pub(crate) fn schedule_reason(machine: &Machine, schedule: &Schedule, now: Times
     }))
 }
 
-/// Describes a pause or a limit that keeps workers from leasing the firings of a definition.
+/// Describes a pause or a limit of a queue that holds the firings of a definition.
 pub(crate) fn limit_reached(machine: &Machine, definition: &Definition, now: Timestamp) -> Option<String> {
     Some(describe_limit(
         machine,
         definition,
-        definition.target.queue()?,
+        definition.target.limiting_queue()?,
         query::queue_limit(machine, definition, now)?,
     ))
 }

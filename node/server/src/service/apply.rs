@@ -43,7 +43,7 @@ struct ValidSet {
     prunes: Vec<Arc<Schedule>>,
     /// The schedules that the set would delete or pause, but that stay as they are.
     retired: Vec<String>,
-    /// The old and the new names of tasks, and the state after their renames.
+    /// The old and the new names of schedules, and the state after their renames.
     renames: Vec<(ScheduleName, ScheduleName)>,
     renamed: Arc<Machine>,
     /// The approximate size of the definitions that would change, in bytes.
@@ -110,7 +110,7 @@ impl Service {
             self.run_blocking_for_write(move |service| service.validate_set(&machine, &set, &namespaces));
         let valid = valid.await?;
         for names in &valid.renames {
-            self.rename_task(caller, names).await?;
+            self.rename(caller, names).await?;
         }
         if valid.size <= staged::ALWAYS_STAGED {
             match self.apply_in_one_entry(caller, params, valid.prunes.clone()).await {
@@ -143,7 +143,7 @@ impl Service {
         let now = self.now().max(before.clock());
         check_deployment(before, params, now)?;
         let rename::Renames { names: renames, machine: renamed, mut warnings } =
-            rename::plan(before, params, now)?;
+            self.planners.with(|planner| rename::plan(planner, before, params, now))?;
         let (machine, errors, mut size) = (&*renamed, ValidationErrors::default(), 0);
         let mut retired = Vec::new();
         let namespace_check = NamespaceCheck::new(machine, namespaces);

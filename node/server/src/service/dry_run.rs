@@ -135,6 +135,7 @@ impl Service {
         found.extend(lint::check_occurrences(definition, current, series, bare.as_ref(), now));
         found.extend(lint::check_ping_phase(definition));
         found.extend(lint::check_remote_retry(definition));
+        found.extend(lint::check_webhook_queues(machine, definition));
         found.extend(lint::check_backup_directory(current, definition));
         found.extend(self.notify_warning(current, definition));
         found

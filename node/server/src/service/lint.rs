@@ -197,6 +197,19 @@ pub(super) fn check_references<'a>(
     )
 }
 
+/// Warns if a webhook names a queue without limits. They may be set later, or its name may be misspelt.
+pub(super) fn check_webhook_queues(state: &MachineState, definition: &Definition) -> Vec<Warning> {
+    let unlimited = definition.targets_with_pointers().filter_map(|(pointer, target)| {
+        let name =
+            target.limiting_queue().filter(|name| target.queue().is_none() && state.queue(name).is_none())?;
+        let message = format!(
+            "queue {name} has no limits: check the name, or run `campanile queue put {name} --rate 10/1s`"
+        );
+        Some(warning("no_effect", &format!("{pointer}/webhook/queue"), message))
+    });
+    unlimited.collect()
+}
+
 /// Warns about calendars whose dates and spans are all in the past.
 pub(super) fn check_calendars(state: &MachineState, definition: &Definition, now: Timestamp) -> Vec<Warning> {
     let expired = |(index, exclusion): (usize, &Exclusion)| {

@@ -274,9 +274,15 @@ fn added_queues<'a>(
     old: Option<&'a Definition>,
     new: &'a Definition,
 ) -> impl Iterator<Item = (String, &'a Arc<str>)> {
-    new.targets_with_pointers()
-        .filter_map(|(pointer, target)| Some((pointer, target.queue()?)))
-        .filter(move |(_, name)| old.is_none_or(|old| old.queues().all(|used| used != *name)))
+    new.targets_with_pointers().filter_map(move |(pointer, target)| {
+        let name = target.limiting_queue()?;
+        // That a webhook has shared the limits of a queue gives no access to its workers.
+        let is_known = |old: &Definition| match target.queue() {
+            Some(_) => old.queues().any(|used| used == name),
+            None => old.limiting_queues().any(|used| used == name),
+        };
+        (!old.is_some_and(is_known)).then_some((pointer, name))
+    })
 }
 
 fn error(pointer: &str, detail: String, hint: String) -> FieldError {

@@ -10,7 +10,7 @@ use campanile_api::firing::Firing;
 use campanile_api::payload::{JsonBody, Payload};
 use campanile_api::problem::{Code, Problem};
 use campanile_api::schedule_commands::{TriggerRequest, overrides};
-use campanile_api::{merge_patch, parse_definition};
+use campanile_api::{merge_patch, parse_definition, preset};
 use campanile_core::command::{DismissFailure, Operation, Precondition};
 use campanile_core::definition::{CatchUp, CatchUpMode, Definition, ScheduleName};
 use campanile_core::format::{Gate, Needs};
@@ -314,7 +314,10 @@ fn merge(current: &Schedule, change: &JsonBody) -> JsonBody {
     // The pause of a user does not become part of the definition.
     shown.paused &= current.definition.paused;
     // A struct of strings, numbers and lists always serializes.
-    let value = serde_json::to_value(&shown).unwrap_or_default();
+    let mut value = serde_json::to_value(&shown).unwrap_or_default();
+    if change.value["preset"].is_string() {
+        preset::clear_fields(&mut value);
+    }
     merge_patch::merge_definition(value, &Payload(current.definition.payload.clone()), change)
 }
 

@@ -3,14 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_core::command::{Operation, Precondition, PutQueue};
 use campanile_core::event::Event;
+use campanile_core::format::{FormatVersion, Since};
+use campanile_core::queue::QueueSettings;
 use campanile_core::time::Span;
 use campanile_server::dispatch::DispatchLimits;
 use campanile_testkit::stopwatch::Stopwatch;
 use tokio::time::Instant;
 
 use super::receiver::{Receiver, ok};
-use super::test_cluster::{TestCluster, in_time, on_demand, with_webhook};
+use super::test_cluster::{TestCluster, in_time, on_demand, request, with_webhook};
 
 #[tokio::test(start_paused = true)]
 async fn the_limit_for_requests_in_flight_is_reached_but_not_exceeded() {
@@ -202,4 +205,57 @@ async fn fifty_namespaces_that_hang_on_one_host_cost_another_no_webhook() {
         cluster.settled(60).await;
         cluster.close().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_limits_the_webhooks_of_all_nodes_and_delays_no_others() {
+    let cluster = TestCluster::with_nodes(3, DispatchLimits { in_flight: 64, per_host: 64 });
+    let receiver = Receiver::holding("/limited", ok).await;
+    let settings = QueueSettings { max_in_flight: Some(2), ..QueueSettings::default() };
+    let put =
+        PutQueue { name: "partner".into(), settings, condition: Precondition::None, request: request() };
+    cluster.propose(|_, _| Some(Operation::SetFormatVersion(FormatVersion::NEWEST))).await;
+    cluster.propose(|_, _| Some(Operation::PutQueue(put))).await;
+    let limited = on_demand(&format!("{}/limited", receiver.url));
+    let limited = with_webhook(limited, |webhook| webhook.queue = Since(Some("partner".into())));
+    for name in ["a/one", "a/two", "a/three", "b/four"] {
+        cluster.put(name, &limited).await;
+        for _ in 0..5 {
+            cluster.trigger(name).await;
+        }
+    }
+    receiver.wait_for(2).await;
+    cluster.put("a/free", &on_demand(&format!("{}/free", receiver.url))).await;
+    cluster.trigger("a/free").await;
+    cluster.settled(1).await;
+    assert_eq!(receiver.requests().len(), 3, "two wait for a response, and the free one has passed them");
+    receiver.release(1_000);
+    cluster.settled(21).await;
+    assert_eq!(receiver.requests().len(), 21);
+    cluster.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_namespaces_of_a_queue_take_turns() {
+    let cluster = TestCluster::one_node();
+    let receiver = Receiver::held(ok).await;
+    let settings = QueueSettings { max_in_flight: Some(1), ..QueueSettings::default() };
+    let put =
+        PutQueue { name: "partner".into(), settings, condition: Precondition::None, request: request() };
+    cluster.propose(|_, _| Some(Operation::SetFormatVersion(FormatVersion::NEWEST))).await;
+    cluster.propose(|_, _| Some(Operation::PutQueue(put))).await;
+    for (name, count) in [("flood/x", 20), ("quiet/x", 1)] {
+        let definition = on_demand(&format!("{}/{name}", receiver.url));
+        cluster
+            .put(name, &with_webhook(definition, |webhook| webhook.queue = Since(Some("partner".into()))))
+            .await;
+        for _ in 0..count {
+            cluster.trigger(name).await;
+        }
+    }
+    receiver.release(1_000);
+    cluster.settled(21).await;
+    let place = receiver.requests().iter().position(|request| request.path == "/quiet/x");
+    assert!(place.is_some_and(|place| place <= 2), "it has waited for the flood: {place:?}");
+    cluster.close().await;
 }

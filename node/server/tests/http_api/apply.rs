@@ -241,3 +241,30 @@ async fn an_empty_set_prunes_every_schedule_with_the_label() {
     let nothing = api.post("/v1/apply", &json!({})).await;
     assert_eq!(nothing.body["errors"][0]["pointer"], "/schedules", "{}", nothing.text);
 }
+
+#[tokio::test]
+async fn a_preset_is_expanded_and_explicit_fields_win() {
+    let api = Api::leader();
+    let job = |name: &str, target: Value| json!({"namespace": "a", "name": name, "preset": "cron", "specs": [{"cron": "0 3 * * *"}], "target": target});
+    let mut own = job("own", json!({"command": {"run": "true"}}));
+    (own["catch_up"], own["retry"]) = (json!({"window": "1h"}), json!({"max_attempts": 3}));
+    let hook = job("hook", json!({"webhook": {"url": "https://jobs.example/"}}));
+    let set = json!({"schedules": [job("plain", json!({"command": {"run": "true"}})), own, hook]});
+    assert_eq!(api.post("/v1/apply", &set).await.body["created"], json!(["a/plain", "a/own", "a/hook"]));
+    assert_eq!(api.post("/v1/apply", &set).await.body["unchanged"], json!(["a/plain", "a/own", "a/hook"]));
+    let policies =
+        |it: Value| json!([it["preset"], it["delivery"], it["catch_up"], it["retry"]["max_attempts"]]);
+    let plain = json!([null, "at_most_once", {"mode": "latest", "window": "12h", "in_queue": true}, 5]);
+    for (name, expected) in [
+        ("plain", plain.clone()),
+        ("own", json!([null, "at_least_once", {"mode": "latest", "window": "1h", "in_queue": true}, 3])),
+        ("hook", json!([null, "at_least_once", {"mode": "latest", "window": "12h"}, 10])),
+    ] {
+        assert_eq!(policies(api.get(&format!("/v1/schedules/a/{name}")).await.body), expected, "{name}");
+    }
+    let headers = [("content-type", "application/merge-patch+json")];
+    let patched = api.send("PATCH", "/v1/schedules/a/own", &headers, r#"{"preset": "cron"}"#).await;
+    assert_eq!(policies(patched.body), json!([null, "at_least_once", plain[2], 3]), "chosen retries stay");
+    let ping = json!({"schedules": [job("ping", json!({"ping": {"grace": "1m"}}))]});
+    assert_eq!(api.post("/v1/apply", &ping).await.problem(), (422, "invalid_schedule"));
+}

@@ -664,3 +664,22 @@ async fn times_moved_or_removed_by_daylight_saving_are_explained() {
     explain(&api, "a/second", "2027-10-31T00:30:00Z", "not_scheduled", &[&first]).await;
     explain(&api, "a/moved", "2027-10-31T00:30:00Z", "planned", &["this is the first one."]).await;
 }
+
+#[tokio::test]
+async fn a_webhook_says_that_it_waits_for_its_queue() {
+    let api =
+        with(json!({"target": {"webhook": {"url": "https://jobs.example/", "queue": "partner"}}})).await;
+    assert!(api.get("/v1/schedules/a/b").await.text.contains("queue partner has no limits"));
+    api.put("/v1/queues/partner", &json!({"rate": {"count": 1, "per": "1h"}})).await;
+    for _ in 0..2 {
+        api.next_minute();
+        api.log.work(AttemptResult::Succeeded);
+    }
+    let waits = r#"the rate of queue \"partner\" allows the next one at"#;
+    for path in [format!("/v1/explain/a/b?at={}", minute(2)), "/v1/schedules/a/b/firings".to_owned()] {
+        let response = api.get(&path).await;
+        assert!(response.text.contains(waits), "{}", response.text);
+    }
+    assert_eq!(api.get("/v1/queues/partner").await.body["depth"], 1);
+    assert_eq!(api.post("/v1/queues/partner/lease", &json!({"worker": "w"})).await.body, json!([]));
+}

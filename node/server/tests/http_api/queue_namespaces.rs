@@ -133,3 +133,15 @@ async fn a_shared_worker_does_not_show_a_team_the_other_namespaces() {
         assert_eq!(workers["items"][0]["namespaces"], expected, "{user}");
     }
 }
+
+#[tokio::test]
+async fn a_webhook_cannot_use_the_limits_of_another_team_or_lead_to_its_workers() {
+    let api = cluster().await;
+    let mut webhook = minutely();
+    webhook["target"]["webhook"]["queue"] = "qb".into();
+    assert_eq!(api.send_as("write@a", "PUT", "/v1/schedules/a/x", &webhook).await.status, 422);
+    for (namespaces, body, status) in [(["a"], &webhook, 201), (["b"], &command("qb"), 422)] {
+        api.send_as("right", "PUT", "/v1/queues/qb", &json!({"namespaces": namespaces})).await;
+        assert_eq!(api.send_as("write@a", "PUT", "/v1/schedules/a/x", body).await.status, status);
+    }
+}

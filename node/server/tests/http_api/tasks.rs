@@ -240,3 +240,41 @@ async fn a_worker_with_2000_tasks_gets_only_their_firings_and_the_limit_is_marke
     let refused = api.put("/v1/schedules/a/more", &caller("x")).await;
     assert_eq!((refused.problem(), &refused.body["lasting"]), ((429, "rate_limited"), &json!(true)));
 }
+
+#[tokio::test]
+async fn a_renamed_schedule_keeps_its_history_its_pause_and_its_silence() {
+    let job = |name: &str, formerly: &[&str]| {
+        json!({
+            "namespace": "a", "name": name, "formerly": formerly, "specs": [{"every": "1m"}],
+            "target": {"command": {"run": "true"}},
+        })
+    };
+    let apply = async |api: &Api, set: &[Value]| api.post("/v1/apply", &json!({"schedules": set})).await;
+    let (api, new) = (Api::leader(), [job("new", &["old"])]);
+    apply(&api, &[job("old", &[])]).await;
+    api.next_minute();
+    api.post("/v1/schedules/a/old/pause", &json!({})).await;
+    let silence = json!({"namespace": "a", "schedule": "old", "until": "2026-12-02T00:00:00Z"});
+    assert_eq!(api.put("/v1/silences/quiet", &silence).await.status, 201);
+    let history = column(&items(&api, "/v1/schedules/a/old/firings").await, "id");
+
+    api.put("/v1/schedules/a/next", &json!({"after": ["old"], "target": {"command": {"run": "true"}}})).await;
+    let refused = apply(&api, &new).await;
+    assert!(refused.status == 409 && refused.text.contains("a/next runs after it"), "{}", refused.text);
+    api.send("DELETE", "/v1/schedules/a/next", &[], "").await;
+
+    assert_eq!(apply(&api, &new).await.body["changed"], json!(["a/new"]));
+    assert_eq!(apply(&api, &new).await.body["unchanged"], json!(["a/new"]));
+    assert_eq!(api.get("/v1/schedules/a/old").await.status, 404);
+    assert_eq!(api.get("/v1/schedules/a/new").await.body["status"]["state"], "paused");
+    assert_eq!(column(&items(&api, "/v1/schedules/a/new/firings").await, "id"), history);
+    assert_eq!(column(&items(&api, "/v1/silences").await, "schedule"), json!(["new"]));
+    assert_eq!(apply(&api, &[job("old", &[])]).await.body["created"], json!(["a/old"]), "the name is free");
+    assert_eq!(api.get("/v1/verify").await.body["violations"], json!([]));
+
+    assert_eq!(warnings(&apply(&api, &[job("other", &["misspelt"])]).await.body), ["not_renamed"]);
+
+    let old = Api::at_version(8);
+    apply(&old, &[job("old", &[])]).await;
+    assert_eq!(apply(&old, &new).await.problem(), (409, "upgrade_required"));
+}

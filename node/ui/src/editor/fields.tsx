@@ -14,7 +14,7 @@ import { can } from "../state";
 import { Choices } from "../ui/controls";
 import { recipientsOf, SCHEDULE_EVENTS } from "../ui/recipients";
 import { kindOf, TARGETS, type TargetKind } from "../ui/targets";
-import { Concurrency, FollowUps, keyPointer, Retries } from "./policies";
+import { Concurrency, FollowUps, keyPointer, Preset, Retries } from "./policies";
 import { EMPTY_TARGETS, TARGET_FIELDS } from "./targets";
 import { Times } from "./times";
 
@@ -33,6 +33,7 @@ function Section({ title, children }: { title: string; children: ComponentChildr
 }
 
 export function DefinitionFields({ isNew, preview }: { isNew: boolean; preview: Api["Preview"] | undefined }) {
+  const { get } = useForm();
   return (
     <>
       {isNew && <Text at="/name" label="Name" placeholder="namespace/name" required />}
@@ -43,11 +44,12 @@ export function DefinitionFields({ isNew, preview }: { isNew: boolean; preview: 
         <Times preview={preview} />
       </Section>
       <Section title="More options">
+        {kindOf(get("/target")) !== "ping" && <Preset />}
         <More title="Retries and deadline">
-          <Retries />
+          <Retries key={get("/preset")} />
         </More>
         <More title="Overlapping and missed runs">
-          <Concurrency />
+          <Concurrency key={get("/preset")} />
         </More>
         <More title="Alerts">
           <Alerts />
@@ -81,8 +83,9 @@ function Target({ isNew }: { isNew: boolean }) {
     set(keyPointer(to), key);
     if (kind === "command") retryOn.current = get("/retry_on");
     set("/retry_on", to === "command" ? retryOn.current : undefined);
+    if (to === "ping") set("/preset", undefined);
     // Only a new schedule gets the rule, and only while the user has not set one.
-    if (isNew && (get("/retry") ?? LASTING_RETRY) === LASTING_RETRY)
+    if (isNew && !get("/preset") && (get("/retry") ?? LASTING_RETRY) === LASTING_RETRY)
       set("/retry", to === "webhook" ? LASTING_RETRY : undefined);
   };
   // Without a content type, a text is sent with the quotes of JSON.

@@ -1,5 +1,6 @@
 /** The fields for retries, overlaps, missed runs and follow-ups. */
 
+import { useRef } from "preact/hooks";
 import type { Api } from "../api/client";
 import { Check, Choice, Integer, Items, Row, Select, Text, toInteger } from "../form/fields";
 import { useError, useForm, useUnfold } from "../form/form";
@@ -32,9 +33,42 @@ const ACTIONS = {
   queue: "Send to a queue",
 };
 
+/** With a preset, a field that is left out has the value of the preset, and not the first option. */
+const withPreset = (preset: unknown, options: Record<string, string>): Record<string, string> =>
+  preset ? { "": "From the preset", ...options } : options;
+
 /** Responses have the key of a queue target inside the target. */
 export const keyPointer = (kind: TargetKind): string =>
   kind === "queue" ? "/target/queue/concurrency_key" : "/concurrency_key";
+
+const PRESETS = { "": "None", cron: "Like cron" };
+
+/** The node expands a preset into these fields. Values that a stored schedule has would override it. */
+const PRESET_FIELDS = ["/delivery", "/catch_up", "/retry", "/retry_on"];
+
+export function Preset() {
+  const { get, set } = useForm();
+  const before = useRef<unknown[]>([]);
+  const change = (to: string) => {
+    if (to) before.current = PRESET_FIELDS.map((at) => get(at));
+    for (const [place, at] of PRESET_FIELDS.entries()) set(at, to ? undefined : before.current[place]);
+    set("/preset", to || undefined);
+  };
+  const hint = "Like cron: a command never starts twice, and its latest missed run starts after an outage.";
+  return (
+    <Field label="Preset" hint={hint} error={useError("/preset")}>
+      {(ids) => (
+        <Select
+          {...ids}
+          data-pointer="/preset"
+          value={get<string>("/preset") ?? ""}
+          options={PRESETS}
+          onChange={change}
+        />
+      )}
+    </Field>
+  );
+}
 
 export function Retries() {
   const { get } = useForm();
@@ -63,7 +97,7 @@ export function Retries() {
       <Check at="/retry/until_next" label="Stop retrying at the next scheduled time" />
       <Row>
         <Text at="/deadline" label="Deadline for all attempts" hint="Such as 15m, or unlimited" />
-        <Choice at="/delivery" label="Delivery guarantee" options={DELIVERIES} />
+        <Choice at="/delivery" label="Delivery guarantee" options={withPreset(get("/preset"), DELIVERIES)} />
         <Integer at="/pause_after_failures" label="Pause after failures in a row" placeholder="never" />
       </Row>
     </>
@@ -102,15 +136,25 @@ function MissedRuns() {
   const { get, set } = useForm();
   const at = "/catch_up/mode";
   const [mode, window] = [get<string>(at) ?? "all", get<string>("/catch_up/window") ?? DEFAULT_WINDOW];
-  const value = mode === "all" && window === DEFAULT_WINDOW ? "default" : mode;
-  useUnfold(value !== "default");
+  const chosen = mode === "all" && window === DEFAULT_WINDOW ? "default" : mode;
+  const value = get("/preset") && !get(at) ? "" : chosen;
+  useUnfold(chosen !== "default");
   const change = (to: string) => {
+    if (!to) return set("/catch_up", undefined);
     set(at, to === "default" ? "all" : to);
     set("/catch_up/window", to === "all" || to === "latest" ? "unlimited" : DEFAULT_WINDOW);
   };
   return (
     <Field label="Missed runs (catch-up)" error={useError(at)}>
-      {(ids) => <Select {...ids} data-pointer={at} value={value} options={CATCH_UP} onChange={change} />}
+      {(ids) => (
+        <Select
+          {...ids}
+          data-pointer={at}
+          value={value}
+          options={withPreset(get("/preset"), CATCH_UP)}
+          onChange={change}
+        />
+      )}
     </Field>
   );
 }

@@ -102,6 +102,7 @@ function Webhook({ at, children }: TargetProps) {
           <SecretPicker at={`${at}/secret_ref`} label="Signing secret" />
           <Text at={`${at}/timeout`} label="Timeout per attempt" placeholder="30s" />
         </Row>
+        <Text at={`${at}/queue`} label="Queue" hint="Its rate and concurrency limits apply. No worker is needed." />
         <Check at={`${at}/cloud_events`} label="Add CloudEvents headers" />
       </More>
     </>

@@ -70,7 +70,9 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
   const [starts, setStarts] = useState(0);
   const isNew = base.etag === null;
   const { name, ...definition } = form.value;
-  const patch = patchOf(base.draft, form.value, ["payload"]);
+  // A preset replaces these fields, so the patch must have each that the user has set since, even to its stored value.
+  const { delivery, catch_up, ...withoutPolicies } = base.draft;
+  const patch = patchOf(definition.preset ? withoutPolicies : base.draft, form.value, ["payload"]);
   const isChanged = Object.keys(patch).length > 0;
 
   const kept = useRef<typeof restored>(undefined);

@@ -34,6 +34,7 @@ export function TargetFacts({ target, payload, first = [] }: TargetFactsProps) {
         facts={[
           ...first,
           ["Queue", workers && <a href={href(["workers"])}>{command?.queue ?? queue?.name ?? "default"}</a>],
+          ["Limited by queue", webhook?.queue && <a href={href(["workers"])}>{webhook.queue}</a>],
           ["Workers", workers?.deliver === "every_worker" && "Every worker runs it"],
           ["Worker labels", pairs(workers?.worker_labels)],
           ["Priority", workers?.priority || null],

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use campanile_core::command::{
-    Command, IncidentChange, Operation, PauseWorker, ResumeWorker, UpdateIncidents,
+    Command, IncidentChange, Operation, PauseWorker, Precondition, PutSchedule, RenameSchedule, ResumeWorker,
+    UpdateIncidents,
 };
+use campanile_core::definition::{Definition, ScheduleName, Target, Webhook};
 use campanile_core::event::EventRow;
 use campanile_core::format::{FormatVersion, Needs, Since};
 use campanile_core::id::{Epoch, LogIndex, ScheduleUid};
@@ -15,15 +17,12 @@ use campanile_core::queue::Namespaces;
 use campanile_core::reply::Reply;
 use campanile_core::roster::WorkerProfile;
 
-use super::values::{at, plain};
+use super::values::{at, decision, definition, name, plain, seen};
 
 pub(super) fn commands() -> Vec<Command> {
     let resume = ResumeWorker { worker: ("q".into(), "w".into()), request: plain(), needs: Needs };
-    let new = [pause_worker(), Operation::ResumeWorker(resume), repeat_page()].map(|body| Command {
-        at: at(1),
-        epoch: Epoch(1),
-        body,
-    });
+    let new = [pause_worker(), Operation::ResumeWorker(resume), repeat_page(), rename(), limited_webhook()]
+        .map(|body| Command { at: at(1), epoch: Epoch(1), body });
     super::commands::commands().into_iter().filter_map(with_new_fields).chain(new).collect()
 }
 
@@ -56,6 +55,36 @@ fn pause_worker() -> Operation {
         profile,
         request: plain(),
         needs: Needs,
+    })
+}
+
+fn rename() -> Operation {
+    Operation::RenameSchedule(RenameSchedule {
+        from: name(),
+        to: ScheduleName::parse("a/renamed").unwrap(),
+        seen: seen(),
+        before: Some(decision()),
+        next_at: Some(at(3)),
+        rules_at: LogIndex(4),
+        request: plain(),
+        needs: Needs,
+    })
+}
+
+fn limited_webhook() -> Operation {
+    let webhook = Webhook { queue: Since(Some("partner".into())), ..Webhook::new("https://jobs.example/") };
+    let target = Target::Webhook(Box::new(webhook));
+    let definition = Definition { target, exclude: [].into(), ..Definition::clone(&definition()) };
+    Operation::PutSchedule(PutSchedule {
+        name: ScheduleName::parse("a/limited").unwrap(),
+        definition: Arc::new(definition),
+        condition: Precondition::None,
+        seen: None,
+        before: None,
+        since: at(1),
+        next_at: None,
+        rules_at: LogIndex(0),
+        request: plain(),
     })
 }
 

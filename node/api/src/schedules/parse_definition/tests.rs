@@ -150,6 +150,7 @@ fn webhook() -> impl Strategy<Value = Target> {
             cloud_events: signed.1,
             content_type: Since(signed.1.then(|| "text/plain".into())),
             secret_headers: Since::default(),
+            queue: Since(None),
         }))
     })
 }

@@ -4,15 +4,27 @@ use std::collections::BTreeSet;
 
 use campanile_api::command::service::Service;
 use campanile_api::command::{Command, DEFAULT_QUEUE};
+use campanile_api::preset::shortest_interval;
+use campanile_api::spec::Spec;
 use campanile_client::worker::MAX_CONCURRENCY;
+use campanile_core::time::Span;
 
-use crate::importers::{ImportedSchedule, rhythm};
+use crate::importers::ImportedSchedule;
 use crate::terminal::wrap::wrap;
 
 /// The default of `campanile worker --concurrency`.
 const MIN_CONCURRENCY: usize = 20;
+/// The duration of a command that [`slots_needed`] assumes.
+const SLOW_COMMAND: Span = Span::from_secs(600);
 /// The width of a step after `next: `. The output of an import usually goes to a file, so the terminal is not known.
 const STEP_WIDTH: usize = 74;
+
+/// Returns how many commands of a job run at once if each takes ten minutes.
+fn slots_needed(specs: &[Spec]) -> usize {
+    let starts = |interval: Span| SLOW_COMMAND.as_millis().div_ceil(interval.as_millis().max(1));
+    let slots: u64 = specs.iter().filter_map(shortest_interval).map(starts).sum();
+    usize::try_from(slots.max(1)).unwrap_or(usize::MAX)
+}
 
 /// What a worker needs for the commands of an import.
 pub(super) struct WorkerOptions<'a> {
@@ -31,7 +43,7 @@ impl<'a> WorkerOptions<'a> {
             let Some(command) = &draft.definition.target.command else { continue };
             queue = Some(command.queue.as_str());
             // Cron never makes a command wait for another one, so the worker needs enough slots for all of them.
-            slots += rhythm::slots_needed(&draft.definition.specs);
+            slots += slots_needed(&draft.definition.specs);
             namespaces.insert(draft.name.namespace());
             users.extend(command.user.as_deref());
             needs_root |= uses_rights_of_worker(command);

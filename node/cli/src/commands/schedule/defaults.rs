@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use campanile_api::preset::shortest_interval;
 use campanile_api::spec::Spec;
 use campanile_core::time::Span;
 use serde_json::{Value, json};
 
 use crate::connection::response::{list_in, read_as};
-use crate::importers::rhythm::shortest_interval;
 use crate::input::manifest::ScheduleManifest;
 use crate::terminal::io::Io;
 
@@ -29,6 +29,16 @@ struct Note {
     field: &'static str,
 }
 
+const NO_PRESET: Note = Note {
+    effect: "by default, an outage can skip, repeat or pile up runs; to run it as cron would, and catch up once",
+    flag: "--preset cron",
+    field: "preset: cron",
+};
+const OVERRIDDEN_PRESET: Note = Note {
+    effect: "the file overrides its preset with the defaults, as in an export; to use the preset",
+    field: "delivery: null, catch_up: null, retry: null",
+    ..NO_PRESET
+};
 const SKIPPED_RUN: Note = Note {
     effect: "a run that an outage delays by over a minute is skipped; to run it late",
     flag: "--catch-up latest",
@@ -41,14 +51,18 @@ const SHORT_WINDOW: Note = Note {
 };
 const BACKLOG: Note = Note {
     effect: "runs pile up while no worker is running, and all start later; to keep only one",
-    flag: "--overlap skip",
+    flag: "--preset cron",
     field: "catch_up: {mode: latest, window: 1h, in_queue: true}",
 };
-const RETRIED_TIMEOUT: Note = Note {
-    effect: "a command that times out is started up to 5 times; for a single attempt",
-    flag: "--retry 1",
-    field: "retry: {max_attempts: 1}",
+/// The preset alone would also end the retries of a function.
+const BACKLOG_OF_FUNCTION: Note = Note { flag: "--preset cron --delivery at_least_once", ..BACKLOG };
+const STOPPED_RUN: Note = Note {
+    effect: "a command that must not overlap is stopped if the cluster is unreachable for a minute; to let it finish",
+    flag: "--delivery at_most_once",
+    field: "delivery: at_most_once",
 };
+const RETRIED_TIMEOUT: Note =
+    Note { effect: "a command that times out is started up to 5 times; for a single attempt", ..STOPPED_RUN };
 const UNNOTICED_HANG: Note = Note {
     effect: "a run that hangs raises no alert unless it blocks a later one; to get an alert",
     flag: "--expect-duration 1h",
@@ -98,6 +112,7 @@ fn without_defaults(stored: &Value) -> Value {
     let mut written = stored.clone();
     for (field, is_default) in [
         ("catch_up", stored["catch_up"] == json!({ "mode": "all", "window": "1m" })),
+        ("delivery", stored["delivery"] == "at_least_once"),
         ("overlap", stored["overlap"] == "allow"),
         ("retry", stored["retry"]["max_attempts"] == 5),
     ] {
@@ -125,24 +140,42 @@ fn notes(definition: &Value) -> Vec<Note> {
     let is_frequent = interval.is_some_and(|interval| interval <= FREQUENT);
 
     let (target, catch_up) = (&definition["target"], &definition["catch_up"]);
-    let omits_catch_up = omits(&["catch_up", "automatic_backfill"]);
-    let omits_window =
-        catch_up["mode"].is_string() && catch_up["mode"] != "none" && catch_up["window"].is_null();
+    let omits_catch_up = omits(&["preset", "catch_up", "automatic_backfill"]);
+    let omits_window = catch_up["mode"].is_string()
+        && catch_up["mode"] != "none"
+        && catch_up["window"].is_null()
+        && omits(&["preset"]);
     // The firings for every worker expire by themselves.
     let waits_in_queue = [&target["command"], &target["queue"]]
         .iter()
         .any(|it| it.is_object() && it["deliver"] != "every_worker");
     let wants_all_runs = catch_up["mode"] == "all" || definition["automatic_backfill"] == true;
-    let can_pile_up = waits_in_queue && catch_up["in_queue"].is_null() && omits(&["overlap", "deadline"]);
-    let retries_by_default = definition["delivery"] != "at_most_once" && omits(&["retry", "deadline"]);
+    let can_pile_up =
+        waits_in_queue && catch_up["in_queue"].is_null() && omits(&["preset", "overlap", "deadline"]);
+    let has_backlog = is_frequent && can_pile_up && !wants_all_runs;
+    let is_command = target["command"].is_object();
+    let (omits_delivery, omits_retry) = (omits(&["preset", "delivery"]), omits(&["retry"]));
+    // The preset replaces the notes about the fields that it sets.
+    let lacks_preset = is_command && interval.is_some() && omits_delivery && omits_retry && omits_catch_up;
+    let is_exclusive =
+        definition["overlap"].as_str().is_some_and(|mode| mode != "allow") || !omits(&["concurrency_key"]);
+    let is_single_attempt = definition["retry"]["max_attempts"] == 1;
+    let is_stopped = is_command && is_exclusive && omits_delivery && (omits_retry || is_single_attempt);
+    let is_retried = has_timeout(definition) && omits_delivery && omits_retry && omits(&["deadline"]);
     let is_unlimited =
         !has_timeout(definition) && omits(&["deadline", "expect_duration", "expect_success_within"]);
     [
-        (SKIPPED_RUN, is_rare && omits_catch_up && target["ping"].is_null()),
+        (NO_PRESET, lacks_preset),
+        (OVERRIDDEN_PRESET, !omits(&["preset"]) && *catch_up == json!({ "mode": "all", "window": "1m" })),
+        (SKIPPED_RUN, !lacks_preset && is_rare && omits_catch_up && target["ping"].is_null()),
         (SHORT_WINDOW, omits_window),
-        (BACKLOG, is_frequent && can_pile_up && !wants_all_runs),
-        (RETRIED_TIMEOUT, has_timeout(definition) && retries_by_default),
-        (UNNOTICED_HANG, is_rare && is_unlimited && target["command"].is_object()),
+        (
+            if is_command || !omits_delivery { BACKLOG } else { BACKLOG_OF_FUNCTION },
+            !lacks_preset && has_backlog,
+        ),
+        (STOPPED_RUN, is_stopped),
+        (RETRIED_TIMEOUT, !lacks_preset && !is_stopped && is_retried),
+        (UNNOTICED_HANG, is_rare && is_unlimited && is_command),
     ]
     .into_iter()
     .filter_map(|(note, applies)| applies.then_some(note))
@@ -163,7 +196,10 @@ mod tests {
         for (fields, note) in [
             ("specs: [{cron: '0 3 * * *'}]\ntarget: {queue: {name: q}}\n", SKIPPED_RUN),
             ("catch_up:\n  mode: latest\n  ", SHORT_WINDOW),
-            ("specs: [{every: 1m}]\ntarget: {command: {run: x}}\n", BACKLOG),
+            ("specs: [{every: 1m}]\ntarget: {command: {run: x, timeout: 1h}}\n", NO_PRESET),
+            ("specs: [{every: 1m}]\ntarget: {command: {run: x}}\ndelivery: at_most_once\n", BACKLOG),
+            ("specs: [{every: 1m}]\ntarget: {queue: {name: q}}\n", BACKLOG_OF_FUNCTION),
+            ("target: {command: {run: x, timeout: 1h}}\noverlap: skip\n", STOPPED_RUN),
             ("target: {command: {run: x, timeout: 1h}}\n", RETRIED_TIMEOUT),
             ("specs: [{every: 1d}]\ntarget: {command: {run: x}}\ncatch_up: {mode: none}\n", UNNOTICED_HANG),
         ] {

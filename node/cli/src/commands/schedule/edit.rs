@@ -23,7 +23,10 @@ use serde_json::Value;
 use tokio::process::Command;
 
 use super::create::print_stored;
-use super::flags::{DefinitionFlags, change, check_timeout, warn_of_kept_codes, warn_of_unused_retry};
+use super::flags::{
+    DefinitionFlags, change, check_timeout, warn_of_kept_codes, warn_of_replaced_webhook,
+    warn_of_unused_retry,
+};
 use super::{apply, defaults};
 use crate::commands::changes;
 use crate::connection::response::{Summary, read_as};
@@ -129,6 +132,7 @@ async fn edit_with_flags(
     print_stored(io, format, &stored, if is_same { "unchanged" } else { "updated" }, &args.name)?;
     warn_of_unused_retry(&args.flags, args.name.as_str(), &stored, io);
     warn_of_kept_codes(&args.flags, args.name.as_str(), &stored, io);
+    warn_of_replaced_webhook(&args.flags, args.name.as_str(), schedule, io);
     defaults::print_for_edit(io, schedule, &stored);
     Ok(())
 }

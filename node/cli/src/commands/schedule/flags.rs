@@ -7,6 +7,7 @@ use campanile_api::definition::ScheduleDefinition;
 use campanile_api::exclusion::Exclusion;
 use campanile_api::payload::Payload;
 use campanile_api::policy::{AnyCode, RetryOnCodes};
+use campanile_api::preset;
 use campanile_api::schedule::Warning;
 use campanile_api::size::ByteSize;
 use campanile_api::spec::Spec;
@@ -105,7 +106,7 @@ const NO_JOB: [&str; 11] = [
     "content_type",
 ];
 /// Flags that have no effect on a webhook.
-const NO_WEBHOOK: [&str; 3] = ["command", "words", "queue"];
+const NO_WEBHOOK: [&str; 2] = ["command", "words"];
 
 /// Flags that set the target of a schedule.
 #[derive(Debug, Default, PartialEq, Args)]
@@ -121,7 +122,8 @@ struct TargetArgs {
     /// URL of the webhook to call
     #[arg(long, value_name = "URL", conflicts_with_all = NO_WEBHOOK)]
     url: Option<String>,
-    /// Queue whose workers run the job; without a command, their own handlers run it [default: `default`]
+    /// Queue whose workers run the job; without a command, their own handlers run it. With --url, the queue whose
+    /// limits apply to the webhook [default for workers: `default`]
     #[arg(long, value_name = "QUEUE", value_parser = segment)]
     queue: Option<String>,
     /// Create a heartbeat monitor (dead man's switch): run nothing, and alert unless the URL from `schedule ping-url`
@@ -194,6 +196,10 @@ struct TargetArgs {
 /// Flags that set the policies of a schedule.
 #[derive(Debug, Default, PartialEq, Args)]
 struct PolicyArgs {
+    /// Use the policies of an imported crontab line: a command never starts twice, and after an outage its latest
+    /// missed run starts. Other flags override them
+    #[arg(long, value_name = "NAME", value_parser = [preset::CRON], conflicts_with = "ping")]
+    preset: Option<String>,
     /// Delivery guarantee. With at_most_once, a run is never retried, even if it fails or its worker is lost [default:
     /// at_least_once]
     #[arg(long, value_name = "MODE", value_parser = ["at_least_once", "at_most_once"])]
@@ -273,6 +279,7 @@ fn span_or(word: &str, text: &str) -> Result<String, String> {
 
 /// Returns the definition of a new schedule.
 pub(super) fn definition(args: &DefinitionFlags, io: &mut Io<'_>) -> Result<ScheduleDefinition, CliError> {
+    change::check_new_target(&args.target)?;
     let payload = args.payload.as_deref().map(|text| payload(io, text)).transpose()?;
     let fields = change::new_definition(args).map_err(std::io::Error::from)?;
     Ok(ScheduleDefinition { payload: payload.map(Payload::from).unwrap_or_default(), ..fields })
@@ -318,6 +325,18 @@ pub(super) fn warn_of_unused_retry(args: &DefinitionFlags, name: &str, stored: &
     if args.policy.retry.is_some_and(|attempts| attempts > 1) && stored["delivery"] == "at_most_once" {
         let message = "with at_most_once, a failed run is not retried; set --delivery at_least_once".into();
         print_warnings(io, name, [&Warning { code: "no_effect".into(), pointer: "/retry".into(), message }]);
+    }
+}
+
+/// Warns if `--queue` alone has replaced a webhook, because it looks as if it would limit the webhook.
+pub(super) fn warn_of_replaced_webhook(args: &DefinitionFlags, name: &str, before: &Value, io: &mut Io<'_>) {
+    let TargetArgs { queue, url, command, words, handler, .. } = &args.target;
+    let has_no_target = url.is_none() && command.is_none() && words.is_empty() && handler.is_none();
+    if queue.is_some() && has_no_target && before["target"]["webhook"].is_object() {
+        io.warn(&format!(
+            "{name}: workers now run the job, and its webhook is gone; to limit a webhook instead, pass --url with --queue. \
+             `campanile schedule revisions {name}` has the old definition"
+        ));
     }
 }
 

@@ -34,7 +34,7 @@ impl ValidSet {
         }
     }
 
-    /// Returns the old and the new name of the task that the set renames to `name`.
+    /// Returns the old and the new name of the schedule that the set renames to `name`.
     fn name_change(&self, name: &ScheduleName) -> Option<FieldChange> {
         let (from, to) = self.renames.iter().find(|(_, to)| to == name)?;
         let [from, to] = [from, to].map(|name| Value::from(name.name()).into());

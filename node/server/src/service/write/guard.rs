@@ -38,6 +38,7 @@ pub(super) fn check(machine: &Machine, user: &NamespaceFilter, operation: &Opera
         Operation::DeleteSchedule(delete) => named(&delete.name),
         Operation::PauseSchedule(pause) => named(&pause.name),
         Operation::ResumeSchedule(resume) => named(&resume.name),
+        Operation::RenameSchedule(rename) => named(&rename.from),
         Operation::SetWatermark(set) => named(&set.name),
         Operation::CreateBackfill(backfill) => named(&backfill.name),
         Operation::Rerun(rerun) => known(rerun.firing.uid),

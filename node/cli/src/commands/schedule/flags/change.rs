@@ -5,6 +5,7 @@ use campanile_api::command::DEFAULT_QUEUE;
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::merge_patch::merge;
 use campanile_api::policy::{CatchUpFields, RetryFields, RetryOnCodes};
+use campanile_api::preset;
 use campanile_api::time::DurationText;
 use campanile_core::definition::{CatchUp, RetryOn, RetryPolicy};
 use serde::Deserialize;
@@ -39,6 +40,11 @@ pub(super) fn new_definition(flags: &DefinitionFlags) -> serde_json::Result<Sche
     ScheduleDefinition::deserialize(&without_nulls(definition))
 }
 
+/// Fails if a flag does not apply to the kind of target that the others ask for.
+pub(super) fn check_new_target(flags: &TargetArgs) -> Result<(), CliError> {
+    changed_kind(flags, &json!({ QUEUE: {} })).map(drop)
+}
+
 /// Returns the definition with the changes of all flags except `--payload`.
 pub(crate) fn apply(flags: &DefinitionFlags, mut definition: Value) -> Result<Value, CliError> {
     let kind = changed_kind(&flags.target, &definition["target"])?.to_owned();
@@ -49,6 +55,9 @@ pub(crate) fn apply(flags: &DefinitionFlags, mut definition: Value) -> Result<Va
     let usual_codes = json!(RetryOnCodes::from(&RetryOn::default()));
     let has_chosen_retries = definition["retry_on"] != usual_codes
         || definition["retry"] != json!(RetryFields::from(&RetryPolicy::default()));
+    if flags.policy.preset.is_some() {
+        preset::clear_fields(&mut definition);
+    }
     set_fields(flags, &kind, &mut definition);
     // As in `schedule create`, --retry covers every failure, unless the user has chosen otherwise.
     if flags.policy.retry.is_some() && flags.policy.retry_on.is_none() && !has_chosen_retries {
@@ -149,6 +158,7 @@ fn set_policies(flags: &DefinitionFlags, definition: &mut Value) {
     let policy = &flags.policy;
     let fields = json!({
         "description": flags.description, "paused": flags.paused.then_some(true),
+        "preset": policy.preset,
         "after_completion": flags.after_completion, "delivery": policy.delivery, "retry_on": policy.retry_on,
         "deadline": policy.deadline, "jitter": policy.jitter, "overlap": policy.overlap,
         "concurrency_key": policy.concurrency_key, "on_failure": follow_ups(&policy.on_failure),
@@ -256,7 +266,7 @@ fn target_fields(flags: &TargetArgs, kind: &str) -> Vec<TargetField> {
     vec![
         ("command", &[COMMAND], "run", json!(flags.command.clone().or(words))),
         ("url", &[WEBHOOK], "url", json!(flags.url)),
-        ("queue", ON_WORKERS, queue_field(kind), json!(flags.queue)),
+        ("queue", &[COMMAND, QUEUE, WEBHOOK], queue_field(kind), json!(flags.queue)),
         ("ping", &[PING], "grace", json!(flags.ping.map(DurationText))),
         ("backup-to", &[BACKUP], "to", json!(flags.backup_to)),
         ("keep", &[BACKUP], "keep", json!(flags.keep)),

@@ -182,8 +182,23 @@ fn each_flag_changes_its_own_field_and_no_other() {
             }
         }
     }
-    // The payload is sent as text, beside the other fields.
-    assert_eq!(Vec::from_iter(untested), ["--payload", "--request-timeout", "--yes"]);
+    // The payload is sent as text, beside the other fields. A preset changes several.
+    assert_eq!(Vec::from_iter(untested), ["--payload", "--preset", "--request-timeout", "--yes"]);
+}
+
+#[test]
+fn a_preset_replaces_the_stored_policies_but_not_those_of_other_flags() {
+    let job =
+        json!({"specs": [{"cron": "0 3 * * *"}], "target": {"command": {"run": "x"}}, "overlap": "skip"});
+    let (mut parser, before) = (parser(), stored(job.clone()));
+    let after = edited(&mut parser, &before, "--preset cron");
+    assert_eq!(after, stored(merge(job, &json!({"preset": "cron"}))));
+    assert_eq!(after["delivery"], "at_most_once");
+    assert_eq!(after["catch_up"], json!({"mode": "latest", "window": "12h", "in_queue": true}));
+    for flags in ["--retry 3", "--retry-on 1", "--delivery at_least_once"] {
+        let retried = edited(&mut parser, &after, &format!("--preset cron {flags}"));
+        assert_eq!((&retried["delivery"], &retried["catch_up"]), (&before["delivery"], &after["catch_up"]));
+    }
 }
 
 #[test]

@@ -1,0 +1,131 @@
+//! Presets: named sets of policies. They are expanded when a definition is read, and are not stored.
+
+use campanile_core::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap};
+use campanile_core::definition::{CatchUp, CatchUpMode, Delivery, Policy, RetryOn, RetryPolicy, Target};
+use campanile_core::format::Since;
+use campanile_core::time::{Span, Timestamp};
+use serde_json::{Value, json};
+
+use super::policy::{RetryFields, RetryOnCodes};
+use super::spec::Spec;
+use crate::wire::object_reader::ObjectReader;
+
+/// The preset with the policies of an imported crontab line.
+pub const CRON: &str = "cron";
+
+/// The retries of a webhook that outlast a deployment of its receiver: five minutes on average.
+const LASTING_RETRY: RetryPolicy = RetryPolicy {
+    max_attempts: 10,
+    initial: Span::from_secs(5),
+    max: Span::from_secs(120),
+    factor: 2,
+    until_next: true,
+};
+const HOUR: Span = Span::from_secs(3600);
+/// Maximum catch-up window. A job that is later than this would start on a day that its author did not choose.
+const MAX_WINDOW: Span = Span::from_secs(24 * 3600);
+/// Number of scheduled times that are compared.
+const SAMPLES: usize = 100;
+
+/// Returns the policies of a cron job on a worker. No run starts twice, and at most one waits for a worker.
+#[must_use]
+pub fn cron_on_worker(specs: &[Spec]) -> Policy {
+    let window = catch_up_window(specs).or(CatchUp::default().window);
+    let catch_up = CatchUp { in_queue: Since(true), ..CatchUp::new(CatchUpMode::Latest, window) };
+    Policy { delivery: Delivery::AtMostOnce, catch_up, ..Policy::default() }
+}
+
+/// Returns the policies of a cron job that a node runs, such as a webhook.
+#[must_use]
+pub fn cron_on_node(specs: &[Spec]) -> Policy {
+    let latest = |window| CatchUp::new(CatchUpMode::Latest, Some(window));
+    let catch_up = catch_up_window(specs).map(latest).unwrap_or_default();
+    Policy { catch_up, retry: LASTING_RETRY, ..Policy::default() }
+}
+
+/// Returns half of the time to the next firing, for a job that runs hourly or less often.
+fn catch_up_window(specs: &[Spec]) -> Option<Span> {
+    let interval = specs.iter().filter_map(shortest_interval).min().filter(|interval| *interval >= HOUR)?;
+    Some(Span::from_secs(interval.as_millis() / 2000).min(MAX_WINDOW))
+}
+
+/// Returns the shortest time between two firings of a cron expression or an interval. It ignores the date and the time
+/// zone, so that a definition always expands to the same policies.
+#[must_use]
+pub fn shortest_interval(spec: &Spec) -> Option<Span> {
+    let pattern = match spec {
+        Spec::Cron(fields) => &fields.cron,
+        Spec::Every(fields) => return Some(fields.every.0),
+        Spec::At(_) | Spec::Rule(_) => return None,
+    };
+    let cron = Cron::parse(&cron_spec(pattern, "UTC")).ok()?;
+    let next = |after: &Timestamp| cron.next(*after).map(|found| found.at);
+    let times: Vec<Timestamp> = std::iter::successors(next(&Timestamp::EPOCH), next).take(SAMPLES).collect();
+    times.windows(2).map(|pair| pair[1].since(pair[0])).min()
+}
+
+/// Returns a pattern with the rules of cron.
+#[must_use]
+pub fn cron_spec(text: &str, time_zone: &str) -> CronSpec {
+    CronSpec {
+        text: text.into(),
+        time_zone: time_zone.into(),
+        day_match: DayMatch::Any,
+        dst_gap: DstGap::RunAfter,
+        dst_overlap: DstOverlap::First,
+    }
+}
+
+/// Removes the fields of a stored definition that a preset sets. A response has all of them, so they would otherwise
+/// override a preset that an edit adds. Retries that the user has chosen stay.
+pub fn clear_fields(definition: &mut Value) {
+    let keeps_retries = definition["delivery"] != "at_most_once" && has_chosen_retries(definition);
+    let is_cleared = |name: &str| match name {
+        "retry" | "retry_on" => !keeps_retries,
+        name => name == "delivery" || name == "catch_up",
+    };
+    if let Some(fields) = definition.as_object_mut() {
+        fields.retain(|name, _| !is_cleared(name));
+    }
+}
+
+/// Returns true if `retry` or `retry_on` of a stored definition is not the default.
+fn has_chosen_retries(definition: &Value) -> bool {
+    definition["retry"] != json!(RetryFields::from(&RetryPolicy::default()))
+        || !definition["retry_on"].is_null() && !are_usual_codes(&definition["retry_on"])
+}
+
+fn are_usual_codes(codes: &Value) -> bool {
+    *codes == json!(RetryOnCodes::from(&RetryOn::default()))
+}
+
+/// Reads the field `preset`, and returns the policies for the fields that a definition leaves out.
+pub(crate) fn read_defaults(
+    fields: &mut ObjectReader<'_>,
+    specs: &[campanile_core::spec::Spec],
+    target: Option<&Target>,
+) -> Policy {
+    let (Some(()), Some(target)) = (fields.enum_value("preset", &[(CRON, ())]), target) else {
+        return Policy::default();
+    };
+    let specs: Vec<Spec> = specs.iter().map(Spec::from).collect();
+    match target {
+        Target::Webhook(_) | Target::Backup(..) => cron_on_node(&specs),
+        // `at_most_once` would cancel the retries that the definition asks for.
+        Target::Queue(_) | Target::Command(_) if asks_for_retries(fields) => {
+            Policy { delivery: Delivery::AtLeastOnce, ..cron_on_worker(&specs) }
+        }
+        Target::Queue(_) | Target::Command(_) => cron_on_worker(&specs),
+        Target::Ping(..) => {
+            fields.add_error("preset", "does not apply to a job that runs elsewhere", "leave it out");
+            Policy::default()
+        }
+    }
+}
+
+fn asks_for_retries(fields: &mut ObjectReader<'_>) -> bool {
+    match fields.get("retry") {
+        Some(retry) => retry["max_attempts"] != 1,
+        None => fields.get("retry_on").is_some_and(|codes| !are_usual_codes(codes)),
+    }
+}
