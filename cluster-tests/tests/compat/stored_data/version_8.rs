@@ -41,7 +41,15 @@ async fn open_incidents_keep_their_ids_and_their_pages_are_resolved_with_the_sam
                 wait_for_page(&node, "resolve", key.as_str().unwrap()).await;
             }
         }
-        assert_eq!(sent_keys(&node, "trigger"), new_pages, "an open or dismissed incident has paged again");
+        // "After the upgrade, open ones are repeated under their keys."
+        let open = PARTS.iter().flat_map(|part| node.recorded["pages"][part].as_object().unwrap().values());
+        let allowed: BTreeSet<String> =
+            open.map(|key| key.as_str().unwrap().to_owned()).chain(new_pages).collect();
+        let others = &sent_keys(&node, "trigger") - &allowed;
+        assert!(
+            others.is_empty(),
+            "a dismissed incident has paged again, or an open one has a new key: {others:?}"
+        );
     }
 }
 
