@@ -64,7 +64,8 @@ fn dead_addresses_are_given_up_at_once_and_pagerduty_is_tried_again_when_it_says
     fixture.run(&["schedule", "trigger", "job"]);
     until(|| pagerduty.requests().len() == 2);
     assert!(started.elapsed() > Duration::from_secs(3));
-    assert_eq!(pagerduty.requests()[1].body["links"][0]["href"], "https://jobs.example.com");
+    let link = &pagerduty.requests()[1].body["links"][0]["href"];
+    assert!(link.as_str().unwrap().starts_with("https://jobs.example.com/#/incidents/"), "{link}");
     assert_eq!(fixture.receiver.lines().iter().filter(|line| *line == "POST /removed").count(), 1);
     let metrics = get(fixture.api, "/metrics");
     assert!(metrics.contains("campanile_notifications_total{outcome=\"given_up\"} 2"), "{metrics}");
