@@ -22,6 +22,7 @@ mod load;
 mod metrics;
 mod report;
 mod size;
+mod sizing;
 mod steal;
 mod week;
 
@@ -34,8 +35,10 @@ use report::Report;
 use steal::CpuTimes;
 
 /// The phases in the order in which they run.
-const PHASES: [&str; 10] =
-    ["catch_up", "week", "size", "commit", "deliver", "drain", "commands", "lateness", "absence", "failover"];
+const PHASES: [&str; 11] = [
+    "catch_up", "week", "size", "sizing", "commit", "deliver", "drain", "commands", "lateness", "absence",
+    "failover",
+];
 
 /// The options of the benchmark.
 #[derive(Debug, Clone)]
@@ -90,6 +93,7 @@ async fn main() -> Result<()> {
             "catch_up" => catch_up::measure(&plan, &mut report)?,
             "week" => week::measure(&plan, &mut report).await?,
             "size" => size::measure(&plan, &mut report).await?,
+            "sizing" => sizing::measure(&plan, &mut report).await?,
             "commit" => commit::measure(&plan, &mut report).await?,
             "deliver" => deliver::measure(&plan, &mut report).await?,
             "drain" => drain::measure(&plan, &mut report).await?,

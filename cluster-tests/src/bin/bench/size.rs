@@ -93,15 +93,16 @@ struct Footprint {
 fn measure_footprint(fixture: &ClusterFixture) -> Result<Vec<Footprint>> {
     let measure_footprint = |node| {
         let pid = fixture.cluster.pid(node).context("the node runs")?;
-        Ok(Footprint { resident: resident(pid)?, disk: disk(fixture.cluster.data(node)) })
+        Ok(Footprint { resident: memory(pid, "VmRSS:")?, disk: disk(fixture.cluster.data(node)) })
     };
     fixture.cluster.node_numbers().map(measure_footprint).collect()
 }
 
-/// Returns the `VmRSS` of a process in bytes.
-fn resident(pid: u32) -> Result<u64> {
+/// Returns a field of the status of a process in bytes, such as `VmRSS:`.
+pub(crate) fn memory(pid: u32, field: &str) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
+    let line =
+        status.lines().find_map(|line| line.strip_prefix(field)).with_context(|| format!("no {field}"))?;
     let kib: u64 = line.trim().trim_end_matches("kB").trim().parse()?;
     ensure!(kib > 0, "a process without resident memory");
     Ok(kib * 1024)
@@ -119,7 +120,7 @@ pub(crate) fn disk(folder: &Path) -> u64 {
 }
 
 /// Waits until every node has all schedules.
-async fn wait_until_replicated(fixture: &ClusterFixture, count: usize) {
+pub(crate) async fn wait_until_replicated(fixture: &ClusterFixture, count: usize) {
     for node in fixture.cluster.node_numbers() {
         wait_for("every schedule on every node", Duration::from_secs(60), async || {
             let view = fixture.cluster.status(node).await?;
