@@ -110,19 +110,42 @@ fn violation(machine: &Machine, may_overlap: bool) -> Option<String> {
     if two && !may_overlap {
         return Some(format!("two run at once: {running:?}, {busy:?}"));
     }
-    let groups_of = |uid| -> BTreeSet<ConcurrencyGroup> {
-        waiting.values().flatten().filter(|it| it.id.uid == uid).map(|it| it.concurrency_group()).collect()
-    };
-    // After an edit of its key, a firing may wait for one in another concurrency group. The rest of its own group waits
-    // too.
-    let is_blocked = |firing: &&Firing| {
-        let uid = firing.id.uid;
-        busy.contains_key(&uid) || groups_of(uid).iter().any(|other| running.contains_key(other))
-    };
-    waiting.iter().find_map(|(group, firings)| {
-        let blocked = running.contains_key(group) || firings.iter().any(is_blocked);
-        (!blocked).then(|| format!("{firings:?} wait in {group:?}, but nothing blocks them"))
-    })
+    let schedules = |firings: &Vec<&Firing>| firings.iter().map(|it| it.id.uid).collect();
+    let groups = waiting.iter().map(|(group, firings)| (group.clone(), schedules(firings))).collect();
+    let group = waiting_without_cause(groups, &running.into_keys().collect(), busy.into_keys().collect())?;
+    Some(format!("{:?} wait in {group:?}, but nothing blocks them", waiting[&group]))
+}
+
+/// Returns a group whose wait does not lead back to a running firing. `waiting` has the schedules that wait in each group.
+///
+/// After an edit of its key, a schedule has firings in several groups, and they keep their order. So one can wait for
+/// another group, and the rest of its own group waits too.
+fn waiting_without_cause(
+    mut waiting: BTreeMap<ConcurrencyGroup, Vec<ScheduleUid>>,
+    running: &BTreeSet<ConcurrencyGroup>,
+    mut held: BTreeSet<ScheduleUid>,
+) -> Option<ConcurrencyGroup> {
+    while let Some((group, schedules)) = waiting
+        .iter()
+        .find(|(group, uids)| running.contains(group) || uids.iter().any(|uid| held.contains(uid)))
+    {
+        held.extend(schedules);
+        waiting.remove(&group.clone());
+    }
+    waiting.into_keys().next()
+}
+
+#[test]
+fn a_chain_of_waits_must_end_at_a_running_firing() {
+    let [a, b, c] = [1, 2, 3].map(ScheduleUid);
+    let waiting = BTreeMap::from([
+        (ConcurrencyGroup::Own(a), vec![a]),
+        (ConcurrencyGroup::Key("k".into()), vec![b, a]),
+    ]);
+    let while_running =
+        |uid| waiting_without_cause(waiting.clone(), &[ConcurrencyGroup::Own(uid)].into(), [uid].into());
+    assert_eq!(while_running(b), None);
+    assert!(while_running(c).is_some());
 }
 
 /// Stops creating firings, and lets all that begin succeed.

@@ -52,7 +52,9 @@ impl QueueLimits {
             let Some(firing) = entry.after.firing(item.firing) else { continue };
             let is_unlimited = queue_of(firing).is_none_or(|name| entry.after.queue(name).is_none());
             let is_ready = firing.ready_at().is_some_and(|at| at <= entry.after.clock());
-            let is_held = matches!(result, Err(LeaseError::Held | LeaseError::NotYet(_)));
+            // An entry that has granted all the leases that it can defers the rest to the next one, at the same time.
+            let is_held = *result == Err(LeaseError::Held)
+                || matches!(result, Err(LeaseError::NotYet(at)) if *at > entry.after.clock());
             assert!(!(is_unlimited && is_ready && is_held), "a webhook without limits was held");
         }
     }
