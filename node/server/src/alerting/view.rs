@@ -231,8 +231,9 @@ fn describe<'a>(observer: Observer<'a>, visible: &NamespaceFilter, members: &Mem
         && let Some(name) = faulty_worker::find(observer.records, observer.machine, schedule)
     {
         incident.detail = format!("{}, only on {}", incident.detail, layout::workers(&incident.machines));
-        if schedule.definition.target.queue().is_some_and(|queue| visible.owns_queue(observer.machine, queue))
-        {
+        let may_pause =
+            |queue: &Arc<str>| visible.is_voluntary || visible.owns_queue(observer.machine, queue);
+        if schedule.definition.target.queue().is_some_and(may_pause) {
             incident.next.insert(0, advice::pause_worker(&name));
         } else {
             incident.detail += ", which an operator of the cluster can pause";

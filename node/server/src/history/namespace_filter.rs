@@ -12,12 +12,14 @@ pub struct NamespaceFilter {
     names: Vec<Box<str>>,
     /// True if the user is no admin, and so must not copy the whole cluster.
     pub(crate) lacks_admin: bool,
+    /// True if the user has all namespaces, and has asked for one.
+    pub(crate) is_voluntary: bool,
 }
 
 impl NamespaceFilter {
     /// Selects one namespace.
     pub fn only(namespace: &str) -> Self {
-        Self { names: vec![namespace.into()], lacks_admin: true }
+        Self { names: vec![namespace.into()], lacks_admin: true, is_voluntary: false }
     }
 
     /// Returns true if all namespaces are selected.
@@ -104,6 +106,7 @@ impl From<&Access> for NamespaceFilter {
         Self {
             names: access.namespaces.clone(),
             lacks_admin: !(access.covers_all() && access.allows(&Scope::Admin)),
+            is_voluntary: false,
         }
     }
 }

@@ -176,7 +176,9 @@ impl QueryParams {
     pub(crate) fn namespaces(&mut self) -> Result<NamespaceFilter, Problem> {
         let Some(given) = self.one("namespace")? else { return Ok(self.visible_namespaces()) };
         self.principal.iter().try_for_each(|user| user.check_namespace(&given))?;
-        Ok(NamespaceFilter::only(&given))
+        let mut selected = NamespaceFilter::only(&given);
+        selected.is_voluntary = self.visible_namespaces().is_all();
+        Ok(selected)
     }
 
     /// Returns the namespaces that the user can see, for operations without the parameter `namespace`.
