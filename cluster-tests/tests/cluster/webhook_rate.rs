@@ -15,7 +15,7 @@ use super::put;
 const RATE: u64 = 10;
 const SCHEDULES: usize = 6;
 const TIMERS: usize = 20;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receiver_gets_no_more_than_the_rate_and_its_burst_through_a_failover() {
@@ -34,16 +34,16 @@ async fn a_receiver_gets_no_more_than_the_rate_and_its_burst_through_a_failover(
     schedule_fixtures::every("b/free", "1s", &receiver.url("/free")).create(&api).await.unwrap();
     let calls =
         |path: &str| receiver.calls().into_iter().filter(|call| call.path == path).collect::<Vec<_>>();
-    wait_for("a webhook without a queue", PATIENCE, async || calls("/free").pop()).await;
+    wait_for("a webhook without a queue", TIMEOUT, async || calls("/free").pop()).await;
     assert!(calls("/limited").is_empty(), "the queue is paused");
 
     let resumed_at = campanile_cluster_tests::receiver::now();
     assert!(api.post("/v1/queues/partner/resume", &json!({})).await.unwrap().is_success());
-    wait_for("a third of the requests", PATIENCE, async || calls("/limited").get(40).map(drop)).await;
+    wait_for("a third of the requests", TIMEOUT, async || calls("/limited").get(40).map(drop)).await;
     let leader = cluster.leader().await;
     cluster.kill(leader);
     let firings = || calls("/limited").into_iter().map(|call| call.firing).collect::<BTreeSet<_>>().len();
-    wait_for("all requests", PATIENCE, async || (firings() == SCHEDULES * TIMERS).then_some(())).await;
+    wait_for("all requests", TIMEOUT, async || (firings() == SCHEDULES * TIMERS).then_some(())).await;
 
     // A busy machine can delay a request after its lease, but cannot make it early.
     let mut times: Vec<_> = calls("/limited").iter().map(|call| call.received_at).collect();

@@ -55,7 +55,7 @@ fn only_a_large_holder_is_refused(entry: &Entry<'_>) {
         }
         Operation::PutQueue(put) => (&put.name, machine.queues().map(|it| &**it.0).collect(), sizes.queues),
         Operation::PutMaintenance(put) => {
-            // Since format version 9, a silence takes no room from a freeze.
+            // Since format version 9, silences and freezes have separate quotas.
             let competes = |kind| kind == put.kind || machine.format_level().0 < 9;
             let open = machine.windows().iter().filter(|it| it.until > machine.clock() && competes(it.kind));
             (&put.name, open.map(|it| &*it.name).collect(), sizes.windows)

@@ -59,9 +59,9 @@ export class Deployment {
   /** True after a node has accepted a claim of this process. */
   #hasOwnClaim = false;
   /** Also true if that node was too old to know processes. */
+  #hasHeldClaim = false;
   /** The configured namespace. That of the deployment differs if no job is in it. */
   readonly #environment: string;
-  #hasHeldClaim = false;
   /** What the last claim on which this process has acted says about other deployments. */
   #wasAlone: boolean | undefined;
   #generation: number | undefined;

@@ -124,7 +124,7 @@ pub struct ApplyParams {
     pub deployment: Option<DeploymentId>,
     /// The namespace that the application is configured with, if it has stated that.
     pub environment: Option<Box<str>>,
-    /// The former names of tasks, with their names in the set.
+    /// The former names of schedules, with their names in the set.
     pub formerly: BTreeMap<ScheduleName, ScheduleName>,
     /// Limits what the set changes.
     pub only: Option<PartialApply>,

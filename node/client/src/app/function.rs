@@ -131,9 +131,9 @@ mod tests {
     use crate::worker::LogWriter;
 
     /// Records the level of each event.
-    struct Levels(std::sync::mpsc::SyncSender<Level>);
+    struct LevelRecorder(std::sync::mpsc::SyncSender<Level>);
 
-    impl<S: tracing::Subscriber> tracing_subscriber::Layer<S> for Levels {
+    impl<S: tracing::Subscriber> tracing_subscriber::Layer<S> for LevelRecorder {
         fn on_event(&self, event: &tracing::Event<'_>, _: tracing_subscriber::layer::Context<'_, S>) {
             let _ = self.0.send(*event.metadata().level());
         }
@@ -144,7 +144,7 @@ mod tests {
         let (sender, levels) = std::sync::mpsc::sync_channel(10);
         let output = tracing_subscriber::fmt::layer().with_writer(LogWriter::new);
         let _guard = tracing::subscriber::set_default(
-            tracing_subscriber::registry().with(Levels(sender)).with(output),
+            tracing_subscriber::registry().with(LevelRecorder(sender)).with(output),
         );
         let mut test = TestApp::new("shop", UNIX_EPOCH);
         let charge = test.app().task("charge", Definition::new(), async |_job, is_intended: bool| {

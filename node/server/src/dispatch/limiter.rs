@@ -65,7 +65,7 @@ struct LimiterState {
     /// By namespace. A namespace is removed when it has no failing host.
     breakers: BTreeMap<Arc<str>, Breakers>,
     unanswered: Unanswered,
-    /// Counts the selections, so that the namespaces of a queue take turns to be first.
+    /// Counts the selections, which rotates the round robin among the namespaces of a queue.
     turn: usize,
 }
 

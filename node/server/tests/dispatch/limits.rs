@@ -236,7 +236,7 @@ async fn a_queue_limits_the_webhooks_of_all_nodes_and_delays_no_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_namespaces_of_a_queue_take_turns() {
+async fn the_namespaces_of_a_queue_are_served_round_robin() {
     let cluster = TestCluster::one_node();
     let receiver = Receiver::held(ok).await;
     let settings = QueueSettings { max_in_flight: Some(1), ..QueueSettings::default() };
