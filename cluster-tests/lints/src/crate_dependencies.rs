@@ -151,6 +151,7 @@ const RULES: &[CrateRules] = &[
         below: &[
             "campanile-api",
             "campanile-archive",
+            "campanile-client",
             "campanile-core",
             "campanile-raft",
             "campanile-server",

@@ -1,5 +1,6 @@
 //! Code that runs in the simulation must get time, random numbers, tasks, blocking calls and watched values only from
-//! `raft/src/runtime.rs` and `node/server/src/clock.rs`. Otherwise a run could not be repeated.
+//! `raft/src/runtime.rs`, `node/server/src/clock.rs` and `node/client/src/runtime.rs`. Otherwise a run could not
+//! be repeated.
 
 use crate::tree::Tree;
 
@@ -22,11 +23,14 @@ const FOLDERS: &[&str] = &[
     "node/server/src/cluster/handle.rs",
     "node/server/src/http",
     "node/server/src/run/",
+    "node/client/src/worker",
+    "node/client/src/health_check.rs",
+    "node/client/src/transport.rs",
     "cluster-tests/sim/src",
 ];
 
 /// Exceptions that never run in the simulation: sockets, files of tests, ports, signals, sweeps.
-const OUTSIDE: [&str; 10] = [
+const OUTSIDE: [&str; 12] = [
     "raft/src/runtime",
     "raft/src/transport/pool.rs",
     "node/server/src/clock.rs",
@@ -34,6 +38,8 @@ const OUTSIDE: [&str; 10] = [
     "node/server/src/dispatch/transport/http.rs",
     "node/server/src/run/ports.rs",
     "node/server/src/run/systemd.rs",
+    "node/client/src/worker/contact.rs",
+    "node/client/src/worker/suspension.rs",
     "cluster-tests/sim/src/bin",
     "cluster-tests/sim/src/sweep",
     "cluster-tests/sim/src/stall_detector",
@@ -68,13 +74,13 @@ pub(crate) fn findings(tree: &Tree) -> Vec<String> {
 
 fn check(path: &str, text: &str) -> Vec<String> {
     let product = text.split("#[cfg(test)]").next().unwrap_or(text);
-    let is_world = path.starts_with("cluster-tests/");
+    let is_world = path.starts_with("cluster-tests/") || path.starts_with("node/client/");
     let mut findings = Vec::new();
     let lines: Vec<&str> = product.lines().collect();
     for (at, line) in lines.iter().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//")) {
         let location = format!("{path}:{}", at + 1);
         for (name, instead) in FORBIDDEN.iter().filter(|(name, _)| line.contains(name)) {
-            // The simulation itself spawns tasks that belong to no process, for packets and clients.
+            // The simulation itself spawns tasks that belong to no process, for packets, clients and workers.
             if !(is_world && (*name == "tokio::spawn(" || *name == "task::JoinSet")) {
                 findings
                     .push(format!("{location}: {name} is not the same again from a seed: take {instead}"));

@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::backup::OpenedBackup;
 use super::history::{Backup, Call, CallResult, Condition, History, SimMillis};
 use super::node::SimNode;
+use super::port::Response;
 use super::trace::Trace;
 
 /// Sends API calls to the nodes. Clones share the same state.
@@ -37,8 +38,35 @@ pub struct ApiCall {
     pub body: Option<Value>,
     /// How long the client waits.
     pub within: Duration,
-    /// Whether it has `Prefer: ask-again`.
-    pub asks_again: bool,
+    /// The header `Prefer`.
+    pub prefer: Option<String>,
+}
+
+/// What has become of a request.
+#[derive(Debug)]
+pub enum Exchange {
+    Complete(Response),
+    /// The node does not run, so nothing was sent.
+    Refused,
+    /// There is no response.
+    Broken,
+}
+
+impl Exchange {
+    fn result(&self) -> CallResult {
+        match self {
+            Self::Complete(response) => read(response.status, &response.body),
+            Self::Refused => CallResult::Fail(0, "connection_refused".into()),
+            Self::Broken => CallResult::Unknown,
+        }
+    }
+
+    fn ok(self) -> Option<Response> {
+        match self {
+            Self::Complete(response) => Some(response),
+            Self::Refused | Self::Broken => None,
+        }
+    }
 }
 
 impl ApiNetwork {
@@ -63,11 +91,18 @@ impl ApiNetwork {
 
     /// As [`ApiNetwork::send`], with a condition. Also returns the entity tag of the response.
     pub async fn send_if(&self, call: ApiCall, condition: Option<Condition>) -> (CallResult, Option<String>) {
+        let exchange = self.exchange(call, condition).await;
+        (exchange.result(), exchange.ok().and_then(|mut response| response.headers.remove("etag")))
+    }
+
+    /// As [`ApiNetwork::send_if`], and returns the whole response.
+    pub async fn exchange(&self, call: ApiCall, condition: Option<Condition>) -> Exchange {
         let position = self.begin(&call);
         if let Some(condition) = &condition {
             self.history().conditions.insert(position, condition.clone());
         }
-        let (outcome, tag) = self.call(position, call, condition).await;
+        let exchange = self.call(position, call, condition).await;
+        let outcome = exchange.result();
         let moment = self.trace.moment();
         let result = match &outcome {
             CallResult::Ok(status, _) => u64::from(*status),
@@ -75,8 +110,19 @@ impl ApiNetwork {
             CallResult::Unknown => 0,
         };
         self.trace.note("told", &[position as u64, result], || format!("call {position}: {outcome:?}"));
-        self.history().calls[position].ended = Some((moment, outcome.clone()));
-        (outcome, tag)
+        self.history().calls[position].ended = Some((moment, outcome));
+        exchange
+    }
+
+    /// Sends a read that no invariant checks, such as a health check, without recording it.
+    pub async fn probe(&self, node: usize, path: &str) -> Exchange {
+        let (there, back, _) = self.delays();
+        tokio::time::sleep(there).await;
+        let Some(running) = self.sim_nodes[node].running() else { return Exchange::Refused };
+        let response =
+            running.port.send(Request::get(path).body(String::new()).expect("a valid request")).await;
+        tokio::time::sleep(back).await;
+        response.map_or(Exchange::Broken, Exchange::Complete)
     }
 
     /// Downloads a backup of a node, and adds it to the history. The error says why the node returned none.
@@ -118,23 +164,18 @@ impl ApiNetwork {
         position
     }
 
-    async fn call(
-        &self,
-        position: usize,
-        call: ApiCall,
-        condition: Option<Condition>,
-    ) -> (CallResult, Option<String>) {
+    async fn call(&self, position: usize, call: ApiCall, condition: Option<Condition>) -> Exchange {
         let (there, back, lost) = self.delays();
         tokio::time::sleep(there).await;
         let Some(running) = self.sim_nodes[call.node].running() else {
-            return (CallResult::Fail(0, "connection_refused".into()), None);
+            return Exchange::Refused;
         };
         let mut request = Request::builder().method(call.method).uri(&call.path);
         if let Some(key) = &call.key {
             request = request.header("idempotency-key", key);
         }
-        if call.asks_again {
-            request = request.header("prefer", "ask-again");
+        if let Some(preferences) = &call.prefer {
+            request = request.header("prefer", preferences);
         }
         request = match condition {
             Some(Condition::Unchanged(tag)) => request.header("if-match", tag),
@@ -156,8 +197,8 @@ impl ApiNetwork {
         }
         tokio::time::sleep(back).await;
         match response {
-            Some(response) if !lost => (read(response.status, &response.body), response.tag),
-            _ => (CallResult::Unknown, None),
+            Some(response) if !lost => Exchange::Complete(response),
+            _ => Exchange::Broken,
         }
     }
 

@@ -130,7 +130,26 @@ pub enum Condition {
     Absent,
 }
 
-/// A lease of a worker, with all its heartbeats and results.
+/// A job that a real worker has started.
+#[derive(Debug, Clone)]
+pub struct JobRun {
+    pub firing: FiringId,
+    pub attempt: u32,
+    pub started: SimMillis,
+    /// When its work ended, and why. `None` if the run ended first.
+    pub ended: Option<(SimMillis, JobEnd)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JobEnd {
+    Finished,
+    /// Its worker has told it to stop.
+    Stopped,
+    /// Its worker was killed.
+    Killed,
+}
+
+/// A lease of a bad worker, with all its heartbeats and results.
 #[derive(Debug, Clone)]
 pub struct LeaseHistory {
     /// The number of the worker, as in [`Call::client`].
@@ -156,8 +175,6 @@ pub struct LeaseHistory {
     pub beats: Vec<(SimMillis, Timestamp)>,
     /// The results that the worker reported, in the order of the responses.
     pub settles: Vec<SettleCall>,
-    /// When the work of a supervised job ended. `None` for other behaviors, and if the run ended first.
-    pub worked_until: Option<SimMillis>,
     /// When the worker finished, and what it knows of the lease. `None` if the run ended first.
     pub ended: Option<(SimMillis, LeaseResult)>,
 }
@@ -197,8 +214,10 @@ pub struct History {
     pub conditions: BTreeMap<usize, Condition>,
     /// Responses with an internal error, even if they were lost: the position of the call, and the error.
     pub defects: Vec<(usize, String)>,
-    /// All leases of workers, in the order in which they were received.
+    /// All leases of bad workers, in the order in which they were received.
     pub leases: Vec<LeaseHistory>,
+    /// All jobs of real workers, in the order in which they started.
+    pub job_runs: Vec<JobRun>,
     /// All webhook requests, in the order in which they were sent.
     pub sends: Vec<WebhookRequest>,
     /// All alerts, in the order in which they were sent.

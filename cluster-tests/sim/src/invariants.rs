@@ -12,6 +12,7 @@ mod bad_worker;
 mod begin_before_send;
 mod catch_up_policy;
 mod chained_firings;
+mod clock_gain;
 mod dropped_keys;
 mod durable_settles;
 mod durable_writes;

@@ -3,6 +3,7 @@
 
 pub mod api_network;
 pub mod backup;
+pub mod bad_worker;
 pub mod checker;
 pub mod clock;
 mod cluster;
@@ -31,4 +32,5 @@ pub mod sweep;
 pub mod trace;
 pub mod webhook_receivers;
 pub mod worker;
+mod worker_host;
 pub mod workload;

@@ -1,5 +1,6 @@
 //! The API port of a node: the product's accept loop over in-memory pipes instead of sockets.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use axum::Router;
@@ -26,8 +27,8 @@ pub struct Port(mpsc::Sender<DuplexStream>);
 #[derive(Debug)]
 pub struct Response {
     pub status: u16,
-    /// The entity tag.
-    pub tag: Option<String>,
+    /// Their names are in lower case.
+    pub headers: BTreeMap<String, String>,
     pub body: Vec<u8>,
 }
 
@@ -72,16 +73,15 @@ fn read(response: &[u8]) -> Option<Response> {
     let end = response.windows(4).position(|bytes| bytes == b"\r\n\r\n")?;
     let (head, body) = (std::str::from_utf8(&response[..end]).ok()?, &response[end + 4..]);
     let status = head.split(' ').nth(1)?.parse().ok()?;
-    let header = |name: &str| {
-        let mut lines = head.lines().filter_map(|line| line.split_once(": "));
-        lines.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
-    };
-    let is_whole = header("content-length").is_none_or(|length| length.parse() == Ok(body.len()));
-    let body = match header("transfer-encoding") {
+    let fields = head.lines().filter_map(|line| line.split_once(": "));
+    let mut headers: BTreeMap<_, _> =
+        fields.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
+    let is_whole = headers.get("content-length").is_none_or(|length| length.parse() == Ok(body.len()));
+    let body = match headers.remove("transfer-encoding").as_deref() {
         Some("chunked") => decode_chunked(body)?,
         _ => body.to_vec(),
     };
-    is_whole.then(|| Response { status, tag: header("etag").map(str::to_owned), body })
+    is_whole.then_some(Response { status, headers, body })
 }
 
 /// Joins the chunks of a body. Returns `None` if the empty chunk that ends it is missing.

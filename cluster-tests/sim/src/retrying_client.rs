@@ -113,7 +113,7 @@ impl RetryingClient {
             key,
             body: request.body.clone(),
             within,
-            asks_again: request.asks_again,
+            prefer: request.asks_again.then(|| "ask-again".into()),
         };
         let response = self.api_network.send_if(call, request.condition.clone()).await;
         if !is_final(&response.0) {

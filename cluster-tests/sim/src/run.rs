@@ -138,6 +138,8 @@ const INJECTED_FAULTS: [&str; 7] = [
 /// Runs a simulation.
 pub fn run(config: &RunConfig) -> RunReport {
     super::mutants::enable(config.mutant);
+    let mut rng = Seed(config.seed).rng("real workers");
+    campanile_client::runtime::set_random_source(move || rng.next_u64() as u8);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
@@ -553,7 +555,7 @@ impl SimRun {
         if let Some(choice) = release {
             tokio::time::sleep(HELD_FOR).await;
             let call = || ApiCall {
-                asks_again: false,
+                prefer: None,
                 client: OPERATOR,
                 node: 0,
                 method: "POST",

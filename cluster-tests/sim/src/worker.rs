@@ -1,454 +1,179 @@
-//! A simulated worker. It leases firings from a queue, works in different ways, and reports a result or not.
-//!
-//! ```text
-//!   lease (long poll, with a key) ──> LeaseHistory ──> one task for each ──> heartbeats, result, silence
-//! ```
-//! Workers behave as badly as real programs: they report late, twice or in parallel, and disappear and return. Others
-//! follow the rules of a supervisor while they are killed, frozen or cut off. At the
-//! end of a run they behave well, so that the queues are drained.
-//!
-//! Every second worker is permanent, and has a label. A queue has one worker that takes all namespaces and handlers;
-//! its second one may take only some.
+//! Runs the real worker of `node/client`, with its polling, its heartbeats, its reports and its failover between nodes.
+//! Only its handler and its [machine](crate::worker_host) are simulated.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::cron::parse_timestamp;
+use campanile_client::worker::{Job, Options, Outcome, Worker};
+use campanile_client::{Client, ClientTls, Endpoint};
 use campanile_testkit::seed::Rng;
-use futures_util::future::join_all;
 use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
-use super::history::{CallResult, LeaseHistory, LeaseResult, SettleCall, SimMillis};
-use super::retrying_client::{Request, RetryingClient, is_final};
-use super::workload::{Phases, names};
+use super::api_network::ApiNetwork;
+use super::fault_schedule::FOUNDERS;
+use super::history::{JobEnd, JobRun};
+use super::worker_host::WorkerHost;
+use super::workload::{Phases, names, pool};
 
-/// A worker of one queue.
-pub struct Worker {
-    client: RetryingClient,
+/// The queue of the schedules in [`definitions`], and their namespace.
+pub const QUEUE: &str = "real";
+/// How long before the run becomes quiet the faults of the links end, in milliseconds.
+const LINKS_HEAL_BEFORE: u64 = 10_000;
+
+/// The settings of a real worker.
+#[derive(Debug, Clone, Copy)]
+pub struct RealWorker {
+    pub name: &'static str,
     queue: &'static str,
-    phases: Phases,
+    concurrency: usize,
+    /// In seconds. `None` is the automatic ttl.
+    ttl: Option<u64>,
+    has_faulty_link: bool,
+    /// Whether it is killed and started again, now and then.
+    pub is_killed: bool,
 }
 
-/// Maximum number of attempts to lease with one key.
-const LEASE_TRIES: u32 = 3;
-
-impl Worker {
-    pub fn new(client: RetryingClient, queue: &'static str, phases: Phases) -> Self {
-        Self { client, queue, phases }
-    }
-
-    /// Works until the run ends.
-    pub async fn run(mut self) {
-        self.client.pause(1_000, 5_000).await;
-        while !self.phases.is_over() {
-            if self.client.rng.below(120) == 0 {
-                self.stay_away().await;
-            }
-            let jobs = self.lease().await;
-            if jobs.is_empty() {
-                self.client.pause(20, 600).await;
-            }
-            join_all(jobs.into_iter().map(LeaseTask::run)).await;
-        }
-    }
-
-    /// Stops asking for work for a while, with or without signing off. It is back before the run becomes quiet.
-    async fn stay_away(&mut self) {
-        let lasts = 5_000 + self.client.rng.below(40_000);
-        if self.phases.time.moment() + lasts >= self.phases.quiet_from {
-            return;
-        }
-        if self.client.rng.percent(50) {
-            let path = format!("/v1/queues/{}/workers/{}", self.queue, names::worker(self.client.number));
-            self.client.send(&Request::bare("DELETE", path), None, Duration::from_secs(1)).await;
-        }
-        tokio::time::sleep(Duration::from_millis(lasts)).await;
-    }
-
-    /// Returns a request for leases, and how long it waits for them in seconds. The route that settles does not wait.
-    fn lease_request(&mut self, ttl: u64) -> (Request, u64) {
-        let (number, rng) = (self.client.number, &mut self.client.rng);
-        let mut body =
-            json!({ "worker": names::worker(number), "max": 1 + rng.below(5), "ttl": format!("{ttl}s") });
-        let mut query = Vec::new();
-        if number.is_multiple_of(2) {
-            body["labels"] = json!({ "size": "large" });
-            query.push("permanent=true".to_owned());
-        }
-        match number {
-            7 => query.extend([names::HANDLERS[0], "sim/job-1"].map(|name| format!("handler={name}"))),
-            9 => query.push("namespace=sim".to_owned()),
-            _ => {}
-        }
-        let path = |route: &str| format!("/v1/queues/{}/{route}?{}", self.queue, query.join("&"));
-        if rng.percent(10) {
-            return (Request::with("POST", path("settle"), json!({ "lease": body })), 0);
-        }
-        let wait = rng.below(3);
-        body["wait"] = format!("{wait}s").into();
-        (Request::with("POST", path("lease"), body), wait)
-    }
-
-    /// Requests leases, and retries with the same key if the result is unknown.
-    async fn lease(&mut self) -> Vec<LeaseTask> {
-        let ttl = 1 + self.client.rng.below(6);
-        let (request, wait) = self.lease_request(ttl);
-        let asked_at = self.client.api_network().moment();
-        let key = self.client.key();
-        let ttl = Duration::from_secs(ttl);
-        let mut jobs = Vec::new();
-        for _ in 0..LEASE_TRIES {
-            let timeout = self.client.draw_timeout().max(Duration::from_millis(100));
-            let within = Duration::from_secs(wait) + timeout / 4;
-            // Simulates two processes that were started with the same name.
-            let mut twin = self.client.rng.percent(4).then(|| self.client.sibling());
-            let sibling = async {
-                match &mut twin {
-                    Some(twin) => Some(twin.send(&request, Some(key.clone()), within).await.0),
-                    None => None,
-                }
-            };
-            let (response, sibling) =
-                tokio::join!(biased; self.client.send(&request, Some(key.clone()), within), sibling);
-            let response = response.0;
-            jobs.extend(self.take(&response, ttl, asked_at));
-            if let Some(sibling) = sibling {
-                jobs.extend(self.take(&sibling, ttl, asked_at));
-            }
-            if is_final(&response) || self.phases.is_over() {
-                break;
-            }
-            self.client.pause(50, 800).await;
-        }
-        jobs
-    }
-
-    /// Records new leases and chooses how to treat them. Leases that the worker already has are skipped.
-    fn take(&mut self, response: &CallResult, ttl: Duration, asked_at: SimMillis) -> Vec<LeaseTask> {
-        let CallResult::Ok(_, body) = response else { return Vec::new() };
-        let leases = body.as_array().or(body["leases"].as_array()).into_iter().flatten();
-        leases.filter_map(|lease| self.hold(lease, ttl, asked_at)).collect()
-    }
-
-    fn hold(&mut self, lease: &Value, ttl: Duration, asked_at: SimMillis) -> Option<LeaseTask> {
-        let behavior = match self.phases.is_quiet() {
-            true => WorkerBehavior::well_behaved(&mut self.client.rng),
-            false => WorkerBehavior::any(&mut self.client.rng),
-        };
-        let client = self.client.sibling();
-        let text = |name: &str| lease[name].as_str().unwrap_or_default().to_owned();
-        let instant = |name: &str| parse_timestamp(&text(name));
-        let api_network = self.client.api_network();
-        let held = LeaseHistory {
-            worker: self.client.number,
-            queue: self.queue.to_owned(),
-            lease: text("lease"),
-            firing: text("firing").parse().ok()?,
-            schedule: text("schedule"),
-            attempt: u32::try_from(lease["attempt"].as_u64()?).ok()?,
-            token: lease["fencing_token"].as_u64()?,
-            started_at: instant("started_at")?,
-            until: instant("until")?,
-            got: api_network.moment(),
-            behavior: behavior.as_str(),
-            beats: Vec::new(),
-            settles: Vec::new(),
-            worked_until: None,
-            ended: None,
-        };
-        let mut history = api_network.history();
-        let known = history.leases.iter().rev().take_while(|known| known.got + 60_000 > held.got);
-        if known.into_iter().any(|known| known.worker == held.worker && known.lease == held.lease) {
-            return None;
-        }
-        let position = history.leases.len();
-        let may_outlive_lease = lease["may_outlive_lease"] == true;
-        let lease = held.lease.clone();
-        history.leases.push(held);
-        drop(history);
-        Some(LeaseTask {
-            client,
-            position,
-            lease,
-            behavior,
-            ttl,
-            asked_at,
-            may_outlive_lease,
-            phases: self.phases.clone(),
-        })
-    }
-}
-
-/// How a worker treats a lease.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WorkerBehavior {
-    /// Reports the result before the lease ends.
-    Prompt,
-    /// Works longer than the lease and sends heartbeats.
-    Beating,
-    /// Reports the result after the lease has ended.
-    Late,
-    /// Reports the result twice.
-    Twice,
-    /// Two threads report different results at once.
-    Racing,
-    /// Reports nothing.
-    Silent,
-    /// Does nothing until the lease has ended, then sends heartbeats and a result.
-    Returning,
-    /// Follows the rules of a supervisor, until its machine is lost.
-    Killed,
-    /// Follows these rules, and its machine stands still for longer than the lease.
-    Frozen,
-    /// Follows these rules, and reaches no node for longer than the lease.
-    CutOff,
-}
-
-impl WorkerBehavior {
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Prompt => "prompt",
-            Self::Beating => "beating",
-            Self::Late => "late",
-            Self::Twice => "twice",
-            Self::Racing => "racing",
-            Self::Silent => "silent",
-            Self::Returning => "returning",
-            Self::Killed => "killed",
-            Self::Frozen => "frozen",
-            Self::CutOff => "cut off",
-        }
-    }
-
-    fn any(rng: &mut Rng) -> Self {
-        match rng.below(100) {
-            0..8 => Self::Late,
-            8..16 => Self::Twice,
-            16..22 => Self::Racing,
-            22..28 => Self::Silent,
-            28..33 => Self::Returning,
-            33..36 => Self::Killed,
-            36..40 => Self::Frozen,
-            40..48 => Self::CutOff,
-            _ => Self::well_behaved(rng),
-        }
-    }
-
-    fn well_behaved(rng: &mut Rng) -> Self {
-        if rng.percent(20) { Self::Beating } else { Self::Prompt }
-    }
-}
-
-/// Processes one lease until the worker is finished with it.
-struct LeaseTask {
-    client: RetryingClient,
-    /// The position of its [`LeaseHistory`] in the history.
-    position: usize,
-    lease: String,
-    behavior: WorkerBehavior,
-    ttl: Duration,
-    /// When the lease was first requested.
-    asked_at: SimMillis,
-    may_outlive_lease: bool,
-    phases: Phases,
-}
-
-/// Maximum number of attempts to report a result.
-const SETTLE_TRIES: u32 = 6;
-
-impl LeaseTask {
-    async fn run(mut self) {
-        let ttl = self.ttl.as_millis() as u64;
-        match self.behavior {
-            WorkerBehavior::Prompt => self.client.pause(5, 800).await,
-            WorkerBehavior::Beating => {
-                for _ in 0..2 + self.client.rng.below(3) {
-                    self.client.pause(ttl / 3, ttl * 2 / 3).await;
-                    if self.phases.is_over() || !self.beats().await {
-                        break;
-                    }
-                }
-            }
-            WorkerBehavior::Late => self.client.pause(ttl + 100, ttl + 4_000).await,
-            WorkerBehavior::Returning => {
-                self.client.pause(ttl + 500, ttl + 6_000).await;
-                self.beats().await;
-            }
-            WorkerBehavior::Killed | WorkerBehavior::Frozen | WorkerBehavior::CutOff => {
-                let Some(outcome) = work_supervised(&mut self).await else {
-                    return self.end(LeaseResult::Silent);
-                };
-                return self.report(outcome, outcome).await;
-            }
-            WorkerBehavior::Silent => return self.end(LeaseResult::Silent),
-            WorkerBehavior::Twice | WorkerBehavior::Racing => self.client.pause(5, 600).await,
-        }
-        let (first, second) = (self.outcome(), self.outcome());
-        self.report(first, second).await;
-    }
-
-    /// Reports the result once, twice or in parallel, depending on the behavior.
-    async fn report(mut self, first: &'static str, second: &'static str) {
-        let lease = self.lease.clone();
-        let reported = match self.behavior {
-            WorkerBehavior::Racing => {
-                let mut sibling = self.client.sibling();
-                let (reported, other) = tokio::join!(biased; settle(&mut self.client, &lease, first), settle(&mut sibling, &lease, second));
-                self.note(other.clone());
-                self.note(reported.clone());
-                if matches!(other.response, CallResult::Ok(..)) { other } else { reported }
-            }
-            _ => {
-                let reported = settle(&mut self.client, &lease, first).await;
-                self.note(reported.clone());
-                reported
-            }
-        };
-        if self.behavior == WorkerBehavior::Twice {
-            self.client.pause(1, 1_500).await;
-            let again = if self.client.rng.percent(50) { first } else { second };
-            let again = settle(&mut self.client, &lease, again).await;
-            self.note(again);
-        }
-        self.end(match reported.response {
-            CallResult::Ok(..) => LeaseResult::Settled,
-            CallResult::Fail(_, code) if code == "lease_lost" => LeaseResult::Lost,
-            _ => LeaseResult::Unknown,
-        });
-    }
-
-    /// Sends one heartbeat. Returns false if the lease is lost or the job must stop.
-    async fn beats(&mut self) -> bool {
-        let body = match self.client.rng.below(2) {
-            0 => json!({}),
-            _ => json!({ "ttl": format!("{}s", self.ttl.as_secs()) }),
-        };
-        let request = Request::with("POST", format!("/v1/leases/{}/heartbeat", self.lease), body);
-        let within = self.client.draw_timeout().min(self.ttl);
-        match self.client.send(&request, None, within).await.0 {
-            CallResult::Ok(_, response) => {
-                let moment = self.client.api_network().moment();
-                let until = response["until"].as_str().and_then(parse_timestamp);
-                self.held(|held| held.beats.extend(until.map(|until| (moment, until))));
-                response["stop"] != json!(true)
-            }
-            CallResult::Fail(_, code) => code != "lease_lost",
-            CallResult::Unknown => true,
-        }
-    }
-
-    fn outcome(&mut self) -> &'static str {
-        match self.client.rng.below(100) {
-            0..12 => "retry",
-            12..22 => "failed",
-            22..25 => "cancelled",
-            _ => "succeeded",
-        }
-    }
-
-    fn note(&self, settle: SettleCall) {
-        self.held(|held| held.settles.push(settle));
-    }
-
-    fn end(&self, ended: LeaseResult) {
-        let moment = self.client.api_network().moment();
-        self.held(|held| held.ended = Some((moment, ended)));
-    }
-
-    fn held(&self, change: impl FnOnce(&mut LeaseHistory)) {
-        change(&mut self.client.api_network().history().leases[self.position]);
-    }
-}
-
-/// Reports a result until the response is final.
-async fn settle(client: &mut RetryingClient, lease: &str, outcome: &'static str) -> SettleCall {
-    let sent_at = client.api_network().moment();
-    let request =
-        Request::with("POST", format!("/v1/leases/{lease}/settle"), body_of(outcome, &mut client.rng));
-    let mut tries = 1;
-    loop {
-        let within = client.draw_timeout();
-        let response = client.send(&request, None, within).await.0;
-        if is_final(&response) || tries == SETTLE_TRIES {
-            return SettleCall { outcome, sent_at, ended_at: client.api_network().moment(), response };
-        }
-        tries += 1;
-        client.pause(50, 200 << tries).await;
-    }
-}
-
-fn body_of(outcome: &str, rng: &mut Rng) -> Value {
-    let mut body = json!({ "outcome": outcome, "output": format!("worked {}", rng.below(1_000)) });
-    if outcome == "retry" && rng.percent(60) {
-        body["retry_after"] = rng.pick(&["200ms", "1s", "3s"]).into();
-    }
-    if outcome == "failed" {
-        body["error"] = "it would not".into();
-    }
-    body
-}
-
-/// A job whose worker follows the rules of a supervisor, while its machine is killed, frozen or cut off.
-///
-/// The worker measures its lease from before each request. Unless the lease says otherwise, the work ends before that.
-///
-/// Works on a lease, and returns the outcome to report once a node can be reached. `None` if the machine is lost.
-async fn work_supervised(task: &mut LeaseTask) -> Option<&'static str> {
-    let (ttl, started) = (task.ttl.as_millis() as u64, now(task));
-    let rng = &mut task.client.rng;
-    let outage_from = started + rng.below(ttl);
-    let outage = outage_from..outage_from + ttl + rng.below(3_000);
-    let mut done_at = started + rng.below(2 * ttl + 5_000);
-    let (mut lease_end, mut worked_until) = (task.asked_at + ttl, started);
-    let outcome = loop {
-        let stops_at = if task.may_outlive_lease { done_at } else { done_at.min(lease_end) };
-        let is_unreachable = outage.contains(&now(task));
-        if now(task) >= stops_at || task.phases.is_over() {
-            break Some(if worked_until >= done_at { "succeeded" } else { "timed_out" });
-        }
-        match task.behavior {
-            WorkerBehavior::Killed if is_unreachable => break None,
-            WorkerBehavior::Frozen if is_unreachable => {
-                done_at += outage.end - now(task);
-                sleep_until(task, outage.end).await;
-                continue;
-            }
-            _ => {}
-        }
-        let (sent, next) = (now(task), stops_at.min(now(task) + ttl / 3));
-        let response = if is_unreachable { CallResult::Unknown } else { heartbeat(task, next - sent).await };
-        let must_stop = match response {
-            CallResult::Ok(_, body) => {
-                lease_end = sent + ttl;
-                body["stop"] == true
-            }
-            CallResult::Fail(_, code) => code == "lease_lost",
-            CallResult::Unknown => false,
-        };
-        if !must_stop {
-            sleep_until(task, next).await;
-        }
-        worked_until = now(task).min(next);
-        if must_stop {
-            break Some("cancelled");
-        }
+/// The last two share their queues with bad workers, and run the schedules that clients edit, pause and cancel.
+pub const REAL_WORKERS: [RealWorker; 5] = {
+    let fixed = RealWorker {
+        name: "fixed",
+        queue: QUEUE,
+        concurrency: 3,
+        ttl: Some(12),
+        has_faulty_link: true,
+        is_killed: false,
     };
-    task.held(|held| held.worked_until = Some(worked_until).filter(|until| *until > started));
-    if outcome.is_some() && outage.contains(&now(task)) {
-        sleep_until(task, outage.end).await;
+    [
+        fixed,
+        RealWorker { name: "auto", concurrency: 2, ttl: None, ..fixed },
+        RealWorker {
+            name: pool::HEALTHY,
+            queue: pool::QUEUE,
+            ttl: Some(20),
+            has_faulty_link: false,
+            ..fixed
+        },
+        RealWorker { name: "shared", queue: names::QUEUES[1], ttl: Some(6), ..fixed },
+        RealWorker { name: "killed", queue: names::QUEUES[0], ttl: Some(5), is_killed: true, ..fixed },
+    ]
+};
+
+/// Returns the schedules of [`QUEUE`], which no client changes.
+pub(super) fn definitions() -> [(&'static str, Value); 4] {
+    let job = |every: &str, delivery: &str, overlap: &str| {
+        json!({ "specs": [{ "every": every }], "target": { "queue": { "name": QUEUE } }, "delivery": delivery,
+            "overlap": overlap })
+    };
+    let mut with_deadline = job("13s", "at_most_once", "allow");
+    with_deadline["deadline"] = "8s".into();
+    [
+        ("once", job("4s", "at_most_once", "allow")),
+        ("once-exclusive", job("7s", "at_most_once", "skip")),
+        ("exclusive", job("9s", "at_least_once", "skip")),
+        ("with-deadline", with_deadline),
+    ]
+}
+
+impl RealWorker {
+    /// Works until the run ends. `number` is that of the worker among the clients.
+    pub(super) async fn run(self, number: usize, mut rng: Rng, api_network: ApiNetwork, phases: Phases) {
+        sleep(rng.between(Duration::from_secs(1), Duration::from_secs(5))).await;
+        while !phases.is_over() {
+            let lifetime = rng.between(Duration::from_secs(3), Duration::from_secs(60));
+            let process = Box::pin(self.run_process(number, rng.fork(), &api_network, &phases));
+            if self.is_killed && !phases.is_quiet() {
+                let _ = timeout(lifetime, process).await;
+            } else {
+                process.await;
+            }
+        }
     }
-    outcome
+
+    async fn run_process(self, number: usize, mut rng: Rng, api_network: &ApiNetwork, phases: &Phases) {
+        let faulty_until =
+            if self.has_faulty_link { phases.quiet_from.saturating_sub(LINKS_HEAL_BEFORE) } else { 0 };
+        let host = WorkerHost::new(number, api_network.clone(), rng.fork(), faulty_until);
+        let endpoint =
+            |node| Endpoint::parse(&WorkerHost::endpoint((number + node) % FOUNDERS)).expect("a URL");
+        let endpoints = (0..FOUNDERS).map(endpoint).collect();
+        let options = campanile_client::Options {
+            endpoints,
+            token: None,
+            timeout: Duration::from_secs(30),
+            tls: ClientTls::default(),
+        };
+        let client = Client::new(options).expect("valid options").on_simulated_host(Arc::new(host));
+
+        let mut options = Options { concurrency: self.concurrency, ..Options::new(self.queue, self.name) };
+        options.ttl = self.ttl.map_or(options.ttl, Duration::from_secs);
+        let worker = Worker::new(client, options).expect("valid options");
+        let worker = if self.ttl.is_some() { worker } else { worker.with_auto_ttl() };
+
+        let rng = std::sync::Mutex::new(rng);
+        let handler = |job| {
+            let rng = rng.lock().expect("no handler panics").fork();
+            self.handle(job, rng, api_network.clone(), phases.clone())
+        };
+        let stop = CancellationToken::new();
+        let stop_at_end = async {
+            while !phases.is_over() {
+                sleep(Duration::from_millis(500)).await;
+            }
+            stop.cancel();
+        };
+        let (result, ()) = tokio::join!(biased; worker.run(handler, stop.clone()), stop_at_end);
+        result.unwrap_or_else(|error| panic!("worker {} has given up: {error}", self.name));
+    }
+
+    /// Works on a job. Some outlast their first lease, and some fail.
+    async fn handle(self, job: Job, mut rng: Rng, api_network: ApiNetwork, phases: Phases) -> Outcome {
+        let mut run = RunningJob::start(&job, api_network);
+        let longest = if rng.percent(15) && !phases.is_quiet() { 15_000 } else { 300 };
+        let work = sleep(rng.between(Duration::from_millis(10), Duration::from_millis(longest)));
+        tokio::select! {
+            biased;
+            _ = job.cancelled() => {
+                run.end = JobEnd::Stopped;
+                return Outcome::cancelled();
+            }
+            () = work => run.end = JobEnd::Finished,
+        }
+        if self.name != pool::HEALTHY && rng.percent(10) {
+            Outcome::retry("try again")
+        } else {
+            Outcome::succeeded()
+        }
+    }
 }
 
-async fn heartbeat(task: &mut LeaseTask, within: u64) -> CallResult {
-    let body = json!({ "ttl": format!("{}s", task.ttl.as_secs()) });
-    let request = Request::with("POST", format!("/v1/leases/{}/heartbeat", task.lease), body);
-    task.client.send(&request, None, Duration::from_millis(within)).await.0
+/// Records a job in the history, and its end when it is dropped.
+struct RunningJob {
+    api_network: ApiNetwork,
+    position: usize,
+    end: JobEnd,
 }
 
-fn now(task: &LeaseTask) -> SimMillis {
-    task.client.api_network().moment()
+impl RunningJob {
+    fn start(job: &Job, api_network: ApiNetwork) -> Self {
+        let firing = job.leased().firing.parse().expect("the id of a firing");
+        let run =
+            JobRun { firing, attempt: job.leased().attempt, started: api_network.moment(), ended: None };
+        let mut history = api_network.history();
+        let position = history.job_runs.len();
+        history.job_runs.push(run);
+        drop(history);
+        Self { api_network, position, end: JobEnd::Killed }
+    }
 }
 
-async fn sleep_until(task: &mut LeaseTask, moment: SimMillis) {
-    tokio::time::sleep(Duration::from_millis(moment.saturating_sub(now(task)))).await;
+impl Drop for RunningJob {
+    fn drop(&mut self) {
+        let ended = Some((self.api_network.moment(), self.end));
+        // The final checks take the history away.
+        if let Some(run) = self.api_network.history().job_runs.get_mut(self.position) {
+            run.ended = ended;
+        }
+    }
 }

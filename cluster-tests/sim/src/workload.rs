@@ -29,10 +29,11 @@ use tokio::task::JoinSet;
 use self::names::{SENTINEL_RECIPIENT, SENTINELS};
 use self::operations::{Known, Operation};
 use super::api_network::ApiNetwork;
+use super::bad_worker::BadWorker;
 use super::clock::SimTime;
 use super::history::CallResult;
 use super::retrying_client::{Request, RetryingClient};
-use super::worker::Worker;
+use super::worker::{self, REAL_WORKERS};
 
 pub use coverage::WANTED;
 
@@ -54,7 +55,7 @@ pub struct Phases {
 }
 
 const CLIENTS: usize = 3;
-/// Number of workers. There are more workers than queues, so that some compete.
+/// Number of bad workers. There are more of them than queues, so that some compete.
 const WORKERS: usize = 7;
 /// Number of clients whose requests race with faults.
 const RACERS: usize = 3;
@@ -73,7 +74,7 @@ pub fn start(seed: Seed, api_network: &ApiNetwork, time: SimTime, quiet_from: u6
     }
     for number in CLIENTS..CLIENTS + WORKERS {
         let queue = names::QUEUES[number % names::QUEUES.len()];
-        tasks.spawn(Worker::new(client(number, "worker"), queue, phases.clone()).run());
+        tasks.spawn(BadWorker::new(client(number, "worker"), queue, phases.clone()).run());
     }
     let fault_announced = Arc::new(Notify::new());
     for number in CLIENTS + WORKERS..CLIENTS + WORKERS + RACERS {
@@ -81,9 +82,11 @@ pub fn start(seed: Seed, api_network: &ApiNetwork, time: SimTime, quiet_from: u6
     }
     tasks.spawn(create_sentinels(client(CLIENTS + WORKERS + RACERS, "sentinels"), phases.clone()));
     let first = CLIENTS + WORKERS + RACERS + 1;
-    tasks.spawn(create_pool(client(first, "pool"), phases.clone()));
-    tasks.spawn(pool::run_healthy(client(first + 1, "pool"), phases.clone()));
-    tasks.spawn(pool::run_bad(client(first + 2, "pool"), phases.clone()));
+    tasks.spawn(create_queued(client(first, "pool"), phases.clone()));
+    tasks.spawn(pool::run_bad(client(first + 1, "pool"), phases.clone()));
+    for (number, worker) in (first + 2..).zip(REAL_WORKERS) {
+        tasks.spawn(worker.run(number, seed.rng(worker.name), api_network.clone(), phases.clone()));
+    }
     tasks.spawn(take_backups(seed.rng("backups"), api_network.clone(), phases));
     Workload { tasks, over, fault_announced }
 }
@@ -320,9 +323,14 @@ async fn create_sentinels(mut client: RetryingClient, phases: Phases) {
     }
 }
 
-async fn create_pool(mut client: RetryingClient, phases: Phases) {
-    for (name, body) in pool::definitions() {
-        create(&mut client, &phases, &format!("{}/{name}", pool::QUEUE), body).await;
+/// Creates the schedules of the two queues that no client changes.
+async fn create_queued(mut client: RetryingClient, phases: Phases) {
+    for (queue, definitions) in
+        [(pool::QUEUE, &pool::definitions()[..]), (worker::QUEUE, &worker::definitions())]
+    {
+        for (name, body) in definitions {
+            create(&mut client, &phases, &format!("{queue}/{name}"), body.clone()).await;
+        }
     }
 }
 

@@ -132,7 +132,8 @@ impl Client {
 
     async fn is_ready(&self, index: usize, route: Route) -> bool {
         let url = self.options.endpoints[index].join("/readyz", &[("for".into(), "clients".into())]);
-        let Ok(response) = route.http.get(url).timeout(PROBE_TIMEOUT).send().await else { return false };
+        let probe = route.http.get(url).timeout(PROBE_TIMEOUT);
+        let Ok(response) = self.execute(probe, PROBE_TIMEOUT).await else { return false };
         response.bytes().await.is_ok_and(|body| body == "ok\n")
     }
 }

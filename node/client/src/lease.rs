@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::runtime::now;
 use super::{ApiRequest, ApiResponse, Client, Error};
 use campanile_api::lease::{
     HeartbeatRequest, HeartbeatResponse, HeartbeatWithCheckpoint, LeaseRequest, LeasedFiring, SettleRequest,
@@ -99,7 +100,7 @@ impl Client {
         until: Instant,
     ) -> Result<SettleResponse, Error> {
         // Leave time for other nodes if this one hangs.
-        let left = until.saturating_duration_since(Instant::now());
+        let left = until.saturating_duration_since(now());
         let timeout = (left / 6).max(Duration::from_millis(500)).min(self.rpc_timeout());
         read(&self.send_with_retry(&self.settle_call(lease, request)?.attempt_timeout(timeout), until).await?)
     }

@@ -27,11 +27,14 @@ mod pages;
 mod request;
 mod retry;
 mod route;
+#[doc(hidden)]
+pub mod runtime;
 mod s3;
 mod sse;
 mod streaming;
 mod tls;
 mod transport;
+mod watched;
 pub mod worker;
 
 use std::pin::pin;
@@ -52,6 +55,7 @@ pub use transport::ApiResponse;
 
 use campanile_api::ledger::hex;
 use route::Route;
+use runtime::{SimulatedHost, now, random_bytes};
 use tls::Pems;
 use transport::TryError;
 
@@ -85,6 +89,7 @@ pub struct Client {
     states: Arc<[EndpointState]>,
     /// True if the requests are meant for one particular node, whatever its health.
     is_pinned: bool,
+    simulated_host: Option<Arc<dyn SimulatedHost>>,
 }
 
 /// What a client has learned about an endpoint.
@@ -137,7 +142,14 @@ impl Client {
         let is_encrypted = options.tls.is_set() || options.endpoints.iter().any(Endpoint::is_encrypted);
         let route = Route::new(is_encrypted.then(|| options.tls.http_config(&pems)).transpose()?)?;
         let states = options.endpoints.iter().map(|_| EndpointState::new(route.sibling())).collect();
-        Ok(Self { options, pems: Arc::new(pems), preferred: Arc::default(), states, is_pinned: false })
+        Ok(Self {
+            options,
+            pems: Arc::new(pems),
+            preferred: Arc::default(),
+            states,
+            is_pinned: false,
+            simulated_host: None,
+        })
     }
 
     /// Returns a client that uses only the endpoint at `index`.
@@ -158,7 +170,13 @@ impl Client {
         };
         let options = Options { endpoints: vec![endpoint], ..self.options.clone() };
         let states = Arc::new([EndpointState::new(route)]);
-        Self { options, pems: self.pems.clone(), preferred: Arc::default(), states, is_pinned: true }
+        Self {
+            options,
+            preferred: Arc::default(),
+            states,
+            is_pinned: true,
+            ..self.with_timeout(self.timeout())
+        }
     }
 
     /// Returns a client for the same endpoints with another time limit.
@@ -170,6 +188,7 @@ impl Client {
             preferred: self.preferred.clone(),
             states: self.states.clone(),
             is_pinned: self.is_pinned,
+            simulated_host: self.simulated_host.clone(),
         }
     }
 
@@ -208,7 +227,7 @@ impl Client {
     /// the same key.
     pub async fn send(&self, call: &ApiRequest) -> Result<ApiResponse, Error> {
         let call = self.with_key(call)?;
-        let deadline = Instant::now() + self.options.timeout;
+        let deadline = now() + self.options.timeout;
         let mut failed = FailureLog::default();
         for round in 0..ROUNDS {
             if round > 0 && !wait_before(round, deadline).await {
@@ -235,8 +254,7 @@ impl Client {
     pub async fn try_once(&self, call: &ApiRequest) -> Result<ApiResponse, Error> {
         let call = self.with_key(call)?;
         let mut failed = FailureLog::default();
-        let response =
-            self.try_each_endpoint(&call, Instant::now() + self.options.timeout, &mut failed).await?;
+        let response = self.try_each_endpoint(&call, now() + self.options.timeout, &mut failed).await?;
         response.ok_or_else(|| failed.into_error())
     }
 
@@ -263,7 +281,7 @@ impl Client {
     ) -> Result<Option<(usize, T)>, Error> {
         let (count, mut index) = (self.options.endpoints.len(), self.preferred());
         for tried in 0..count {
-            let left = deadline.saturating_duration_since(Instant::now());
+            let left = deadline.saturating_duration_since(now());
             if left.is_zero() {
                 failed.out_of_time = true;
                 break;
@@ -305,10 +323,7 @@ impl Client {
 
 /// Returns 32 random hex digits.
 fn random_key() -> Result<String, Error> {
-    let mut random = [0; 16];
-    getrandom::fill(&mut random)
-        .map_err(|error| Error::InvalidConfig(format!("cannot create a random key: {error}")))?;
-    Ok(hex(&random))
+    Ok(hex(&random_bytes::<16>()?))
 }
 
 /// Returns the common settings of all HTTP clients. `is_encrypted` is true if an address starts with `https`.
@@ -400,7 +415,7 @@ impl FailureLog {
 /// Waits before the next round. Returns false if the deadline is earlier.
 async fn wait_before(round: u32, deadline: Instant) -> bool {
     let wait = FIRST_WAIT * 2_u32.pow(round - 1);
-    if Instant::now() + wait >= deadline {
+    if now() + wait >= deadline {
         return false;
     }
     tokio::time::sleep(wait).await;

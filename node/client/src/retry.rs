@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::runtime::{now, random_bytes};
 use super::{ApiRequest, ApiResponse, Client, Error, FailureLog};
 
 /// First wait between two rounds over the endpoints. A planned leadership transfer takes less.
@@ -28,7 +29,7 @@ impl Client {
                 Err(error) => return Err(error),
             };
             let wait = backoff.next();
-            if Instant::now() + wait >= until {
+            if now() + wait >= until {
                 return Err(error);
             }
             tokio::time::sleep(wait).await;
@@ -48,7 +49,7 @@ impl Client {
                 failed.problem.as_ref().is_some_and(|last| last.code == "unknown_outcome");
             failed.lost |= failed.may_have_acted;
             let wait = backoff.next();
-            if Instant::now() + wait >= until {
+            if now() + wait >= until {
                 return Err(failed.into_error());
             }
             tokio::time::sleep(wait).await;
@@ -95,9 +96,8 @@ impl Backoff {
     pub(super) fn next(&mut self) -> Duration {
         let ceiling = FIRST_WAIT.saturating_mul(1 << self.tries.min(10)).min(MAX_WAIT);
         self.tries += 1;
-        let mut random = [0];
         // Without randomness, use the longest wait.
-        let random = getrandom::fill(&mut random).map_or(u8::MAX, |()| random[0]);
+        let random = random_bytes().map_or(u8::MAX, |[byte]| byte);
         ceiling / 2 + ceiling * u32::from(random) / 510
     }
 }

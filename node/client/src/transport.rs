@@ -1,19 +1,21 @@
 //! Sends a request to one endpoint once, and classifies failures by whether a retry can help.
 
+use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use reqwest::header::{
     ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderMap, IF_MATCH, IF_NONE_MATCH, USER_AGENT,
 };
-use reqwest::{RequestBuilder, Response, StatusCode};
+use reqwest::{Body, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
 
 use super::error::is_size_limit;
 use super::json::parse;
 use super::outgoing::describe_redirect;
 use super::request::RequestBody;
-use super::{ApiRequest, Client, Endpoint, Error, Precondition, ProblemResponse, Token, tls};
+use super::runtime::SimulatedHost;
+use super::{ApiRequest, Client, Endpoint, Error, Precondition, ProblemResponse, tls};
 
 /// Maximum size of a response: 128 MiB, enough for a page of 1,000 definitions of 90 KiB.
 const MAX_RESPONSE: usize = 128 * 1024 * 1024;
@@ -56,10 +58,10 @@ impl Client {
         call: &ApiRequest,
         limit: Duration,
     ) -> Result<ApiResponse, TryError> {
-        let (endpoint, token) = (&self.options.endpoints[index], self.options.token.as_ref());
+        let endpoint = &self.options.endpoints[index];
         let route = self.states[index].route();
         let request = || build_request(&route.http, endpoint, call).timeout(limit);
-        let response = send(token, (endpoint, call), limit, request).await?;
+        let response = self.send_with_token(endpoint, call, limit, request).await?;
         route.record_response(response.remote_addr());
         let response = self.successful(index, response).await?;
         let (status, headers) = (response.status(), response.headers().clone());
@@ -83,11 +85,12 @@ impl Client {
         call: &ApiRequest,
         limit: Duration,
     ) -> Result<Response, TryError> {
-        let (endpoint, token) = (&self.options.endpoints[index], self.options.token.as_ref());
+        let endpoint = &self.options.endpoints[index];
         let route = self.states[index].route();
-        let response = send(token, (endpoint, call), limit, || build_request(&route.http, endpoint, call));
+        let response =
+            self.send_with_token(endpoint, call, limit, || build_request(&route.http, endpoint, call));
         match tokio::time::timeout(limit, response).await {
-            Err(_) => Err(TryError::NoResponse(format!("no response within {:.1}s", limit.as_secs_f32()))),
+            Err(_) => Err(TryError::NoResponse(timed_out(limit))),
             Ok(response) => self.successful(index, response?).await,
         }
     }
@@ -109,28 +112,58 @@ impl Client {
         }
         Ok(response)
     }
+
+    /// Sends a request with the token. If the token is rejected and there is another one, sends it again.
+    async fn send_with_token(
+        &self,
+        endpoint: &Endpoint,
+        call: &ApiRequest,
+        limit: Duration,
+        request: impl Fn() -> RequestBuilder,
+    ) -> Result<Response, TryError> {
+        let Some(token) = &self.options.token else { return self.execute(request(), limit).await };
+        if call.body.is_some() && token.is_expired() {
+            token.replace(&token.header(), endpoint).await.map_err(renewal_error)?;
+        }
+        let header = token.header();
+        let response = self.execute(request().header(AUTHORIZATION, header.clone()), limit).await?;
+        if response.status() == StatusCode::UNAUTHORIZED
+            && token.replace(&header, endpoint).await.map_err(renewal_error)?
+        {
+            return self.execute(request().header(AUTHORIZATION, token.header()), limit).await;
+        }
+        Ok(response)
+    }
+
+    /// Puts a request on the network. `limit` is its time limit.
+    pub(super) async fn execute(
+        &self,
+        request: RequestBuilder,
+        limit: Duration,
+    ) -> Result<Response, TryError> {
+        match &self.simulated_host {
+            None => request.send().await.map_err(|error| transport_error(error, limit)),
+            Some(host) => Box::pin(execute_simulated(&**host, request, limit)).await,
+        }
+    }
 }
 
-/// Sends a request with the token. If the token is rejected and there is another one, sends it again.
-async fn send(
-    token: Option<&Token>,
-    (endpoint, call): (&Endpoint, &ApiRequest),
+async fn execute_simulated(
+    host: &dyn SimulatedHost,
+    request: RequestBuilder,
     limit: Duration,
-    request: impl Fn() -> RequestBuilder,
 ) -> Result<Response, TryError> {
-    let failed = |error| transport_error(error, limit);
-    let Some(token) = token else { return request().send().await.map_err(failed) };
-    if call.body.is_some() && token.is_expired() {
-        token.replace(&token.header(), endpoint).await.map_err(renewal_error)?;
+    let request =
+        request.build().and_then(http::Request::try_from).map_err(|error| transport_error(error, limit))?;
+    let request = request.map(|body: Body| body.as_bytes().unwrap_or_default().to_vec());
+    match tokio::time::timeout(limit, host.send(request)).await {
+        Ok(Ok(response)) => Ok(response.into()),
+        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
+            Err(TryError::NotSent(error.to_string()))
+        }
+        Ok(Err(error)) => Err(TryError::NoResponse(error.to_string())),
+        Err(_) => Err(TryError::NoResponse(timed_out(limit))),
     }
-    let header = token.header();
-    let response = request().header(AUTHORIZATION, header.clone()).send().await.map_err(failed)?;
-    if response.status() == StatusCode::UNAUTHORIZED
-        && token.replace(&header, endpoint).await.map_err(renewal_error)?
-    {
-        return request().header(AUTHORIZATION, token.header()).send().await.map_err(failed);
-    }
-    Ok(response)
 }
 
 /// Classifies a failure to get a new token. The request itself has had no effect.
@@ -261,9 +294,13 @@ fn connect_error(error: &reqwest::Error) -> String {
 
 fn no_response(error: &reqwest::Error, limit: Duration) -> String {
     if error.is_timeout() {
-        return format!("no response within {:.1}s", limit.as_secs_f32());
+        return timed_out(limit);
     }
     innermost(error)
+}
+
+fn timed_out(limit: Duration) -> String {
+    format!("no response within {:.1}s", limit.as_secs_f32())
 }
 
 pub(super) fn innermost(error: &reqwest::Error) -> String {

@@ -331,6 +331,7 @@ where
     let mut next_poll = Box::pin(poller.slots_for_poll(reserved));
     while !(stop.is_cancelled() && polls.is_empty()) {
         tokio::select! {
+            biased;
             () = stop.cancelled(), if polls.is_empty() => {}
             slots = &mut next_poll, if !stop.is_cancelled() => {
                 polls.push(async move { (slots, poller.poll(slots, stop).await) });

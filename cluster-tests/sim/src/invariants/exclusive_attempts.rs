@@ -1,7 +1,7 @@
 //! Where firings must not overlap, a worker that has lost its lease has stopped before the next attempt of the schedule
 //! starts. If the log's time gains on the true time, leases expire early, so an overlap of that length is tolerated.
 //!
-//! It checks the workers that follow the rules of a supervisor. A cancelled firing, and one at its deadline, end before
+//! It checks the real workers. A cancelled firing, and one at its deadline, end before
 //! their worker knows it.
 
 use std::collections::BTreeMap;
@@ -11,6 +11,7 @@ use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::{Firing, FiringId, FiringResult};
 use campanile_core::id::ScheduleUid;
 
+use super::clock_gain::ClockGain;
 use super::{Bounds, Findings, Invariant};
 use crate::history::{CommittedEntry, FinalState, SimMillis};
 
@@ -20,24 +21,16 @@ type Attempt = (FiringId, u32);
 #[derive(Debug)]
 pub(super) struct ExclusiveAttempts {
     bounds: Bounds,
-    /// When each entry was applied, and how far the log's time was ahead of the true time, in milliseconds.
-    offsets: Vec<(SimMillis, i64)>,
+    gain: ClockGain,
     /// Attempts whose lease has ended, and that no attempt of their schedule has followed yet.
     lost: BTreeMap<ScheduleUid, Vec<Attempt>>,
-    /// The attempt that followed each of them, and the position of its entry in `offsets`.
-    followed: BTreeMap<Attempt, (Attempt, usize)>,
+    /// The attempt that followed each of them, and when it was granted.
+    followed: BTreeMap<Attempt, (Attempt, SimMillis)>,
 }
 
 impl ExclusiveAttempts {
     pub(super) fn new(bounds: Bounds) -> Self {
-        Self { bounds, offsets: Vec::new(), lost: BTreeMap::new(), followed: BTreeMap::new() }
-    }
-
-    /// Returns how much the log's time has gained between a moment and an entry.
-    fn gained(&self, from: SimMillis, entry: usize) -> u64 {
-        let first = self.offsets.partition_point(|(seen, _)| *seen < from).min(entry);
-        let lowest = self.offsets[first..=entry].iter().map(|(_, offset)| *offset).min();
-        self.offsets[entry].1.abs_diff(lowest.unwrap_or_default())
+        Self { bounds, gain: ClockGain::default(), lost: BTreeMap::new(), followed: BTreeMap::new() }
     }
 }
 
@@ -54,7 +47,7 @@ impl Invariant for ExclusiveAttempts {
     }
 
     fn step(&mut self, step: &CommittedEntry<'_>, _: &mut Findings) {
-        self.offsets.push((step.seen, step.after.clock().as_millis() - step.now.as_millis()));
+        self.gain.record(step);
         for row in step.rows {
             match &row.event {
                 Event::AttemptEnded {
@@ -68,7 +61,7 @@ impl Invariant for ExclusiveAttempts {
                     }
                 }
                 Event::AttemptStarted { firing, lease } => {
-                    let next = ((*firing, lease.attempt.0), self.offsets.len() - 1);
+                    let next = ((*firing, lease.attempt.0), step.seen);
                     let lost = self.lost.remove(&firing.uid).unwrap_or_default();
                     self.followed.extend(lost.into_iter().map(|lost| (lost, next)));
                 }
@@ -78,20 +71,16 @@ impl Invariant for ExclusiveAttempts {
     }
 
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
-        for held in &end.history.leases {
-            let (Some(until), Some((next, entry))) =
-                (held.worked_until, self.followed.get(&(held.firing, held.attempt)))
-            else {
-                continue;
-            };
-            // A lease is granted less than a minute before it arrives.
-            let (began, gained) =
-                (self.offsets[*entry].0, self.gained(held.got.saturating_sub(60_000), *entry));
+        for run in &end.history.job_runs {
+            let Some((next, began)) = self.followed.get(&(run.firing, run.attempt)) else { continue };
+            let until = run.ended.map_or(end.moment, |(until, _)| until);
+            // A lease is granted less than a minute before its job starts.
+            let gained = self.gain.between(run.started.saturating_sub(60_000), *began);
             if until > began + gained + self.bounds.watch.as_millis() {
                 found.add(self.name(), || {
                     format!(
                         "{:?} attempt {} ran until {until}, and {next:?} began at {began}",
-                        held.firing, held.attempt
+                        run.firing, run.attempt
                     )
                 });
             }

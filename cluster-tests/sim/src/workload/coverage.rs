@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{Call, CallResult, Condition, History, LeaseResult};
+use crate::history::{Call, CallResult, Condition, History, JobEnd, LeaseResult};
 
 /// The requests that a large sweep must reach, as far as the operations in the log do not tell them apart.
 pub const WANTED: &[&str] = &[
@@ -51,10 +51,9 @@ pub const WANTED: &[&str] = &[
     "worker fell silent",
     "worker came back and had lost",
     "settled late and counted",
-    "worker was killed",
-    "worker was frozen and stopped",
-    "worker was cut off and stopped",
-    "worker was cut off and succeeded",
+    "job finished",
+    "job stopped by its worker",
+    "job killed with its worker",
     "settled at a second try",
     "asked to retry",
     "failed by its worker",
@@ -66,6 +65,11 @@ pub fn met(history: &History) -> Vec<&'static str> {
     conditions(history, &mut met);
     keys(history, &mut met);
     leases(history, &mut met);
+    met.extend(history.job_runs.iter().filter_map(|run| run.ended).map(|(_, end)| match end {
+        JobEnd::Finished => "job finished",
+        JobEnd::Stopped => "job stopped by its worker",
+        JobEnd::Killed => "job killed with its worker",
+    }));
     met
 }
 
@@ -165,7 +169,6 @@ fn leases(history: &History, met: &mut Vec<&'static str>) {
                 met.push("settled at a second try");
             }
         }
-        let has_reported = |outcome: &str| held.settles.iter().any(|settle| settle.outcome == outcome);
         let otherwise = held.settles.windows(2).any(|two| two[0].outcome != two[1].outcome);
         match (held.behavior, ended) {
             ("beating", Some(LeaseResult::Settled)) if !held.beats.is_empty() => {
@@ -173,12 +176,6 @@ fn leases(history: &History, met: &mut Vec<&'static str>) {
             }
             ("late", Some(LeaseResult::Lost)) => met.push("settled late and lost"),
             ("late", Some(LeaseResult::Settled)) => met.push("settled late and counted"),
-            ("killed", Some(LeaseResult::Silent)) => met.push("worker was killed"),
-            ("frozen", Some(_)) if has_reported("timed_out") => met.push("worker was frozen and stopped"),
-            ("cut off", Some(_)) if has_reported("timed_out") => met.push("worker was cut off and stopped"),
-            ("cut off", Some(LeaseResult::Settled)) if has_reported("succeeded") => {
-                met.push("worker was cut off and succeeded")
-            }
             ("twice", Some(_)) if otherwise => met.push("settled twice otherwise"),
             ("twice", Some(_)) => met.push("settled twice"),
             ("racing", Some(_)) => {

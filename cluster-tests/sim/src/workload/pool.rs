@@ -1,4 +1,4 @@
-//! A queue with one healthy worker and one bad one, and two schedules that no client changes.
+//! A queue with a [real worker](crate::worker) that is healthy, a bad one, and two schedules that no client changes.
 //!
 //! The bad worker alternates between failing everything, refusing everything, and dying while its request waits.
 
@@ -16,8 +16,8 @@ pub const BAD: &str = "bad";
 /// The error of the bad worker when it has started nothing.
 pub const REFUSAL: &str = "it does not allow the user";
 
-/// The `ttl` of both workers, which outlasts their jobs.
-const TTL: &str = "20s";
+/// How long a request of the bad worker waits for work, in seconds.
+const WAIT: u64 = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Defect {
@@ -35,22 +35,11 @@ pub(super) fn definitions() -> [(&'static str, Value); 2] {
     [("retried-once", job("6s", "at_least_once")), ("at-most-once", job("11s", "at_most_once"))]
 }
 
-/// Lets every job succeed. Some keep it busy for seconds.
-pub(super) async fn run_healthy(mut client: RetryingClient, phases: Phases) {
-    while !phases.is_over() {
-        for lease in lease(&mut client, HEALTHY, 1).await {
-            let longest = if client.rng.percent(10) && !phases.is_quiet() { 12_000 } else { 100 };
-            client.pause(10, longest).await;
-            report(&mut client, &lease, json!({ "outcome": "succeeded" })).await;
-        }
-    }
-}
-
 pub(super) async fn run_bad(mut client: RetryingClient, phases: Phases) {
     while !phases.is_quiet() {
         let defect = client.rng.pick(&[Defect::Fails, Defect::Refuses, Defect::Dies]);
         let sent_at = phases.time.moment();
-        let leases = lease(&mut client, BAD, 8).await;
+        let leases = lease(&mut client).await;
         if defect == Defect::Dies && phases.time.moment() > sent_at + 1_000 {
             client.pause(2_000, 6_000).await;
             continue;
@@ -65,13 +54,13 @@ pub(super) async fn run_bad(mut client: RetryingClient, phases: Phases) {
     }
 }
 
-/// Waits for up to `wait` seconds, and returns the ids of the leases.
-async fn lease(client: &mut RetryingClient, worker: &str, wait: u64) -> Vec<String> {
-    let body = json!({ "worker": worker, "max": 2, "ttl": TTL, "wait": format!("{wait}s") });
+/// Returns the ids of the leases.
+async fn lease(client: &mut RetryingClient) -> Vec<String> {
+    let body = json!({ "worker": BAD, "max": 2, "ttl": "20s", "wait": format!("{WAIT}s") });
     let request = Request::with("POST", format!("/v1/queues/{QUEUE}/lease"), body).asking_again();
     let key = client.key();
     for _ in 0..3 {
-        match client.send(&request, Some(key.clone()), Duration::from_secs(wait + 2)).await.0 {
+        match client.send(&request, Some(key.clone()), Duration::from_secs(WAIT + 2)).await.0 {
             CallResult::Ok(_, leases) => {
                 let ids =
                     leases.as_array().into_iter().flatten().filter_map(|leased| leased["lease"].as_str());

@@ -33,7 +33,6 @@ use std::time::{Duration, SystemTime};
 use campanile_core::definition::ScheduleName;
 use serde::Serialize;
 use serde_json::{Value, json};
-use tokio::sync::watch;
 
 use super::App;
 use super::link::{Backend, encode_payload, schedule_name, system_time, time_text};
@@ -176,7 +175,7 @@ impl TestApp {
         if !payload.0.is_empty() {
             leased.payload = payload;
         }
-        let job = Job::new(Arc::new(leased), watch::channel(None).1, None);
+        let job = Job::new(Arc::new(leased), Default::default(), None);
         let outcome = job.scope(function.call(job.clone())).await.with_last_lines(job.output());
         let SettleRequest { outcome, error, .. } = outcome.request().clone();
         Ok(Run { schedule: name.to_string(), timer, outcome, error, output: job.output().text() })

@@ -4,20 +4,19 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use tokio::sync::watch;
-
 use super::Outcome;
+use crate::watched::Watched;
 
 /// Maximum number of rejected final outcomes that are remembered. The oldest is forgotten first.
 const MAX_FINAL_OUTCOMES: usize = 1000;
 
 /// The attempts of one worker. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub struct Attempts(watch::Sender<State>);
+pub struct Attempts(Watched<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    next_key: u64,
+    last_key: u64,
     open: BTreeMap<u64, Open>,
     /// The keys of the overdue attempts. Each pending request checks this after every change, so it must not need a scan.
     overdue: BTreeSet<u64>,
@@ -45,47 +44,36 @@ impl Attempts {
     /// Adds an attempt. With `takes_slot`, it counts for the concurrency of the worker.
     #[must_use]
     pub fn enter(&self, firing: &str, attempt: u32, takes_slot: bool) -> Entry {
-        let mut key = 0;
-        self.0.send_modify(|state| {
-            key = state.next_key;
-            state.next_key += 1;
-            state.open.insert(key, Open { firing: firing.to_owned(), attempt, takes_slot });
+        let key = self.0.update(|state| {
+            state.last_key += 1;
+            state.open.insert(state.last_key, Open { firing: firing.to_owned(), attempt, takes_slot });
+            state.last_key
         });
         Entry { attempts: self.clone(), key, firing: firing.to_owned(), attempt }
     }
 
     /// Waits until at least `minimum` of `slots` are free, and returns how many are.
     pub(super) async fn free(&self, slots: usize, minimum: usize) -> usize {
-        self.wait(|state| {
-            let taken = state.open.values().filter(|open| open.takes_slot).count();
-            slots.checked_sub(taken).filter(|free| *free >= minimum)
-        })
-        .await
+        self.0
+            .wait_for(|state| {
+                let taken = state.open.values().filter(|open| open.takes_slot).count();
+                slots.checked_sub(taken).filter(|free| *free >= minimum)
+            })
+            .await
     }
 
     /// Waits until there is an overdue attempt, or with `false` until there is none.
     pub(super) async fn overdue(&self, any: bool) {
-        self.wait(|state| (state.overdue.is_empty() != any).then_some(())).await;
+        self.0.wait_for(|state| (state.overdue.is_empty() != any).then_some(())).await;
     }
 
     pub(super) fn has_overdue(&self) -> bool {
-        !self.0.borrow().overdue.is_empty()
+        self.0.read(|state| !state.overdue.is_empty())
     }
 
     /// Stops waiting for the attempts that are overdue now.
     pub(super) fn ignore_overdue(&self) {
-        self.0.send_modify(|state| state.overdue.clear());
-    }
-
-    async fn wait<T>(&self, find: impl Fn(&State) -> Option<T>) -> T {
-        let mut changes = self.0.subscribe();
-        loop {
-            if let Some(found) = find(&changes.borrow_and_update()) {
-                return found;
-            }
-            // This cannot fail, because `self` is a sender.
-            let _ = changes.changed().await;
-        }
+        self.0.update(|state| state.overdue.clear());
     }
 }
 
@@ -93,7 +81,7 @@ impl Entry {
     /// Records whether the attempt is overdue: its lease may have ended, and it has not reached the cluster since.
     /// A request for leases could then start the next attempt, and make the work of this one worthless.
     pub fn set_overdue(&self, is_overdue: bool) {
-        self.attempts.0.send_if_modified(|state| {
+        self.attempts.0.update(|state| {
             if is_overdue { state.overdue.insert(self.key) } else { state.overdue.remove(&self.key) }
         });
     }
@@ -101,7 +89,7 @@ impl Entry {
     /// Records the outcome, before it is reported.
     pub fn set_outcome(&self, outcome: &Outcome) {
         if outcome.is_final() {
-            self.attempts.0.send_modify(|state| {
+            self.attempts.0.update(|state| {
                 state.final_outcomes.retain(|(firing, _)| *firing != self.firing);
                 if state.final_outcomes.len() == MAX_FINAL_OUTCOMES {
                     state.final_outcomes.pop_front();
@@ -113,14 +101,12 @@ impl Entry {
 
     /// Records that the cluster has accepted the outcome.
     pub fn set_accepted(&self) {
-        self.attempts
-            .0
-            .send_modify(|state| state.final_outcomes.retain(|(firing, _)| *firing != self.firing));
+        self.attempts.0.update(|state| state.final_outcomes.retain(|(firing, _)| *firing != self.firing));
     }
 
     /// Returns true if an earlier attempt of the firing is still in the list, or has a final outcome.
     pub(super) fn has_earlier(&self) -> bool {
-        self.end_of_earlier(&self.attempts.0.borrow()) != Earlier::Ended
+        self.attempts.0.read(|state| self.end_of_earlier(state) != Earlier::Ended)
     }
 
     /// Waits until the earlier attempts of the firing have ended. Returns the final outcome of one.
@@ -130,7 +116,7 @@ impl Entry {
             Earlier::Final(outcome) => Some(Some(outcome.clone())),
             Earlier::Ended => Some(None),
         };
-        self.attempts.wait(find).await
+        self.attempts.0.wait_for(find).await
     }
 
     fn end_of_earlier<'a>(&self, state: &'a State) -> Earlier<'a> {
@@ -145,7 +131,7 @@ impl Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        self.attempts.0.send_modify(|state| {
+        self.attempts.0.update(|state| {
             state.open.remove(&self.key);
             state.overdue.remove(&self.key);
         });

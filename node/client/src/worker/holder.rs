@@ -32,7 +32,7 @@ impl Holder {
     #[must_use]
     pub fn new(client: Arc<Client>, grant: &Grant, grace: Duration) -> Self {
         let renewer = LeaseRenewer::new(client.clone(), grant, grace);
-        let job = Job::new(grant.leased.clone(), renewer.stop.subscribe(), Some(client));
+        let job = Job::new(grant.leased.clone(), renewer.stop.clone(), Some(client));
         Self { renewer, job, upload: OnceLock::new() }
     }
 
@@ -111,22 +111,24 @@ impl Holder {
 
     /// Tells `set` when the attempt becomes overdue, and when that ends. See [`Entry::set_overdue`].
     pub async fn track_overdue(&self, set: impl Fn(bool)) -> Infallible {
-        let (mut timer, mut stop) = (self.renewer.timer.subscribe(), self.renewer.stop.subscribe());
+        let LeaseRenewer { timer, stop, .. } = &self.renewer;
+        let renewed = || timer.wait_for(|timer| (timer.end() > Instant::now()).then_some(()));
         loop {
             self.lease_end().await;
             // Work that has not started still waits for the heartbeat that confirms its lease.
             if self.upload.get().is_none() {
-                let _ = timer.changed().await;
+                renewed().await;
                 continue;
             }
             // Work that was stopped, or that no attempt can follow, has nothing to lose.
-            if stop.borrow().is_some() || !self.renewer.timer().ends_before_deadline() {
+            if stop.get().is_some() || !self.renewer.timer().ends_before_deadline() {
                 return std::future::pending().await;
             }
             set(true);
             tokio::select! {
-                _ = timer.wait_for(|timer| timer.end() > Instant::now()) => {}
-                _ = stop.wait_for(Option::is_some) => {}
+                biased;
+                () = renewed() => {}
+                _ = stop.wait_for(|stop| *stop) => {}
             }
             set(false);
         }
@@ -154,7 +156,7 @@ impl Holder {
     /// Uploads the rest of the output. Returns false if a report would have no effect.
     pub(super) async fn prepare_report(&self, outcome: &Outcome) -> bool {
         let last_lines = &outcome.request().output;
-        let is_lost = *self.renewer.stop.borrow() == Some(StopReason::LeaseLost);
+        let is_lost = self.renewer.stop.get() == Some(StopReason::LeaseLost);
         if is_lost && last_lines.is_empty() && !outcome.is_final() {
             // The attempt has ended in the log, and the report would add no output to it.
             return false;

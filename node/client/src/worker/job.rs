@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use campanile_api::lease::{
     LeasedFiring, MAX_CHECKPOINT_BYTES, MAX_RETRY_AFTER, SettleOutcome, SettleRequest, tail,
@@ -14,9 +14,10 @@ use campanile_api::payload::Payload;
 use campanile_api::time::{DurationText, Rfc3339};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
 
 use super::{JobOutput, span};
+use crate::runtime::now;
+use crate::watched::Watched;
 use crate::{Client, Error};
 
 /// Reasons to cancel a job.
@@ -62,7 +63,7 @@ tokio::task_local! {
 #[derive(Debug, Clone)]
 pub struct Job {
     leased: Arc<LeasedFiring>,
-    stop: watch::Receiver<Option<StopReason>>,
+    stop: Watched<Option<StopReason>>,
     /// True after the handler has learned that it must stop.
     stop_observed: Arc<AtomicBool>,
     output: JobOutput,
@@ -75,7 +76,7 @@ pub struct Job {
 impl Job {
     pub(crate) fn new(
         leased: Arc<LeasedFiring>,
-        stop: watch::Receiver<Option<StopReason>>,
+        stop: Watched<Option<StopReason>>,
         client: Option<Arc<Client>>,
     ) -> Self {
         let checkpoint = Arc::new(Mutex::new(leased.checkpoint.clone()));
@@ -153,7 +154,7 @@ impl Job {
         if let Some(client) = &self.client {
             let sequence = self.checkpoints_sent.fetch_add(1, Ordering::Relaxed) + 1;
             client
-                .save_checkpoint(&self.leased.lease, &checkpoint, sequence, Instant::now() + client.timeout())
+                .save_checkpoint(&self.leased.lease, &checkpoint, sequence, now() + client.timeout())
                 .await?;
         }
         *self.checkpoint.lock().unwrap_or_else(PoisonError::into_inner) = checkpoint;
@@ -180,30 +181,23 @@ impl Job {
     /// Returns why the job must stop, or `None` if it can continue.
     #[must_use]
     pub fn stop(&self) -> Option<StopReason> {
-        let reason = *self.stop.borrow();
+        let reason = self.stop.get();
         self.stop_observed.fetch_or(reason.is_some(), Ordering::Relaxed);
         reason
     }
 
     /// Returns the reason to stop, if the handler knows of one. Otherwise it has done all its work.
     pub(super) fn known_stop(&self) -> Option<StopReason> {
-        self.stop.borrow().filter(|_| self.stop_observed.load(Ordering::Relaxed))
+        self.stop.get().filter(|_| self.stop_observed.load(Ordering::Relaxed))
     }
 
     /// Waits until the job must stop. Can be dropped and called again.
     ///
     /// A job that was cancelled can lose its lease later: [`Job::stop`] returns the latest reason.
     pub async fn cancelled(&self) -> StopReason {
-        let mut stop = self.stop.clone();
-        let reason = stop.wait_for(Option::is_some).await.ok().and_then(|reason| *reason);
-        match reason {
-            Some(reason) => {
-                self.stop_observed.store(true, Ordering::Relaxed);
-                reason
-            }
-            // The sender is gone: the job has ended, and this is a clone that still exists.
-            None => std::future::pending().await,
-        }
+        let reason = self.stop.wait_for(|stop| *stop).await;
+        self.stop_observed.store(true, Ordering::Relaxed);
+        reason
     }
 }
 

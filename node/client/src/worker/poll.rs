@@ -58,6 +58,7 @@ pub(super) struct Poller {
     pub(super) is_permanent: bool,
     pub(super) has_auto_ttl: bool,
     pub(super) user_agent: Option<&'static str>,
+    process_id: String,
     /// True after a node has responded to a lease request.
     was_accepted: AtomicBool,
     /// True while the node says that another process uses the same name.
@@ -104,6 +105,10 @@ impl Request {
 impl Poller {
     pub(super) fn new(client: Client, options: Options) -> Self {
         Self {
+            process_id: client
+                .simulated_host
+                .as_ref()
+                .map_or_else(|| PROCESS_ID.clone(), |host| host.process_id()),
             client: Arc::new(client),
             options,
             attempts: Attempts::default(),
@@ -303,7 +308,7 @@ impl Poller {
         call.user_agent = self.user_agent;
         let own = self.own_namespaces().first().filter(|_| self.namespace_filter.is_usable()).cloned();
         let owned = if own.is_some() { "include-owned, " } else { "" };
-        call.prefer = Some(format!("{owned}{ASK_AGAIN}, process={}", *PROCESS_ID));
+        call.prefer = Some(format!("{owned}{ASK_AGAIN}, process={}", self.process_id));
         let namespaces = self.namespaces.iter().chain(own.iter().flatten());
         let mut call = namespaces.fold(call, |call, namespace| call.query("namespace", namespace));
         if self.handlers.len() <= state::MAX_HANDLERS && self.handler_filter.is_usable() {

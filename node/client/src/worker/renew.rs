@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::lease_timer::{Grant, LeaseTimer};
@@ -13,6 +12,7 @@ use super::{StopReason, span};
 use crate::error::describe;
 use crate::lease::{heartbeat_call, read, watch_call};
 use crate::retry::Backoff;
+use crate::watched::Watched;
 use crate::{Client, Error};
 use campanile_api::lease::{HeartbeatRequest, HeartbeatResponse, LeasedFiring};
 use campanile_api::time::DurationText;
@@ -33,8 +33,8 @@ const MAX_ROUND: Duration = Duration::from_secs(60);
 pub(super) struct LeaseRenewer {
     pub(super) client: Arc<Client>,
     pub(super) leased: Arc<LeasedFiring>,
-    pub(super) timer: watch::Sender<LeaseTimer>,
-    pub(super) stop: watch::Sender<Option<StopReason>>,
+    pub(super) timer: Watched<LeaseTimer>,
+    pub(super) stop: Watched<Option<StopReason>>,
     /// The suspension that `timer` has not counted yet.
     suspension: Mutex<SuspensionWatch>,
 }
@@ -42,9 +42,9 @@ pub(super) struct LeaseRenewer {
 impl LeaseRenewer {
     /// Creates the renewer of a lease, for work that needs `grace` to stop.
     pub(super) fn new(client: Arc<Client>, grant: &Grant, grace: Duration) -> Self {
-        let timer = watch::Sender::new(LeaseTimer::new(grant, grace));
+        let timer = Watched::new(LeaseTimer::new(grant, grace));
         let suspension = Mutex::new(SuspensionWatch::start());
-        Self { client, leased: grant.leased.clone(), timer, stop: watch::Sender::new(None), suspension }
+        Self { client, leased: grant.leased.clone(), timer, stop: Watched::new(None), suspension }
     }
 
     pub(super) fn timer(&self) -> LeaseTimer {
@@ -52,9 +52,9 @@ impl LeaseRenewer {
         let suspended = suspension.suspended();
         if !suspended.is_zero() {
             *suspension = SuspensionWatch::start();
-            self.timer.send_modify(|timer| timer.count_suspension(suspended));
+            self.timer.update(|timer| timer.count_suspension(suspended));
         }
-        *self.timer.borrow()
+        self.timer.get()
     }
 
     /// Renews the lease until it is lost, also while the work stops.
@@ -94,7 +94,7 @@ impl LeaseRenewer {
     /// Waits until a node says that the work must stop. A heartbeat then decides, because that node may lag behind.
     async fn watch(&self) {
         let mut backoff = Backoff::default();
-        while self.stop.borrow().is_none() {
+        while self.stop.get().is_none() {
             sleep(WATCH_DELAY).await;
             let Ok(call) = watch_call(&self.leased.lease, WATCH_WAIT) else { break };
             let response = self.client.send_to_each(&call, (Instant::now() + MAX_ROUND).into_std()).await;
@@ -131,7 +131,7 @@ impl LeaseRenewer {
                 Ok(response) => {
                     let mut timer = self.timer();
                     timer.renew(&response, suspension.correct(sent));
-                    self.timer.send_replace(timer);
+                    self.timer.update(|current| *current = timer);
                     return Ok(response);
                 }
                 Err(error) if error.is_lease_lost() => return Err(error),
@@ -152,7 +152,7 @@ impl LeaseRenewer {
 
     /// Tells the work to stop. The first reason stays, except that the loss of the lease replaces a cancellation.
     fn stop_for(&self, reason: StopReason, why: &str) {
-        let is_new = self.stop.send_if_modified(|stop| {
+        let is_new = self.stop.update(|stop| {
             let is_new = stop.is_none_or(|earlier| reason.is_lost() && !earlier.is_lost());
             if is_new {
                 *stop = Some(reason);
@@ -195,7 +195,7 @@ mod tests {
         };
         tokio::join!(renewer.stop_in_time(), suspend);
         assert!(now.elapsed() <= Duration::from_secs(1) + SUSPENSION_CHECK, "{:?}", now.elapsed());
-        assert_eq!(*renewer.stop.borrow(), Some(StopReason::Expired));
+        assert_eq!(renewer.stop.get(), Some(StopReason::Expired));
         assert!(renewer.timer().kill_at() <= Instant::now());
     }
 }

@@ -1,6 +1,6 @@
 //! Reports the outcome of an attempt until the cluster accepts or rejects it.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -11,6 +11,7 @@ use crate::error::describe;
 use crate::lease::read;
 use crate::request::RequestBody;
 use crate::retry::Backoff;
+use crate::runtime::now;
 use crate::{Client, Error};
 use campanile_api::lease::{LeasedFiring, SettleRequest, SettleResponse};
 
@@ -105,7 +106,7 @@ async fn settle(
     loop {
         limit = limit.min(client.timeout());
         call = call.attempt_timeout(limit);
-        let error = match client.send_to_each(&call, Instant::now() + MAX_ROUND).await {
+        let error = match client.send_to_each(&call, now() + MAX_ROUND).await {
             Ok(response) => return read(&response),
             Err(error) => error,
         };

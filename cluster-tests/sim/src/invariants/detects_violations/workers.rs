@@ -11,7 +11,7 @@ use super::super::Bounds;
 use super::super::exclusive_attempts::ExclusiveAttempts;
 use super::super::history_builder::{HistoryBuilder, queued};
 use super::super::success_is_final::SuccessIsFinal;
-use crate::history::{CallResult, LeaseHistory, SettleCall, SimMillis};
+use crate::history::{CallResult, JobEnd, JobRun, LeaseHistory, SettleCall, SimMillis};
 
 /// When the second attempt of [`taken_over`] begins.
 const TAKEN_OVER: SimMillis = 3_700_000;
@@ -35,10 +35,15 @@ fn taken_over(overlap: Overlap) -> HistoryBuilder {
         started_at: builder.now(),
         until: first.lease.until,
         got: builder.moment,
-        behavior: "supervised",
+        behavior: "late",
         beats: Vec::new(),
         settles: Vec::new(),
-        worked_until: None,
+        ended: None,
+    });
+    builder.history.job_runs.push(JobRun {
+        firing: first.firing,
+        attempt: 1,
+        started: builder.moment,
         ended: None,
     });
     for moment in (3_601_000..=TAKEN_OVER).step_by(1_000) {
@@ -53,12 +58,12 @@ fn work_beside_the_next_attempt_is_found_where_overlap_is_forbidden() {
     let is_clean =
         |builder: &HistoryBuilder| builder.check(&mut ExclusiveAttempts::new(Bounds::default())).is_clean();
     let mut builder = taken_over(Overlap::Skip);
-    builder.history.leases[0].worked_until = Some(TAKEN_OVER);
+    builder.history.job_runs[0].ended = Some((TAKEN_OVER, JobEnd::Stopped));
     assert!(is_clean(&builder));
-    builder.history.leases[0].worked_until = Some(TAKEN_OVER + 5_000);
+    builder.history.job_runs[0].ended = Some((TAKEN_OVER + 5_000, JobEnd::Stopped));
     builder.assert_found("no two attempts at once where overlap is forbidden", "attempt 1 ran until 3705000");
     let mut builder = taken_over(Overlap::Allow);
-    builder.history.leases[0].worked_until = Some(TAKEN_OVER + 5_000);
+    builder.history.job_runs[0].ended = Some((TAKEN_OVER + 5_000, JobEnd::Stopped));
     assert!(is_clean(&builder));
 }
 
