@@ -44,6 +44,8 @@ class FakeNode(ThreadingHTTPServer):
             "heartbeat": [RENEWED],
             "settle": [SETTLED],
             "apply": [APPLIED],
+            "requeue": [SETTLED],
+            "leases": [NO_ROUTE],
             # The answers of an old node to a batch of reports, a claim, a wait for a cancellation, and a sign-off.
             "reports": [NO_ROUTE],
             "claim": [NO_ROUTE],
@@ -55,6 +57,7 @@ class FakeNode(ThreadingHTTPServer):
         self.paths: list[str] = []
         self.preferences: list[str | None] = []
         """The header `Prefer` of each request for work."""
+        self.heartbeat_preferences: list[str | None] = []
         self.lease_headers: list[dict[str, str]] = []
         """Further headers of the next responses to such requests."""
         self.tokens: list[str | None] = []
@@ -114,6 +117,8 @@ class _Handler(BaseHTTPRequestHandler):
         body = json.loads(self.rfile.read(int(self.headers["content-length"])))
         if kind == "lease":
             self.server.preferences.append(self.headers["prefer"])
+        if kind == "heartbeat":
+            self.server.heartbeat_preferences.append(self.headers["prefer"])
         self.server.requests.append((kind, body, self.headers["idempotency-key"]))
         while kind == self.server.hanging and self.server.hangs.is_set():
             self.server.is_hanging.set()
@@ -122,7 +127,11 @@ class _Handler(BaseHTTPRequestHandler):
         self._answer(kind)
 
     def do_GET(self) -> None:
-        self._answer(self.command)
+        if "/leases?session=" in self.path:
+            self.server.paths.append(self.path)
+            self._answer("leases")
+        else:
+            self._answer(self.command)
 
     def do_DELETE(self) -> None:
         self.server.deleted.append(self.path)

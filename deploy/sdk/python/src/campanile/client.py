@@ -127,6 +127,7 @@ class Call:
         *,
         headers: Mapping[str, str] | None = None,
         longest_timeout: float = 0,
+        affects_health: bool = True,
     ) -> None:
         self.method = method
         self.path = path
@@ -141,6 +142,8 @@ class Call:
         """Seconds in which one node must answer."""
         self._longest_timeout = longest_timeout
         self._has_timed_out = False
+        self.affects_health = affects_health
+        """False if its result neither begins nor ends an outage, as when a node responds even without a quorum."""
         self.tried_at = 0.0
         """The start of the last try, as a time of `time.monotonic`."""
         self.key = uuid.uuid4().hex
@@ -310,7 +313,7 @@ class Client:
         return found or [Alternative(index, partial(_is_ready, own))]
 
     def _note_outage(self, call: Call, failures: dict[str, str]) -> None:
-        if not call.aborted.is_set() and all(node.geturl() in failures for node in self._nodes):
+        if call.affects_health and not call.aborted.is_set() and all(node.geturl() in failures for node in self._nodes):
             outage = self.outage
             self.outage = Outage(outage.since if outage else time.monotonic(), str(_unavailable(failures)))
 
@@ -337,7 +340,8 @@ class Client:
             if self._token != token:
                 return self._try(call, index, pool, timeout)
         answer = _read(response, pool)
-        self.outage = None
+        if call.affects_health:
+            self.outage = None
         if isinstance(answer, ApiError):
             raise answer
         call.response_headers = response.headers

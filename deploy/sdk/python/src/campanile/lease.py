@@ -9,6 +9,7 @@ import math
 import threading
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from datetime import timedelta
 from types import TracebackType
 from typing import Any
@@ -55,19 +56,34 @@ def duration_text(duration: timedelta) -> str:
     return f"{milliseconds}ms" if milliseconds % 1000 else f"{milliseconds // 1000}s"
 
 
-def report_timeout(until: float) -> float:
-    """Returns the seconds in which one node must answer a report. They leave time to try other nodes."""
-    return min(max((until - time.monotonic()) / 6, 0.5), RESPONSE_TIMEOUT)
+class ReportSender:
+    """Sends the reports of a worker, with a time limit that follows the speed of the cluster's commits."""
 
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._last_duration = 0.0
+        """Seconds from the first try of the last successful report to its response."""
 
-def send_report(client: Client, call: Call, until: float, shutdown: threading.Event) -> Any:
-    """Repeats a call until a node responds. A worker that stops gives up, but not before `until`."""
-    while True:
-        try:
-            return client.send(call, max(until, time.monotonic() + max(LAST_REPORT, call.timeout)))
-        except UnavailableError:
-            if shutdown.is_set():
-                raise
+    def timeout(self, until: float) -> float:
+        """Returns the seconds in which one node must respond at first.
+
+        They leave time to try other nodes before `until`, unless commits are so slow that such a try would fail.
+        """
+        usual = min(max((until - time.monotonic()) / 6, 0.5), RESPONSE_TIMEOUT)
+        return min(max(usual, 2 * self._last_duration), LONGEST_REPORT)
+
+    def send(self, call: Call, until: float, shutdown: threading.Event) -> Any:
+        """Repeats a call until a node responds. A worker that stops gives up, but not before `until`."""
+        began = time.monotonic()
+        while True:
+            try:
+                response = self._client.send(call, max(until, time.monotonic() + max(LAST_REPORT, call.timeout)))
+            except UnavailableError:
+                if shutdown.is_set():
+                    raise
+            else:
+                self._last_duration = time.monotonic() - began
+                return response
 
 
 class Lease:
@@ -83,6 +99,7 @@ class Lease:
         output: JobOutput,
         stop: Callable[[], None],
         alarms: Alarms,
+        reports: ReportSender | None = None,
     ) -> None:
         """Takes a granted lease. `sent` is the `CLOCK` time of its request. `stop` asks the job to stop."""
         self.name = f"{leased['schedule']} {leased['firing']}, attempt {leased['attempt']}"
@@ -96,23 +113,57 @@ class Lease:
         self._stop = stop
         self._closed = threading.Event()
         self._alarms = alarms
+        self._reports = reports or ReportSender(client)
         self._watch_call: Call | None = None
+        self._confirmation: Call | None = None
+        self._confirmation_aborted = threading.Event()
         self._sequence = itertools.count(1)
         """Numbers the checkpoints, so that the cluster can ignore a request that arrives after a later one."""
         self._lost: str | None = None
         self._expired = False
         """True if the timer ended the lease. The cluster may not have ended it yet."""
 
-    def may_start(self) -> bool:
-        """Sends a heartbeat if one is due, as after a long wait for work. Returns false to drop the job."""
-        now = time.monotonic()
-        # A job that needs the heartbeat waits for as long as its lease lasts, because the cluster may be slow.
-        until = max(now + RESPONSE_TIMEOUT, 0 if self._timer.may_outlive else self._timer.end)
-        may_start = now < self._timer.next_heartbeat or self._heartbeat(until)
-        may_start = may_start or (self._timer.may_outlive and not self._lost)
-        if not may_start:
-            logger.warning("%s: not started: %s", self.name, self._lost or "no node has confirmed the lease")
-        return may_start
+    def may_start(self, shutdown: threading.Event, *, can_requeue: bool) -> bool:
+        """Confirms the lease if a heartbeat is due, as after a long wait for work. Returns false to drop the job."""
+        if not self.is_renewal_due():
+            return True
+        obstacle = self._confirm(shutdown, can_requeue)
+        if obstacle:
+            logger.warning("%s: not started: %s", self.name, obstacle)
+        return not obstacle
+
+    def abort_confirmation(self) -> None:
+        """Keeps `may_start` from waiting for a node when the worker stops."""
+        self._confirmation_aborted.set()
+        if self._confirmation:
+            self._confirmation.abort()
+
+    def _confirm(self, shutdown: threading.Event, can_requeue: bool) -> str | None:
+        """Sends heartbeats until one leaves enough of the lease. Returns why the job must not start, if so."""
+        aborted = self._confirmation_aborted
+        while (now := time.monotonic()) < self._timer.deadline:
+            until = max(now + RESPONSE_TIMEOUT, 0 if self._timer.may_outlive else self._timer.end)
+            sent = CLOCK.now()
+            # An automatic ttl grows meanwhile, and so do these time limits, which lets a slow cluster respond.
+            timeouts = self._timer.heartbeat_timeouts(self._timer.ttl_at(sent))
+            self._confirmation = self._heartbeat_call({}, sent, timeouts, aborted, "starting")
+            try:
+                must_stop = self._send_heartbeat(self._confirmation, sent, min(until, self._timer.deadline))
+            except CampanileError as error:
+                if is_lease_lost(error):
+                    return str(error)
+                aborted.wait(self._timer.next_heartbeat - time.monotonic())
+            else:
+                if must_stop and can_requeue:
+                    return "the cluster has asked the job to stop"
+                if must_stop:
+                    # On an old node, only the report of a job ends its attempt before the lease does.
+                    self._stop()
+                if self._timer.can_start(CLOCK.now()):
+                    return None
+            if shutdown.is_set():
+                return "the worker stopped before a node had confirmed the lease"
+        return "the deadline has passed"
 
     def __enter__(self) -> None:
         """Starts the threads of the lease when the first one has work. Most jobs end before that."""
@@ -147,7 +198,8 @@ class Lease:
     def _renew(self) -> None:
         while not self._closed.wait(min(self._timer.next_heartbeat - time.monotonic(), SUSPENSION_CHECK)):
             if self.is_renewal_due():
-                self._heartbeat(self._timer.stop_at)
+                with suppress(CampanileError):
+                    self._extend({}, self._timer.stop_at, self._closed)
 
     def _expire(self) -> None:
         """Stops the job when its time is up, even while a heartbeat waits for its response."""
@@ -173,35 +225,46 @@ class Lease:
                 return
             self._closed.wait(WATCH_DELAY)
 
-    def _heartbeat(self, until: float) -> bool:
-        """Extends the lease. Returns false if no node has answered until then, or the lease is lost."""
-        try:
-            self._extend({}, until, self._closed)
-        except CampanileError:
-            return False
-        return True
-
     def _extend(self, fields: Mapping[str, Any], until: float, aborted: threading.Event | None) -> bool:
-        """Sends a heartbeat with further fields. Returns true if the job must stop."""
+        """Sends a heartbeat with further fields for a job that has started. Returns true if the job must stop."""
         sent = CLOCK.now()
-        began = time.monotonic()
-        timeout, longest = self._timer.heartbeat_timeouts()
-        # A node counts the bytes of a checkpoint as they are sent, so letters must not be escaped.
-        fields = {"ttl": duration_text(timedelta(seconds=self._timer.ttl_at(sent))), **fields}
-        body = Json(json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode())
-        headers = {"prefer": f"sequence={next(self._sequence)}"} if "checkpoint" in fields else None
-        call = Call("POST", f"{self._path}/heartbeat", body, timeout, aborted, headers=headers, longest_timeout=longest)
+        preference = f"sequence={next(self._sequence)}" if "checkpoint" in fields else None
+        call = self._heartbeat_call(fields, sent, self._timer.heartbeat_timeouts(), aborted, preference)
         try:
-            response = self._client.send(call, until)
+            must_stop = self._send_heartbeat(call, sent, until)
         except CampanileError as error:
             if is_lease_lost(error):
                 self._lose(str(error))
-            # After any other error the lease is valid until its end, and the error may be temporary.
+            raise
+        if must_stop and not self._closed.is_set():
+            self._stop()
+        return must_stop
+
+    def _heartbeat_call(
+        self,
+        fields: Mapping[str, Any],
+        sent: float,
+        timeouts: tuple[float, float],
+        aborted: threading.Event | None,
+        preference: str | None,
+    ) -> Call:
+        # A node counts the bytes of a checkpoint as they are sent, so letters must not be escaped.
+        fields = {"ttl": duration_text(timedelta(seconds=self._timer.ttl_at(sent))), **fields}
+        body = Json(json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode())
+        headers = {"prefer": preference} if preference else None
+        first, longest = timeouts
+        return Call("POST", f"{self._path}/heartbeat", body, first, aborted, headers=headers, longest_timeout=longest)
+
+    def _send_heartbeat(self, call: Call, sent: float, until: float) -> bool:
+        """Moves the timer according to the result. Returns true if the job must stop."""
+        began = time.monotonic()
+        try:
+            response = self._client.send(call, until)
+        except CampanileError:
+            # Unless it is lost, the lease is valid until its end, and the error may be temporary.
             self._timer.retry_heartbeat(CLOCK.now())
             raise
         self._timer.renew(sent, call.tried_at - began)
-        if response["stop"] and not self._closed.is_set():
-            self._stop()
         return bool(response["stop"])
 
     def save_checkpoint(self, checkpoint: object) -> bool:
@@ -292,5 +355,6 @@ class Lease:
 
     def _report(self, report: dict[str, Any], shutdown: threading.Event) -> str:
         until = self.report_until()
-        call = Call("POST", f"{self._path}/settle", report, report_timeout(until), longest_timeout=LONGEST_REPORT)
-        return str(send_report(self._client, call, until, shutdown)["state"])
+        timeout = self._reports.timeout(until)
+        call = Call("POST", f"{self._path}/settle", report, timeout, longest_timeout=LONGEST_REPORT)
+        return str(self._reports.send(call, until, shutdown)["state"])

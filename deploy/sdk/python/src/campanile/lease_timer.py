@@ -59,6 +59,11 @@ class LeaseTimer:
         return (self._deadline if self.may_outlive else self._end) - CLOCK.suspended()
 
     @property
+    def deadline(self) -> float:
+        """When the attempt ends, however often its lease is extended."""
+        return self._deadline - CLOCK.suspended()
+
+    @property
     def next_heartbeat(self) -> float:
         """When the next heartbeat is due."""
         return self._next_heartbeat - CLOCK.suspended()
@@ -69,10 +74,17 @@ class LeaseTimer:
             return self.ttl
         return min(max(int(now - self._received), MIN_AUTO_TTL), MAX_AUTO_TTL)
 
-    def heartbeat_timeouts(self) -> tuple[float, float]:
+    def can_start(self, now: float) -> bool:
+        """Returns true if a quarter of the lease is left, or if the lease lasts until a deadline that is ahead."""
+        if self._end == self._deadline:
+            return now < self._deadline
+        return self._end - now >= self.ttl / 4
+
+    def heartbeat_timeouts(self, ttl: float | None = None) -> tuple[float, float]:
         """Returns the first and the longest time limit for one node. The first leaves time to try other nodes."""
-        first = max(self.ttl / 6, 0.5)
-        return min(first, REQUEST_TIMEOUT), min(max(first, self.ttl / 2), REQUEST_TIMEOUT)
+        ttl = ttl or self.ttl
+        first = max(ttl / 6, 0.5)
+        return min(first, REQUEST_TIMEOUT), min(max(first, ttl / 2), REQUEST_TIMEOUT)
 
     def renew(self, sent: float, delay: float = 0) -> None:
         """Extends the lease after a heartbeat from the time `sent`, whose successful try began `delay` later."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import codecs
 import http.client
 import io
+import json
 import os
 import selectors
 import socket
@@ -175,7 +176,7 @@ def _wait_until_connected(opened: socket.socket) -> None:
 def exchange(
     connection: http.client.HTTPConnection, request: tuple[str, str, bytes | None, dict[str, str]], deadline: Deadline
 ) -> Response:
-    """Sends a method, path, body and headers, and reads the whole response."""
+    """Sends a method, path, body and headers, and reads the whole response. Fails if the response is incomplete."""
     opened = connection.sock
     if option := getattr(socket, "TCP_USER_TIMEOUT", None):
         # Notices a machine that is gone as early as a new connection would.
@@ -189,14 +190,37 @@ def exchange(
             rest = rest[deadline.run(opened, partial(opened.send, rest)) :]
 
     def respond(_: socket.socket, *args: Any, **kwargs: Any) -> http.client.HTTPResponse:
-        return http.client.HTTPResponse(_Reader(opened, deadline), *args, **kwargs)  # type: ignore[arg-type]
+        return http.client.HTTPResponse(reader, *args, **kwargs)  # type: ignore[arg-type]
 
     connection.send = send  # type: ignore[method-assign, assignment]
     connection.response_class = respond  # type: ignore[assignment]
     connection.request(*request)
-    with connection.getresponse() as response:
-        is_identified = "campanile-applied-index" in response.headers
-        return Response(response.status, response.read(), is_identified, response.headers)
+    with _Reader(opened, deadline) as reader, connection.getresponse() as response:
+        body = _read_body(response, reader)
+        return Response(response.status, body, "campanile-applied-index" in response.headers, response.headers)
+
+
+def _read_body(response: http.client.HTTPResponse, reader: _Reader) -> bytes:
+    """Fails on the cuts that `http.client` accepts. It takes the end of the stream for the end of any line."""
+    if reader.has_ended:
+        raise ConnectionError("the connection was closed within the headers of the response")
+    is_close_delimited = response.length is None and not response.chunked
+    body = response.read()
+    is_cut = _is_broken_json(response.headers, body) if is_close_delimited else reader.has_ended
+    if is_cut:
+        raise ConnectionError("the connection was closed within the body of the response")
+    return body
+
+
+def _is_broken_json(headers: http.client.HTTPMessage, body: bytes) -> bool:
+    """Only its content shows whether a body without a length is complete."""
+    if not headers.get_content_type().endswith(("/json", "+json")):
+        return False
+    try:
+        json.loads(body)
+    except ValueError:
+        return True
+    return False
 
 
 class _Reader(io.RawIOBase):
@@ -207,6 +231,8 @@ class _Reader(io.RawIOBase):
         # This keeps the socket open if the connection is closed before the body is read.
         self._file = opened.makefile("rb", buffering=0)
         self._deadline = deadline
+        self.has_ended = False
+        """True after a read has met the end of the stream."""
 
     def makefile(self, _: str) -> io.BufferedReader:
         return io.BufferedReader(self)
@@ -215,7 +241,9 @@ class _Reader(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int | None:
-        return self._deadline.run(self._socket, partial(self._socket.recv_into, buffer))
+        count = self._deadline.run(self._socket, partial(self._socket.recv_into, buffer))
+        self.has_ended |= count == 0
+        return count
 
     def close(self) -> None:
         self._file.close()

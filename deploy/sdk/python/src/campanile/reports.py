@@ -7,13 +7,15 @@ import math
 import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from itertools import zip_longest
 from typing import Any
 
 from .batcher import Batcher
-from .client import ApiError, Call, Client, Json, Support, is_unsupported
-from .lease import LONGEST_REPORT, report_timeout, send_report
+from .client import ApiError, Call, Json, Support, is_unsupported
+from .lease import LONGEST_REPORT, ReportSender
 from .lease_clock import CLOCK
 from .pending import Pending
+from .session import Session
 
 MAX_REPORTS = 100
 """Reports that the API accepts in one request."""
@@ -34,15 +36,15 @@ class Reports:
 
     def __init__(
         self,
-        client: Client,
+        sender: ReportSender,
         request: Callable[[int], tuple[str, Mapping[str, Any]]],
         stop: threading.Event,
-        headers: Mapping[str, str],
+        session: Session,
     ) -> None:
-        self._client = client
+        self._sender = sender
         self._request = request
         self._stop = stop
-        self._headers = headers
+        self._session = session
         self._batches = Support()
         self._batcher = Batcher(self._send, max_items=MAX_REPORTS, max_bytes=1_000_000, max_in_flight=2)
 
@@ -56,7 +58,7 @@ class Reports:
     def _send(self, reports: list[Pending[Reported]]) -> None:
         sent = CLOCK.now()
         try:
-            answer = self._exchange(reports)
+            states, leases = self._exchange(reports)
         except ApiError as error:
             if is_unsupported(error):
                 self._batches.deny()
@@ -64,17 +66,20 @@ class Reports:
             for report in reports:
                 report.outcome = Reported()
             return
-        lost = {item["lease"]: ApiError(409, "lease_lost", item["detail"]) for item in answer["lost"]}
-        settled, leases = iter(answer["settled"]), iter(answer["leases"])
-        for report in reports:
-            state, leased = lost.get(report.key) or next(settled)["state"], next(leases, None)
+        for report, state, leased in zip_longest(reports, states, leases):
             report.outcome = Reported(state, (leased, sent) if leased else None)
 
-    def _exchange(self, reports: list[Pending[Reported]]) -> Any:
+    def _exchange(self, reports: list[Pending[Reported]]) -> tuple[list[str | ApiError], list[Mapping[str, Any]]]:
+        """Returns the state of each report, and at most one lease for each."""
         path, fields = self._request(len(reports))
         body = b'{"reports":[%b]' % b",".join(report.body for report in reports)
         body += b"}" if self._stop.is_set() else b"," + json.dumps(fields).encode()[1:]
-        # All tries are the same call, so that a lost response loses no leases.
-        timeout = report_timeout(min(report.until for report in reports))
-        call = Call("POST", path, Json(body), timeout, headers=self._headers, longest_timeout=LONGEST_REPORT)
-        return send_report(self._client, call, max(report.until for report in reports), self._stop)
+        timeout = self._sender.timeout(min(report.until for report in reports))
+        with self._session.request() as request:
+            # All tries are the same call, so that a lost response loses no leases.
+            call = Call("POST", path, Json(body), timeout, headers=request.headers, longest_timeout=LONGEST_REPORT)
+            answer = self._sender.send(call, max(report.until for report in reports), self._stop)
+            lost = {item["lease"]: ApiError(409, "lease_lost", item["detail"]) for item in answer["lost"]}
+            settled = iter(answer["settled"])
+            states = [lost.get(report.key) or next(settled)["state"] for report in reports]
+            return states, self._session.receive(request, call, answer["leases"], len(reports))

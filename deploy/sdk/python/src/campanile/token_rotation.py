@@ -38,6 +38,8 @@ class RotationClient(Client):
 
     def send(self, call: Call, until: float) -> Any:
         """Repeats a call with exponential backoff until its token is accepted, or until a time of `time.monotonic`."""
+        if not call.affects_health:
+            return self._client.send(call, until)
         wait = FIRST_WAIT
         while True:
             try:

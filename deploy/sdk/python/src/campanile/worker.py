@@ -32,12 +32,13 @@ from .client import (
 )
 from .hooks import Hooks
 from .job import Detached, Failed, Job, Retry, read_job
-from .lease import WATCH_DELAY, Lease, duration_text
+from .lease import WATCH_DELAY, Lease, ReportSender, duration_text
 from .lease_clock import CLOCK
 from .lease_timer import MAX_AUTO_TTL, Ttl, first_ttl
 from .namespaces import ServedNamespaces
 from .reports import Reported, Reports
 from .run_job import EventLoop, JobRun
+from .session import Session
 
 logger = logging.getLogger("campanile")
 
@@ -92,10 +93,12 @@ class QueueWorker:
         self._handlers_in_body = Support()
         self._max_query_length = MAX_QUERY_LENGTH
         preferences = [*self.namespaces.preferences, ASK_AGAIN, f"process={_process_id(os.getpid())}"]
-        self._headers = {"prefer": ", ".join(preferences)}
+        self._session = Session(self.client, self.queue, preferences)
         self._shares_name = False
-        self._reports = Reports(self.client, self._report_request, self.stop, self._headers)
+        self._report_sender = ReportSender(self.client)
+        self._reports = Reports(self._report_sender, self._report_request, self.stop, self._session)
         self._alarms = Alarms(WATCH_DELAY)
+        self._starting: set[Lease] = set()
         self._runs: set[JobRun] = set()
         self._is_interrupted = False
 
@@ -107,6 +110,7 @@ class QueueWorker:
         """Runs jobs until `stop` is set, then waits for the running ones. Their heartbeats continue."""
         poller = threading.Thread(target=self._poll, daemon=True)
         poller.start()
+        threading.Thread(target=self._session.run, daemon=True).start()
         self.stop.wait()
         stopped = time.monotonic()
         poller.join(SHUTDOWN_GRACE)
@@ -115,11 +119,14 @@ class QueueWorker:
         drain.join(None if self.drain_within is None else stopped + self.drain_within - time.monotonic())
         if drain.is_alive():
             self._is_interrupted = True
+            for lease in self._starting.copy():
+                lease.abort_confirmation()
             for run in self._runs.copy():
                 run.interrupt()
             drain.join(INTERRUPT_GRACE)
         if drain.is_alive():
             logger.warning("queue %s: %d jobs have not ended within `drain_within`", self.queue, self.running())
+        self._session.close()
         # An old node does not have this route. A worker that does not sign off leaves the list later.
         with suppress(CampanileError):
             path = f"/v1/queues/{self.queue}/workers/{quote(self._name, safe='')}"
@@ -149,12 +156,18 @@ class QueueWorker:
         free = 1
         while free < MAX_LEASES and self._slots.acquire(blocking=False):
             free += 1
+        unstarted: list[Mapping[str, Any]] = []
         try:
             sent = CLOCK.now()
-            for leased in [] if self.stop.is_set() else self._lease(free, sent):
-                threading.Thread(target=self._use_slot, args=(leased, sent), daemon=True).start()
+            unstarted = [] if self.stop.is_set() else self._lease(free, sent)
+            while unstarted:
+                threading.Thread(target=self._use_slot, args=(unstarted[0], sent), daemon=True).start()
+                del unstarted[0]
                 free -= 1
         finally:
+            # Leases are left only if the process cannot start another thread.
+            for leased in unstarted:
+                self._session.give_back(leased["lease"])
             for _ in range(free):
                 self._slots.release()
 
@@ -177,20 +190,15 @@ class QueueWorker:
     def _order(self, free: int) -> dict[str, Any]:
         return {"worker": self._name, "max": free, "ttl": duration_text(timedelta(seconds=first_ttl(self.ttl)))}
 
-    def _lease(self, free: int, sent: float) -> list[dict[str, Any]]:
+    def _lease(self, free: int, sent: float) -> list[Mapping[str, Any]]:
         # The timer of a lease starts before the wait. At least two thirds of it are then left. An automatic ttl
         # would make an idle worker ask every two seconds, so its maximum counts here.
         wait = min(MAX_WAIT, (MAX_AUTO_TTL if self.ttl == "auto" else self.ttl) / 3)
         namespaces = self.namespaces.names()
         path, handlers = self._route("lease")
         body = {**self._order(free), "wait": duration_text(timedelta(seconds=wait)), **handlers}
-        self._request = Call("POST", path, body, wait + RESPONSE_TIMEOUT, headers=self._headers)
         try:
-            # Only the same key recovers leases whose response was lost, so the call is repeated until a node responds.
-            leases: list[dict[str, Any]] = self.client.send(self._request, math.inf)
-            self._note_shared_name(self._request.response_header("campanile-shared-name") == "true")
-        except UnavailableError:
-            leases = self._recover(self._request)
+            leases, call = self._take(path, body, wait + RESPONSE_TIMEOUT)
         except ApiError as error:
             if handlers or "handler=" in path:
                 can_retry = self._move_handlers(error, were_in_body=bool(handlers))
@@ -199,10 +207,21 @@ class QueueWorker:
             if not self.namespaces.fall_back(namespaces, error):
                 raise
             return []
-        if not leases and self._request.response_header("preference-applied") != ASK_AGAIN:
+        if not leases and call.response_header("preference-applied") != ASK_AGAIN:
             self.stop.wait(sent + IDLE - CLOCK.now())
-        # A lease above the requested number would have no slot. It ends by itself.
-        return leases[:free]
+        return leases
+
+    def _take(self, path: str, body: Mapping[str, Any], timeout: float) -> tuple[list[Mapping[str, Any]], Call]:
+        """Sends a request for work. Returns the leases to start, and the call that has the response."""
+        with self._session.request() as request:
+            call = self._request = Call("POST", path, body, timeout, headers=request.headers)
+            try:
+                # Only the same key gets the leases of a lost response, so the call is repeated until a node responds.
+                leases = self.client.send(call, math.inf)
+                self._note_shared_name(call.response_header("campanile-shared-name") == "true")
+            except UnavailableError:
+                leases, call = self._recover(call)
+            return self._session.receive(request, call, leases, body["max"]), call
 
     def _move_handlers(self, error: ApiError, *, were_in_body: bool) -> bool:
         """Names the functions elsewhere in the next request, or omits them. Returns false if that cannot help."""
@@ -225,17 +244,19 @@ class QueueWorker:
             logger.warning("queue %s: another process works under the same name %s; %s", self.queue, self._name, remedy)
         self._shares_name = shares_name
 
-    def _recover(self, aborted: Call) -> list[dict[str, Any]]:
-        """Returns the leases that were on their way when the stop closed the connection of a request."""
+    def _recover(self, aborted: Call) -> tuple[list[Mapping[str, Any]], Call]:
+        """Returns the leases that were on their way when the stop closed the connection, and the new call."""
         separator = "&" if "?" in aborted.path else "?"
         call = Call(
             "POST", f"{aborted.path}{separator}immediate=true", Json(aborted.body or b""), headers=aborted.headers
         )
         call.key = aborted.key
+        if self.client.outage:
+            return [], call
         try:
-            return [] if self.client.outage else list(self.client.send(call, time.monotonic() + SIGN_OFF_TIMEOUT))
+            return self.client.send(call, time.monotonic() + SIGN_OFF_TIMEOUT), call
         except CampanileError:
-            return []
+            return [], call
 
     def _use_slot(self, leased: Mapping[str, Any], sent: float) -> None:
         """Runs a job, and each lease that comes with the answer to a report. Then frees the slot."""
@@ -250,8 +271,18 @@ class QueueWorker:
         job = read_job(leased)
         function = self._function_of(job, leased.get("handler"))
         run = JobRun(function, job, self.event_loop, self.hooks)
-        lease = Lease(self.client, leased, self.ttl, sent, output=job.output, stop=run.stop, alarms=self._alarms)
-        if not lease.may_start():
+        lease = Lease(
+            self.client,
+            leased,
+            self.ttl,
+            sent,
+            output=job.output,
+            stop=run.stop,
+            alarms=self._alarms,
+            reports=self._report_sender,
+        )
+        if not self._may_start(lease):
+            self._session.give_back(leased["lease"])
             return Reported()
         job._attach(lease)
         self._runs.add(run)
@@ -271,6 +302,17 @@ class QueueWorker:
             # Nothing has started, so another worker can get the firing without the loss of an attempt.
             report["refused"] = True
         return self._report(lease, leased["lease"], report)
+
+    def _may_start(self, lease: Lease) -> bool:
+        can_requeue = self._session.is_recorded
+        self._starting.add(lease)
+        try:
+            # A job that starts after `drain_within` would be asked to stop immediately, and use up an attempt.
+            if self._is_interrupted and can_requeue:
+                return False
+            return lease.may_start(self.stop, can_requeue=can_requeue)
+        finally:
+            self._starting.remove(lease)
 
     def _report(self, lease: Lease, lease_id: str, report: dict[str, Any]) -> Reported:
         reported = Reported()
