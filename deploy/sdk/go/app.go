@@ -274,10 +274,12 @@ func (a *App) work(ctx context.Context, stop func(), queues []string, signOffs *
 		signOffs.Add(1)
 		go func() {
 			defer signOffs.Done()
+			stopReconciling := startAfter(context.Background(), 0, w.keepReconciling)
 			err := w.run(ctx)
 			stop()
 			w.finish()
 			results <- err
+			stopReconciling()
 			w.signOff()
 		}()
 	}

@@ -28,7 +28,10 @@ const (
 	maxPanicFrames = 100
 )
 
-var errExited = errors.New("the function called runtime.Goexit")
+var (
+	errExited       = errors.New("the function called runtime.Goexit")
+	errNearDeadline = errors.New("the deadline is too near")
+)
 
 // A panicError is the panic of a job.
 type panicError struct {
@@ -77,7 +80,7 @@ type settleRequest struct {
 }
 
 // handle runs the job of a lease that was requested at the time sent, and reports its result. The end of working limits
-// only the retries of the report.
+// only the retries of the confirmation and of the report.
 func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 	l.timer = newLeaseTimer(l, w.ttl, sent, w.clock.now())
 	ctx := context.WithoutCancel(working)
@@ -86,8 +89,9 @@ func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 	jobCtx, cancelJob := context.WithCancelCause(held)
 	defer cancelJob(nil)
 	defer context.AfterFunc(w.drained, func() { cancelJob(ErrShutdown) })()
-	if err := w.confirm(ctx, l, cancelJob); err != nil && (!l.MayOutlive || isLeaseLost(err)) {
+	if err := w.confirm(working, jobCtx, l, cancelJob); err != nil {
 		w.log(slog.LevelWarn, "job not started", l, "error", err)
+		w.giveBack(l)
 		return
 	}
 
@@ -127,6 +131,9 @@ func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 		<-w.polled
 	}
 	why := w.settle(working, l, report, stopped != nil)
+	if why != nil && isRefused {
+		w.session.forget(l.ID)
+	}
 
 	level, message, details := slog.LevelInfo, "job ended", []any{"outcome", report.Outcome, "took", took}
 	if err = cmp.Or(err, stopped); err != nil {
@@ -214,21 +221,43 @@ func call(ctx context.Context, handler Handler, job *Job) error {
 	return <-result
 }
 
-// confirm sends a heartbeat before the job starts, if one is due. This is usual after a long wait for work.
-func (w *worker) confirm(ctx context.Context, l *lease, cancelJob context.CancelCauseFunc) error {
+// confirm sends heartbeats before the job starts, if one is due, until enough of the lease is left. This is usual after a
+// long wait for work. It waits through an outage, unless working is done. After an error, the caller must give the lease
+// back.
+func (w *worker) confirm(working, jobCtx context.Context, l *lease, cancelJob context.CancelCauseFunc) error {
 	if w.clock.now().Before(l.timer.nextHeartbeat) {
 		return nil
 	}
-	until := w.clock.now().Add(tryTimeout)
-	// A job that needs the heartbeat waits for as long as its lease lasts, because the cluster may be slow.
-	if !l.MayOutlive && l.timer.end.After(until) {
-		until = l.timer.end
+	// No job has to be stopped in time, so the limit can grow until it fits a slow cluster.
+	limit := heartbeatLimit(l.timer.ttl)
+	limit.longest = defaultTimeout
+	for {
+		until := w.clock.now().Add(max(tryTimeout, limit.current))
+		if !l.MayOutlive {
+			until = later(until, l.timer.end)
+		}
+		// With this preference, the node rejects a lease that has ended, even if its job may outlive it.
+		stop, err := w.sendHeartbeat(jobCtx, l, earlier(until, l.timer.deadline), limit, "starting")
+		if stop {
+			cancelJob(ErrCancelled)
+		}
+		now := w.clock.now()
+		switch {
+		case isLeaseLost(err):
+			return err
+		case jobCtx.Err() != nil && w.session.isRecorded.Load():
+			return context.Cause(jobCtx)
+		case jobCtx.Err() != nil:
+			// An old node cannot requeue. It gets a report, without a call of the function.
+			return nil
+		case err == nil && now.Before(l.timer.latestStart):
+			return nil
+		case err == nil && l.timer.end.Equal(l.timer.deadline), !now.Before(l.timer.deadline):
+			return errNearDeadline
+		case working.Err() != nil:
+			return ErrShutdown
+		}
 	}
-	stop, err := w.heartbeat(ctx, l, until)
-	if stop {
-		cancelJob(ErrCancelled)
-	}
-	return err
 }
 
 // keep extends the lease until ctx is done or the lease is lost.
@@ -271,9 +300,15 @@ func (w *worker) watch(ctx context.Context, l *lease, cancelJob, lose context.Ca
 // heartbeat extends the lease, and reports whether the job must stop. It repeats the request until a node answers, or
 // until the given time of the [leaseClock].
 func (w *worker) heartbeat(ctx context.Context, l *lease, until time.Time) (stop bool, err error) {
+	return w.sendHeartbeat(ctx, l, until, heartbeatLimit(l.timer.ttl), "")
+}
+
+// sendHeartbeat is [worker.heartbeat] with a given limit for one node, and a header Prefer.
+func (w *worker) sendHeartbeat(
+	ctx context.Context, l *lease, until time.Time, limit *tryLimit, prefer string,
+) (stop bool, err error) {
 	ctx, cancel := w.clock.withDeadline(ctx, until)
 	defer cancel()
-	limit := heartbeatLimit(l.timer.ttl)
 	for {
 		sent := w.clock.now()
 		began := time.Now()
@@ -282,6 +317,7 @@ func (w *worker) heartbeat(ctx context.Context, l *lease, until time.Time) (stop
 			method:    http.MethodPost,
 			path:      "/v1/leases/" + l.ID + "/heartbeat",
 			body:      map[string]string{"ttl": durationText(l.timer.ttlAt(sent))},
+			prefer:    prefer,
 			limit:     limit,
 			onFailure: w.onFailure,
 		}, &answer)
@@ -348,9 +384,9 @@ func (w *worker) settle(working context.Context, l *lease, report settleRequest,
 				return err
 			}
 		}
-		limit = cmp.Or(limit, reportLimit(left))
+		limit = cmp.Or(limit, w.reportLimit(left))
 		ctx, cancel := context.WithDeadline(context.WithoutCancel(working), until)
-		err := w.client.send(ctx, request{
+		err := w.sendReport(ctx, request{
 			method:    http.MethodPost,
 			path:      "/v1/leases/" + l.ID + "/settle",
 			body:      report,
@@ -371,7 +407,20 @@ func (w *worker) settle(working context.Context, l *lease, report settleRequest,
 	}
 }
 
-// reportLimit returns the time limit for one node to respond to a report. At first it leaves time for other nodes.
-func reportLimit(total time.Duration) *tryLimit {
-	return &tryLimit{current: min(max(total/6, minTryTimeout), tryTimeout), longest: defaultTimeout}
+// sendReport sends a request with reports, and records how long it took if it succeeds.
+func (w *worker) sendReport(ctx context.Context, r request, result any) error {
+	began := time.Now()
+	err := w.client.send(ctx, r, result)
+	if err == nil {
+		w.lastReport.Store(int64(time.Since(began)))
+	}
+	return err
+}
+
+// reportLimit returns the time limit for one node to respond to a report. At first it leaves time for other nodes, unless
+// the last report has shown that commits are slow.
+func (w *worker) reportLimit(total time.Duration) *tryLimit {
+	usual := min(max(total/6, minTryTimeout), tryTimeout)
+	slow := min(2*time.Duration(w.lastReport.Load()), defaultTimeout)
+	return &tryLimit{current: max(usual, slow), longest: defaultTimeout}
 }

@@ -117,6 +117,8 @@ type request struct {
 	until time.Time
 	// grace lets a try continue this long after the context is done.
 	grace time.Duration
+	// isBackground keeps a success from directing other requests to its node, which may respond without a quorum.
+	isBackground bool
 	// ifAbsent makes the request fail if the resource exists.
 	ifAbsent bool
 	// traceparent, if set, is the header with the trace context.
@@ -198,7 +200,9 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 		via := c.states[index].route.Load()
 		err := c.try(ctx, index, via, r, body, result)
 		if err == nil {
-			c.preferred.Store(int64(index))
+			if !r.isBackground {
+				c.preferred.Store(int64(index))
+			}
 			return nil
 		}
 		if c.waitsForToken(ctx, err) {
@@ -276,14 +280,20 @@ func (c *Client) try(ctx context.Context, index int, via *route, r request, body
 	}
 	defer response.Body.Close()
 	answer, err := io.ReadAll(io.LimitReader(response.Body, maxResponse))
+	isSuccess := response.StatusCode >= 200 && response.StatusCode <= 299
+	// Decoding finds a cut too, so a large result needs no second pass.
+	isDecoded := isSuccess && result != nil && len(answer) > 0
+	if err == nil && !isDecoded && isCutShort(r.method, response, answer) {
+		err = io.ErrUnexpectedEOF
+	}
 	if err != nil {
-		return noResponse(ctx, fmt.Errorf("the response of %s is incomplete: %w", endpoint, err))
+		return incompleteResponse(ctx, endpoint, err)
 	}
 	if response.StatusCode == http.StatusUnauthorized && c.readToken() == nil && c.token.Load() != token {
 		c.isTokenRejected.Store(false)
 		return c.try(ctx, index, via, r, body, result)
 	}
-	if response.StatusCode < 200 || response.StatusCode > 299 {
+	if !isSuccess {
 		return readError(endpoint, response.StatusCode, answer)
 	}
 	// A proxy can remove the header, so its absence counts only where it has been seen. A custom HTTP client can
@@ -296,16 +306,33 @@ func (c *Client) try(ctx context.Context, index int, via *route, r request, body
 	if testsToken {
 		c.isTokenRejected.Store(false)
 	}
+	if isDecoded {
+		err = json.Unmarshal(answer, result)
+	}
+	if err != nil && isCutShort(r.method, response, answer) {
+		return incompleteResponse(ctx, endpoint, err)
+	}
+	if err != nil {
+		return fmt.Errorf("campanile: the response of %s has an unexpected format: %w", endpoint, err)
+	}
 	if r.onSuccess != nil {
 		r.onSuccess(response.Header)
 	}
-	if result == nil || len(answer) == 0 {
-		return nil
-	}
-	if err := json.Unmarshal(answer, result); err != nil {
-		return fmt.Errorf("campanile: the response of %s has an unexpected format: %w", endpoint, err)
-	}
 	return nil
+}
+
+// isCutShort reports whether a body must be JSON, and is not. HTTP itself does not show this if a proxy ends a body by
+// closing the connection, or passes on the part of a response that it has received.
+func isCutShort(method string, response *http.Response, body []byte) bool {
+	status := response.StatusCode
+	if method == http.MethodHead || status == http.StatusNoContent || status == http.StatusNotModified {
+		return false
+	}
+	mediaType, _, _ := strings.Cut(response.Header.Get("Content-Type"), ";")
+	isJSON := mediaType == "application/json" || mediaType == "application/problem+json"
+	// A node names the type of each result, so these headers are incomplete.
+	lacksType := mediaType == "" && status == http.StatusOK && response.Header.Get("Campanile-Applied-Index") != ""
+	return (isJSON || lacksType) && len(body) < maxResponse && !json.Valid(body)
 }
 
 func (c *Client) configure() {

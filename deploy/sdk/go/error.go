@@ -65,6 +65,10 @@ func noResponse(ctx context.Context, err error) error {
 	return &transportError{err}
 }
 
+func incompleteResponse(ctx context.Context, endpoint string, err error) error {
+	return noResponse(ctx, fmt.Errorf("the response of %s is incomplete: %w", endpoint, err))
+}
+
 // ownCode matches the error codes of a node. API gateways have codes too, such as "NotFound".
 var ownCode = regexp.MustCompile(`^[a-z_]+$`)
 

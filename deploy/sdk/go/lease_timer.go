@@ -36,6 +36,8 @@ type leaseTimer struct {
 	end           time.Time
 	deadline      time.Time
 	nextHeartbeat time.Time
+	// latestStart leaves a job a quarter of the lease that the last heartbeat has asked for.
+	latestStart time.Time
 }
 
 // newLeaseTimer returns the timer of a lease that was requested for ttl at the time sent, and received at received.
@@ -61,6 +63,7 @@ func (t *leaseTimer) renew(sent time.Time, delay time.Duration) {
 	t.ttl = t.ttlAt(sent)
 	sent = sent.Add(delay)
 	t.end = earlier(sent.Add(t.ttl), t.deadline)
+	t.latestStart = t.end.Add(-t.end.Sub(sent) / 4)
 	t.nextHeartbeat = sent.Add(t.ttl / 3)
 	if t.setting == AutoTTL {
 		t.nextHeartbeat = sent.Add(t.ttl / 6)
@@ -78,6 +81,13 @@ func (t *leaseTimer) stopAt() time.Time {
 // nextCheck returns when the next heartbeat is due. If the job must stop before that, its deadline is reached.
 func (t *leaseTimer) nextCheck() time.Time {
 	return earlier(t.nextHeartbeat, t.stopAt())
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
 }
 
 func earlier(a, b time.Time) time.Time {

@@ -151,24 +151,27 @@ func (w *worker) sendReports(working context.Context, batch []*queuedReport) {
 		Leases []*lease
 	}
 	sent := w.clock.now()
-	err := w.client.send(ctx, request{
+	open := w.session.begin()
+	err := w.sendReport(ctx, request{
 		method:    http.MethodPost,
 		path:      w.path("settle", w.namespaces.names(), inPath),
 		body:      body,
 		key:       newKey(),
-		prefer:    w.prefer(),
-		limit:     reportLimit(time.Until(until)),
+		prefer:    w.prefer(open),
+		limit:     w.reportLimit(time.Until(until)),
 		grace:     signOffTime,
 		onFailure: w.onFailure,
+		onSuccess: w.session.noteSupport,
 	}, &answer)
 	if err != nil {
+		w.session.end(open, nil)
 		if isUnsupported(err) {
 			w.withoutBatches.start()
 		}
 		w.slots.release(reserved - len(batch))
 		return
 	}
-	w.start(working, answer.Leases, sent, reserved)
+	w.start(working, w.session.end(open, answer.Leases), sent, reserved)
 	for _, report := range batch {
 		report.isAnswered = true
 		for _, lost := range answer.Lost {

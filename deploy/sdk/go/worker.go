@@ -66,6 +66,9 @@ type worker struct {
 	reports                      reportQueue
 	withoutNames, withoutBatches fallback
 	clock                        leaseClock
+	session                      session
+	// lastReport is the duration of the last successful request with reports, from its first try.
+	lastReport atomic.Int64
 	// withoutBody is active after a node has refused names in the body that it may accept in the path.
 	withoutBody fallback
 	// isPathRefused is true after a proxy has refused the length of a path with names.
@@ -230,10 +233,12 @@ func (w *worker) finish() {
 	<-ctx.Done()
 }
 
-// signOff removes the worker from the list of the cluster.
+// signOff requeues the leases that have not arrived, and removes the worker from the list of the cluster. Both share one
+// time limit, so that a cluster that is away delays the shutdown only once.
 func (w *worker) signOff() {
 	ctx, cancel := context.WithTimeout(context.Background(), signOffTime)
 	defer cancel()
+	w.reconcile(ctx, 0)
 	path := "/v1/queues/" + url.PathEscape(w.queue) + "/workers/" + url.PathEscape(w.name)
 	// An old node does not have this route. A worker that does not sign off leaves the list later.
 	_ = w.client.Do(ctx, http.MethodDelete, path, nil, nil)
@@ -282,8 +287,8 @@ func (w *worker) path(action string, namespaces, handlers []string) string {
 }
 
 // prefer returns the header Prefer of a request for leases.
-func (w *worker) prefer() string {
-	preferences := askAgain + ", process=" + processID()
+func (w *worker) prefer(open *openRequest) string {
+	preferences := askAgain + ", process=" + processID() + ", session=" + open.sessionID
 	if w.namespaces.prefer == "" {
 		return preferences
 	}
@@ -308,27 +313,36 @@ func (w *worker) poll(ctx context.Context, count int, wait time.Duration) (pollR
 		namespaces := w.namespaces.names()
 		ttl := durationText(ttlAtAge(w.ttl, 0))
 		inPath, inBody := w.names()
+		open := w.session.begin()
 		// Only the same key recovers leases whose response was lost, so the request is repeated until a node responds.
 		r := request{
 			method:     http.MethodPost,
 			path:       w.path("lease", namespaces, inPath),
 			body:       leaseRequest{Worker: w.name, Max: count, TTL: ttl, Wait: durationText(wait), Handlers: inBody},
 			key:        newKey(),
-			prefer:     w.prefer(),
+			prefer:     w.prefer(open),
 			tryTimeout: wait + tryTimeout,
 			onFailure:  w.onFailure,
 			onSuccess: func(header http.Header) {
 				result.mustAskAgain = header.Get("Preference-Applied") == askAgain
 				w.noteSharedName(header.Get("Campanile-Shared-Name") == "true")
+				w.session.noteSupport(header)
 			},
 		}
 		err := w.client.send(ctx, r, &result.leases)
+		isStopped := ctx.Err() != nil
+		if err != nil {
+			result.leases = nil
+		}
+		if err != nil && isStopped {
+			result.leases = w.recoverLeases(r)
+		}
+		result.leases = w.session.end(open, result.leases)
 		switch {
 		case err == nil:
 			w.health.answered()
 			return result, nil
-		case ctx.Err() != nil:
-			result.leases = w.recoverLeases(r)
+		case isStopped:
 			return result, nil
 		case len(inPath) > 0 && hasStatus(err, http.StatusRequestURITooLong, http.StatusRequestHeaderFieldsTooLarge):
 			w.isPathRefused.Store(true)

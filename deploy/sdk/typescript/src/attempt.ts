@@ -10,6 +10,7 @@ import { type LeasedFiring, LeaseTimer, type Ttl } from "./lease.js";
 import { leaseNow, SUSPENSION_CHECK } from "./lease-clock.js";
 import { errorText, JobOutput, OutputUpload } from "./output.js";
 import { reportLimit, type Settle, settleAlone } from "./reporter.js";
+import type { LeaseSession } from "./session.js";
 import type { TryLimit } from "./try-limit.js";
 
 /** Minimum milliseconds for one request that reports a result. A worker that stops sends no further one. */
@@ -18,10 +19,19 @@ const MIN_REPORT_TIME = 10_000;
 const WATCH_DELAY = 500;
 /** Milliseconds for which a node waits for a cancellation before it responds. */
 const WATCH_WAIT = 20_000;
+/** Milliseconds before a confirmation is repeated that a node has rejected, for example for a missing permission. */
+const REJECTED_DELAY = 1_000;
 
 const SHUTDOWN = "the worker stopped before the job ended";
 /** A reason for `abort`. The default reason is a new error, whose stack trace costs more than a short job. */
 const ENDED = new Error("the job has ended");
+
+interface HeartbeatOptions {
+  readonly checkpoint?: unknown;
+  readonly prefer?: string;
+  readonly limit?: TryLimit;
+  readonly signal?: AbortSignal;
+}
 
 /** One attempt of a firing, from its lease to its result. */
 export class Attempt {
@@ -57,6 +67,7 @@ export class Attempt {
       settleAlone(client, lease, body, timeout, { limit }),
     private readonly isUninterruptible = false,
     private readonly logsSuccess = true,
+    private readonly session?: LeaseSession,
   ) {
     this.#timer = new LeaseTimer(
       isUninterruptible ? { ...leased, may_outlive_lease: true } : leased,
@@ -68,16 +79,11 @@ export class Attempt {
 
   /** Runs the job while renewing the lease, and reports its result. Never rejects. */
   async run(handler: JobHandler, shutdown: AbortSignal): Promise<void> {
+    let hasStarted = false;
     try {
       // After a long poll, check that the lease still exists before the job starts.
-      const now = leaseNow();
-      if (now >= this.#timer.nextHeartbeat) {
-        // A job that needs the heartbeat waits for as long as its lease lasts, because the cluster may be slow.
-        const until = Math.max(now + COMMAND_TIMEOUT, this.leased.may_outlive_lease ? 0 : this.#timer.end);
-        await this.#heartbeat(until).catch((error: unknown) => {
-          if (isLeaseLost(error) || !this.leased.may_outlive_lease) throw error;
-        });
-      }
+      if (leaseNow() >= this.#timer.nextHeartbeat) await this.#confirm(shutdown);
+      hasStarted = true;
       // Most jobs end before these are due. To clear a timer is much cheaper than to abort a sleep.
       const keeping = setTimeout(() => this.#keepLease(), this.#untilCheck);
       const watching = setTimeout(() => this.#watch(), WATCH_DELAY);
@@ -93,10 +99,12 @@ export class Attempt {
         this.#isAbandoned = true;
         return await upload.finish(0);
       }
+      if (report.refused) hasStarted = false;
       // Most of the lease must be left for the report.
       await upload.finish(this.#lost ? MIN_REPORT_TIME : (this.#timer.end - leaseNow()) / 4);
       await this.#settle(report, shutdown);
     } catch (error) {
+      if (!hasStarted) this.session?.giveBack(this.leased.lease);
       if (this.#lost === undefined) this.logger.warn(`${this.#name}: the attempt does not count: ${messageOf(error)}`);
     }
   }
@@ -120,6 +128,38 @@ export class Attempt {
   get #untilCheck(): number {
     const left = Math.min(this.#timer.nextHeartbeat, this.#timer.stopAt) - leaseNow();
     return Math.max(0, Math.min(left, SUSPENSION_CHECK));
+  }
+
+  /**
+   * Sends heartbeats until enough of the lease is left to start the job. Waits through an outage, unless the worker
+   * stops. If it rejects, the caller must give the lease back.
+   */
+  async #confirm(shutdown: AbortSignal): Promise<void> {
+    const timer = this.#timer;
+    const { signal } = this.#stop;
+    // No job has to be stopped in time, so the limit can grow until it fits a slow cluster.
+    const limit = timer.heartbeatLimit(DEFAULT_TIMEOUT);
+    for (;;) {
+      const least = leaseNow() + Math.max(COMMAND_TIMEOUT, limit.current);
+      const until = Math.min(Math.max(least, this.leased.may_outlive_lease ? 0 : timer.end), timer.deadline);
+      let isExtended = false;
+      try {
+        // With this preference, the node rejects a lease that has ended, even if its job may outlive it.
+        await this.#heartbeat(until, { prefer: "starting", limit, signal });
+        isExtended = true;
+      } catch (error) {
+        if (isLeaseLost(error)) throw error;
+        if (!(error instanceof UnavailableError)) await sleep(REJECTED_DELAY, undefined, { signal }).catch(() => {});
+      }
+      if (signal.aborted && this.session?.isRecorded) throw signal.reason;
+      // An old node cannot requeue. It gets a report, without a call of the function.
+      if (signal.aborted) return;
+      const now = leaseNow();
+      if (isExtended && now < timer.latestStart) return;
+      const isLast = isExtended && timer.end === timer.deadline;
+      if (isLast || now >= timer.deadline) throw new Error("the deadline is too near to start the job");
+      if (shutdown.aborted) throw new Error("the worker stopped before a node confirmed the lease");
+    }
   }
 
   /** Never rejects. */
@@ -194,7 +234,7 @@ export class Attempt {
 
   async #save(checkpoint: unknown): Promise<void> {
     try {
-      await this.#heartbeat(leaseNow() + DEFAULT_TIMEOUT, checkpoint);
+      await this.#heartbeat(leaseNow() + DEFAULT_TIMEOUT, { checkpoint, prefer: `sequence=${++this.#sequence}` });
     } catch (error) {
       if (isLeaseLost(error)) this.#lose("lease_lost", messageOf(error));
       if (this.#ended.signal.aborted)
@@ -205,12 +245,13 @@ export class Attempt {
   }
 
   /** Extends the lease. Retries until a node responds, or until the given time. */
-  async #heartbeat(until: number, checkpoint?: unknown): Promise<void> {
+  async #heartbeat(
+    until: number,
+    { checkpoint, prefer, limit = this.#timer.heartbeatLimit(), signal = this.#ended.signal }: HeartbeatOptions = {},
+  ): Promise<void> {
     const sent = leaseNow();
     const began = performance.now();
-    const { signal } = this.#ended;
-    const limit = this.#timer.heartbeatLimit();
-    const headers: Record<string, string> = checkpoint === undefined ? {} : { prefer: `sequence=${++this.#sequence}` };
+    const headers: Record<string, string> = prefer ? { prefer } : {};
     const options = { timeout: until - sent, [TRY_LIMIT]: limit, idempotencyKey: null, signal, headers };
     const body = { ttl: `${this.#timer.ttlAt(sent)}ms`, checkpoint };
     this.#obey(await this.client.request("POST", this.#path("heartbeat"), body, options));

@@ -39,6 +39,11 @@ export const TRY_LIMIT = Symbol("tryLimit");
  * which such an outage begins.
  */
 export const ON_REJECTED_TOKEN = Symbol("onRejectedToken");
+/**
+ * The key of an internal option of a request, with which it tries each node once, and neither begins nor ends an outage.
+ * Its success does not direct other requests to its node, which may respond without a quorum.
+ */
+export const BACKGROUND = Symbol("background");
 
 export interface ClientOptions {
   /**
@@ -76,6 +81,7 @@ export interface RequestOptions {
 }
 
 export interface InternalOptions extends RequestOptions {
+  readonly [BACKGROUND]?: boolean;
   readonly [TRY_LIMIT]?: TryLimit;
   readonly [ON_HEADERS]?: (headers: http.IncomingHttpHeaders) => void;
   readonly [ON_REJECTED_TOKEN]?: (error: ApiError) => void;
@@ -149,6 +155,7 @@ export class Client {
     this.#credentials();
     const call = { method, path, headers: { ...headers, ...options.headers }, content };
     const limit = (options as InternalOptions)[TRY_LIMIT] ?? new TryLimit(nodeTimeout);
+    const isBackground = (options as InternalOptions)[BACKGROUND];
     const until = performance.now() + timeout;
     const failures = new Map<string, string>();
     const details = () => Array.from(failures, ([endpoint, message]) => `${endpoint}: ${message}`).join("; ");
@@ -162,15 +169,16 @@ export class Client {
       const testsToken = this.#isTokenRejected && path.startsWith("/v1/");
       try {
         const response = await this.#sendWithToken(index, route, call, Math.min(limit.current, remaining), signal);
-        const result = read(endpoint, response);
+        const result = read(endpoint, method, response);
+        if (isBackground) return result as T;
         this.#preferred = index;
         if (testsToken) this.#isTokenRejected = false;
         if (!this.#isTokenRejected) this.#outage = undefined;
         (options as InternalOptions)[ON_HEADERS]?.(response.headers);
         return result as T;
       } catch (thrown) {
-        const error = this.#asOutage(thrown, options) ?? thrown;
-        if (error instanceof ApiError && !this.#isTokenRejected) this.#outage = undefined;
+        const error = isBackground ? thrown : (this.#asOutage(thrown, options) ?? thrown);
+        if (error instanceof ApiError && !this.#isTokenRejected && !isBackground) this.#outage = undefined;
         if (!(error instanceof TemporaryError)) throw error;
         // The failure of a try that the time limit cut short says less than the one before.
         if (remaining >= limit.current || !failures.has(endpoint.url)) failures.set(endpoint.url, error.message);
@@ -183,6 +191,7 @@ export class Client {
         if (nextAddress) replaceRoute(endpoint, route, nextAddress);
       }
       if ((count + 1) % this.#endpoints.length === 0) {
+        if (isBackground) break;
         limit.endRound();
         this.#outage = { since: this.#outage?.since ?? performance.now(), detail: details() };
         // A random part, so that many workers do not retry at the same moment.
@@ -416,13 +425,18 @@ function withSecureContext(options: https.AgentOptions): https.AgentOptions {
 }
 
 /** Returns the body of a success. Throws `ApiError` for a rejection, and `TemporaryError` if a retry can help. */
-function read(endpoint: EndpointState, { status, text, isIdentified }: Response): unknown {
+function read(endpoint: EndpointState, method: string, response: Response): unknown {
+  const { status, text, isIdentified } = response;
   endpoint.hasIdentified ||= isIdentified;
   let body: unknown;
   try {
     body = text === "" ? null : JSON.parse(text);
   } catch {
     body = undefined;
+  }
+  // HTTP itself does not show this if a proxy ends a body by closing the connection, or passes on a part of a response.
+  if ((text === "" || body === undefined) && mustHaveJson(method, response)) {
+    throw new TemporaryError("the response is incomplete");
   }
   if (status >= 200 && status < 300 && body !== undefined && (isIdentified || !endpoint.hasIdentified)) return body;
   const problem = ((status >= 400 && body) || {}) as Problem;
@@ -437,6 +451,14 @@ function read(endpoint: EndpointState, { status, text, isIdentified }: Response)
   const isTemporary = status >= 500 || status === 429 || TEMPORARY.includes(problem.code ?? "");
   if (isTemporary && !problem.lasting) throw new TemporaryError(detail);
   throw new ApiError(status, problem.code ?? "unexpected_response", detail, problem.errors);
+}
+
+function mustHaveJson(method: string, { status, headers, isIdentified }: Response): boolean {
+  if (method.toUpperCase() === "HEAD" || status === 204 || status === 304) return false;
+  const type = headers["content-type"];
+  // A node names the type of each result, so without one the headers are incomplete.
+  if (!type) return status === 200 && isIdentified;
+  return /^application\/(problem\+)?json(;|$)/.test(type);
 }
 
 function seconds(millis: number): string {

@@ -61,9 +61,12 @@ export class LeaseTimer {
   /** When the job must stop: at the end of the lease, or at the deadline if the job may outlive its lease. */
   stopAt = 0;
   nextHeartbeat = 0;
+  /** Leaves a job a quarter of the lease that the last heartbeat has asked for. */
+  latestStart = 0;
   /** That of the last request that has succeeded, because only that one is known to have extended the lease. */
   ttl = 0;
-  readonly #deadline: number;
+  /** Heartbeats cannot extend the lease beyond this time. */
+  readonly deadline: number;
 
   /** Starts the timer of a lease for `setting`, from the times of its request and its response. */
   constructor(
@@ -72,7 +75,7 @@ export class LeaseTimer {
     sent: number,
     private readonly received: number,
   ) {
-    this.#deadline = received + Date.parse(leased.deadline) - Date.parse(leased.started_at);
+    this.deadline = received + Date.parse(leased.deadline) - Date.parse(leased.started_at);
     this.renew(sent);
   }
 
@@ -83,21 +86,22 @@ export class LeaseTimer {
   }
 
   /** Returns the time limit for one node to respond to a heartbeat. At first it leaves time to try other nodes. */
-  heartbeatLimit(): TryLimit {
+  heartbeatLimit(longest = this.ttl / 2): TryLimit {
     const first = Math.max(this.ttl / 6, MIN_TRY_LIMIT);
-    return new TryLimit(Math.min(first, DEFAULT_TIMEOUT), Math.min(this.ttl / 2, DEFAULT_TIMEOUT));
+    return new TryLimit(Math.min(first, DEFAULT_TIMEOUT), Math.min(longest, DEFAULT_TIMEOUT));
   }
 
   /** Extends the lease after a heartbeat from the time `sent`, whose successful try began `delay` later. */
   renew(sent: number, delay = 0): void {
     this.ttl = this.ttlAt(sent);
-    this.end = Math.min(sent + delay + this.ttl, this.#deadline);
-    this.stopAt = this.leased.may_outlive_lease ? this.#deadline : this.end;
+    this.end = Math.min(sent + delay + this.ttl, this.deadline);
+    this.stopAt = this.leased.may_outlive_lease ? this.deadline : this.end;
+    this.latestStart = this.end - (this.end - sent - delay) / 4;
     this.nextHeartbeat = sent + delay + this.ttl / (this.setting === "auto" ? 6 : 3);
   }
 
   /** Returns true if `stopAt` is the deadline of the firing, which heartbeats cannot extend. */
   endsAtDeadline(): boolean {
-    return this.stopAt === this.#deadline;
+    return this.stopAt === this.deadline;
   }
 }

@@ -1,6 +1,15 @@
 /** Sends the results that are ready together in one request, which also takes new leases. */
 
-import { COMMAND_TIMEOUT, DEFAULT_TIMEOUT, type InternalOptions, type Requester, TRY_LIMIT } from "./client.js";
+import type { IncomingHttpHeaders } from "node:http";
+
+import {
+  COMMAND_TIMEOUT,
+  DEFAULT_TIMEOUT,
+  type InternalOptions,
+  ON_HEADERS,
+  type Requester,
+  TRY_LIMIT,
+} from "./client.js";
 import { ApiError, hasCode, isUnsupported, UnavailableError } from "./errors.js";
 import type { LeasedFiring } from "./lease.js";
 import { MIN_TRY_LIMIT, TryLimit } from "./try-limit.js";
@@ -35,6 +44,8 @@ export interface Reservation {
   /** The namespaces in the path. */
   readonly namespaces: readonly string[];
   readonly headers: Readonly<Record<string, string>>;
+  /** Must get the headers of the successful response. */
+  readonly onHeaders: (headers: IncomingHttpHeaders) => void;
   /** Starts these leases, and frees the other slots. The caller must call it once. */
   fill(leases: readonly LeasedFiring[]): void;
 }
@@ -64,6 +75,8 @@ export class Reporter {
   #inFlight = 0;
   /** Until this time, each report is sent alone, because a node was too old for batches. */
   #aloneUntil = 0;
+  /** Milliseconds that the last successful request took, from its first try. */
+  #lastDuration = 0;
 
   /** `reserve` gets the number of reports in a request. `signal` ends all requests. */
   constructor(
@@ -76,9 +89,7 @@ export class Reporter {
   readonly settle: Settle = (lease, body, timeout, limit) => {
     const now = performance.now();
     // A batch has no field for a refusal.
-    if (now < this.#aloneUntil || "refused" in body || limit) {
-      return settleAlone(this.client, lease, body, timeout, { signal: this.signal, limit });
-    }
+    if (now < this.#aloneUntil || "refused" in body || limit) return this.#sendAlone(lease, body, timeout, limit);
     return new Promise((resolve, reject) => {
       if (this.#waiting.push({ lease, body, until: now + timeout, resolve, reject }) === 1) this.#flushSoon();
     });
@@ -102,8 +113,11 @@ export class Reporter {
       const reports = batch.map(({ lease, body }) => ({ lease, ...body }));
       const body = { reports, lease: reservation.request, handlers: reservation.request && reservation.handlers };
       const timeout = Math.min(...batch.map(({ until }) => until)) - performance.now();
-      const options = { ...limits(timeout, { signal: this.signal }), headers: reservation.headers };
-      const result = await this.client.request<BatchResult>("POST", reservation.path("settle"), body, options);
+      const result = await this.#timed(reportLimit(timeout), (limit) => {
+        const { headers, onHeaders } = reservation;
+        const options = { ...limits(timeout, { signal: this.signal, limit }), headers, [ON_HEADERS]: onHeaders };
+        return this.client.request<BatchResult>("POST", reservation.path("settle"), body, options);
+      });
       leases = result.leases;
       for (const { lease, resolve, reject } of batch) {
         const lost = result.lost.find((lost) => lost.lease === lease);
@@ -116,12 +130,27 @@ export class Reporter {
       for (const { lease, body, until, resolve, reject } of batch) {
         const left = until - performance.now();
         if (left < 1 && error instanceof UnavailableError) reject(error);
-        else resolve(settleAlone(this.client, lease, body, left, { signal: this.signal }));
+        else resolve(this.#sendAlone(lease, body, left));
       }
     }
     reservation.fill(leases);
     this.#inFlight -= 1;
     if (this.#waiting.length > 0) this.#flushSoon();
+  }
+
+  #sendAlone(lease: string, body: object, timeout: number, first = reportLimit(timeout)): Promise<Settled> {
+    return this.#timed(first, (limit) =>
+      settleAlone(this.client, lease, body, timeout, { signal: this.signal, limit }),
+    );
+  }
+
+  /** Sends a request with a limit that is raised if the last one has shown that commits are slow. */
+  async #timed<T>(limit: TryLimit, send: (limit: TryLimit) => Promise<T>): Promise<T> {
+    limit.current = Math.max(limit.current, Math.min(2 * this.#lastDuration, DEFAULT_TIMEOUT));
+    const began = performance.now();
+    const result = await send(limit);
+    this.#lastDuration = performance.now() - began;
+    return result;
   }
 }
 

@@ -16,6 +16,7 @@ import { leaseNow } from "./lease-clock.js";
 import type { Namespaces } from "./namespaces.js";
 import type { Framework } from "./registry.js";
 import { MAX_LEASES, RECHECK, Reporter, type Reservation } from "./reporter.js";
+import { LeaseSession } from "./session.js";
 import { withGrace } from "./wait.js";
 import type { Watchdog } from "./watchdog.js";
 
@@ -81,6 +82,7 @@ export class Worker {
   /** Ends the reports when the worker does not wait for them anymore. */
   readonly #abandon = new AbortController();
   readonly #reporter: Reporter;
+  readonly #session: LeaseSession;
   /** Ends the current wait for a free slot. */
   #wake = () => {};
 
@@ -93,6 +95,7 @@ export class Worker {
   ) {
     this.#path = `/v1/queues/${encodeURIComponent(options.queue)}`;
     setMaxListeners(0, this.#abandon.signal);
+    this.#session = new LeaseSession(client, options.queue, options.logger);
     this.#reporter = new Reporter(client, (ended) => this.#reserve(ended), this.#abandon.signal, options.concurrency);
   }
 
@@ -110,6 +113,7 @@ export class Worker {
     const { signal } = this.stop;
     const wake = () => this.#wake();
     signal.addEventListener("abort", wake);
+    void this.#session.keepReconciling();
     const errors: unknown[] = [];
     const fail = (error: unknown) => {
       errors.push(error);
@@ -133,11 +137,15 @@ export class Worker {
     if (errors.length > 0) throw errors[0];
   }
 
-  /** Removes the worker from the list of the cluster. Never rejects. */
+  /** Requeues the leases that have not arrived, and removes the worker from the list of the cluster. Never rejects. */
   async signOff(): Promise<void> {
+    const until = performance.now() + shutdownTimeout(this.client);
+    await this.#session.close();
+    // Both steps share one time limit, so that a cluster that is away delays the shutdown only once.
+    const timeout = until - performance.now();
     // An old node does not have this route. A worker that does not sign off leaves the list later.
     const path = `${this.#path}/workers/${encodeURIComponent(this.#name)}`;
-    await this.client.request("DELETE", path, undefined, { timeout: shutdownTimeout(this.client) }).catch(() => {});
+    await this.client.request("DELETE", path, undefined, { timeout }).catch(() => {});
   }
 
   get #free(): number {
@@ -198,16 +206,19 @@ export class Worker {
     const inPath = isNamed && this.#prefersPath(handlers);
     // The leases are measured from here.
     const sent = leaseNow();
+    const open = this.#session.begin();
+    const preferences = [ASK_AGAIN, `process=${PROCESS_ID}`, `session=${open.sessionId}`];
     return {
       path: (verb) => `${this.#path}/${verb}${query({ namespace: namespaces, handler: inPath ? handlers : [] })}`,
       request: wanted && max > 0 ? { worker: this.#name, max, ttl: `${ttl}ms` } : undefined,
       handlers: isNamed && !inPath ? handlers : undefined,
       isNamed,
       namespaces,
-      headers: { prefer: [...this.options.namespaces.preferences, ASK_AGAIN, `process=${PROCESS_ID}`].join(", ") },
+      headers: { prefer: [...this.options.namespaces.preferences, ...preferences].join(", ") },
+      onHeaders: this.#session.noteSupport,
       fill: (leases) => {
         this.#reserved -= reserved;
-        for (const leased of leases) void this.#start(leased, sent);
+        for (const leased of this.#session.end(open, leases)) void this.#start(leased, sent);
         this.#wake();
       },
     };
@@ -251,6 +262,7 @@ export class Worker {
     const onHeaders = (headers: IncomingHttpHeaders) => {
       mustAskAgain = headers["preference-applied"] === ASK_AGAIN;
       this.#noteSharedName(headers["campanile-shared-name"] === "true");
+      reservation.onHeaders(headers);
     };
     try {
       if (reservation.request) leases = await this.#lease(reservation, wait, onHeaders);
@@ -281,7 +293,17 @@ export class Worker {
     const isUninterruptible = framework?.isUninterruptible(leased.schedule);
     const { settle } = this.#reporter;
     // The scheduler of a framework logs nothing for a run that succeeds, so its replacement is as quiet.
-    const attempt = new Attempt(this.client, leased, logger, ttl, sent, settle, isUninterruptible, !framework);
+    const attempt = new Attempt(
+      this.client,
+      leased,
+      logger,
+      ttl,
+      sent,
+      settle,
+      isUninterruptible,
+      !framework,
+      this.#session,
+    );
     this.#attempts.add(attempt);
     const unprotect = watchdog?.protect(leased.lease);
     await attempt.run(this.handler, this.stop.signal);
