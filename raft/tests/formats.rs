@@ -10,8 +10,14 @@ use std::path::{Path, PathBuf};
 use campanile_core::format::FormatVersion;
 
 /// The versions whose files in `data/` never change.
-const RELEASED: [FormatVersion; 6] =
-    [FormatVersion(4), FormatVersion(5), FormatVersion(6), FormatVersion(7), FormatVersion(8), FormatVersion(9)];
+const RELEASED: [FormatVersion; 6] = [
+    FormatVersion(4),
+    FormatVersion(5),
+    FormatVersion(6),
+    FormatVersion(7),
+    FormatVersion(8),
+    FormatVersion(9),
+];
 
 fn data_file(version: FormatVersion, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/data/v{version}/{name}"))
