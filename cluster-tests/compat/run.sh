@@ -13,6 +13,7 @@ commits=(
   [6]=873bfc702c820518a32fd1bac282edac42e61f22
   [7]=2460c245749b8e582b7c4b4b0731bde9c74a0997
   [8]=903d8f024cfb480a1a51a7a6cb1b4e47ebb18e64
+  [9]=77a1fa84344040e64001808be66278cb43c343eb
 )
 read -r -a versions <<<"${RELEASES:-${!commits[*]}}"
 read -r -a languages <<<"${LANGUAGES:-python go typescript rust}"

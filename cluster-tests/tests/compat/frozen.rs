@@ -36,10 +36,12 @@ pub(crate) const VERSION_7: Release =
     Release { version: 7, commands: 54, replies: 25, events: 55, program_successes: 2 };
 pub(crate) const VERSION_8: Release =
     Release { version: 8, commands: 56, replies: 25, events: 55, program_successes: 2 };
+pub(crate) const VERSION_9: Release =
+    Release { version: 9, commands: 59, replies: 25, events: 55, program_successes: 2 };
 
 /// Returns all releases. Prints each as it is taken, so that a failure names it.
 pub(crate) fn releases() -> impl Iterator<Item = Release> {
-    [VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8]
+    [VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9]
         .into_iter()
         .inspect(|release| println!("the release of format version {}", release.version))
 }

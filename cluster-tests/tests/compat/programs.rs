@@ -25,6 +25,11 @@ mod rust_program_7;
 #[path = "../../compat/v8/programs/program.rs"]
 mod rust_program_8;
 
+#[rustfmt::skip]
+#[allow(dead_code, deprecated, clippy::all, reason = "the file is frozen")]
+#[path = "../../compat/v9/programs/program.rs"]
+mod rust_program_9;
+
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -48,6 +53,7 @@ async fn the_rust_programs_work() {
                 6 => Box::pin(rust_program_6::run("rust-6", &url, &token_file)).await,
                 7 => Box::pin(rust_program_7::run("rust-7", &url, &token_file)).await,
                 8 => Box::pin(rust_program_8::run("rust-8", &url, &token_file)).await,
+                9 => Box::pin(rust_program_9::run("rust-9", &url, &token_file)).await,
                 version => panic!("add the program of version {version} as a module"),
             }
         };

@@ -6,6 +6,7 @@ mod version_5;
 mod version_6;
 mod version_7;
 mod version_8;
+mod version_9;
 
 use std::fs;
 use std::path::PathBuf;
@@ -98,6 +99,9 @@ pub(crate) fn directories(release: Release) -> Vec<&'static str> {
     let mut names = vec![FULL, "log-only"];
     if release.version >= 6 {
         names.extend(version_6::RESTORED);
+    }
+    if release.version >= 9 {
+        names.push(version_9::REPLAYED);
     }
     names
 }
@@ -285,6 +289,9 @@ impl Node {
         // These steps come first, because those of version 5 move the clock past the end of the running leases.
         if self.release.version >= 8 {
             version_8::continue_work(self).await;
+        }
+        if self.release.version >= 9 {
+            version_9::continue_work(self).await;
         }
         if self.release.version >= 5 {
             version_5::continue_work(self).await;

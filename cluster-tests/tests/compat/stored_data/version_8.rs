@@ -66,14 +66,14 @@ async fn assert_incidents_as_recorded(node: &Node, part: &str) {
     }
 }
 
-async fn wait_for_page(node: &Node, action: &str, key: &str) {
+pub(super) async fn wait_for_page(node: &Node, action: &str, key: &str) {
     let what = format!("the {action} of {key}");
     // A new page waits for 15 seconds.
     wait_for(&what, WITHIN * 2, async || sent_keys(node, action).contains(key).then_some(())).await;
 }
 
 /// Returns the `dedup_key` of each request to PagerDuty with this `event_action`.
-fn sent_keys(node: &Node, action: &str) -> BTreeSet<String> {
+pub(super) fn sent_keys(node: &Node, action: &str) -> BTreeSet<String> {
     let bodies = node.pages.lock().unwrap().clone();
     let mut keys = BTreeSet::new();
     for request in Deserializer::from_str(&bodies).into_iter::<Value>() {
