@@ -195,6 +195,12 @@ class Case(ExitStack):
     def wait_for_success(self, driver, key):
         return self.wait_for_firing(driver, key, lambda firing: firing["state"] == "succeeded")
 
+    def put_schedule(self, **fields):
+        """Stores a schedule for the task `remind`, with fields that the drivers do not have. Returns its path."""
+        path = f"/v1/schedules/{self.name}/own"
+        self.admin.request("PUT", path, {"target": {"queue": {"name": self.name, "handler": "remind"}}, **fields})
+        return path
+
     def firings(self):
         """Returns the firings of the namespace. Cases take turns, because many such reads would delay the writes."""
         with self.shared.listing:

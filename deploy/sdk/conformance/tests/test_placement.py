@@ -7,7 +7,7 @@ import signal
 from case import MINUTE, SECOND, SOON, milliseconds, now
 from drivers import LIMIT
 from lab import wait_for
-from proxy import Proxy
+from proxy import use_proxy
 
 UNITS = {"ms": 1, "s": SECOND, "m": MINUTE}
 
@@ -22,19 +22,6 @@ def start_waiting(case, **options):
     app = case.start(**options)
     wait_for("a request for work", lambda: workers() > before, LIMIT)
     return app
-
-
-def use_proxy(case):
-    proxy = Proxy(case)
-    case.variables["CAMPANILE_ENDPOINT"] = proxy.url
-    return proxy
-
-
-def put_schedule(case, **fields):
-    """Stores a schedule for the task `remind`, with fields that the drivers do not have. Returns its path."""
-    path = f"/v1/schedules/{case.name}/own"
-    case.admin.request("PUT", path, {"target": {"queue": {"name": case.name, "handler": "remind"}}, **fields})
-    return path
 
 
 def durations(proxy, action, field):
@@ -85,7 +72,7 @@ def test_a_missing_function_is_no_attempt_even_with_at_most_once(case):
 
     use_proxy(case).respond = rename_handler
     refusing = start_waiting(case)
-    path = put_schedule(case, specs=[], delivery="at_most_once")
+    path = case.put_schedule(specs=[], delivery="at_most_once")
     path = f"/v1/firings/{case.admin.request('POST', f'{path}/trigger', {})['id']}"
 
     def outcomes():
@@ -114,7 +101,7 @@ def test_jobs_that_are_due_together_are_spread(case):
 
 def test_with_an_automatic_ttl_an_exclusive_job_continues_soon_after_its_process_is_killed(case):
     apps = [start_waiting(case, ttl="auto") for _ in range(2)]
-    put_schedule(case, specs=[{"every": "1s"}], overlap="skip", payload={"hold": "polite"})
+    case.put_schedule(specs=[{"every": "1s"}], overlap="skip", payload={"hold": "polite"})
     [killed] = wait_for("the first run", lambda: [app for app in apps if app.jobs], LIMIT)
     [survivor] = [app for app in apps if app is not killed]
     killed.kill()
