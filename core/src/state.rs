@@ -26,6 +26,7 @@ mod resources;
 mod retention;
 pub mod roster;
 mod secrets;
+pub(crate) mod sessions;
 pub mod staged_sets;
 mod tasks;
 mod timers;
@@ -118,6 +119,7 @@ pub struct MachineState {
     pub(crate) unreported: Recent<AttemptKey>,
     /// Ended firings whose result a late report replaces.
     pub(crate) lost: Recent<LostFiring>,
+    pub(crate) sessions: sessions::Sessions,
     pub(crate) roster: Roster,
     /// Pending follow-ups of ended firings.
     pub(crate) follow_ups: FollowUps,
@@ -213,6 +215,7 @@ impl Default for MachineState {
             ended: EndedFirings::default(),
             unreported: Recent::default(),
             lost: Recent::default(),
+            sessions: sessions::Sessions::default(),
             roster: Roster::default(),
             follow_ups: FollowUps::default(),
             joins: Joins::default(),

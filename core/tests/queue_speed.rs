@@ -81,6 +81,8 @@ impl Backlog {
                 namespaces: Since::default(),
                 owners: Since::default(),
                 is_alone: Since::default(),
+                session: Default::default(),
+                is_final: Default::default(),
             };
             let Reply::LeaseOpsResult(worked) =
                 self.commit(Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() }))

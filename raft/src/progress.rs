@@ -26,6 +26,11 @@ const OUTLIER_FACTOR: u32 = 3;
 const RECOVERY_TIME: Duration = Duration::from_secs(30);
 /// A commit can take this many writes: on a follower and on the leader, it can wait for an earlier commit of two writes.
 const WRITES_PER_COMMIT: u32 = 6;
+/// No timeout waits for a write that takes longer than this, because its disk is not slow but hung.
+pub(crate) const HUNG_WRITE: Duration = Duration::from_secs(30);
+/// A job needs this many commits: its lease, a heartbeat and its report.
+const COMMITS_PER_JOB: u32 = 3;
+const MAX_LEASE_GRACE: Duration = Duration::from_secs(60);
 /// An entry is late after this time.
 const LATE_ENTRY: Duration = Duration::from_secs(1);
 /// Commits are late if some entry was late for this much of the window. One large command is not enough.
@@ -42,6 +47,8 @@ pub struct Progress {
     pub is_disk_degraded: bool,
     /// The longest time that an entry has recently waited to be applied, if that has been late repeatedly. Only on the leader.
     pub commit_delay: Option<Duration>,
+    /// The longest time that an entry has recently waited to be applied. Only on the leader.
+    pub slowest_commit: Duration,
     /// How long entries have waited while none was applied. Only on the leader.
     pub stalled_for: Option<Duration>,
 }
@@ -50,6 +57,17 @@ impl Progress {
     /// Returns the time to add to every timeout that includes a commit. It is zero unless the disks of a quorum are slow.
     pub fn allowance(&self) -> Duration {
         allowance_for(self.quorum_latency.unwrap_or_default())
+    }
+
+    /// Returns how long the leader lets a worker keep a lease that has expired. With slow commits, the lease has reached the
+    /// worker late, and its heartbeat or its report is late too.
+    pub fn lease_grace(&self) -> Duration {
+        let commits = if self.slowest_commit >= LATE_ENTRY {
+            COMMITS_PER_JOB * self.slowest_commit
+        } else {
+            Duration::ZERO
+        };
+        commits.max(self.allowance()).min(MAX_LEASE_GRACE)
     }
 
     /// Returns true if a quorum writes much faster than this node.
@@ -63,8 +81,9 @@ pub fn is_slow(write_latency: Duration) -> bool {
     write_latency >= SLOW_WRITE
 }
 
-fn allowance_for(write_latency: Duration) -> Duration {
-    if is_slow(write_latency) { WRITES_PER_COMMIT * write_latency } else { Duration::ZERO }
+/// Returns the time that a commit can take with such disks, or zero if they are fast.
+pub(crate) fn allowance_for(write_latency: Duration) -> Duration {
+    if is_slow(write_latency) { WRITES_PER_COMMIT * write_latency.min(HUNG_WRITE) } else { Duration::ZERO }
 }
 
 /// Returns the latency within which a quorum of all `voters` writes. `latencies` are those of the voters that respond.
@@ -165,6 +184,11 @@ impl CommitTracker {
     /// See [`Progress::commit_delay`].
     pub(crate) fn delay(&self) -> Option<Duration> {
         (self.delays.time_above(LATE_ENTRY) >= LATE_FOR).then(|| self.delays.max())
+    }
+
+    /// See [`Progress::slowest_commit`].
+    pub(crate) fn slowest(&self) -> Duration {
+        self.delays.max()
     }
 
     /// See [`Progress::stalled_for`].

@@ -253,8 +253,7 @@ fn log_disk_change(hangs: bool) {
 enum QuorumHealth {
     /// A quorum answers this leader, or this node has contact with a leader.
     Works,
-    /// Unknown. This node does not vote or is a follower without a leader, no majority is running, or the
-    /// disks are slow.
+    /// Unknown. This node does not vote or is a follower without a leader, or no majority is running.
     Unknown,
     Stuck,
 }
@@ -276,8 +275,6 @@ struct QuorumView {
     /// The time since a quorum answered this leader, or since the last contact with a leader. `None` if
     /// neither has happened.
     silence: Option<Duration>,
-    /// The highest write latency of this node and of a quorum.
-    write_latency: Duration,
 }
 
 /// The response of another node: its id, and the leader that it knows.
@@ -292,7 +289,7 @@ impl QuorumView {
         if self.voters == [self.own] || self.silence.is_some_and(|silence| silence < lease) {
             return Some(QuorumHealth::Works);
         }
-        (self.role == Role::Other || progress::is_slow(self.write_latency)).then_some(QuorumHealth::Unknown)
+        (self.role == Role::Other).then_some(QuorumHealth::Unknown)
     }
 
     /// Returns the state from local data and the responses of other nodes.
@@ -333,12 +330,19 @@ impl QuorumMonitor {
     }
 }
 
+/// Returns how long consensus may stand still with the disks as they are. `timeout` is that for fast disks. An election that
+/// fails once needs two rounds of votes, and a commit.
+fn stuck_after(timeout: Duration, progress: &Progress) -> Duration {
+    let write_latency = progress.write_latency.max(progress.quorum_latency.unwrap_or_default());
+    timeout + 3 * progress::allowance_for(write_latency)
+}
+
 /// Watches consensus, and stops the node if it is stuck. That is the case if a majority of the voters is
 /// running, but no quorum answers this leader, or elects this candidate.
 ///
 /// Without a running majority, this node is isolated or the other nodes are down, and a restart would not
 /// help. To tell the cases apart, the watchdog sends `hello`, which peers answer even if their openraft
-/// hangs. A restart does not help against slow disks either.
+/// hangs. A restart does not help against slow disks either, so they lengthen the timeout.
 ///
 /// Consensus is never restarted inside the process. A hanging instance may not stop, and two instances on one
 /// log could vote twice.
@@ -360,7 +364,7 @@ impl QuorumWatchdog {
         loop {
             tokio::time::sleep(poll_interval(SAMPLE_INTERVAL)).await;
             let health = self.check().await;
-            quorum.timeout = self.pace.lease() * leases;
+            quorum.timeout = stuck_after(self.pace.lease() * leases, &self.peer_service.progress.borrow());
             if let Some(lasted) = quorum.sample(health, Instant::now()) {
                 self.watchdogs.note_stop();
                 let seconds = lasted.as_secs_f64();
@@ -388,7 +392,6 @@ impl QuorumWatchdog {
     }
 
     fn view(&self, metrics: &RaftMetrics<TypeConfig>) -> QuorumView {
-        let progress = *self.peer_service.progress.borrow();
         let role = match metrics.state {
             ServerState::Leader => Role::Leader,
             ServerState::Candidate => Role::Candidate,
@@ -402,7 +405,6 @@ impl QuorumWatchdog {
                 Role::Leader => metrics.last_quorum_acked.map(|at| at.age()),
                 _ => self.peer_service.time_since_leader(),
             },
-            write_latency: progress.write_latency.max(progress.quorum_latency.unwrap_or_default()),
         }
     }
 }
@@ -643,7 +645,7 @@ mod tests {
 
     fn view(role: Role, silence: Option<u64>) -> QuorumView {
         let silence = silence.map(Duration::from_millis);
-        QuorumView { own: 1, voters: vec![1, 2, 3], role, silence, write_latency: Duration::ZERO }
+        QuorumView { own: 1, voters: vec![1, 2, 3], role, silence }
     }
 
     /// Returns the state that a node determines. Uses the responses only if it must.
@@ -673,18 +675,26 @@ mod tests {
     }
 
     #[test]
-    fn learners_single_voters_and_nodes_that_wait_for_their_disk_are_never_stuck() {
+    fn learners_and_single_voters_are_never_stuck() {
         let silent = view(Role::Leader, None);
         let (learner, single) = (vec![2, 3], vec![1]);
         let all = [(2, Some(1)), (3, Some(1))];
         assert_eq!(health(&QuorumView { voters: learner, ..silent.clone() }, &all), QuorumHealth::Unknown);
         assert_eq!(health(&QuorumView { voters: single, ..silent.clone() }, &[]), QuorumHealth::Works);
-        assert_eq!(
-            health(&QuorumView { write_latency: LEASE, ..silent.clone() }, &all),
-            QuorumHealth::Unknown
-        );
         let half = QuorumView { voters: vec![1, 2, 3, 4], ..silent };
         assert_eq!(health(&half, &all[..1]), QuorumHealth::Unknown, "two of four are not a majority");
+    }
+
+    #[test]
+    fn slow_disks_lengthen_the_timeout_up_to_a_limit() {
+        let after = |millis| {
+            let progress = Progress { write_latency: Duration::from_millis(millis), ..Progress::default() };
+            stuck_after(Duration::from_secs(10), &progress).as_millis()
+        };
+        assert_eq!(
+            [5, 250, 5_000, 30_000, 3_600_000].map(after),
+            [10_000, 14_500, 100_000, 550_000, 550_000]
+        );
     }
 
     /// Returns the second at which a node stops, if it takes one of these samples each second.

@@ -40,6 +40,8 @@ pub struct ApiCall {
     pub within: Duration,
     /// The header `Prefer`.
     pub prefer: Option<String>,
+    /// The session of a real worker.
+    pub session: Option<String>,
 }
 
 /// What has become of a request.
@@ -176,6 +178,9 @@ impl ApiNetwork {
         }
         if let Some(preferences) = &call.prefer {
             request = request.header("prefer", preferences);
+        }
+        if let Some(id) = &call.session {
+            request = request.header("campanile-session", id);
         }
         request = match condition {
             Some(Condition::Unchanged(tag)) => request.header("if-match", tag),

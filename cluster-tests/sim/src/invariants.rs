@@ -24,6 +24,7 @@ mod freezes_hold;
 mod idempotency_keys;
 mod leader_epochs;
 mod lease_exclusivity;
+mod leased_jobs_start;
 mod ledgers_match;
 mod linearizability;
 mod monotonic_log_time;
@@ -179,6 +180,7 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
         Box::new(begin_before_send::BeginBeforeSend::new(bounds)),
         Box::new(at_least_once::AtLeastOnce::default()),
         Box::new(at_most_once::AtMostOnce::default()),
+        Box::new(leased_jobs_start::LeasedJobsStart::new(bounds)),
         Box::new(queue_limits::QueueLimits),
         Box::new(chained_firings::ChainedFirings::default()),
         Box::new(after_starts_once::AfterStartsOnce::default()),

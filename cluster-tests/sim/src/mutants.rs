@@ -28,6 +28,7 @@ pub const fn expected(mutant: Mutant) -> Option<&'static str> {
         Mutant::LateSuccessDropped => "a success is not run again",
         Mutant::BlockedCountKept => "state machine is consistent",
         Mutant::RetryIgnoresWorker => "a bad worker fails no job",
+        Mutant::AskAgainDropsKey | Mutant::LateBatchLeases => "a job of a live worker starts once",
         Mutant::LeaderRestore => "one entry per term and index",
         Mutant::LocalClockInApply | Mutant::RetryWaitInMemory => "replicas agree at every index",
         Mutant::AcknowledgedBeforeSync => NO_LOG_GOES_BACK,
@@ -106,7 +107,7 @@ mod tests {
 
     #[test]
     fn mutants_are_selected_by_name() {
-        assert_eq!(named("all"), Ok(Mutant::ALL[..18].to_vec()));
+        assert_eq!(named("all"), Ok(Mutant::ALL[..20].to_vec()));
         let two = vec![Mutant::LeaderRestore, Mutant::NoEpochCheck];
         assert_eq!(named("leader-restore no-epoch-check"), Ok(two));
         assert!(named("leader-restore typo").is_err_and(|why| why.contains("no mutant typo")));

@@ -114,6 +114,7 @@ impl RetryingClient {
             body: request.body.clone(),
             within,
             prefer: request.asks_again.then(|| "ask-again".into()),
+            session: None,
         };
         let response = self.api_network.send_if(call, request.condition.clone()).await;
         if !is_final(&response.0) {

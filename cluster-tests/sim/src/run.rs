@@ -556,6 +556,7 @@ impl SimRun {
             tokio::time::sleep(HELD_FOR).await;
             let call = || ApiCall {
                 prefer: None,
+                session: None,
                 client: OPERATOR,
                 node: 0,
                 method: "POST",

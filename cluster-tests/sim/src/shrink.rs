@@ -16,14 +16,16 @@ pub struct Shrunk {
     pub runs: usize,
 }
 
-/// Reduces the faults of a run with a violation of this name, in at most `max_runs` + 1 runs.
+/// Reduces the faults of a run with a violation of this name, in at most `max_runs` + 1 runs. It stops earlier when
+/// `has_time` returns false.
 pub fn shrink(
     config: &RunConfig,
     name: &str,
     max_runs: usize,
+    has_time: &dyn Fn() -> bool,
     run: impl Fn(&RunConfig) -> RunReport,
 ) -> Shrunk {
-    let mut search = Search { config: config.clone(), name, left: max_runs, run };
+    let mut search = Search { config: config.clone(), name, left: max_runs, has_time, run };
     let whole = Some(config.faults());
     search.config = RunConfig { plan: whole, verbose: false, ..config.clone() };
     search.shorten();
@@ -40,6 +42,7 @@ struct Search<'a, F> {
     name: &'a str,
     /// The number of remaining runs.
     left: usize,
+    has_time: &'a dyn Fn() -> bool,
     run: F,
 }
 
@@ -60,7 +63,7 @@ impl<F: Fn(&RunConfig) -> RunReport> Search<'_, F> {
             self.shows(RunConfig { plan: Some(plan), ..self.config.clone() });
         }
         let mut size = self.plan().faults.len().div_ceil(2);
-        while size > 0 && self.left > 0 {
+        while size > 0 && self.may_run() {
             let was = self.plan().faults.len();
             self.leave_out_parts(size);
             // Repeat while it helps: a fault may have been needed only by one that is removed now.
@@ -73,7 +76,7 @@ impl<F: Fn(&RunConfig) -> RunReport> Search<'_, F> {
     /// Tries to remove each part of this size. It begins at the end, where faults are most likely irrelevant.
     fn leave_out_parts(&mut self, size: usize) {
         let mut end = self.plan().faults.len();
-        while end > 0 && self.left > 0 {
+        while end > 0 && self.may_run() {
             let start = end.saturating_sub(size);
             let mut plan = self.plan();
             plan.faults.drain(start..end.min(plan.faults.len()));
@@ -84,7 +87,7 @@ impl<F: Fn(&RunConfig) -> RunReport> Search<'_, F> {
 
     /// Returns whether this configuration fails, and keeps it if so.
     fn shows(&mut self, config: RunConfig) -> bool {
-        if self.left == 0 {
+        if !self.may_run() {
             return false;
         }
         self.left -= 1;
@@ -93,6 +96,10 @@ impl<F: Fn(&RunConfig) -> RunReport> Search<'_, F> {
             self.config = config;
         }
         shows
+    }
+
+    fn may_run(&self) -> bool {
+        self.left > 0 && (self.has_time)()
     }
 
     fn plan(&self) -> FaultSchedule {
@@ -129,7 +136,7 @@ mod tests {
         let config = orders.into_iter().find(|config| !fake_run(config).found.is_clean());
         let config = config.expect("some seed draws a kill before a transfer");
         assert!(config.faults().faults.len() > 20);
-        let cut = shrink(&config, "planted", 200, fake_run);
+        let cut = shrink(&config, "planted", 200, &|| true, fake_run);
         let kinds: Vec<FaultKind> = cut.config.faults().faults.iter().map(|fault| fault.kind).collect();
         assert_eq!(kinds, [FaultKind::Kill, FaultKind::Transfer]);
         assert_eq!(cut.config.faults().permanent, None);
@@ -146,8 +153,9 @@ mod tests {
             plan: None,
             mutant: None,
         };
-        let cut = shrink(&config, "planted", 4, fake_run);
+        let cut = shrink(&config, "planted", 4, &|| true, fake_run);
         assert_eq!(cut.runs, 5);
+        assert_eq!(shrink(&config, "planted", 4, &|| false, fake_run).runs, 1, "no time is left");
         assert!(!cut.report.found.is_clean());
     }
 }

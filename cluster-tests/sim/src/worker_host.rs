@@ -144,6 +144,7 @@ impl WorkerHost {
             body: serde_json::from_slice(request.body()).ok(),
             within: NO_TIMEOUT,
             prefer: header("prefer"),
+            session: header("campanile-session"),
         }
     }
 }

@@ -17,6 +17,9 @@ const LONG: Range<u64> = 13..21;
 const FRESH: u64 = 10;
 /// Duration of these runs in virtual minutes.
 const MINUTES: u64 = 3;
+/// The number of seeds that run for as long as those of `make sim`, and that duration.
+const FULL_LENGTH_SEEDS: u64 = 4;
+const FULL_MINUTES: u64 = 10;
 
 fn simulate(seed: u64, minutes: u64) -> RunReport {
     run(&RunConfig {
@@ -68,7 +71,7 @@ fn same_seed_gives_the_same_trace() {
 
 #[test]
 fn random_faults_violate_no_invariant() {
-    assert_no_violation(SHORT);
+    assert_no_violation(SHORT, MINUTES);
 }
 
 #[test]
@@ -123,11 +126,19 @@ fn a_run_closes_the_files_of_its_killed_nodes() {
 fn long_random_faults_violate_no_invariant() {
     let first = env_number("SEED", seed::base().max(LONG.end));
     println!("fresh seeds from {first} on (SEED={first} repeats them)");
-    assert_no_violation(LONG.chain(first..first + env_number("FRESH_SEEDS", FRESH)));
+    assert_no_violation(LONG.chain(first..first + env_number("FRESH_SEEDS", FRESH)), MINUTES);
 }
 
-fn assert_no_violation(seeds: impl Iterator<Item = u64>) {
-    let verdicts = each(seeds, |seed| simulate(seed, MINUTES));
+/// Some faults meet only in a run as long as those of `make sim`.
+#[test]
+fn long_runs_of_full_length_violate_no_invariant() {
+    let first = env_number("SEED", seed::base());
+    println!("seeds from {first} on (SEED={first} repeats them)");
+    assert_no_violation(first..first + FULL_LENGTH_SEEDS, FULL_MINUTES);
+}
+
+fn assert_no_violation(seeds: impl Iterator<Item = u64>, minutes: u64) {
+    let verdicts = each(seeds, |seed| simulate(seed, minutes));
     for (seed, report) in &verdicts {
         let [commands, calls, sends] = report.counts;
         println!("seed {seed}: {commands} commands, {calls} calls, {sends} webhooks");
@@ -135,7 +146,7 @@ fn assert_no_violation(seeds: impl Iterator<Item = u64>) {
         let violations = &report.found.details;
         assert!(
             violations.is_empty(),
-            "make sim SEED={seed} MINUTES={MINUTES} finds {violations:#?}\n{}",
+            "make sim SEED={seed} MINUTES={minutes} finds {violations:#?}\n{}",
             report.plan
         );
     }

@@ -241,12 +241,15 @@ impl<T: Keyed + Clone> Recent<T> {
         Some(&self.entries[&self.number_of(key)?].0)
     }
 
-    pub(crate) fn insert(&mut self, entry: T, tenant: &str, quota: TableQuota) {
+    /// Adds an entry, and returns the one that was evicted for it.
+    pub(crate) fn insert(&mut self, entry: T, tenant: &str, quota: TableQuota) -> Option<T> {
+        let mut evicted = None;
         if let Some(oldest) = self.shares.next_to_evict().copied().filter(|_| self.len() >= quota.size) {
-            self.take(oldest);
+            evicted = self.take(oldest);
             self.dropped += u64::from(quota.has_shares);
         }
         self.push(entry, Since(if quota.has_shares { tenant.into() } else { SmolStr::default() }));
+        evicted
     }
 
     pub(crate) fn remove(&mut self, key: T::Key) -> Option<T> {

@@ -96,7 +96,10 @@ pub(super) fn fire_time(
         waiting::keep_only_latest(cx, uid);
     }
     match admit_and_start(cx, new, overlap) {
-        Ok(()) => ticked.fired += 1,
+        Ok(()) => {
+            waiting::keep_position(cx, id);
+            ticked.fired += 1;
+        }
         Err(refusal) => {
             let reason = SkipReason::from(refusal);
             ticked.skipped += 1;

@@ -53,7 +53,12 @@ pub(super) fn finish_firing(
 ) {
     remove(cx, firing, report, state);
     if cx.has(Gate::LateReports) && report.is_none() && state.is_failure() && is_unreported(firing) {
-        cx.state.add_lost(LostFiring::new(firing, state, cx.has(Gate::LogicalTimes)));
+        let may_start_again = cx.has(Gate::WorkerSessions)
+            && firing.may_have_run.0 == MayHaveRun::No
+            && firing.cancel_requested_at.is_none();
+        let start_by = Since(may_start_again.then(|| firing.requeued().start_limit(cx.commit.at)));
+        cx.state
+            .add_lost(LostFiring { start_by, ..LostFiring::new(firing, state, cx.has(Gate::LogicalTimes)) });
     }
     record_end(cx, firing, report, state);
     // Notifications do not affect the results and the overlap rule of the schedule.
@@ -281,8 +286,10 @@ pub(super) fn emit_attempt_ended(
     report: Option<&AttemptReport>,
     outcome: AfterAttempt,
 ) {
-    if worker_with_lease(firing).is_some() && report.is_none() {
-        cx.state.add_unreported(firing.id, firing.attempt);
+    match (worker_with_lease(firing), report) {
+        (Some(_), None) => cx.state.add_unreported(firing.id, firing.attempt),
+        (Some(_), Some(_)) => cx.state.sessions.remove((firing.id, firing.attempt)),
+        (None, _) => {}
     }
     let report = report.map(shortened);
     cx.emit(Event::AttemptEnded { firing: firing.id, attempt: firing.attempt, report, outcome });

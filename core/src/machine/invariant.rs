@@ -17,6 +17,7 @@ pub fn check(machine: &Machine) -> Result<(), String> {
     names_and_schedules_agree(machine)?;
     schedules_are_valid(machine)?;
     firings_are_valid(machine)?;
+    sessions_are_valid(machine)?;
     backfills_are_valid(machine)?;
     follow_ups_are_valid(machine)?;
     tokens_are_valid(machine)?;
@@ -118,6 +119,16 @@ fn firings_are_valid(machine: &Machine) -> Result<(), String> {
                 return Err(format!("{id:?} is ready after an attempt"));
             }
             Phase::Ready | Phase::Waiting { .. } | Phase::Running(_) | Phase::Blocked => {}
+        }
+    }
+    Ok(())
+}
+
+fn sessions_are_valid(machine: &Machine) -> Result<(), String> {
+    for ((id, attempt), session) in machine.sessions.iter() {
+        let running = machine.firing(id).and_then(|firing| firing.lease()).map(|lease| lease.attempt);
+        if running != Some(attempt) && !machine.is_unreported(id, attempt) {
+            return Err(format!("session {session} has attempt {attempt} of {id:?}, which awaits no report"));
         }
     }
     Ok(())

@@ -7,6 +7,9 @@
 //! |---|---|---|
 //! | waits for its next attempt | postpones that attempt | ends the firing |
 //! | has ended, because no attempt was to follow | is accepted | replaces the result |
+//!
+//! A worker can also report that it has never started the job. A firing that has ended stays a failure then, but no longer
+//! one that may have run.
 
 use std::sync::Arc;
 
@@ -52,6 +55,7 @@ pub(super) fn report(
     report: &AttemptReport,
 ) -> Option<FiringResult> {
     let is_first = cx.state.unreported.remove((id, attempt)).is_some();
+    cx.state.sessions.remove((id, attempt));
     let counted = if cx.has(Gate::LateReports) { count(cx, id, attempt, report) } else { None };
     let has_text = !report.output.is_empty() || !report.error.is_empty();
     if counted.is_none() && is_first && has_text {
@@ -75,6 +79,12 @@ fn count(
         AttemptResult::Refused if has_continued => FiringResult::Failed,
         AttemptResult::Retry { .. } if has_continued && waiting.is_none() => FiringResult::Failed,
         AttemptResult::TimedOut if has_continued && waiting.is_none() => FiringResult::TimedOut,
+        AttemptResult::NotSent if cx.has(Gate::WorkerSessions) && waiting.is_none() => {
+            match cx.state.lost.get((id, attempt))?.start_by.0? > cx.commit.at {
+                true => FiringResult::Failed,
+                false => FiringResult::TimedOut,
+            }
+        }
         AttemptResult::Refused
         | AttemptResult::Retry { .. }
         | AttemptResult::TimedOut
@@ -112,6 +122,12 @@ fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, report: &AttemptReport,
     }
     let Some(schedule) = cx.state.schedule(lost.id.uid).cloned() else { return };
     if matches!(lost.kind, FiringKind::Notification(_)) {
+        return;
+    }
+    if report.result == AttemptResult::NotSent && cx.state.dead_letters.get(lost.id).is_none() {
+        // It runs again, or somebody has discarded it, so it needs no second alert.
+        let now = cx.commit.at;
+        cx.state.update_unindexed(lost.id.uid, |schedule| schedule.correct_result(lost.id, state, now));
         return;
     }
     finish::correct_result(cx, lost, state);

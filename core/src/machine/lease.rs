@@ -23,7 +23,7 @@ use crate::model::idempotency::RequestMeta;
 use crate::model::queue::{LEASE_TTL, MAX_LEASES, Namespaces, Queue};
 use crate::model::reply::{LeaseError, LeaseExtension, LeaseOpsResult, LeasedFiring, Rejection, Reply};
 use crate::primitives::format::{Gate, Since};
-use crate::primitives::id::AttemptNumber;
+use crate::primitives::id::{AttemptNumber, SessionId};
 use crate::primitives::time::{Span, Timestamp};
 use crate::query::{self, Taker};
 use crate::state::due::WorkerRef;
@@ -66,6 +66,11 @@ pub struct LeaseFromQueue {
     pub owners: Since<8, Namespaces>,
     /// See [`WorkerRef::is_alone`].
     pub is_alone: Since<9, bool>,
+    /// The session of the worker, which can then [list](crate::state::MachineState::leases_of) the leases.
+    pub session: Since<10, Option<SessionId>>,
+    /// True if an empty result is final for the key, so that another try of the request that is still under way gets no
+    /// leases. It protects a worker without a session, which would never learn of them.
+    pub is_final: Since<10, bool>,
     /// How many firings to lease, at most [`crate::model::queue::MAX_LEASES`].
     pub most: u32,
     /// The duration of each lease.
@@ -102,6 +107,9 @@ pub struct ExtendLease {
     pub checkpoint: Since<7, Option<Box<str>>>,
     /// The number of the checkpoint within its attempt, or 0 if the worker does not number its checkpoints.
     pub sequence: Since<8, u32>,
+    /// True if the job has not started yet. It must not start after its lease has ended, because the firing may have been
+    /// reported as failed.
+    pub is_starting: Since<10, bool>,
 }
 
 /// A batch of lease operations. They are applied in the order of the fields, so that the batch can lease what
@@ -190,9 +198,16 @@ pub(super) fn take(
         let Reply::Leased(leased) = reply else { return Err(Rejection::KeyReused) };
         return Ok(leased);
     }
-    if cx.state.roster.pause_of(&command.queue, &command.worker).is_some() {
-        return Ok(Vec::new());
+    let is_paused = cx.state.roster.pause_of(&command.queue, &command.worker).is_some();
+    let leased = if is_paused { Vec::new() } else { lease_next(cx, command) };
+    // Otherwise an empty result is not cached, so that a retry can get new firings.
+    if !leased.is_empty() || command.is_final.0 {
+        cx.state.remember_reply(&command.request, &Reply::Leased(leased.clone()));
     }
+    Ok(leased)
+}
+
+fn lease_next(cx: &mut ApplyContext<'_>, command: &LeaseFromQueue) -> Vec<LeasedFiring> {
     let ttl = command.ttl.clamp(LEASE_TTL.0, LEASE_TTL.1);
     let max = command.most.min(MAX_LEASES);
     let mut leased = Vec::new();
@@ -218,14 +233,12 @@ pub(super) fn take(
             break;
         }
         let lease = grant(cx, &firing, Holder::Worker(command.worker.clone()), ttl);
+        if let Some(session) = command.session.0 {
+            cx.state.sessions.insert((firing.id, lease.attempt), session);
+        }
         leased.push(LeasedFiring { firing: firing.id, lease });
     }
-    // Does not cache an empty result, so that a retry can get new firings.
-    if !leased.is_empty() {
-        let reply = Reply::Leased(leased.clone());
-        cx.state.remember_reply(&command.request, &reply);
-    }
-    Ok(leased)
+    leased
 }
 
 /// Returns the next firing for a worker, unless the queue is paused or at its limit.
@@ -271,6 +284,9 @@ fn renew(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<LeaseExtension
     if let Err(error) = settle::running(cx, item.firing, item.attempt) {
         if restore::heartbeat(cx, item.firing, item.attempt, requested) {
             return Ok(LeaseExtension { until: requested, stop: false });
+        }
+        if item.is_starting.0 {
+            return Err(error);
         }
         let until = late_report::heartbeat(cx, item.firing, item.attempt, requested).ok_or(error)?;
         return Ok(LeaseExtension { until, stop: false });

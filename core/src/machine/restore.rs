@@ -35,6 +35,7 @@ use crate::primitives::id::AttemptNumber;
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::late_reports::LostFiring;
 use crate::state::recovery_window::{BackupAnalysis, FREEZE, Gap, OrphanedAttempt, WorkOrigin};
+use crate::state::sessions::Sessions;
 
 /// The holder of an attempt that the lost cluster has started. A heartbeat does not name its worker.
 const SURVIVING_WORKER: &str = "(from before the restore)";
@@ -80,6 +81,8 @@ pub(super) fn record(cx: &mut ApplyContext<'_>, command: &RecordRestore) -> Repl
         classify_backup(cx, &gap);
     }
     cx.state.gap = Some(gap);
+    // Workers have forgotten the leases that they have reported since the backup, and would requeue them.
+    cx.state.sessions = Sessions::default();
     cx.emit(Event::Restored { from, is_held: command.hold, needs: Needs });
     if command.hold {
         let freeze = Maintenance {
@@ -111,11 +114,9 @@ fn classify_backup(cx: &mut ApplyContext<'_>, gap: &Gap) {
     }
     // The late report of a firing that has ended can reach both clusters, and start its follow-ups in each.
     let may_have_run = Since(MayHaveRun::Unlikely);
-    let lost = cx
-        .state
-        .lost
-        .iter()
-        .map(|(lost, holder)| (LostFiring { may_have_run, ..lost.clone() }, holder.clone()));
+    let lost = cx.state.lost.iter().map(|(lost, holder)| {
+        (LostFiring { may_have_run, start_by: Since(None), ..lost.clone() }, holder.clone())
+    });
     cx.state.lost = Recent::restore(lost.collect::<Vec<_>>(), cx.state.lost.dropped);
 }
 

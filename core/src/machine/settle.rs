@@ -30,12 +30,16 @@ pub struct SettleAttempt {
     pub report: AttemptReport,
     /// Which other worker could run the next attempt. If there is one, [`AttemptResult::NotSent`] is a refusal.
     pub alternative: Since<9, Alternative>,
+    /// True if the worker has not started the job, and never will, because the lease has not reached it in time. The result
+    /// is [`AttemptResult::NotSent`]. The attempt does not count, and the firing returns to its queue. Rejected if the
+    /// attempt has ended.
+    pub is_requeue: Since<10, bool>,
 }
 
 impl SettleAttempt {
     /// Creates a report after which any worker or node can start the next attempt.
     pub fn new(firing: FiringId, attempt: AttemptNumber, report: AttemptReport) -> Self {
-        Self { firing, attempt, report, alternative: Since::default() }
+        Self { firing, attempt, report, alternative: Since::default(), is_requeue: Since(false) }
     }
 }
 
@@ -44,6 +48,9 @@ impl SettleAttempt {
 pub(super) fn settle(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Result<SettleResult, LeaseError> {
     if let Some(until) = is_repeated_report(cx, item) {
         return Ok(SettleResult::Retry(until));
+    }
+    if item.is_requeue.0 {
+        return requeue(cx, item);
     }
     match running(cx, item.firing, item.attempt) {
         Ok(_) => Ok(end_attempt(cx, item.firing, Some(&item.report), item.alternative.0)),
@@ -59,6 +66,28 @@ pub(super) fn settle(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Result<
             })
             .ok_or(error),
     }
+}
+
+/// Ends an attempt whose job has not started, so that any worker can lease its firing again.
+fn requeue(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Result<SettleResult, LeaseError> {
+    running(cx, item.firing, item.attempt)?;
+    let firing = cx.state.firing(item.firing).cloned().ok_or(LeaseError::NotLive)?;
+    let end = AttemptEnd::Reported(AttemptResult::NotSent);
+    let next = match firing.deadline() <= cx.commit.at {
+        true => Err(FiringResult::TimedOut),
+        false => next_attempt(cx, &firing, end, true),
+    };
+    Ok(match next {
+        Ok(at) => {
+            phase::await_retry(cx, firing.id, end, at, firing.requeued().placement.0);
+            emit_attempt_ended(cx, &firing, Some(&item.report), AfterAttempt::Retry { at });
+            SettleResult::Retry(at)
+        }
+        Err(state) => {
+            end_firing(cx, &firing, Some(&item.report), state);
+            SettleResult::End(state)
+        }
+    })
 }
 
 /// Returns the time of the next attempt if this report repeats the one that ended the attempt. Ignores

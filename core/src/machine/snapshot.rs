@@ -33,7 +33,7 @@ use crate::model::timer::{SkimmedTimers, TimerSet};
 use crate::model::token::Token;
 use crate::model::trace::TraceContext;
 use crate::primitives::format::{FormatVersion, Gate, Since};
-use crate::primitives::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleUid};
+use crate::primitives::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleUid, SessionId};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
 use crate::state::dead_letter::DeadLetterRecord;
@@ -104,6 +104,7 @@ pub struct MachineSnapshot<const KEEPS: bool = true> {
     former_names: Since<6, NamesOfTasks>,
     removed_freezes: Since<7, Vec<Arc<Maintenance>>>,
     generations: Since<8, Generations>,
+    sessions: Since<10, Vec<(AttemptKey, SessionId)>>,
 }
 
 /// How many entries each table of history has dropped.
@@ -144,6 +145,7 @@ struct LiveFiring {
     checkpoint: Since<7, Option<Box<str>>>,
     checkpoint_sequence: Since<8, (AttemptNumber, u32)>,
     placement: Since<9, Option<Box<Placement>>>,
+    queued_since: Since<10, Option<Box<Timestamp>>>,
     phase: Phase,
 }
 
@@ -207,6 +209,7 @@ impl MachineSnapshot {
             live_namespaces: Since(state.live_namespaces.clone()),
             processes: Since(state.deployments.processes.clone()),
             generations: Since(state.deployments.generations.clone()),
+            sessions: Since(state.sessions.iter().collect()),
             former_names: Since(state.former_names.of_tasks.clone()),
             dropped: Since(Dropped {
                 letters: state.dead_letters.dropped,
@@ -293,6 +296,7 @@ impl MachineSnapshot {
             tokens: self.tokens.into_iter().collect(),
             unreported: Recent::restore(self.unreported, self.dropped.0.unreported),
             lost: Recent::restore(self.lost.0, self.dropped.0.lost),
+            sessions: self.sessions.0.into_iter().collect(),
             roster: Roster::restore(self.roster.0),
             version_4_until: self.version_4_until.0,
             identities: self.identities.0,
@@ -397,6 +401,7 @@ impl LiveFiring {
             checkpoint: firing.checkpoint.clone(),
             checkpoint_sequence: firing.checkpoint_sequence,
             placement: firing.placement.clone(),
+            queued_since: firing.queued_since.clone(),
             phase: firing.phase.clone(),
         }
     }
@@ -435,6 +440,7 @@ impl LiveFiring {
             checkpoint: self.checkpoint,
             checkpoint_sequence: self.checkpoint_sequence,
             placement: self.placement,
+            queued_since: self.queued_since,
             phase,
         }
     }

@@ -150,6 +150,7 @@ pub(super) fn start_as(
         checkpoint: Since(None),
         checkpoint_sequence: Since::default(),
         placement: Since(None),
+        queued_since: Since(None),
         phase,
     };
     let mut from = now.max(id.scheduled_at + delay);

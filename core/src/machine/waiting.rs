@@ -9,7 +9,7 @@ use super::dropped::Canceller;
 use super::phase::{self, Wait};
 use super::{ApplyContext, finish};
 use crate::model::definition::CatchUp;
-use crate::model::firing::{Firing, Phase};
+use crate::model::firing::{Firing, FiringId, Phase};
 use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::ScheduleUid;
 
@@ -76,6 +76,18 @@ pub(super) fn keep_only_latest(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
         || since.is_some_and(|since| now.since(since) > CatchUp::REPLACE_AFTER)
     {
         waiting.iter().for_each(|firing| cancel_missed(cx, firing));
+    }
+}
+
+/// Gives a new firing the position in the queue of those that `catch_up` has cancelled before it. At the end of the queue,
+/// no firing of the schedule would ever start while the queue is longer than its interval.
+pub(super) fn keep_position(cx: &mut ApplyContext<'_>, id: FiringId) {
+    let Some(since) = cx.state.roster.missed_since(id.uid) else { return };
+    let is_ready =
+        cx.state.firing(id).is_some_and(|firing| firing.phase == Phase::Ready && firing.can_be_missed());
+    if is_ready && cx.has(Gate::ReplacementKeepsPosition) {
+        let since = since.min(cx.commit.at);
+        cx.state.change_firing(id, |firing| firing.queued_since = Since(Some(Box::new(since))));
     }
 }
 

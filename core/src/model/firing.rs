@@ -232,6 +232,8 @@ pub struct Firing {
     pub checkpoint_sequence: Since<8, (AttemptNumber, u32)>,
     /// The workers that its next attempt avoids.
     pub placement: Since<9, Option<Box<Placement>>>,
+    /// Its position in the queue while it is `Ready`, if it has taken that over from a firing that it replaces.
+    pub queued_since: Since<10, Option<Box<Timestamp>>>,
     pub phase: Phase,
 }
 
@@ -418,6 +420,11 @@ impl Firing {
         let catch_up = Some(self.definition.policy.catch_up).filter(|_| self.can_be_missed())?;
         let window = if catch_up.mode == CatchUpMode::None { QUEUE_GRACE } else { catch_up.window? };
         Some((self.id.scheduled_at + window).max(from + window.min(QUEUE_GRACE)))
+    }
+
+    /// Returns when its deadline or its window ends, if it is ready from `from` on.
+    pub(crate) fn start_limit(&self, from: Timestamp) -> Timestamp {
+        self.missed_at(from).unwrap_or(Timestamp::NEVER).min(self.deadline())
     }
 
     /// Returns from when on its next attempt can start. `None` if it runs, or if another firing or a pause holds it.

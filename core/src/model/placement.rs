@@ -46,7 +46,7 @@ pub struct Placement {
     pub refused_by: Vec<Arc<str>>,
     /// From this time on, they can lease it again.
     pub until: Timestamp,
-    /// The number of attempts that were refused, and do not count against `retry.max_attempts`.
+    /// The number of attempts that were refused or requeued, and do not count against `retry.max_attempts`.
     pub refusals: u32,
 }
 
@@ -60,6 +60,13 @@ impl Firing {
     /// Returns the number of attempts that count against `retry.max_attempts`, including a running one.
     pub fn counted_attempts(&self) -> u32 {
         self.attempt.0 - self.placement.0.as_ref().map_or(0, |placement| placement.refusals)
+    }
+
+    /// Returns the firing as it is if its last attempt does not count. It avoids no further worker.
+    pub(crate) fn requeued(&self) -> Self {
+        let mut requeued = self.clone();
+        requeued.placement.0.get_or_insert_default().refusals += 1;
+        requeued
     }
 
     /// Returns true if the firing waits for another worker than this one.
@@ -98,7 +105,7 @@ impl Firing {
         is_refusal: bool,
         at: Timestamp,
     ) -> Option<Box<Placement>> {
-        let holder = self.replaceable_worker()?;
+        let Some(holder) = self.replaceable_worker() else { return self.placement.0.clone() };
         let mut placement = self.placement.0.clone().unwrap_or_default();
         placement.failed_on.retain(|name| name != holder && alternative == Alternative::Untried);
         placement.refused_by.retain(|name| name != holder);

@@ -42,7 +42,7 @@ impl FormatVersion {
     /// The first released version. It never changes, and every new cluster starts with it.
     pub const OLDEST: Self = Self(4);
     /// The newest version that this program reads and writes.
-    pub const NEWEST: Self = Self(9);
+    pub const NEWEST: Self = Self(10);
 
     /// Returns true if this program reads and writes this version.
     pub fn is_known(self) -> bool {

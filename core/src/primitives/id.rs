@@ -68,6 +68,10 @@ number! {
     AttemptNumber(u32)
 }
 number! {
+    /// One process of a worker in one queue, which asks for the leases in its name. The worker chooses it at random.
+    SessionId(u64)
+}
+number! {
     /// A number that only grows for each schedule name: the log index of the lease × 4096 + its position in
     /// that entry. A receiver rejects a token that is lower than the highest it has seen. It is below 2^53,
     /// so that JSON readers keep it exactly.

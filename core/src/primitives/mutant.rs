@@ -59,6 +59,11 @@ pub enum Mutant {
     ShortLogRead,
     /// A retry goes to any worker, also to the one on which it has just failed.
     RetryIgnoresWorker,
+    /// A node tells a worker to ask again although an earlier try of its request can still get leases, and no session
+    /// lists the leases of such requests.
+    AskAgainDropsKey,
+    /// A batch of reports that a node reads late takes leases, which no session lists.
+    LateBatchLeases,
     /// Health does not learn of a follow-up that is dropped.
     DroppedFollowUpUnnoticed,
     /// Timers fire in a freeze, and while their queue is paused.
@@ -80,7 +85,7 @@ pub enum Mutant {
 }
 
 impl Mutant {
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 29] = [
         Self::NoDuplicateRefusal,
         Self::NoEpochCheck,
         Self::MarkBeforeCommit,
@@ -99,6 +104,8 @@ impl Mutant {
         Self::CommitBeforeEntries,
         Self::ShortLogRead,
         Self::RetryIgnoresWorker,
+        Self::AskAgainDropsKey,
+        Self::LateBatchLeases,
         Self::DroppedFollowUpUnnoticed,
         Self::TimerFiresInHold,
         Self::PeriodForgetsFailure,
@@ -138,6 +145,8 @@ impl Mutant {
             Self::PayloadsNotCounted => "payloads-not-counted",
             Self::FollowUpByName => "follow-up-by-name",
             Self::RetryIgnoresWorker => "retry-ignores-worker",
+            Self::AskAgainDropsKey => "ask-again-drops-key",
+            Self::LateBatchLeases => "late-batch-leases",
             Self::StallCancelsQueued => "stall-cancels-queued",
             Self::PausedTimesUnrecorded => "paused-times-unrecorded",
         }

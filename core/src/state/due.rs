@@ -434,7 +434,7 @@ fn concurrency_key(firing: &Firing) -> Option<Arc<str>> {
 fn earliest_start(firing: &Firing) -> Timestamp {
     match firing.phase {
         Phase::Waiting { until } => until,
-        _ => firing.decided.at,
+        _ => firing.queued_since.0.as_deref().copied().unwrap_or(firing.decided.at),
     }
 }
 

@@ -45,6 +45,8 @@ pub(crate) struct LostFiring {
     pub(crate) continues_until: Option<Timestamp>,
     pub(crate) runs_for: Since<6, RunsFor>,
     pub(crate) may_have_run: Since<7, MayHaveRun>,
+    /// The end of its deadline or its window. `None` if it must not start again.
+    pub(crate) start_by: Since<10, Option<Timestamp>>,
 }
 
 impl LostFiring {
@@ -59,6 +61,7 @@ impl LostFiring {
             continues_until: firing.may_outlive_lease().then(|| firing.deadline()),
             runs_for: Since(if has_logical_time { runs_for } else { RunsFor::default() }),
             may_have_run: firing.may_have_run,
+            start_by: Since(None),
         }
     }
 }
@@ -86,7 +89,7 @@ impl MachineState {
 
     /// Returns true if a worker can still report the result of this attempt, which ended without a report.
     pub fn awaits_report(&self, firing: FiringId, attempt: AttemptNumber) -> bool {
-        self.unreported.get((firing, attempt)).is_some()
+        self.is_unreported(firing, attempt)
             || self.lost.get((firing, attempt)).is_some()
             || self.may_be_orphaned(firing, attempt)
     }
@@ -94,7 +97,25 @@ impl MachineState {
     pub(crate) fn add_unreported(&mut self, firing: FiringId, attempt: AttemptNumber) {
         let quota = self.table_quota(self.capacities.unreported);
         let tenant = self.schedules.get(&firing.uid).map_or("", |schedule| schedule.name.namespace());
-        self.unreported.insert((firing, attempt), tenant, quota);
+        if let Some(evicted) = self.unreported.insert((firing, attempt), tenant, quota) {
+            self.sessions.remove(evicted);
+        }
+    }
+
+    /// Returns true if this attempt of a worker has ended without a report, and none has come since.
+    pub fn is_unreported(&self, firing: FiringId, attempt: AttemptNumber) -> bool {
+        self.unreported.get((firing, attempt)).is_some()
+    }
+
+    /// Returns true if a firing has failed only because the worker of this attempt was silent, and could still start at
+    /// `now` if it turns out that it never has: it is within its deadline and its window, its schedule is not paused, and
+    /// nobody has run it again or discarded it.
+    pub fn can_start_again(&self, firing: FiringId, attempt: AttemptNumber, now: Timestamp) -> bool {
+        let start_by = self.lost.get((firing, attempt)).and_then(|lost| lost.start_by.0);
+        start_by.is_some_and(|start_by| now < start_by)
+            && self.is_unreported(firing, attempt)
+            && self.dead_letters.get(firing).is_some()
+            && self.schedule(firing.uid).is_some_and(|schedule| !schedule.is_paused())
     }
 
     pub(crate) fn add_lost(&mut self, lost: LostFiring) {

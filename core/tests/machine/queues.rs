@@ -164,6 +164,8 @@ impl Simulation {
             namespaces: Since::default(),
             owners: Since::default(),
             is_alone: Since::default(),
+            session: Default::default(),
+            is_final: Default::default(),
         };
         let opens = query::queue_opens_at(&self.machine, &queue.into(), None, self.now);
         let expected = self.naive.take(queue, take.most, self.now);
@@ -240,6 +242,7 @@ impl Simulation {
             ttl: Span::from_secs(1 + self.rng.below(20)),
             checkpoint: Default::default(),
             sequence: Default::default(),
+            is_starting: Default::default(),
         };
         let extended = self.work(LeaseOps { extends: vec![extend], ..LeaseOps::default() }).extended[0];
         assert_eq!(extended.is_ok(), item.leased && !is_old, "seed {}: {extended:?}", self.seed);

@@ -124,6 +124,8 @@ impl World {
             namespaces: Since::default(),
             owners: Since::default(),
             is_alone: Since::default(),
+            session: Default::default(),
+            is_final: Default::default(),
         }
     }
 
@@ -152,6 +154,7 @@ impl World {
                 ttl,
                 checkpoint: Default::default(),
                 sequence: Default::default(),
+                is_starting: Default::default(),
             })
             .collect()
     }

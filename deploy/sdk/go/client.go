@@ -25,7 +25,7 @@ import (
 
 const (
 	// userAgent has the version of this package.
-	userAgent = "campanile-go/0.3.0"
+	userAgent = "campanile-go/0.4.0"
 	// defaultEndpoint is the address of `campanile serve --dev`.
 	defaultEndpoint = "http://127.0.0.1:7700"
 	// defaultTimeout limits a request with its retries, unless its context has a deadline.
@@ -125,6 +125,8 @@ type request struct {
 	traceparent string
 	// prefer, if set, is the header with options that older nodes must ignore.
 	prefer string
+	// session, if set, is the id under which the cluster records the leases of the response.
+	session string
 	// onFailure, if set, is called each time that all endpoints have failed.
 	onFailure func(error)
 	// onSuccess, if set, gets the header of the successful response.
@@ -263,6 +265,9 @@ func (c *Client) try(ctx context.Context, index int, via *route, r request, body
 	}
 	if r.prefer != "" {
 		httpRequest.Header.Set("Prefer", r.prefer)
+	}
+	if r.session != "" {
+		httpRequest.Header.Set("Campanile-Session", r.session)
 	}
 	if r.traceparent != "" {
 		httpRequest.Header.Set("Traceparent", r.traceparent)

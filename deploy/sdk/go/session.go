@@ -81,6 +81,8 @@ func (s *session) end(r *openRequest, leases []*lease) []*lease {
 	if len(leases) < arrived {
 		// Otherwise no lease would ever start on a link that is slower than the grace period.
 		s.extraGrace = min(2*(firstGrace+s.extraGrace), longestGrace) - firstGrace
+	} else if slices.ContainsFunc(leases, func(l *lease) bool { return s.missingSince[l.ID].IsZero() }) {
+		s.extraGrace = max((s.extraGrace-firstGrace)/2, 0)
 	}
 	for _, l := range leases {
 		s.received[l.ID] = l.FencingToken

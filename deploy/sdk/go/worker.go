@@ -287,8 +287,8 @@ func (w *worker) path(action string, namespaces, handlers []string) string {
 }
 
 // prefer returns the header Prefer of a request for leases.
-func (w *worker) prefer(open *openRequest) string {
-	preferences := askAgain + ", process=" + processID() + ", session=" + open.sessionID
+func (w *worker) prefer() string {
+	preferences := askAgain + ", process=" + processID()
 	if w.namespaces.prefer == "" {
 		return preferences
 	}
@@ -320,7 +320,8 @@ func (w *worker) poll(ctx context.Context, count int, wait time.Duration) (pollR
 			path:       w.path("lease", namespaces, inPath),
 			body:       leaseRequest{Worker: w.name, Max: count, TTL: ttl, Wait: durationText(wait), Handlers: inBody},
 			key:        newKey(),
-			prefer:     w.prefer(open),
+			prefer:     w.prefer(),
+			session:    open.sessionID,
 			tryTimeout: wait + tryTimeout,
 			onFailure:  w.onFailure,
 			onSuccess: func(header http.Header) {

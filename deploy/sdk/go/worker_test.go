@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -180,9 +179,8 @@ func TestReportsWaitForJobsThatAreAboutToStart(t *testing.T) {
 func TestWorkerAsksAgainWithoutAPause(t *testing.T) {
 	t.Parallel()
 	var requests atomic.Int64
-	want := regexp.MustCompile("^include-owned, ask-again, process=" + processID() + ", session=[0-9a-f]{32}$")
 	work(t, appWithNode(t, 1, doNothing, func(w http.ResponseWriter, r *http.Request) {
-		if got := r.Header.Get("Prefer"); !want.MatchString(got) {
+		if got := r.Header.Get("Prefer"); got != "include-owned, ask-again, process="+processID() {
 			t.Error(got)
 		}
 		requests.Add(1)

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::runtime::now;
 use super::{ApiRequest, ApiResponse, Client, Error};
@@ -137,6 +137,11 @@ impl Client {
         )
     }
 
+    /// Returns the request that gives back a lease whose job has not started. It can be retried.
+    pub(super) fn requeue_call(&self, lease: &str) -> Result<ApiRequest, Error> {
+        self.with_key(&ApiRequest::post(format!("/v1/leases/{}/requeue", segment(lease)?), json!({})))
+    }
+
     /// Returns a request with several reports that can be retried.
     pub(super) fn batch_call(&self, queue: &str, batch: &SettleBatch) -> Result<ApiRequest, Error> {
         self.with_key(&ApiRequest::post(format!("/v1/queues/{}/settle", segment(queue)?), body(batch)?).raw())
@@ -161,6 +166,11 @@ pub(super) fn heartbeat_call(lease: &str, request: &HeartbeatRequest) -> Result<
 pub(super) fn watch_call(lease: &str, wait: Duration) -> Result<ApiRequest, Error> {
     let call = ApiRequest::get(format!("/v1/leases/{}", segment(lease)?));
     Ok(call.query("wait", &format!("{}ms", wait.as_millis())).raw().attempt_timeout(wait + RPC_TIMEOUT))
+}
+
+/// Returns the request that lists the leases of a session.
+pub(super) fn session_call(queue: &str, session: &str) -> Result<ApiRequest, Error> {
+    Ok(ApiRequest::get(format!("/v1/queues/{}/leases", segment(queue)?)).query("session", session).raw())
 }
 
 /// Returns the request that takes a worker off the list of a queue.

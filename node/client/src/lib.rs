@@ -89,6 +89,7 @@ pub struct Client {
     states: Arc<[EndpointState]>,
     /// True if the requests are meant for one particular node, whatever its health.
     is_pinned: bool,
+    commit_time: Arc<worker::CommitTime>,
     simulated_host: Option<Arc<dyn SimulatedHost>>,
 }
 
@@ -148,6 +149,7 @@ impl Client {
             preferred: Arc::default(),
             states,
             is_pinned: false,
+            commit_time: Arc::default(),
             simulated_host: None,
         })
     }
@@ -188,6 +190,7 @@ impl Client {
             preferred: self.preferred.clone(),
             states: self.states.clone(),
             is_pinned: self.is_pinned,
+            commit_time: self.commit_time.clone(),
             simulated_host: self.simulated_host.clone(),
         }
     }

@@ -23,6 +23,8 @@ pub struct ApiRequest {
     pub(super) last_event: Option<String>,
     /// The header `Prefer`, for options that older nodes must ignore.
     pub(super) prefer: Option<String>,
+    /// The session of a worker.
+    pub(super) session: Option<String>,
     /// Replaces the `User-Agent` of the client.
     pub(super) user_agent: Option<&'static str>,
     /// Receives the headers of the successful response. The released `ApiResponse` cannot get a field for them.
@@ -110,6 +112,7 @@ impl ApiRequest {
             accept: None,
             last_event: None,
             prefer: None,
+            session: None,
             user_agent: None,
             response_headers: None,
         }

@@ -65,7 +65,11 @@ impl Client {
         route.record_response(response.remote_addr());
         let response = self.successful(index, response).await?;
         let (status, headers) = (response.status(), response.headers().clone());
+        let has_length = response.content_length().is_some();
         let bytes = whole_body(endpoint, response).await?;
+        if !has_length && is_cut_off(status, &headers, &bytes) {
+            return Err(TryError::NoResponse("the response is incomplete".to_owned()));
+        }
         let is_text = call.is_raw && !bytes.is_empty();
         if is_text && !headers.contains_key(APPLIED_INDEX) && json(&bytes).is_string() {
             return Err(TryError::Foreign(status.as_u16()));
@@ -206,6 +210,9 @@ fn build_request(http: &reqwest::Client, endpoint: &Endpoint, call: &ApiRequest)
     if let Some(preference) = &call.prefer {
         request = request.header("Prefer", preference);
     }
+    if let Some(id) = &call.session {
+        request = request.header(campanile_api::lease::SESSION, id);
+    }
     if let Some(id) = &call.last_event {
         request = request.header("Last-Event-ID", id);
     }
@@ -242,6 +249,15 @@ fn refused(endpoint: &Endpoint, status: StatusCode, headers: &HeaderMap, body: &
         None if is_size_limit(status.as_u16()) => unexpected_response(endpoint, status),
         None => TryError::Foreign(status.as_u16()),
     }
+}
+
+/// Returns true if a body that ends with its connection has ended too early. Only its content can show that.
+fn is_cut_off(status: StatusCode, headers: &HeaderMap, bytes: &[u8]) -> bool {
+    let is_json =
+        headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    is_json
+        && status != StatusCode::NO_CONTENT
+        && serde_json::from_slice::<serde::de::IgnoredAny>(bytes).is_err()
 }
 
 /// Parses a body: a string if it is not JSON, null if it is empty.

@@ -11,6 +11,9 @@
 //! [`LeasedFiring::fencing_token`] protects the data: everything that the job writes to should
 //! compare it.
 //!
+//! Every few seconds, the worker lists the leases in its name, and gives back those that have never reached it. So no job is
+//! lost with a response.
+//!
 //! Outcomes that are ready together are reported in one request, which also leases firings for their slots.
 //!
 //! Jobs run at least once. The same firing can come again as another attempt, with a greater fencing token. A worker
@@ -66,6 +69,7 @@ mod poll;
 mod renew;
 mod report;
 mod run_job;
+mod session;
 mod suspension;
 
 /// The parts of a worker, for `campanile worker`, which holds each lease in another process. They can change in any
@@ -89,6 +93,7 @@ use campanile_core::definition::ScheduleName;
 use campanile_core::time::Span;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::task::{JoinError, JoinSet};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{Client, Error};
@@ -102,7 +107,8 @@ use holder::Holder;
 pub use job::{Job, LogWriter, Outcome, StopReason};
 use lease_timer::Grant;
 pub use output::JobOutput;
-use poll::Poller;
+use poll::{Poller, SIGN_OFF_TIMEOUT};
+pub(crate) use report::CommitTime;
 use report::JobResult;
 pub(crate) use run_job::Shutdown;
 
@@ -321,6 +327,25 @@ impl Worker {
 
 /// See [`Worker::serve`]. A job can end with the next lease for its slot.
 async fn serve<S, F>(poller: &Poller, start: S, stop: &CancellationToken) -> Result<WorkerStats, Error>
+where
+    S: Fn(Grant, Entry) -> F,
+    F: Future<Output: Into<Ended> + Send> + Send + 'static,
+{
+    let Poller { session, client, options, .. } = poller;
+    let done = tokio::select! {
+        biased;
+        never = Box::pin(session.run(client, &options.queue)) => match never {},
+        done = lease_and_run(poller, start, stop) => done,
+    };
+    let _ = timeout(SIGN_OFF_TIMEOUT, Box::pin(session.close(client, &options.queue))).await;
+    done
+}
+
+async fn lease_and_run<S, F>(
+    poller: &Poller,
+    start: S,
+    stop: &CancellationToken,
+) -> Result<WorkerStats, Error>
 where
     S: Fn(Grant, Entry) -> F,
     F: Future<Output: Into<Ended> + Send> + Send + 'static,

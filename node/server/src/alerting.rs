@@ -34,6 +34,7 @@ mod problems;
 mod refusals;
 mod sender;
 mod slack;
+mod stalls;
 #[cfg(test)]
 mod tests;
 pub(crate) mod view;

@@ -210,6 +210,7 @@ impl Dispatcher {
         drop(in_flight);
         match result {
             Ok(leases) => {
+                self.context.metrics.delays.record(requested_at.elapsed());
                 self.recovered();
                 for (ready, lease) in batch.into_iter().zip(leases) {
                     match lease {

@@ -254,6 +254,8 @@ fn operations() -> Vec<UtoipaMethodRouter<App>> {
         routes!(workers: resume),
         routes!(workers: forget),
         routes!(leases: lease),
+        routes!(leases: list),
+        routes!(leases: requeue),
         routes!(leases: watch),
         routes!(leases: heartbeat),
         routes!(leases: settle),

@@ -342,6 +342,7 @@ mod tests {
             ttl: Span::from_secs(1),
             checkpoint: Default::default(),
             sequence: Default::default(),
+            is_starting: Default::default(),
         };
         LeaseOps { extends: vec![extend; count], ..LeaseOps::default() }
     }
@@ -375,6 +376,8 @@ mod tests {
             request,
             owners: Since::default(),
             is_alone: Since::default(),
+            session: Default::default(),
+            is_final: Default::default(),
         };
         let takes = || LeaseOps { takes: vec![take.clone()], ..LeaseOps::default() };
         assert!(batch.add(command(takes(), 9).0).is_ok());

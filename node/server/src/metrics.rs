@@ -3,6 +3,7 @@
 //! Each [`Metrics`] has its own registry, so that several nodes in one process do not mix. The leader counts decisions,
 //! and each node counts the attempts that it sends. No code depends on these values.
 
+mod delays;
 mod process;
 mod state;
 mod visibility;
@@ -61,6 +62,8 @@ struct ByRoute {
 
 /// The metrics of one node.
 pub struct Metrics {
+    /// For the status of the cluster. It is not exported.
+    pub delays: delays::Delays,
     registry: Registry,
     fired: Family<ByKind, Counter>,
     skipped: Family<ByReason, Counter>,
@@ -93,6 +96,7 @@ impl Metrics {
         let lateness = || Histogram::new(exponential_buckets(0.0005, 1.3, 46));
         let batch = || Histogram::new(exponential_buckets(1.0, 2.0, 13));
         let mut metrics = Self {
+            delays: delays::Delays::default(),
             registry: registry(),
             fired: Family::default(),
             skipped: Family::default(),

@@ -11,6 +11,7 @@ use campanile_core::time::{Span, Timestamp};
 /// Jobs have stopped if work has waited for this long without a commit. The slowest supported disk needs less for three
 /// writes.
 const STOPPED_AFTER: Duration = Duration::from_secs(15);
+const UNKNOWN_CAUSE: &str = "; check the load of the nodes, and the network between them";
 
 /// How the leader gets its work committed. The texts are the reason and the remedy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,6 +34,20 @@ pub(crate) struct Backlog {
     pub(crate) overdue: Option<Timestamp>,
     /// The voters whose disks are slow, each with its write latency.
     pub(crate) slow_disks: Vec<(NodeId, Duration)>,
+}
+
+impl Progress {
+    /// Adds what a node has seen of the jobs themselves: the longest `delay`, if they were late repeatedly. The log does not
+    /// show a leader that lacks CPU time, or a lossy link to it.
+    pub(crate) fn with_delay(self, node: NodeId, delay: Option<Duration>) -> Self {
+        match (self, delay) {
+            (Self::OnTime, Some(delay)) => Self::Late(format!(
+                "jobs start late: node {node} has taken up to {} to start them{UNKNOWN_CAUSE}",
+                rounded(delay)
+            )),
+            (progress, _) => progress,
+        }
+    }
 }
 
 impl Backlog {
@@ -61,7 +76,7 @@ impl Backlog {
         let disks =
             self.slow_disks.iter().map(|(node, latency)| format!("{} on node {node}", rounded(*latency)));
         match disks.collect::<Vec<_>>().join(", ") {
-            disks if disks.is_empty() => "; check the load of the nodes, and the network between them".into(),
+            disks if disks.is_empty() => UNKNOWN_CAUSE.into(),
             disks => format!(", because a write to the disk takes {disks}; move the data to faster disks"),
         }
     }

@@ -41,6 +41,7 @@ mod rollouts;
 mod schedules;
 mod scopes;
 mod secrets;
+mod sessions;
 mod stream;
 mod tables;
 mod targets;

@@ -8,15 +8,13 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
 use super::{Inner, status};
-use crate::progress::{self, CommitTracker, DiskTracker, Progress};
+use crate::progress::{self, CommitTracker, DiskTracker, HUNG_WRITE, Progress};
 use crate::runtime::poll_interval;
 use crate::write_timer::WriteTimer;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 /// A sample that comes later than this after its time means that the process was paused.
 const MAX_LATENESS: Duration = Duration::from_millis(750);
-/// A peer whose write has taken this long is not slow but hung, so no timeout waits for it.
-const HUNG_WRITE: Duration = Duration::from_secs(30);
 /// An election that has not succeeded after this time may need longer timeouts. With fast disks, it takes half as long.
 const SLOW_ELECTION: Duration = Duration::from_secs(1);
 /// An election timeout must last this many writes: the candidate and then a voter each wait for a write in progress, and
@@ -48,13 +46,14 @@ pub(crate) async fn run(inner: Weak<Inner>, writes: WriteTimer) {
             quorum_latency: quorum_latency(&inner, write_latency),
             is_disk_degraded: false,
             commit_delay: commits.delay(),
+            slowest_commit: commits.slowest(),
             stalled_for: commits.stalled_for(),
         };
         progress.is_disk_degraded = disk.is_degraded(progress.is_outlier());
         inner.peer_service.progress.send_replace(progress);
 
         let latency = progress.quorum_latency.map_or(Duration::ZERO, |quorum| quorum.max(write_latency));
-        let needed = election.timeout(status::leader_with_quorum(&inner).is_some(), latency);
+        let needed = election.timeout(status::leader_with_quorum(&inner).is_some(), latency.min(HUNG_WRITE));
         inner.pace.set_for_disks(needed, inner.options.election_min);
     }
 }

@@ -9,6 +9,7 @@
 //! - `FAULT_SCHEDULE`: faults as a run prints them, instead of random ones
 //! - `TRACE=1`: print the last 100,000 events
 //! - `SHRINK`: maximum number of runs to shrink the faults of a failure; 0 to disable
+//! - `SHRINK_TIMEOUT`: real time in seconds after which the shrinking of one failure ends
 //! - `SEED_TIMEOUT`: maximum real time of one run in seconds
 //! - `SOAK=1` with `DAYS` and `SCHEDULES`: run a cluster without faults for months
 //! - `MUTANT`: known bugs to enable one at a time, or `all`, in a build with the feature `mutants`; succeeds if each
@@ -131,7 +132,8 @@ fn run_soak() -> ExitCode {
 fn shrink_and_print(finished: &SeedResult, runs: usize) {
     let Some((name, _)) = finished.report.found.details.first() else { return };
     let seed = finished.config.seed;
-    let shrunk = shrink(&finished.config, name, runs, run_catching_panics);
+    let until = Instant::now() + Duration::from_secs(env_number("SHRINK_TIMEOUT", 90));
+    let shrunk = shrink(&finished.config, name, runs, &|| Instant::now() < until, run_catching_panics);
     println!("\nseed {seed}: {name}: cut down in {} runs to {} min and", shrunk.runs, shrunk.config.minutes);
     print!("{}", shrunk.config.faults());
     for (name, what) in &shrunk.report.found.details {

@@ -16,5 +16,6 @@ mod requests;
 mod schedule_times;
 mod selection;
 mod slow_disks;
+mod starts;
 mod timers;
 mod workers;

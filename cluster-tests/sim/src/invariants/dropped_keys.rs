@@ -34,7 +34,8 @@ pub(super) struct KeyedReply<'a> {
     is_lease: bool,
 }
 
-/// Returns the replies of an entry that have a key. Rejections and empty lists of leases are not remembered.
+/// Returns the replies of an entry that have a key. Rejections are not remembered, nor an empty list of leases unless
+/// the request asks for that.
 pub(super) fn keyed_replies<'a>(step: &CommittedEntry<'a>) -> Vec<KeyedReply<'a>> {
     let mut replies = Vec::new();
     let mut add = |request: &'a RequestMeta, reply, has_rows, is_lease| {
@@ -44,7 +45,9 @@ pub(super) fn keyed_replies<'a>(step: &CommittedEntry<'a>) -> Vec<KeyedReply<'a>
         _ if !is_admitted(step) => {}
         (Operation::LeaseOps(work), Reply::LeaseOpsResult(worked)) => {
             for (take, taken) in work.takes.iter().zip(&worked.taken) {
-                if let Some(leased) = taken.as_ref().ok().filter(|leased| !leased.is_empty()) {
+                if let Some(leased) =
+                    taken.as_ref().ok().filter(|leased| !leased.is_empty() || take.is_final.0)
+                {
                     add(&take.request, Reply::Leased(leased.clone()), false, true);
                 }
             }

@@ -312,7 +312,11 @@ impl HistoryBuilder {
     }
 
     pub(super) fn take(&mut self, most: u32, key: Option<&str>) -> Vec<LeasedFiring> {
-        let (queue, worker, labels) = ("q".into(), "w".into(), WorkerLabels::new());
+        self.take_as("w", most, key)
+    }
+
+    pub(super) fn take_as(&mut self, worker: &str, most: u32, key: Option<&str>) -> Vec<LeasedFiring> {
+        let (queue, worker, labels) = ("q".into(), worker.into(), WorkerLabels::new());
         let take = LeaseFromQueue {
             queue,
             worker,
@@ -324,6 +328,8 @@ impl HistoryBuilder {
             namespaces: Since::default(),
             owners: Since::default(),
             is_alone: Since::default(),
+            session: Default::default(),
+            is_final: Default::default(),
         };
         match self.commit(Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() })) {
             Reply::LeaseOpsResult(worked) => worked.taken[0].clone().unwrap(),

@@ -1,7 +1,8 @@
 //! A schedule whose work succeeds causes no alert, even across failovers.
 //!
 //! The steady sentinel, a schedule that always works, may be reported only if one leader has had the whole grace period
-//! to get its work done. No schedule is reported as failed unless the ledger has a failure.
+//! to get its work done. No schedule is reported as failed unless the ledger has a failure of it, under any of its
+//! names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,19 +30,18 @@ impl Invariant for NoFalseAlarm {
     }
 
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
-        let (mut names, mut first_failures) = (BTreeMap::new(), BTreeMap::new());
+        let (mut names, mut first_failures) = (BTreeSet::new(), BTreeMap::new());
         // Each start of a leader and each success of the steady sentinel: when it was committed, and from when work can be
         // due. With slow disks, a success is committed long after the next run was due.
         let mut fresh_starts = BTreeSet::<(Timestamp, Timestamp)>::new();
         for (_, row) in end.rows {
             match &row.event {
-                Event::Defined { uid, name, .. } => _ = names.insert(*uid, name.as_str()),
+                Event::Defined { uid, name, .. } => _ = names.insert((*uid, name.as_str())),
                 Event::LeaderEpoch { .. } => _ = fresh_starts.insert((row.at, row.at)),
                 Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } => {
-                    let Some(name) = names.get(&firing.uid) else { continue };
                     if state.is_failure() {
-                        first_failures.entry(*name).or_insert(row.at);
-                    } else if *state == FiringResult::Succeeded && *name == STEADY {
+                        first_failures.entry(firing.uid).or_insert(row.at);
+                    } else if *state == FiringResult::Succeeded && names.contains(&(firing.uid, STEADY)) {
                         fresh_starts.insert((row.at, firing.scheduled_at));
                     }
                 }
@@ -51,7 +51,10 @@ impl Invariant for NoFalseAlarm {
         for event in events_for(end.history, |_| true).iter().filter(|event| !is_end(event)) {
             let at = event.first_at.0;
             let is_true = match event.kind.as_str() {
-                "failed" => first_failures.get(event.schedule.as_str()).is_some_and(|first| *first <= at),
+                "failed" => {
+                    let mut failed = first_failures.iter().filter(|(_, first)| **first <= at);
+                    failed.any(|(uid, _)| names.contains(&(*uid, event.schedule.as_str())))
+                }
                 _ => {
                     let mut earlier = fresh_starts.iter().filter(|(committed, _)| *committed < at);
                     event.schedule != STEADY

@@ -36,6 +36,7 @@ pub const WANTED: &[&str] = &[
     "leases asked for",
     "lease beaten",
     "lease settled",
+    "lease requeued",
     "condition held",
     "condition refused",
     "answered at a second try",
@@ -112,6 +113,7 @@ fn operation(call: &Call) -> Option<&'static str> {
         ("GET", ["cluster"]) => "cluster read",
         ("POST", ["queues", _, "lease"]) => "leases asked for",
         ("POST", ["leases", _, "heartbeat"]) => "lease beaten",
+        ("POST", ["leases", _, "requeue"]) => "lease requeued",
         ("POST", ["leases", _, "settle"]) => "lease settled",
         _ => return None,
     })

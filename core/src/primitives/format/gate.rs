@@ -170,4 +170,10 @@ gates! {
         /// An attempt avoids the workers that have failed or refused its firing, and a worker can be paused.
         WorkerPlacement,
     }
+    10 => {
+        /// A run that replaces a waiting one under `catch_up.in_queue` keeps its position in the queue.
+        ReplacementKeepsPosition,
+        /// A lease records the session of its worker, and one whose job has not started can be requeued.
+        WorkerSessions,
+    }
 }

@@ -186,12 +186,12 @@ const PARTS: &[(&str, &str)] = &[
     ("request", "[ key=<key>[ keep=30s][ by=bob]][ origin=host/1]"),
     (
         "take",
-        "take <queue> worker=(w|w|v|u)[ has=gpu][ namespace=a](||| owner=(a|b))[ handlers=(h|a/x)](||||||| alone)[ max=(2|9)][ ttl=5s]<request>",
+        "take <queue> worker=(w|w|v|u)[ has=gpu][ namespace=a](||| owner=(a|b))[ handlers=(h|a/x)](||||||| alone)(| session=1| session=2|| final)[ max=(2|9)][ ttl=5s]<request>",
     ),
     ("settle", "settle <attempt> <result>[ output=text][ present=(w|w,v|w,v,u)]"),
     (
         "result",
-        "(ok|ok|ok|ok|retry[ not-before=<later>]|timeout|refused|refused|gone|not-sent|stopped|broken)",
+        "(ok|ok|ok|ok|retry[ not-before=<later>]|timeout|refused|refused|gone|not-sent|requeue|requeue|stopped|broken)",
     ),
     ("timer", "timer <known> <changes>[ limit=(2200|4400 namespace-limit=4300)]<request>"),
     (
@@ -199,7 +199,10 @@ const PARTS: &[(&str, &str)] = &[
         "(set=(k1|k2|k1,k2,k3) (at=(<soon>|<second>|<earlier>)|delay=(1s|9s))[ payload=(1|<large>)][ if-absent]<trace>|cancel=(k1|k2))",
     ),
     ("trace", "(||| trace=(1|2|3))"),
-    ("progress", "[ checkpoint=(1|2|<large>)(| sequence=(1|2|3))]"),
+    (
+        "progress",
+        "(| starting|[ checkpoint=(1|2|<large>)(| sequence=(1|2|3))]|[ checkpoint=(1|2|<large>)(| sequence=(1|2|3))])",
+    ),
     ("definition", "(<times>|<times>|<times>|<after>|) <target><policy><actions>"),
     ("after", "after=(a/x|a/y|a/x,a/y|a/y,b/x)[ period=(2s|10s|1m)][ wait-for-last]"),
     (

@@ -27,6 +27,7 @@ use super::placement::Placements;
 use super::queue_limits::QueueLimits;
 use super::recovery::Recovery;
 use super::rules::Rules;
+use super::sessions::Sessions;
 use super::tasks::FollowUpTargets;
 use super::{incidents, shares};
 
@@ -52,6 +53,7 @@ pub struct Audit {
     attempt_input: AttemptInput,
     latest: Latest,
     placements: Placements,
+    sessions: Sessions,
     queue_limits: QueueLimits,
     pub cases: BTreeSet<Case>,
     /// The ids of the sets that were staged.
@@ -138,6 +140,7 @@ impl Audit {
         self.attempt_input.check(entry);
         self.latest.check(entry);
         self.placements.check(entry);
+        self.sessions.check(entry);
         self.queue_limits.check(entry);
         shares::check(entry);
         incidents::check(entry);

@@ -17,6 +17,7 @@ mod recovery;
 mod restore;
 mod rules;
 pub mod script;
+mod sessions;
 mod shares;
 mod show;
 mod tasks;
@@ -146,6 +147,7 @@ impl Runner {
             "removed-secrets" => queues::removed_secrets(&self.machine),
             "tokens" => tokens::all(&self.machine, self.now()),
             "timers" => timers::all(&self.machine, &words),
+            "session" => sessions::list(&self.machine, &words),
             "dead_letters" => queues::letters(&self.machine),
             "chains" => queues::chains(&self.machine),
             "health" => health::all(self),

@@ -12,6 +12,7 @@ use campanile_core::model::placement::Alternative;
 use campanile_core::time::{Span, Timestamp};
 
 use super::audit::Entry;
+use super::sessions::is_requeued;
 
 /// How long a retry waits for another worker, according to the manual.
 const BOUNDED_WAIT: Span = Span::from_secs(60);
@@ -74,6 +75,10 @@ impl Placements {
     ) {
         let Some(firing) = entry.before.firing(id) else { return };
         let Some(Holder::Worker(worker)) = firing.lease().map(|lease| &lease.holder) else { return };
+        // "The attempt ends as `not_sent` and does not count, and any worker can lease the firing again."
+        if is_requeued(entry, id, firing.attempt) {
+            return;
+        }
         let (policy, has_other) =
             (&firing.definition.policy, has_alternative(entry, id) && firing.worker.is_none());
         let is_refusal = has_other && result == Some(AttemptResult::NotSent);

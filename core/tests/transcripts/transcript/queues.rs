@@ -15,7 +15,7 @@ use campanile_core::definition::{
 use campanile_core::due::{Served, WorkerRef};
 use campanile_core::follow_up::FollowUpAction;
 use campanile_core::format::{Needs, Since};
-use campanile_core::id::LogIndex;
+use campanile_core::id::{LogIndex, SessionId};
 use campanile_core::machine::Machine;
 use campanile_core::query;
 use campanile_core::queue::{Namespaces, QueueSettings, Rate};
@@ -97,7 +97,7 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
     })
 }
 
-/// `take Q worker=W [has=LABEL] [namespace=N] [owner=N] [handlers=A,B] [alone] [max=N] [ttl=30s] [key=K]`.
+/// `take Q worker=W [has=LABEL] [namespace=N] [owner=N] [handlers=A,B] [alone] [session=N] [final] [max=N] [ttl=30s] [key=K]`.
 fn take(words: &Words) -> LeaseFromQueue {
     LeaseFromQueue {
         queue: words.word(1).into(),
@@ -108,6 +108,8 @@ fn take(words: &Words) -> LeaseFromQueue {
             words.value("handlers").into_iter().flat_map(|names| names.split(',')).map(Into::into).collect(),
         ),
         is_alone: Since(words.flag("alone")),
+        session: Since(words.number("session").map(SessionId)),
+        is_final: Since(words.flag("final")),
         owners: Since(Namespaces(words.value("owner").map(Into::into).into_iter().collect())),
         most: words.number("max").unwrap_or(1) as u32,
         ttl: words.value("ttl").map_or(Span::from_secs(30), span),
@@ -166,7 +168,7 @@ fn workers(words: &Words) -> UpdateWorkers {
     }
 }
 
-/// `extend NAME scheduled_at=… [attempt=N] ttl=30s [checkpoint=C [sequence=N]]`.
+/// `extend NAME scheduled_at=… [attempt=N] ttl=30s [checkpoint=C [sequence=N]] [starting]`.
 fn extend(runner: &Runner, words: &Words) -> ExtendLease {
     let ttl = words.value("ttl").map_or(Span::from_secs(30), span);
     ExtendLease {
@@ -175,6 +177,7 @@ fn extend(runner: &Runner, words: &Words) -> ExtendLease {
         ttl,
         checkpoint: Since(words.value("checkpoint").map(Into::into)),
         sequence: Since(words.number("sequence").unwrap_or(0) as u32),
+        is_starting: Since(words.flag("starting")),
     }
 }
 

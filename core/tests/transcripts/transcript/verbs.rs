@@ -274,7 +274,7 @@ fn begin(runner: &Runner, words: &Words) -> Operation {
     Operation::LeaseOps(LeaseOps::begin(Holder::Node(holder), items))
 }
 
-/// `settle NAME scheduled_at=… [attempt=…] ok|retry|timeout|refused|gone|not-sent|stopped|broken`.
+/// `settle NAME scheduled_at=… [attempt=…] ok|retry|timeout|refused|gone|not-sent|requeue|stopped|broken`.
 fn settle(runner: &Runner, words: &Words) -> Operation {
     let results = [
         ("ok", AttemptResult::Succeeded),
@@ -283,6 +283,7 @@ fn settle(runner: &Runner, words: &Words) -> Operation {
         ("refused", AttemptResult::Refused),
         ("gone", AttemptResult::Gone),
         ("not-sent", AttemptResult::NotSent),
+        ("requeue", AttemptResult::NotSent),
         ("stopped", AttemptResult::Stopped),
         ("broken", AttemptResult::Broken),
     ];
@@ -301,6 +302,7 @@ fn settle(runner: &Runner, words: &Words) -> Operation {
         attempt: attempt(words),
         report,
         alternative,
+        is_requeue: Since(words.flag("requeue")),
     }]))
 }
 

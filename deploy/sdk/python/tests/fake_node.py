@@ -57,6 +57,7 @@ class FakeNode(ThreadingHTTPServer):
         self.paths: list[str] = []
         self.preferences: list[str | None] = []
         """The header `Prefer` of each request for work."""
+        self.sessions: list[str | None] = []
         self.heartbeat_preferences: list[str | None] = []
         self.lease_headers: list[dict[str, str]] = []
         """Further headers of the next responses to such requests."""
@@ -116,6 +117,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.server.paths.append(self.path)
         body = json.loads(self.rfile.read(int(self.headers["content-length"])))
         if kind == "lease":
+            self.server.sessions.append(self.headers["campanile-session"])
             self.server.preferences.append(self.headers["prefer"])
         if kind == "heartbeat":
             self.server.heartbeat_preferences.append(self.headers["prefer"])

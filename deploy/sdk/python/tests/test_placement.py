@@ -23,7 +23,7 @@ def application(node: FakeNode, *namespaces: str) -> Campanile:
 def preference_of(node: FakeNode, *namespaces: str) -> str:
     with running(application(node, *namespaces)):
         wait_until(lambda: node.preferences)
-    return str(node.preferences[0]).partition(", session=")[0]
+    return str(node.preferences[0])
 
 
 def test_requests_offer_to_ask_again_and_name_their_process(

@@ -77,6 +77,9 @@ export class LeaseSession {
     const kept = leases.filter(({ lease }) => !request.requeued.has(lease));
     // Otherwise no lease would ever start on a link that is slower than the grace period.
     if (kept.length < leases.length) this.#grace = Math.min(2 * this.#grace, MAX_GRACE);
+    else if (kept.some(({ lease }) => !this.#missingSince.has(lease))) {
+      this.#grace = Math.max(this.#grace / 2, FIRST_GRACE);
+    }
     for (const { lease, fencing_token } of kept) this.#received.set(lease, fencing_token);
     if (this.#received.size > MAX_RECEIVED) {
       // Under a new id, the cluster lists none of the forgotten leases.

@@ -207,14 +207,17 @@ export class Worker {
     // The leases are measured from here.
     const sent = leaseNow();
     const open = this.#session.begin();
-    const preferences = [ASK_AGAIN, `process=${PROCESS_ID}`, `session=${open.sessionId}`];
+    const preferences = [ASK_AGAIN, `process=${PROCESS_ID}`];
     return {
       path: (verb) => `${this.#path}/${verb}${query({ namespace: namespaces, handler: inPath ? handlers : [] })}`,
       request: wanted && max > 0 ? { worker: this.#name, max, ttl: `${ttl}ms` } : undefined,
       handlers: isNamed && !inPath ? handlers : undefined,
       isNamed,
       namespaces,
-      headers: { prefer: [...this.options.namespaces.preferences, ...preferences].join(", ") },
+      headers: {
+        prefer: [...this.options.namespaces.preferences, ...preferences].join(", "),
+        "campanile-session": open.sessionId,
+      },
       onHeaders: this.#session.noteSupport,
       fill: (leases) => {
         this.#reserved -= reserved;

@@ -88,7 +88,7 @@ test("a worker asks again without a pause, and warns once each time that its nam
     if ([1, 2, 4].includes(index)) response.setHeader("campanile-shared-name", "true");
     response.setHeader("preference-applied", "ask-again").end("[]");
   }
-  assert.match([...preferences].join("\n"), /^include-owned, ask-again, process=[\w-]+, session=[0-9a-f]{32}$/);
+  assert.match([...preferences].join("\n"), /^include-owned, ask-again, process=[\w-]+$/);
   assert.equal(warnings.filter((message) => message.includes("same name")).length, 2);
 });
 

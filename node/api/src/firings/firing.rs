@@ -177,6 +177,15 @@ pub struct Attempt {
 }
 
 impl Attempt {
+    /// The error of an attempt that its worker has requeued.
+    pub const REQUEUED: &str = "the job did not start, because its lease did not reach the worker in time";
+
+    /// Returns true for a [refusal](Self::is_refusal) whose only reason is that the lease has come late or never.
+    #[must_use]
+    pub fn is_requeued(&self) -> bool {
+        self.is_refusal() && self.error.as_deref() == Some(Self::REQUEUED)
+    }
+
     /// Returns true if its worker could not start it, and has left the firing to another one.
     pub fn is_refusal(&self) -> bool {
         self.outcome.as_deref() == Some("not_sent") && matches!(self.holder, LeaseHolder::Worker(_))
@@ -184,6 +193,16 @@ impl Attempt {
 }
 
 impl Firing {
+    /// Returns true if its last attempt has ended without a report. Its job may have run, may still run, or may be run again
+    /// by the cluster when its worker returns, so a re-run could run it twice.
+    #[must_use]
+    pub fn is_unreported(&self) -> bool {
+        let is_of_worker = |attempt: &&Attempt| matches!(attempt.holder, LeaseHolder::Worker(_));
+        let outcome =
+            self.attempts.last().filter(is_of_worker).and_then(|attempt| attempt.outcome.as_deref());
+        outcome == Some(outcome_name(AttemptEnd::LeaseEnded))
+    }
+
     /// Returns the number of its attempts, without [refusals](Attempt::is_refusal).
     pub fn counted_attempts(&self) -> usize {
         self.attempts.iter().filter(|attempt| !attempt.is_refusal()).count()
@@ -258,6 +277,9 @@ impl Attempt {
     pub fn add_late_report(&mut self, report: &AttemptReport) {
         let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         self.output = text(&report.output);
+        if report.result == AttemptResult::NotSent {
+            self.outcome = Some(outcome_name(AttemptEnd::Reported(report.result)).to_owned());
+        }
         self.error = match report.result {
             AttemptResult::Succeeded => {
                 Some("the worker reported success after its lease had ended, which does not count".to_owned())

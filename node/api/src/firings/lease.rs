@@ -45,6 +45,28 @@ pub const MAX_WAIT: Span = Span::from_secs(60);
 pub const ASK_AGAIN: &str = "ask-again";
 /// The header of a response to a worker whose name another process uses too.
 pub const SHARED_NAME: &str = "campanile-shared-name";
+/// The header with the session id of a request for leases. The response has it too, if the cluster records sessions.
+pub const SESSION: &str = "campanile-session";
+/// The value of `Prefer` in a heartbeat for a job that has not started yet.
+pub const STARTING: &str = "starting";
+
+/// The leases that were granted to a session, and have no report yet.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct SessionLeases {
+    /// The leases, also those that have ended without a report.
+    pub leases: Vec<SessionLease>,
+    /// A fencing token. A lease with this token or a lower one that is not in the list will not be in any later list.
+    pub complete_through: u64,
+}
+
+/// A lease in the list of a session.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct SessionLease {
+    /// The id of the lease.
+    pub lease: String,
+}
 
 /// Leases firings from a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]

@@ -578,7 +578,7 @@ fn awaits_output(firing: &Firing) -> bool {
 pub(super) fn attempt_result(attempt: &Attempt) -> String {
     let outcome = match attempt.outcome.as_deref() {
         None => "running",
-        _ if attempt.is_refusal() => "refused to start it",
+        _ if attempt.is_refusal() && !attempt.is_requeued() => "refused to start it",
         // Workers report `failed`. `refused` is the word for a receiver that rejects a webhook permanently.
         Some("refused") if is_by_worker(attempt) => "failed",
         Some(outcome) => outcome,

@@ -16,7 +16,7 @@ use super::attempts::Entry;
 use super::holder::Holder;
 use super::lease_timer::Grant;
 use super::poll::{NewFeature, Poller};
-use super::report::{Attempt, FIRST_TIMEOUT, JobResult, MAX_ROUND, conclude};
+use super::report::{Attempt, JobResult, MAX_ROUND, conclude};
 use super::suspension::SuspensionWatch;
 use super::{MAX_CONCURRENCY, Outcome};
 use crate::ApiRequest;
@@ -145,6 +145,7 @@ impl Sender {
         let Ok(call) = client.batch_call(&options.queue, &batch) else { return };
         let (call, sent, suspension) =
             (self.poller.with_selection(call), Instant::now(), SuspensionWatch::start());
+        let open = self.poller.session.open_request();
         let response = tokio::select! {
             biased;
             response = self.repeat(call, batch.lease.is_some(), until) => response,
@@ -154,7 +155,7 @@ impl Sender {
         let Some(SettleBatchResult { settled, lost, leases, .. }) = response else { return };
         let mut settled: HashMap<_, _> =
             settled.into_iter().map(|settled| ((settled.firing.clone(), settled.attempt), settled)).collect();
-        let (mut leases, sent) = (leases.into_iter(), suspension.correct(sent));
+        let (mut leases, sent) = (open.accept(leases, reports.len()).into_iter(), suspension.correct(sent));
         for Waiting { report, firing, reply, .. } in reports {
             let lost = || lost.iter().find(|lost| lost.lease.parse() == Ok(report.lease));
             let result = settled.remove(&(firing, report.lease.attempt.0)).map(Ok);
@@ -179,13 +180,15 @@ impl Sender {
         asks_for_leases: bool,
         until: Instant,
     ) -> Option<SettleBatchResult> {
-        let (client, mut backoff, mut limit) = (&self.poller.client, Backoff::default(), FIRST_TIMEOUT);
+        let (client, mut backoff, started) = (&self.poller.client, Backoff::default(), Instant::now());
+        let mut limit = client.commit_time.first_timeout();
         loop {
             limit = limit.min(client.timeout());
             call = call.attempt_timeout(limit);
             let response = client.send_to_each(&call, (Instant::now() + MAX_ROUND).into_std()).await;
             let error = match response.and_then(|response| read(&response)) {
                 Ok(result) => {
+                    client.commit_time.set(started.elapsed());
                     self.poller.contact.record(None);
                     return Some(result);
                 }

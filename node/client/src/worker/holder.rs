@@ -1,19 +1,19 @@
 //! Holds one lease, from its check to the report of its outcome. Handlers and commands share these rules.
 
 use std::convert::Infallible;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::attempts::Entry;
 use super::lease_timer::{Grant, LeaseTimer};
 use super::output::OutputUpload;
 use super::renew::LeaseRenewer;
-use super::report::{Attempt, JobResult, deliver};
+use super::report::{Attempt, JobResult, deliver, requeue};
 use super::{Job, Outcome, StopReason};
 use crate::Client;
-use crate::lease::RPC_TIMEOUT;
 use campanile_api::lease::LeasedFiring;
 
 /// Maximum time for uploading the rest of the output before the outcome is reported.
@@ -31,6 +31,12 @@ impl Holder {
     /// Creates the holder of a lease, for work that needs `grace` to stop. Sends no request.
     #[must_use]
     pub fn new(client: Arc<Client>, grant: &Grant, grace: Duration) -> Self {
+        // A node lengthens a lease by the time that commits can take. The process of a supervisor has no other way to know.
+        let granted =
+            Duration::from_millis(grant.leased.until.0.since(grant.leased.started_at.0).as_millis());
+        if let Some(slack) = granted.checked_sub(grant.ttl).filter(|slack| !slack.is_zero()) {
+            client.commit_time.set(slack);
+        }
         let renewer = LeaseRenewer::new(client.clone(), grant, grace);
         let job = Job::new(grant.leased.clone(), renewer.stop.clone(), Some(client));
         Self { renewer, job, upload: OnceLock::new() }
@@ -55,7 +61,13 @@ impl Holder {
         let outcome = tokio::select! {
             biased;
             earlier = self.hold(entry.earlier_final_outcome()) => earlier?,
-            stop = self.job.cancelled() => Outcome::cancelled().after(stop),
+            stop = self.job.cancelled() => match stop {
+                StopReason::Cancelled => Outcome::cancelled(),
+                _ => {
+                    self.give_back(stop.as_str()).await;
+                    return Some(JobResult::Lost);
+                }
+            },
         };
         let result = self.report(&outcome).await;
         if result == JobResult::Settled {
@@ -64,29 +76,42 @@ impl Holder {
         Some(result)
     }
 
-    /// Returns true if enough of the lease is left to start. Sends a heartbeat first if one is due.
+    /// Returns true if enough of the lease is left to start. Sends a heartbeat first if one is due. Otherwise gives the lease
+    /// back, so that the firing can start elsewhere.
     pub async fn start(&self) -> bool {
         let LeasedFiring { firing, schedule, scheduled_at, attempt, fencing_token, .. } = self.job.leased();
         if let Err(why) = self.confirm().await {
-            tracing::warn!(firing, schedule, attempt, fencing_token, why, "job not started");
+            self.give_back(why).await;
             return false;
         }
+        self.renewer.has_started.store(true, Ordering::Relaxed);
         tracing::info!(firing, schedule, %scheduled_at, attempt, fencing_token, "job started");
         let LeaseRenewer { client, leased, .. } = &self.renewer;
         self.upload.get_or_init(|| OutputUpload::start(client, leased, self.job.output()));
         true
     }
 
+    /// Sends heartbeats, however long the cluster takes, until one leaves enough of the lease to start.
     async fn confirm(&self) -> Result<(), &'static str> {
-        let (timer, now) = (self.renewer.timer(), Instant::now());
-        if timer.needs_heartbeat(now) {
-            match timeout_at(timer.stop_at().max(now + RPC_TIMEOUT), self.renewer.heartbeat()).await {
-                Ok(true) => {}
-                Ok(false) => return Err(StopReason::LeaseLost.as_str()),
-                Err(_) => return Err(timer.reason().as_str()),
+        if !self.renewer.timer().needs_heartbeat(Instant::now()) {
+            return Ok(());
+        }
+        while self.renewer.heartbeat().await {
+            let timer = self.renewer.timer();
+            if timer.can_start(Instant::now()) {
+                return Ok(());
+            }
+            if !timer.ends_before_deadline() {
+                return Err("too little of the lease is left");
             }
         }
-        self.renewer.timer().can_start(Instant::now()).then_some(()).ok_or("too little of the lease is left")
+        Err(StopReason::LeaseLost.as_str())
+    }
+
+    async fn give_back(&self, why: &str) {
+        let LeasedFiring { lease, firing, schedule, attempt, fencing_token, .. } = self.job.leased();
+        tracing::warn!(firing, schedule, attempt, fencing_token, why, "job not started");
+        requeue(&self.renewer.client, lease).await;
     }
 
     /// Renews the lease until `work` has ended, and cancels the job when the work must stop.
@@ -116,7 +141,7 @@ impl Holder {
         loop {
             self.lease_end().await;
             // Work that has not started still waits for the heartbeat that confirms its lease.
-            if self.upload.get().is_none() {
+            if !self.renewer.has_started.load(Ordering::Relaxed) {
                 renewed().await;
                 continue;
             }

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::attempts::Attempts;
 use super::contact::Contact;
 use super::lease_timer::{AUTO_TTL, Grant};
+use super::session::{OpenRequest, Session};
 use super::suspension::SuspensionWatch;
 use super::{Options, span};
 use crate::error::describe;
@@ -19,7 +20,9 @@ use crate::lease::{read, sign_off_call};
 use crate::request::RequestBody;
 use crate::retry::Backoff;
 use crate::{ApiRequest, Client, Error};
-use campanile_api::lease::{ASK_AGAIN, LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_LEASES, SHARED_NAME};
+use campanile_api::lease::{
+    ASK_AGAIN, LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_LEASES, SESSION, SHARED_NAME,
+};
 use campanile_api::time::DurationText;
 
 /// How long to wait for a pending lease request after `stop`. In a busy queue the node may be granting
@@ -37,8 +40,9 @@ const OVERDUE_REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 const NEW_TOKEN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a worker leaves out a part of the API after a node of an older release has rejected it.
 const FEATURE_RETRY_DELAY: Duration = Duration::from_secs(60);
-/// Maximum time for each of the last requests: the repeat of an abandoned lease request, and the sign-off.
-const SIGN_OFF_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time for each of the last requests: the repeat of an abandoned lease request, the last list of the session, and
+/// the sign-off.
+pub(super) const SIGN_OFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Tells this process from another one that uses the same name.
 static PROCESS_ID: LazyLock<String> = LazyLock::new(|| crate::random_key().unwrap_or_default());
@@ -49,6 +53,7 @@ pub(super) struct Poller {
     pub(super) client: Arc<Client>,
     pub(super) options: Options,
     pub(super) attempts: Attempts,
+    pub(super) session: Arc<Session>,
     pub(super) namespaces: Vec<String>,
     /// Lists of further namespaces to ask for, unless the nodes are too old for that. Requests use the first list,
     /// which is dropped if the token does not allow it.
@@ -87,13 +92,14 @@ impl NewFeature {
     }
 }
 
-/// A lease request that is repeated until a node responds. It keeps its key, because only that recovers leases whose
-/// response was lost. If they are old by then, a heartbeat confirms them before their jobs start.
+/// A lease request that is repeated until a node responds. It keeps its key, because that is the fastest way to get leases
+/// whose response was lost. If they are old by then, a heartbeat confirms them before their jobs start.
 struct Request {
     call: ApiRequest,
     /// Time of the first try, and start of the lease timers.
     sent: Instant,
     suspension: SuspensionWatch,
+    open: OpenRequest,
 }
 
 impl Request {
@@ -112,6 +118,7 @@ impl Poller {
             client: Arc::new(client),
             options,
             attempts: Attempts::default(),
+            session: Session::new(),
             namespaces: Vec::new(),
             own_namespaces: Mutex::default(),
             handlers: Vec::new(),
@@ -170,7 +177,7 @@ impl Poller {
                     if backoff.has_waited() {
                         tracing::info!(queue = self.options.queue, "the cluster responds again");
                     }
-                    return Ok(self.grants(leases, free, &request, stop).await);
+                    return Ok(self.grants(leases, free, request, stop).await);
                 }
                 Some(Err(error)) => error,
             };
@@ -276,7 +283,12 @@ impl Poller {
     fn request(&self, free: usize, wait: Duration) -> Result<Request, Error> {
         let call = self.client.lease_call(&self.options.queue, &self.lease_request(free, wait))?;
         let call = ApiRequest { response_headers: Some(Arc::default()), ..self.with_selection(call) };
-        Ok(Request { call, sent: Instant::now(), suspension: SuspensionWatch::start() })
+        Ok(Request {
+            call,
+            sent: Instant::now(),
+            suspension: SuspensionWatch::start(),
+            open: self.session.open_request(),
+        })
     }
 
     /// Returns the body of a request for `free` leases.
@@ -303,12 +315,13 @@ impl Poller {
         }
     }
 
-    /// Adds the user agent, the permanence, and the filters for namespaces and handlers to a request.
+    /// Adds the user agent, the session, the permanence, and the filters for namespaces and handlers to a request.
     pub(super) fn with_selection(&self, mut call: ApiRequest) -> ApiRequest {
         call.user_agent = self.user_agent;
         let own = self.own_namespaces().first().filter(|_| self.namespace_filter.is_usable()).cloned();
         let owned = if own.is_some() { "include-owned, " } else { "" };
         call.prefer = Some(format!("{owned}{ASK_AGAIN}, process={}", self.process_id));
+        call.session = Some(self.session.id()).filter(|id| !id.is_empty());
         let namespaces = self.namespaces.iter().chain(own.iter().flatten());
         let mut call = namespaces.fold(call, |call, namespace| call.query("namespace", namespace));
         if self.handlers.len() <= state::MAX_HANDLERS && self.handler_filter.is_usable() {
@@ -384,10 +397,13 @@ impl Poller {
         &self,
         leases: Vec<LeasedFiring>,
         free: usize,
-        request: &Request,
+        request: Request,
         stop: &CancellationToken,
     ) -> Option<Vec<Grant>> {
         self.was_accepted.store(true, Ordering::Relaxed);
+        if request.response_header(SESSION).is_some() {
+            self.session.set_recorded();
+        }
         let shares_name = request.response_header(SHARED_NAME).is_some();
         let has_warned = self.shares_name.swap(shares_name, Ordering::Relaxed);
         if shares_name && !has_warned {
@@ -402,8 +418,7 @@ impl Poller {
             until_stopped(stop, sleep(MIN_POLL_INTERVAL.saturating_sub(request.sent.elapsed()))).await?;
         }
         let sent = request.suspension.correct(request.sent);
-        // A node must not return more leases than requested. Extra leases expire.
-        Some(leases.into_iter().take(free).map(|leased| self.grant(leased, sent)).collect())
+        Some(request.open.accept(leases, free).into_iter().map(|leased| self.grant(leased, sent)).collect())
     }
 }
 

@@ -1,6 +1,7 @@
 //! Renews a lease with heartbeats, and says when its work must stop.
 
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::lease::{heartbeat_call, read, watch_call};
 use crate::retry::Backoff;
 use crate::watched::Watched;
 use crate::{Client, Error};
-use campanile_api::lease::{HeartbeatRequest, HeartbeatResponse, LeasedFiring};
+use campanile_api::lease::{HeartbeatRequest, HeartbeatResponse, LeasedFiring, STARTING};
 use campanile_api::time::DurationText;
 
 /// Time between two requests that wait for a cancellation, and before the first one. Short jobs send none.
@@ -35,6 +36,8 @@ pub(super) struct LeaseRenewer {
     pub(super) leased: Arc<LeasedFiring>,
     pub(super) timer: Watched<LeaseTimer>,
     pub(super) stop: Watched<Option<StopReason>>,
+    /// False until the job starts. No heartbeat revives a lease that has ended before.
+    pub(super) has_started: AtomicBool,
     /// The suspension that `timer` has not counted yet.
     suspension: Mutex<SuspensionWatch>,
 }
@@ -44,7 +47,14 @@ impl LeaseRenewer {
     pub(super) fn new(client: Arc<Client>, grant: &Grant, grace: Duration) -> Self {
         let timer = Watched::new(LeaseTimer::new(grant, grace));
         let suspension = Mutex::new(SuspensionWatch::start());
-        Self { client, leased: grant.leased.clone(), timer, stop: Watched::new(None), suspension }
+        Self {
+            client,
+            leased: grant.leased.clone(),
+            timer,
+            stop: Watched::new(None),
+            has_started: false.into(),
+            suspension,
+        }
     }
 
     pub(super) fn timer(&self) -> LeaseTimer {
@@ -145,8 +155,9 @@ impl LeaseRenewer {
     async fn send_heartbeat(&self, now: Instant, failed_rounds: u32) -> Result<HeartbeatResponse, Error> {
         let timer = self.timer();
         let request = HeartbeatRequest { ttl: Some(DurationText(span(timer.ttl_at(now)))) };
-        let call = heartbeat_call(&self.leased.lease, &request)?
+        let mut call = heartbeat_call(&self.leased.lease, &request)?
             .attempt_timeout(timer.attempt_timeout(failed_rounds).min(self.client.timeout()));
+        call.prefer = (!self.has_started.load(Ordering::Relaxed)).then(|| STARTING.to_owned());
         read(&self.client.send_to_each(&call, (Instant::now() + MAX_ROUND).into_std()).await?)
     }
 

@@ -1,12 +1,13 @@
 //! Reports the outcome of an attempt until the cluster accepts or rejects it.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 
-use super::Outcome;
+use super::{Outcome, span};
 use crate::error::describe;
 use crate::lease::read;
 use crate::request::RequestBody;
@@ -15,10 +16,27 @@ use crate::runtime::now;
 use crate::{Client, Error};
 use campanile_api::lease::{LeasedFiring, SettleRequest, SettleResponse};
 
-/// Time for a node to respond to the first try. It leaves time for other nodes, and doubles after each round.
-pub(super) const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for a node to respond to the first try while commits are fast. It leaves time for other nodes, and doubles after each
+/// round.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum duration of one round over all nodes.
 pub(super) const MAX_ROUND: Duration = Duration::from_secs(60);
+
+/// How long the last report of a client has taken, in milliseconds. Each try of a report is a commit, so a timeout that is too
+/// short for slow disks only adds to their work.
+#[derive(Debug, Default)]
+pub(crate) struct CommitTime(AtomicU64);
+
+impl CommitTime {
+    pub(super) fn set(&self, time: Duration) {
+        self.0.store(span(time).as_millis(), Ordering::Relaxed);
+    }
+
+    /// Returns the time for a node to respond to the first try of a report.
+    pub(super) fn first_timeout(&self) -> Duration {
+        FIRST_TIMEOUT.max(2 * Duration::from_millis(self.0.load(Ordering::Relaxed)))
+    }
+}
 
 /// Identifies an attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +89,19 @@ pub async fn deliver(client: &Client, attempt: &Attempt, outcome: &Outcome) -> J
     conclude(attempt, outcome, result.map_err(|why| describe(&why)))
 }
 
+/// Gives back a lease whose job has not started, and retries until a node responds. With nodes that do not know the request,
+/// the lease expires.
+pub(super) async fn requeue(client: &Client, lease: &str) {
+    let Ok(call) = client.requeue_call(lease) else { return };
+    let mut backoff = Backoff::default();
+    while let Err(error) = client.send_to_each(&call, now() + MAX_ROUND).await
+        && error.is_retryable()
+        && !error.has_code("upgrade_required")
+    {
+        sleep(backoff.next()).await;
+    }
+}
+
 /// Logs what the cluster has responded to a report.
 pub(super) fn conclude(
     reported: &Attempt,
@@ -102,12 +133,15 @@ async fn settle(
     if let Some(RequestBody::Json(Value::Object(body))) = &mut call.body {
         body.extend(details);
     }
-    let (mut backoff, mut limit) = (Backoff::default(), FIRST_TIMEOUT);
+    let (mut backoff, mut limit, started) = (Backoff::default(), client.commit_time.first_timeout(), now());
     loop {
         limit = limit.min(client.timeout());
         call = call.attempt_timeout(limit);
         let error = match client.send_to_each(&call, now() + MAX_ROUND).await {
-            Ok(response) => return read(&response),
+            Ok(response) => {
+                client.commit_time.set(now() - started);
+                return read(&response);
+            }
             Err(error) => error,
         };
         // A token can be replaced or get its permission back, and a proxy can respond in place of a node.

@@ -48,7 +48,12 @@ async fn attempt(
     reporter: &Reporter,
     shutdown: &Shutdown,
 ) -> Ended {
-    if let Some(result) = holder.after_earlier(entry).await {
+    let earlier = tokio::select! {
+        biased;
+        earlier = holder.after_earlier(entry) => earlier,
+        () = shutdown.gives_up(holder) => Some(JobResult::Lost),
+    };
+    if let Some(result) = earlier {
         return result.into();
     }
     let is_started = tokio::select! {

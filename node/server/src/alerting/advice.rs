@@ -1,5 +1,7 @@
 //! The command lines that alerts and incidents advise. Each touches only the incident that it is advised for.
 
+use campanile_api::firing::Firing;
+
 /// Returns the command that runs each of these schedules once more. It names their namespace if they have only one,
 /// because an operator's token also covers the part of the incident that belongs to other teams.
 pub(super) fn rerun<'a>(incident: &str, schedules: impl IntoIterator<Item = &'a str>) -> String {
@@ -10,6 +12,15 @@ pub(super) fn rerun<'a>(incident: &str, schedules: impl IntoIterator<Item = &'a 
         Some(first) if namespaces.all(|other| other == first) => format!("{command} --namespace {first}"),
         _ => command,
     }
+}
+
+/// Returns true if a firing that was reported as failed has run after all, or may have. No re-run is advised for it.
+pub(super) fn may_have_run(firing: &Firing) -> bool {
+    firing.state == "succeeded" || firing.is_unreported()
+}
+
+pub(super) fn rerun_firing(id: impl std::fmt::Display) -> String {
+    format!("campanile firing rerun {id}")
 }
 
 /// Returns the command that keeps further jobs away from a worker.

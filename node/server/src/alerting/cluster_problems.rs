@@ -12,17 +12,22 @@ use campanile_api::cluster as api;
 use campanile_core::command::{Operation, UpdateProblems};
 use campanile_core::format::Gate;
 use campanile_core::problem::ClusterProblem;
+use campanile_core::query;
 use campanile_core::time::{Span, Timestamp};
+use campanile_raft::runtime::poll_interval;
 use futures_util::future::BoxFuture;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 
 use super::problems::CHECKS;
+use super::stalls::StallTracker;
 use crate::clock::Clock;
 use crate::cluster::leadership::{LeaderHandle, LeaderTask};
 
 /// A problem has ended when this many checks in a row have not found it. One is not enough, because a node that has
 /// just started may not have detected it again.
 const CHECKS_TO_END: u64 = 3;
+/// The precision with which the end of a stall is recorded.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Asks all nodes what is wrong.
 #[derive(Clone)]
@@ -44,19 +49,41 @@ pub(crate) struct ClusterProblemTask<O> {
     finder: ProblemFinder,
     grace_period: Span,
     tracker: ProblemTracker,
+    stalls: StallTracker,
 }
 
 impl<O: LeaderHandle> ClusterProblemTask<O> {
     /// Creates the task for one term as leader.
     pub(crate) fn new(leader_handle: O, clock: Clock, finder: ProblemFinder, grace_period: Span) -> Self {
         let tracker = ProblemTracker::resume(leader_handle.state().problems().of_cluster());
-        Self { leader_handle, clock, finder, grace_period, tracker }
+        Self { leader_handle, clock, finder, grace_period, tracker, stalls: StallTracker::new(clock.now()) }
+    }
+
+    /// Waits for the next check. Meanwhile, records each stall as soon as it has ended.
+    async fn record_stalls_until(&mut self, until: Instant) {
+        while Instant::now() < until {
+            sleep_until(until.min(Instant::now() + poll_interval(SAMPLE_INTERVAL))).await;
+            let (state, now) = (self.leader_handle.state(), self.clock.now());
+            // A clock that is ahead makes everything look overdue.
+            let due = query::next_due(&state).filter(|_| self.leader_handle.clock_is_trusted(now));
+            let outage_from = self.stalls.sample(due, state.clock(), now);
+            if outage_from.is_some() && state.has(Gate::Problems) {
+                let body =
+                    Operation::UpdateProblems(UpdateProblems { outage_from, ..UpdateProblems::default() });
+                if let Err(why) = self.leader_handle.propose(now, move |_, _| Some(body)).await {
+                    tracing::warn!(%why, "cannot record an outage");
+                }
+            }
+        }
     }
 }
 
 impl<O: LeaderHandle> LeaderTask for ClusterProblemTask<O> {
     async fn step(&mut self) {
-        sleep(Duration::from_millis(self.grace_period.as_millis() / CHECKS)).await;
+        self.record_stalls_until(
+            Instant::now() + Duration::from_millis(self.grace_period.as_millis() / CHECKS),
+        )
+        .await;
         if !self.leader_handle.state().has(Gate::Problems) {
             return;
         }
@@ -66,7 +93,7 @@ impl<O: LeaderHandle> LeaderTask for ClusterProblemTask<O> {
         let at =
             if self.leader_handle.clock_is_trusted(now) { now.max(state.clock()) } else { state.clock() };
         let mut tracker = self.tracker.clone();
-        let outage_from = tracker.check(&found, at);
+        let outage_from = tracker.check(&found, at).filter(|from| !self.stalls.covers(*from));
         let cluster = Some(tracker.lasting()).filter(|lasting| lasting != state.problems().of_cluster());
         if cluster.is_some() || outage_from.is_some() {
             let body = Operation::UpdateProblems(UpdateProblems {

@@ -180,8 +180,14 @@ pub(super) fn section(same: &[&NotifyEvent]) -> Section {
 /// Returns the commands of the first event. Several failures are run again together, and name a worker only if they share it.
 fn next_steps(same: &[&NotifyEvent]) -> Vec<String> {
     let first = same[0];
+    let is_safe = !same.iter().filter_map(|event| event.firing.as_ref()).any(advice::may_have_run);
     match (&first.next[..], &first.incident) {
-        ([of_worker @ .., logs, _], Some(incident)) if same.len() > 1 && first.kind == "failed" => {
+        ([of_worker @ .., logs, last], Some(incident))
+            if same.len() > 1
+                && first.kind == "failed"
+                && is_safe
+                && last.starts_with(&advice::rerun_firing("")) =>
+        {
             let rerun = advice::rerun(incident, same.iter().map(|event| event.schedule.as_str()));
             let of_worker = if common_workers(same).is_empty() { &[] } else { of_worker };
             [of_worker, &[logs.clone(), rerun]].concat()

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_api::firing::Firing;
+use campanile_api::firing::{Attempt, Firing};
 use campanile_api::health::Health;
 use campanile_api::ledger::hex;
 use campanile_api::notify::{NotifyEvent, NotifyMessage};
@@ -51,9 +51,12 @@ pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &
             .filter(|_| position < MAX_RUNS_READ)
             .and_then(|id| records.firing(machine, id).ok().flatten())
         {
-            Some(firing) => with_faulty_worker(with_firing(event, firing), &mut faulty_workers, || {
-                faulty_worker::find(records, machine, machine.schedule(id?.uid)?)
-            }),
+            Some(firing) => {
+                let is_dead_letter = id.is_some_and(|id| machine.dead_letters().get(id).is_some());
+                with_faulty_worker(with_firing(event, firing, is_dead_letter), &mut faulty_workers, || {
+                    faulty_worker::find(records, machine, machine.schedule(id?.uid)?)
+                })
+            }
             None => event,
         }
     };
@@ -188,11 +191,22 @@ pub(super) fn member<'a>(machine: &'a Machine, notice: &Notice) -> Option<&'a Me
 }
 
 /// Adds what only the ledger knows.
-fn with_firing(event: NotifyEvent, firing: Firing) -> NotifyEvent {
+fn with_firing(mut event: NotifyEvent, firing: Firing, is_dead_letter: bool) -> NotifyEvent {
     let last = firing.attempts.last();
     // The response of a webhook can have only a status.
     let status = || Some(format!("HTTP status {}", last?.status?));
+    // The cluster has re-run it by itself, or somebody has decided about it.
+    let is_handled = !is_dead_letter && last.is_some_and(Attempt::is_requeued);
+    if advice::may_have_run(&firing) || is_handled {
+        event.next.retain(|command| *command != advice::rerun_firing(&firing.id));
+    }
     let reason = match event.kind.as_str() {
+        "failed" if firing.state == "succeeded" => {
+            Some("its worker was out of contact, and has since reported a success".into())
+        }
+        "failed" if is_handled => {
+            Some("it had not started, and has since been run again or discarded".into())
+        }
         "failed" => firing.reason.clone().or_else(status),
         "skipped" => firing.reason.clone(),
         _ => event.reason,
@@ -286,7 +300,7 @@ fn next_steps(notice: &Notice, target: Option<&Target>) -> Vec<String> {
         (NoticeKind::ClusterProblem(_), ..) => vec!["campanile status".into()],
         (NoticeKind::WorkerAway(_) | NoticeKind::Waiting(_), ..) => vec!["campanile worker ls".into()],
         (NoticeKind::Failed, _, Some(id)) if !runs_elsewhere => {
-            vec![format!("campanile logs {id}"), format!("campanile firing rerun {id}")]
+            vec![format!("campanile logs {id}"), advice::rerun_firing(id)]
         }
         (_, Some(Reason::Stuck), Some(id)) => {
             vec![format!("campanile logs {id}"), format!("campanile firing cancel {id}")]

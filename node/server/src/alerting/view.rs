@@ -223,7 +223,16 @@ fn describe<'a>(observer: Observer<'a>, visible: &NamespaceFilter, members: &Mem
             ..incident
         };
     }
-    if !is_root && seen.reason() == Some(Reason::Failed) {
+    let awaits_report = |id| {
+        observer
+            .machine
+            .dead_letters()
+            .get(id)
+            .is_some_and(|letter| observer.machine.is_unreported(id, letter.attempts))
+    };
+    // A job whose worker has gone silent may have run.
+    let may_have_run = members.iter().filter_map(|(seen, _)| seen.failure()).any(awaits_report);
+    if !is_root && seen.reason() == Some(Reason::Failed) && !may_have_run {
         incident.next.push(advice::rerun(&incident.id, affected.iter().map(|it| it.name.as_str())));
     }
     let faulty = failing(members).next().filter(|_| incident.machines.len() == 1);

@@ -5,7 +5,7 @@
 //! response: [frame with a JSON head: the workers that the node has seen, or the numbers of its idle ones]
 //! ```
 //! See `peer::request` for the frames. A node that does not respond is left out. Its workers ask another node within
-//! seconds.
+//! seconds, unless only the link to it has failed. So for a placement, a follower also asks the leader what it can see.
 //!
 //! This is also where [placement](campanile_core::model::placement) gets its input. Those answers are cached for a second,
 //! so a flood of failures or of leases costs the other nodes nothing more. A wrong answer only makes a placement worse.
@@ -27,9 +27,9 @@ use campanile_core::roster::WorkerKey;
 use campanile_core::state::MAX_LIVE_WORKERS;
 use campanile_raft::runtime;
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Shared};
+use futures_util::future::{BoxFuture, Shared, join};
 use serde::de::DeserializeOwned;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::handle::ClusterHandle;
 use super::peer::{self, FrameType, forward_frame};
@@ -41,6 +41,8 @@ const REFRESH_AFTER: Duration = Duration::from_secs(1);
 const MAX_AGE: Duration = Duration::from_secs(4);
 /// How long the report of a failure waits for a node that hangs.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long the leader waits for a node when it asks on behalf of a follower.
+const RELAY_TIMEOUT: Duration = Duration::from_millis(250);
 /// The maximum number of leases that are read to find the busy workers of a queue.
 const MAX_LEASES_READ: usize = 10_000;
 
@@ -71,6 +73,11 @@ impl WorkerDirectory {
         Self { local, cluster, present: Cache::new(), busy: Cache::new(), idle_elsewhere: Cache::new() }
     }
 
+    /// Returns how long a worker keeps a lease that has expired, because commits are slow.
+    pub(crate) fn lease_grace(&self) -> Duration {
+        self.cluster.latencies().lease_grace()
+    }
+
     /// Asks all nodes for workers.
     pub(crate) async fn find(&self, query: &WorkerQuery) -> Vec<SeenWorker> {
         self.find_within(query, peer::request::TIMEOUT).await
@@ -78,14 +85,19 @@ impl WorkerDirectory {
 
     async fn find_within(&self, query: &WorkerQuery, within: Duration) -> Vec<SeenWorker> {
         let remote: Vec<SeenWorker> = self.ask_others(&encode_request(query), within).await;
-        let mut found: BTreeMap<WorkerKey, SeenWorker> = BTreeMap::new();
-        for worker in self.local.find(query).into_iter().chain(remote) {
-            match found.entry(worker.key()) {
-                Entry::Vacant(entry) => _ = entry.insert(worker),
-                Entry::Occupied(mut entry) => entry.get_mut().merge(worker),
-            }
-        }
-        found.into_values().take(query.limit).collect()
+        merged(self.local.find(query).into_iter().chain(remote), query.limit)
+    }
+
+    /// Returns the workers that the leader finds. `None` if this node leads, or the leader does not respond in time.
+    async fn find_through_leader(&self, query: &WorkerQuery) -> Option<Vec<SeenWorker>> {
+        let leader = self
+            .cluster
+            .leader()
+            .map(|leader| leader.node)
+            .filter(|leader| *leader != self.cluster.node())?;
+        let request = encode_request(&WorkerQuery { is_relayed: true, ..query.clone() });
+        let response = timeout(PLACEMENT_TIMEOUT, self.cluster.send_to(leader, request, PLACEMENT_TIMEOUT));
+        decode_response(&response.await.ok()?.ok()?)
     }
 
     async fn ask_others<T: DeserializeOwned>(&self, request: &Bytes, within: Duration) -> Vec<T> {
@@ -94,11 +106,17 @@ impl WorkerDirectory {
     }
 
     /// Handles a request of another node. Returns `None` for other frames.
-    pub(crate) fn handle_frame(&self, frame: &Bytes) -> Option<Bytes> {
-        Some(match FrameType::from_frame(frame) {
-            Some(FrameType::IdleWorkers) => forward_frame::encode(&self.idle_here(None), &Bytes::new()),
-            _ => forward_frame::encode(&self.local.find(&decode_request(frame)?), &Bytes::new()),
-        })
+    pub(crate) async fn handle_frame(&self, frame: &Bytes) -> Option<Bytes> {
+        if FrameType::from_frame(frame) == Some(FrameType::IdleWorkers) {
+            return Some(forward_frame::encode(&self.idle_here(None), &Bytes::new()));
+        }
+        let workers = match decode_request(frame)? {
+            query if query.is_relayed => {
+                self.find_within(&WorkerQuery { is_relayed: false, ..query }, RELAY_TIMEOUT).await
+            }
+            query => self.local.find(&query),
+        };
+        Some(forward_frame::encode(&workers, &Bytes::new()))
     }
 
     /// Returns which other worker could run the next attempt of a running firing. After a refusal, a paused worker counts
@@ -140,7 +158,9 @@ impl WorkerDirectory {
     async fn find_present(self: Arc<Self>, (queue, function): QueueFunction) -> Vec<SeenWorker> {
         let query =
             WorkerQuery { queue: Some(queue), function, limit: MAX_LIVE_WORKERS, ..WorkerQuery::default() };
-        let mut workers = self.find_within(&query, PLACEMENT_TIMEOUT).await;
+        let (direct, relayed) =
+            join(self.find_within(&query, PLACEMENT_TIMEOUT), self.find_through_leader(&query)).await;
+        let mut workers = merged(direct.into_iter().chain(relayed.into_iter().flatten()), query.limit);
         let machine = self.cluster.state();
         let holders = async move { lease_holders(&machine).take(MAX_LEASES_READ).collect() };
         let busy = self.busy.get(&(), || holders.boxed()).pending.await;
@@ -190,6 +210,18 @@ impl WorkerDirectory {
         let machine = self.cluster.state();
         self.local.idle(queue, |(queue, name)| machine.roster().pause_of(queue, name).is_some())
     }
+}
+
+/// Combines what several nodes have seen of each worker.
+fn merged(workers: impl Iterator<Item = SeenWorker>, limit: usize) -> Vec<SeenWorker> {
+    let mut found: BTreeMap<WorkerKey, SeenWorker> = BTreeMap::new();
+    for worker in workers {
+        match found.entry(worker.key()) {
+            Entry::Vacant(entry) => _ = entry.insert(worker),
+            Entry::Occupied(mut entry) => entry.get_mut().merge(worker),
+        }
+    }
+    found.into_values().take(limit).collect()
 }
 
 /// Returns the queue and the worker of each lease.
@@ -283,6 +315,7 @@ mod tests {
             after: Some(("q".into(), "w".into())),
             limit: 7,
             function: None,
+            is_relayed: false,
         };
         let request = encode_request(&query);
         let head = br#"{"queue":"q","labels":{"gpu":"yes"},"after":["q","w"],"limit":7}"#;

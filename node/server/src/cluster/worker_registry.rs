@@ -158,8 +158,6 @@ pub(crate) struct RequestDetails<'a> {
 pub(crate) struct WaitingRequest<'a> {
     registry: &'a WorkerRegistry,
     key: WorkerKey,
-    /// True if the last response to the worker has told it to send this request.
-    pub(crate) was_invited: bool,
     /// See [`IdleWorkers::selection`].
     pub(crate) selection: u64,
     /// The caller sets it before it drops the request.
@@ -225,6 +223,9 @@ pub(crate) struct WorkerQuery {
     pub(crate) after: Option<WorkerKey>,
     /// The maximum number of workers.
     pub(crate) limit: usize,
+    /// Asks the node for the workers of all nodes that it reaches. Nodes before format version 10 return only their own.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(crate) is_relayed: bool,
 }
 
 /// A worker, as one node has seen it.
@@ -312,16 +313,9 @@ impl WorkerRegistry {
 
     /// Records that the last request of a worker waits for work.
     pub(crate) fn begin_wait(&self, key: WorkerKey) -> WaitingRequest<'_> {
-        let mut request = WaitingRequest {
-            registry: self,
-            key,
-            was_invited: false,
-            selection: 0,
-            response: Response::None,
-        };
+        let mut request = WaitingRequest { registry: self, key, selection: 0, response: Response::None };
         if let Some(entry) = self.workers().entries.get_mut(&request.key) {
             entry.waiting += 1;
-            request.was_invited = entry.last_response.1 == Response::AskAgain;
             request.selection = entry.selection;
             entry.last_response.1 = Response::Sent;
         }

@@ -136,7 +136,8 @@ impl FiringBuilder {
     fn count_late_report(&mut self, number: u32, at: Timestamp, report: &AttemptReport) {
         if let Some(lost) = self.attempts.iter_mut().find(|attempt| attempt.number == number) {
             // The node does not know when the work of a late report began.
-            *lost = Attempt { sent_at: Some(lost.started_at), ..lost.clone().ended(at, Some(report)) };
+            let ended = lost.clone().ended(at, Some(report));
+            *lost = Attempt { sent_at: ended.sent_at.and(Some(lost.started_at)), ..ended };
         }
     }
 

@@ -1,9 +1,9 @@
-//! Lists outages, the times without a working leader. The index finds them, and the rows after them show their effects.
+//! Lists outages, the times in which no job could start. The index finds them, and the rows from their start on show their effects.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use campanile_core::event::{Event, SkipReason};
+use campanile_core::event::{Event, MIN_OUTAGE, SkipReason};
 use campanile_core::firing::FiringKind;
 use campanile_core::id::ScheduleUid;
 use campanile_core::time::{Span, Timestamp};
@@ -136,9 +136,11 @@ impl HistoryReader<'_> {
     ) -> Result<(Outage, usize), Problem> {
         let mut impacts: BTreeMap<ScheduleUid, ScheduleImpact> = BTreeMap::new();
         let (mut late, mut skipped) = (Vec::new(), BTreeMap::<String, u64>::new());
-        let inside = |scheduled_at: Timestamp| scheduled_at > from && scheduled_at <= to;
+        let inside = |scheduled_at: Timestamp| scheduled_at >= from && scheduled_at <= to;
         let (mut scanned, store) = (0, self.store);
-        let more = store.for_each_row(Some(position), bounds.rows.min(store.scan_limit), |_, row| {
+        // A leader that has stalled decides the overdue times before it records the outage.
+        let before = store.first_index_at(from)?.min(position.index).checked_sub(1).map(Position::end_of);
+        let more = store.for_each_row(before, bounds.rows.min(store.scan_limit), |_, row| {
             scanned += 1;
             if row.at > to + EFFECT_WINDOW {
                 return Ok(ControlFlow::Break(()));
@@ -150,7 +152,8 @@ impl HistoryReader<'_> {
             }
             match row.event {
                 Event::Fired { firing, kind: FiringKind::Scheduled | FiringKind::CatchUp, .. }
-                    if inside(firing.scheduled_at) =>
+                    if inside(firing.scheduled_at)
+                        && (row.at >= to || row.at.since(firing.scheduled_at) > MIN_OUTAGE) =>
                 {
                     let lateness = row.at.since(firing.scheduled_at);
                     late.push(lateness.as_millis());

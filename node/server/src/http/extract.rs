@@ -62,7 +62,7 @@ pub(crate) fn single_header<'a>(
     }
 }
 
-/// Returns the preconditions of a write, the media type of its body, its preferences and its trace context.
+/// Returns the preconditions of a write, the media type of its body, its preferences, its session and its trace context.
 ///
 /// Fails with `bad_request` if one of them is repeated or not ASCII.
 pub(crate) fn forwarded_headers(headers: &HeaderMap) -> Result<HeaderMap, Problem> {
@@ -71,7 +71,9 @@ pub(crate) fn forwarded_headers(headers: &HeaderMap) -> Result<HeaderMap, Proble
         single_header(headers, &name)?;
         given.extend(headers.get(&name).map(|value| (name, value.clone())));
     }
-    given.extend(headers.get(PREFER).filter(|it| it.to_str().is_ok()).map(|value| (PREFER, value.clone())));
+    for name in [PREFER, HeaderName::from_static(campanile_api::lease::SESSION)] {
+        given.extend(headers.get(&name).filter(|it| it.to_str().is_ok()).map(|value| (name, value.clone())));
+    }
     // The list of workers shows their clients.
     given.extend(headers.get(header::USER_AGENT).map(|value| (header::USER_AGENT, value.clone())));
     given.extend(

@@ -153,7 +153,7 @@ pub(crate) async fn rerun(
     let (overrides, namespaces) = (overrides(payload, overlap), principal.namespaces());
     let fired = app
         .service
-        .rerun(&caller, id, RerunOptions { overrides, if_idle, ignore_upstream, namespaces })
+        .rerun(&caller, id, RerunOptions { overrides, if_idle, ignore_upstream, namespaces, unstarted: None })
         .await?;
     Ok(json(StatusCode::ACCEPTED, &app.service.decided(&fired)))
 }

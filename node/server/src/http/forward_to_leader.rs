@@ -71,7 +71,8 @@ pub(crate) async fn forward_writes(app: &App, request: Request, next: Next) -> R
 /// Returns true for the requests of workers. Any node can handle them without forwarding the HTTP request.
 fn is_lease_request(path: &str) -> bool {
     let in_queue = path.strip_prefix("/v1/queues/").map(|rest| rest.split('/').skip(1).collect::<Vec<_>>());
-    path.starts_with("/v1/leases/")
+    // A requeue can create a re-run, which the leader plans.
+    path.starts_with("/v1/leases/") && !path.ends_with("/requeue")
         || matches!(in_queue.as_deref(), Some(["lease" | "settle"] | ["workers", _]))
 }
 

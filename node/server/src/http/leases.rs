@@ -1,5 +1,5 @@
-//! Lease requests of workers. Any node accepts them and submits them to the log. They are not forwarded as HTTP
-//! requests.
+//! Lease requests of workers. Any node accepts them and submits them to the log. Only a requeue is forwarded as an
+//! HTTP request.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,9 +9,10 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::response::Response;
 use campanile_api::lease::{
     ASK_AGAIN, HeartbeatResponse, HeartbeatWithCheckpoint, LeaseRequest, LeasedFiring, MAX_HANDLERS,
-    MAX_WAIT, SHARED_NAME, SettleResponse, SettleWithStart, WithHandlers,
+    MAX_WAIT, SESSION, SHARED_NAME, STARTING, SessionLeases, SettleResponse, SettleWithStart, WithHandlers,
 };
 use campanile_api::lease_batch::{SettleBatch, SettleBatchResult};
 use campanile_api::lease_id::LeaseId;
@@ -19,9 +20,11 @@ use campanile_api::object_reader::read;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::queue::check_queue_name;
 use campanile_core::definition::ScheduleName;
+use campanile_core::id::SessionId;
 use campanile_core::state;
 use campanile_core::time::Span;
 use serde::Serialize;
+use sha2::{Digest, Sha256};
 
 use super::App;
 use super::body::{parse_short_or_blocking, read_json};
@@ -58,6 +61,8 @@ const MAX_WORKER_BODY: usize = 256 * 1024;
             have died since. When work arrives, the response is empty and has `Preference-Applied: ask-again`, and the worker \
             must send a new request immediately. `process=ID` is a random id of the process, with which the cluster notices \
             two processes that use one name."),
+        ("Campanile-Session" = Option<String>, Header, description = "A random id, under which the worker can list its leases. \
+            The response has the same header, with the value `true`, if the cluster records sessions."),
         ("Idempotency-Key" = Option<String>, Header, description = "Repeat a request with the same key if its \
             response was lost. You get the same leases."),
     ),
@@ -84,11 +89,12 @@ pub(crate) async fn lease(
     request.worker =
         app.service.identify_worker(&queue, request.worker, &options.namespaces, &principal.access);
     let shares_name = app.service.record_worker(&queue, &request, &options, user_agent(&headers));
+    let has_session = options.session.is_some();
     let (leases, applied) = match app.service.leases.lease(&caller, &queue, &request, options).await? {
         Taken::Leases(leases) => (leases, None),
         Taken::AskAgain => (Vec::new(), Some(ASK_AGAIN)),
     };
-    let mut response = ok(&leases)?;
+    let mut response = confirm_session(&app, has_session, ok(&leases)?);
     for (name, value) in [("preference-applied", applied), (SHARED_NAME, shares_name.then_some("true"))] {
         response
             .headers_mut()
@@ -108,6 +114,7 @@ pub(crate) async fn lease(
         ("handler" = Option<Vec<String>>, Query, description = "As for a lease request."),
         ("permanent" = Option<bool>, Query, description = "As for a lease request."),
         ("Prefer" = Option<String>, Header, description = "As for a lease request."),
+        ("Campanile-Session" = Option<String>, Header, description = "As for a lease request."),
         ("Idempotency-Key" = Option<String>, Header, description = "Repeat a request with the same key if its \
             response was lost. You get the same leases, until 30 seconds after their `ttl`."),
     ),
@@ -135,7 +142,80 @@ pub(crate) async fn settle_batch(
         request.worker = app.service.identify_worker(&queue, name, &options.namespaces, &principal.access);
         app.service.record_worker(&queue, request, &options, user_agent(&headers));
     }
-    commit(&app, pin!(app.service.leases.settle_batch(&caller, &queue, batch, options))).await
+    let has_session = options.session.is_some();
+    let response =
+        commit(&app, pin!(app.service.leases.settle_batch(&caller, &queue, batch, options))).await?;
+    Ok(confirm_session(&app, has_session, response))
+}
+
+fn confirm_session(app: &App, has_session: bool, mut response: Response) -> Response {
+    if has_session && app.service.leases.has_sessions() {
+        response.headers_mut().insert(SESSION, HeaderValue::from_static("true"));
+    }
+    response
+}
+
+/// Returns the number under which the state has a session. Its text cannot be derived from that.
+fn session_id(queue: &str, text: &[u8]) -> SessionId {
+    let hash = Sha256::new().chain_update(queue).chain_update("\n").chain_update(text).finalize();
+    SessionId(u64::from_be_bytes(std::array::from_fn(|position| hash[position])))
+}
+
+/// List the leases of a session.
+///
+/// A response with leases can be lost. So a worker asks for this list every few seconds, and requeues each lease that it has
+/// not received. The node responds from its own state.
+#[utoipa::path(
+    get, path = "/v1/queues/{name}/leases", operation_id = "list_session_leases", tag = "leases",
+    params(
+        ("name" = String, Path, description = "The name of the queue."),
+        ("session" = String, Query, description = "The id that the lease requests had in the header `Campanile-Session`."),
+    ),
+    responses((status = 200, description = "The leases that have no report yet.", body = SessionLeases)),
+)]
+pub(crate) async fn list(
+    State(app): State<App>,
+    Path(queue): Path<String>,
+    mut params: QueryParams,
+) -> ApiResult {
+    let session = params.all("session");
+    params.reject_unknown()?;
+    check_queue_name(&queue)?;
+    let [session] = &session[..] else {
+        return Err(Problem::bad_request(
+            "name one session: add ?session=ID, with the id from the header Campanile-Session",
+        )
+        .into());
+    };
+    ok(&app.service.leases.of_session(session_id(&queue, session.as_bytes())).await?)
+}
+
+/// Give back a lease whose job has not started.
+///
+/// The worker must never start that job. The attempt ends as `not_sent` and does not count, and any worker can lease the
+/// firing again. If the firing has failed because the lease has expired, it is run again, unless its deadline or its window
+/// has passed, its schedule is paused, or its dead letter is gone.
+#[utoipa::path(
+    post, path = "/v1/leases/{lease}/requeue", operation_id = "requeue", tag = "leases",
+    params(
+        ("lease" = String, Path, description = "The id of the lease."),
+        ("Idempotency-Key" = Option<String>, Header, description = "Accepted, but not needed: an attempt is requeued only once."),
+    ),
+    responses(
+        (status = 200, description = "The attempt is recorded as not started.", body = SettleResponse),
+        (status = 409, description = "`lease_lost`: the attempt has ended, and the state of its firing stays as it is."),
+    ),
+)]
+pub(crate) async fn requeue(
+    State(app): State<App>,
+    Extension(principal): Extension<Principal>,
+    Extension(caller): Extension<Caller>,
+    Path(lease): Path<String>,
+    _: NoParams,
+) -> ApiResult {
+    let lease = parse_lease_id(&lease)?;
+    principal.check_lease(&app, lease).await?;
+    ok(&app.service.requeue(&caller, lease).await?)
 }
 
 fn worker_options(
@@ -158,8 +238,17 @@ fn worker_options(
         preference(headers, "include-owned").map(|_| principal.served_namespaces(Vec::new())).transpose()?;
     let asks_again = preference(headers, ASK_AGAIN).is_some();
     let process = preference(headers, "process").map(str::to_owned);
+    let session = headers.get(SESSION).map(|id| session_id(queue, id.as_bytes()));
     with_handlers(
-        WorkerOptions { namespaces, owned_in, is_permanent, handlers: Vec::new(), asks_again, process },
+        WorkerOptions {
+            namespaces,
+            owned_in,
+            is_permanent,
+            handlers: Vec::new(),
+            asks_again,
+            process,
+            session,
+        },
         handlers,
     )
 }
@@ -220,7 +309,8 @@ pub(crate) async fn watch(
         ("lease" = String, Path, description = "The id of the lease."),
         ("Idempotency-Key" = Option<String>, Header, description = "Accepted, but not needed: heartbeats can be repeated."),
         ("Prefer" = Option<String>, Header, description = "`sequence=N` numbers the checkpoints of an attempt from 1, so \
-            that a delayed request cannot replace a newer checkpoint."),
+            that a delayed request cannot replace a newer checkpoint. `starting` says that the job has not started yet; the \
+            heartbeat then fails after the end of the lease, also if the work may outlive it."),
     ),
     request_body(content = HeartbeatWithCheckpoint, description = "All fields are optional."),
     responses((status = 200, description = "The lease was extended.", body = HeartbeatResponse)),
@@ -240,7 +330,8 @@ pub(crate) async fn heartbeat(
     let checkpoint = Some(checkpoint.0).filter(|text| !text.is_empty());
     let sequence = preference(&headers, "sequence").and_then(|text| text.parse::<u32>().ok());
     let ttl = heartbeat.ttl.map(|ttl| ttl.0);
-    commit(&app, pin!(app.service.leases.heartbeat(lease, ttl, checkpoint, sequence))).await
+    let is_starting = preference(&headers, STARTING).is_some();
+    commit(&app, pin!(app.service.leases.heartbeat(lease, ttl, checkpoint, sequence, is_starting))).await
 }
 
 /// Report the result of an attempt.

@@ -37,6 +37,7 @@ use crate::clock::Clock;
 use crate::cluster::leadership::LeaderHandle;
 use crate::cluster::worker_directory::WorkerDirectory;
 use crate::metrics::{InFlightGauge, Metrics};
+use crate::progress::rounded;
 
 /// Maximum sleep. A change of the wall clock is noticed within this time.
 const MAX_SLEEP: Duration = Duration::from_millis(250);
@@ -95,6 +96,8 @@ pub struct Ticker<O> {
     in_flight: VecDeque<Proposed>,
     /// The last time at which the expired leases and deadlines were handled: there were none, or their tick was applied.
     checked_at: Option<Timestamp>,
+    /// The last time at which nothing was due.
+    caught_up_at: Instant,
     backlog: Option<Backlog>,
     workers: Option<Arc<WorkerDirectory>>,
 }
@@ -113,6 +116,7 @@ impl<O: LeaderHandle> Ticker<O> {
             failing: false,
             in_flight: VecDeque::new(),
             checked_at: None,
+            caught_up_at: Instant::now(),
             backlog: None,
             workers: None,
         }
@@ -150,6 +154,7 @@ impl<O: LeaderHandle> LeaderTask for Ticker<O> {
                 self.propose(now, Tick::default());
             }
             None => {
+                self.caught_up_at = Instant::now();
                 self.set_batch_limit(self.options.instants_per_tick);
                 self.sleep(&view, now).await;
             }
@@ -171,12 +176,32 @@ impl<O: LeaderHandle> Ticker<O> {
         if self.has_full_tick() {
             return run_blocking_if(many, || self.planner.schedules_without(view, now, &taken));
         }
-        let Some(tick) = run_blocking_if(many, || self.planner.tick_without(view, now, &taken)) else {
+        let tick = run_blocking_if(many, || self.planner.tick_without(view, now, &taken));
+        let Some(tick) = tick.and_then(|tick| self.without_leases_in_grace(view, now, tick)) else {
             self.checked_at = Some(now);
             return None;
         };
         let alternatives = Since(self.alternatives(view, tick.lease_ends.iter().map(|(id, _)| *id)));
         Some(Tick { stalled_for: Since(self.stall(view, now)), alternatives, ..tick })
+    }
+
+    /// Leaves out the leases of workers that have expired only recently while commits are slow. Returns `None` if the tick
+    /// is then not needed.
+    fn without_leases_in_grace(&self, view: &Machine, now: Timestamp, mut tick: Tick) -> Option<Tick> {
+        let grace = self.workers.as_ref().map(|workers| rounded(workers.lease_grace())).unwrap_or_default();
+        if grace == Span::ZERO || tick.lease_ends.is_empty() {
+            return Some(tick);
+        }
+        let is_in_grace = |id| {
+            let firing = view.firing(id).filter(|firing| firing.definition.target.queue().is_some());
+            firing.is_some_and(|it| {
+                it.lease().is_some_and(|lease| now < (lease.until + grace).min(it.deadline()))
+            })
+        };
+        tick.lease_ends.retain(|(id, _)| !is_in_grace(*id));
+        // Work that is due and later than the log's time looks like a leader that is stuck.
+        let is_log_behind = query::next_due(view).is_some_and(|due| view.clock() <= due);
+        (is_log_behind || !tick.is_empty()).then_some(tick)
     }
 
     /// Returns which other worker could run the first of these firings, as far as that is known, and starts the lookups for
@@ -288,6 +313,11 @@ impl<O: LeaderHandle> Ticker<O> {
         }
         let committed_at = self.clock.now();
         self.metrics.record_tick(&proposed.tick, ticked, committed_at);
+        if let Some(oldest) = proposed.tick.on_time.iter().map(|item| item.scheduled_at).min() {
+            // Neither a step of the wall clock nor a time without a leader is a delay of this one.
+            let lateness = Duration::from_millis(committed_at.since(oldest).as_millis());
+            self.metrics.delays.record(lateness.min(self.caught_up_at.elapsed()));
+        }
         tracing::debug!(fired = ticked.fired, skipped = ticked.skipped, stale = ticked.stale, "tick");
     }
 

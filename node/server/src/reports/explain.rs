@@ -626,6 +626,7 @@ fn ended(attempt: &Attempt) -> String {
         (Some("timed_out"), _) => "a timeout".into(),
         (Some("lease_ended"), _) => "the end of its lease".into(),
         (Some("broken"), _) => "a broken connection".into(),
+        _ if attempt.is_requeued() => "a lease that did not arrive".into(),
         _ if attempt.is_refusal() => "a refusal".into(),
         (Some("not_sent"), _) => "no connection".into(),
         _ => format!("attempt {}", attempt.number),

@@ -49,7 +49,8 @@ impl Service {
         let (cluster, status) = (self.cluster_handle(), self.cluster_handle().status());
         let fitness = cluster.fitness();
         let unfit = fitness.own.unfit();
-        let (stop, delay) = match cluster.progress() {
+        let repeated_delay = self.metrics.as_ref().and_then(|metrics| metrics.delays.repeated());
+        let (stop, delay) = match cluster.progress().with_delay(status.node, repeated_delay) {
             Progress::OnTime => (None, None),
             Progress::Late(why) => (None, Some(ClusterProblem::of_cluster(ClusterProblem::JOBS_LATE, why))),
             Progress::Stopped(why) => (Some(why), None),

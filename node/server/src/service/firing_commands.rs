@@ -7,6 +7,7 @@ use campanile_api::problem::{Code, Problem};
 use campanile_core::command::{CancelFiring, Operation, Precondition, Rerun};
 use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::firing::FiringId;
+use campanile_core::id::AttemptNumber;
 use campanile_core::machine::Machine;
 use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError, WriteTarget};
 use campanile_core::repair::{self, Repair};
@@ -34,6 +35,9 @@ pub struct RerunOptions {
     pub ignore_upstream: bool,
     /// The namespaces whose failed upstream firings may be re-run instead.
     pub namespaces: NamespaceFilter,
+    /// The attempt that its worker has requeued. The re-run is refused unless the firing [can start
+    /// again](campanile_core::state::MachineState::can_start_again), so of two concurrent ones only one succeeds.
+    pub unstarted: Option<AttemptNumber>,
 }
 
 impl Service {
@@ -99,7 +103,13 @@ impl Service {
     ) -> Result<DecidedFiring, WriteError> {
         let request = caller.request();
         let history = self.history_store().clone();
-        let plan: PlanWithHistory = Arc::new(move |planner, _, machine, past| {
+        let plan: PlanWithHistory = Arc::new(move |planner, at, machine, past| {
+            if options.unstarted.is_some_and(|attempt| !machine.can_start_again(id, attempt, at)) {
+                return PlanOutcome::Refuse(Problem::new(
+                    Code::Conflict,
+                    format!("firing {id} can no longer start"),
+                ));
+            }
             let id = match first_to_run(machine, id, &options, past) {
                 Ok(id) => id,
                 Err(problem) => return PlanOutcome::Refuse(problem),

@@ -12,7 +12,13 @@
 //! A waiting request does not show that its worker is still alive: the connection of a machine that has lost its power stays
 //! open. So when work arrives for an old request, a worker that [offers it](campanile_api::lease::ASK_AGAIN) is told to ask again, and only
 //! the new request gets a lease.
+//!
+//! Nor does an empty response show that a request has got no leases, because an earlier try of it can still be on its way to
+//! the log. A worker with a session finds such leases by itself, see [`requeue`]. For one without, the node makes the empty
+//! result [final](LeaseFromQueue::is_final) wherever an idle worker does not cause a commit by that.
 
+mod pauses;
+mod requeue;
 mod settle;
 mod waiters;
 
@@ -35,12 +41,14 @@ use campanile_core::format::Since;
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_core::model::placement;
+use campanile_core::mutant::{self, Mutant};
 use campanile_core::query;
 use campanile_core::reply::{LeasedFiring, Reply};
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use self::pauses::PauseDetector;
 use self::waiters::{LeaseWaiters, Waiter};
 use super::Consistency;
 use super::blocking_queue::BlockingQueue;
@@ -107,10 +115,19 @@ struct Poll<'a> {
     until: Instant,
     /// Until when it can get leases. `None` if its worker cannot be told to ask again.
     fresh_until: Option<Instant>,
-    /// True if the worker was told to send it.
-    was_invited: bool,
+    /// True if it may be old already when it arrives.
+    may_be_stale: bool,
+    /// True if it gets no empty response that a later commit could make wrong.
+    needs_final_result: bool,
     /// Identifies the workers that take the same firings.
     selection: u64,
+}
+
+impl Poll<'_> {
+    /// Returns true if the request no longer shows that its worker is alive.
+    fn is_old(&self) -> bool {
+        self.fresh_until.is_some_and(|fresh_until| Instant::now() > fresh_until)
+    }
 }
 
 /// Grants, extends and settles the leases of workers.
@@ -119,6 +136,7 @@ pub struct Leases {
     /// The queue through which all lease holders on this node send their commands to the log.
     pub(crate) commands: LeaseCommands,
     waiters: LeaseWaiters,
+    pauses: PauseDetector,
     history: HistoryStore,
     /// The threads that read the history for a write.
     writes: Arc<BlockingQueue>,
@@ -141,7 +159,8 @@ impl Leases {
     ) -> Self {
         let commands = LeaseCommands::start(replica.cluster.clone(), replica.clock.clone());
         let waiters = LeaseWaiters::default();
-        Self { replica, commands, waiters, history, writes, outputs, workers, secret_cipher, metrics }
+        let pauses = PauseDetector::start();
+        Self { replica, commands, waiters, pauses, history, writes, outputs, workers, secret_cipher, metrics }
     }
 
     /// Leases runs of a queue for a worker. Waits as long as the worker asks if there are none.
@@ -162,7 +181,12 @@ impl Leases {
         self.replica.refuse_without_key()?;
         let fresh_until = options.asks_again.then(|| Instant::now() + FRESH_FOR);
         let until = Instant::now() + Duration::from_millis(request.wait.0.as_millis());
-        let take = self.lease_command(caller, queue, request, options);
+        let may_be_stale = options.asks_again && self.pauses.has_just_resumed();
+        let needs_final_result = self.needs_final_result(&options);
+        let mut take = self.lease_command(caller, queue, request, options);
+        if mutant::is_on(Mutant::AskAgainDropsKey) {
+            take.session = Since(None);
+        }
         let waiter = self.waiters.enter(&self.waiter_group(&take)).ok_or_else(too_many_waiters)?;
         let mut waiting = self.workers.local.begin_wait((take.queue.clone(), take.worker.clone()));
         let poll = Poll {
@@ -170,7 +194,8 @@ impl Leases {
             take,
             until,
             fresh_until,
-            was_invited: waiting.was_invited,
+            may_be_stale,
+            needs_final_result,
             selection: waiting.selection,
         };
         let leasing = pin!(async {
@@ -215,9 +240,9 @@ impl Leases {
         // The read barrier ensures that an empty result is true, and fails if this node is cut off from the cluster.
         // Without it, an empty result would need a log entry.
         self.replica.read(Consistency::Linearizable).await?;
-        // If the barrier is slow, every request is old by now. So a worker is not told to ask again twice in a row.
-        let fresh_until = poll.fresh_until.filter(|_| !poll.was_invited);
-        let mut taken = self.take(poll, &*self.current(&poll.take).await, fresh_until).await?;
+        // A slow barrier says nothing about the worker, and its next request would be just as old.
+        let is_stale = poll.may_be_stale || mutant::is_on(Mutant::AskAgainDropsKey) && poll.is_old();
+        let mut taken = self.take(poll, &*self.current(&poll.take).await, || is_stale).await?;
         if taken.is_nothing() && Instant::now() < poll.until {
             taken = self.wait_and_take(poll).await?;
         }
@@ -225,7 +250,19 @@ impl Leases {
             return Ok(taken);
         }
         // After an empty response, the worker never asks with this key again.
-        Ok(self.granted(&poll.take)?.map_or(taken, Taken::Leases))
+        let granted = match taken {
+            Taken::AskAgain if poll.needs_final_result => {
+                poll.waiter.set_requested();
+                self.commit_take(finalizing(&poll.take), self.replica.write_deadline()).await?
+            }
+            _ => self.granted(&poll.take)?.unwrap_or_default(),
+        };
+        Ok(if granted.is_empty() { taken } else { Taken::Leases(granted) })
+    }
+
+    /// Returns true for a worker of 0.3.0, which has no session and uses no key again after a response.
+    fn needs_final_result(&self, options: &WorkerOptions) -> bool {
+        options.asks_again && options.session.is_none() && self.has_sessions()
     }
 
     /// Returns the leases that an earlier try of this request got. That can happen at any time, because the node of
@@ -253,7 +290,7 @@ impl Leases {
             let take = self.current(take).await;
             match self.available_in(&take) {
                 Some(Duration::ZERO) => {
-                    let taken = self.take(poll, &take, poll.fresh_until).await?;
+                    let taken = self.take(poll, &take, || poll.is_old()).await?;
                     if matches!(taken, Taken::AskAgain) {
                         runtime::spawn(async move {
                             sleep(INVITATION_TIMEOUT).await;
@@ -306,12 +343,12 @@ impl Leases {
         sleep_until(earliest).await;
     }
 
-    /// Requests leases from the leader if this node's state has runs to lease, but not after `fresh_until`.
+    /// Requests leases from the leader if this node's state has runs to lease, unless the request `is_stale` by then.
     async fn take(
         &self,
         poll: &Poll<'_>,
         take: &LeaseFromQueue,
-        fresh_until: Option<Instant>,
+        is_stale: impl Fn() -> bool,
     ) -> Result<Taken<LeasedFiring>, WriteError> {
         let deadline = self.replica.write_deadline();
         let permit = timeout_at(deadline, poll.waiter.acquire_request()).await;
@@ -326,7 +363,7 @@ impl Leases {
             return Ok(Taken::NOTHING);
         }
         self.replica.refuse_without_key()?;
-        if fresh_until.is_some_and(|fresh_until| Instant::now() > fresh_until) {
+        if is_stale() {
             return Ok(Taken::AskAgain);
         }
         poll.waiter.set_requested();
@@ -334,9 +371,20 @@ impl Leases {
         let mut command = command_for_log(&machine, take, self.replica.now());
         command.most = self.share(&machine, &command, poll.selection).unwrap_or(command.most);
         drop(machine);
+        Ok(Taken::Leases(self.commit_take(command, deadline).await?))
+    }
+
+    async fn commit_take(
+        &self,
+        command: LeaseFromQueue,
+        deadline: Instant,
+    ) -> Result<Vec<LeasedFiring>, WriteError> {
+        let started = Instant::now();
         match self.commands.take(command, deadline).await {
-            Ok(Ok(leased)) => Ok(Taken::Leases(leased)),
-            Ok(Err(rejection)) => Err(rejection_error(rejection)),
+            Ok(result) => {
+                self.metrics.iter().for_each(|metrics| metrics.delays.record(started.elapsed()));
+                result.map_err(rejection_error)
+            }
             Err(error) => Err(self.replica.submit_error(error).await.into()),
         }
     }
@@ -381,6 +429,8 @@ impl Leases {
             namespaces: Since(namespaces),
             owners: Since(owners),
             is_alone: Since(false),
+            session: Since(options.session.filter(|_| version.has(Gate::WorkerSessions))),
+            is_final: Since(false),
             handlers: Since(options.handlers),
             most: request.max,
             ttl: with_slack(request.ttl.0, self.slack()),
@@ -458,6 +508,11 @@ impl Leases {
             )
         })
     }
+}
+
+/// Returns the command that leases nothing, and makes the result of a request final: its earlier leases, or none.
+fn finalizing(take: &LeaseFromQueue) -> LeaseFromQueue {
+    LeaseFromQueue { most: 0, is_final: Since(true), handlers: Since::default(), ..take.clone() }
 }
 
 fn with_slack(ttl: Span, slack: Option<Span>) -> Span {

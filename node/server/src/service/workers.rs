@@ -14,6 +14,7 @@ use campanile_api::worker::{Worker, WorkerPause};
 use campanile_core::command::{ForgetWorker, Operation, PauseWorker, ResumeWorker};
 use campanile_core::definition::{ScheduleName, WorkerLabels};
 use campanile_core::format::Needs;
+use campanile_core::id::SessionId;
 use campanile_core::machine::Machine;
 use campanile_core::query::owner::belongs_to;
 use campanile_core::queue::Namespaces;
@@ -53,6 +54,8 @@ pub struct WorkerOptions {
     pub asks_again: bool,
     /// The random id of its process.
     pub process: Option<String>,
+    /// The session under which it [lists](super::leases::Leases::of_session) its leases.
+    pub session: Option<SessionId>,
 }
 
 impl Service {

@@ -117,12 +117,14 @@ const TABLE: [(&[&str], Bound, &str); 20] = [
     (
         WORKER,
         Bound::All,
-        "POST /v1/queues/{name}/lease POST /v1/queues/{name}/settle DELETE /v1/queues/{name}/workers/{worker}",
+        "POST /v1/queues/{name}/lease POST /v1/queues/{name}/settle DELETE /v1/queues/{name}/workers/{worker} \
+         GET /v1/queues/{name}/leases",
     ),
     (
         ANY_WORKER,
         Bound::Own,
-        "GET /v1/leases/{lease} POST /v1/leases/{lease}/heartbeat POST /v1/leases/{lease}/settle PUT /v1/leases/{lease}/output",
+        "GET /v1/leases/{lease} POST /v1/leases/{lease}/heartbeat POST /v1/leases/{lease}/settle PUT /v1/leases/{lease}/output \
+         POST /v1/leases/{lease}/requeue",
     ),
     (
         ADMIN,

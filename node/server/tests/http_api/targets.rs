@@ -40,6 +40,8 @@ impl Api {
             namespaces: Since::default(),
             owners: Since::default(),
             is_alone: Since::default(),
+            session: Default::default(),
+            is_final: Default::default(),
         };
         let takes = vec![take];
         let reply =
@@ -178,6 +180,7 @@ async fn a_queued_firing_names_its_worker_and_the_end_of_its_lease() {
         ttl: Span::from_secs(60),
         checkpoint: Default::default(),
         sequence: Default::default(),
+        is_starting: Default::default(),
     };
     api.work(LeaseOps { extends: vec![extend], ..LeaseOps::default() });
     assert_eq!(api.firings("a/b").await[0]["attempts"][0]["until"], "2026-12-01T00:02:30Z");

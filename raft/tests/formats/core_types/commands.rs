@@ -54,6 +54,7 @@ fn work() -> LeaseOps {
             ttl,
             checkpoint: Default::default(),
             sequence: Default::default(),
+            is_starting: Default::default(),
         }],
         takes: vec![LeaseFromQueue {
             queue: "told".into(),
@@ -66,6 +67,8 @@ fn work() -> LeaseOps {
             namespaces: Since::default(),
             owners: Since::default(),
             is_alone: Since::default(),
+            session: Default::default(),
+            is_final: Default::default(),
         }],
         begins: vec![BeginAttempts {
             holder: Holder::Node(NodeId(2)),

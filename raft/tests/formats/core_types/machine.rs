@@ -15,7 +15,10 @@ use super::values::{UID, at, calendar, end, name, plain, report};
 /// Returns a machine with a schedule, a waiting firing, and a failed firing with a pending follow-up and a dead letter.
 /// It also has a calendar, a paused queue, a replaced secret, a replaced token, a tzdb version and a cached reply.
 pub(crate) fn machine(version: FormatVersion) -> Machine {
-    if version.0 >= 9 {
+    if version.0 >= 10 {
+        return super::version_10::upgrade(machine(FormatVersion(9)));
+    }
+    if version.0 == 9 {
         return super::version_9::upgrade(machine(FormatVersion(8)));
     }
     if version.0 == 8 {

@@ -49,6 +49,8 @@ pub(super) fn commands() -> Vec<Command> {
         request: plain(),
         owners: Since::default(),
         is_alone: Since::default(),
+        session: Default::default(),
+        is_final: Default::default(),
     };
     let worker = |name: &str| ("q".into(), name.into());
     let roster = UpdateRoster {

@@ -74,6 +74,8 @@ pub(super) fn state(first: LogIndex) -> Vec<Operation> {
         request: plain(),
         owners: Since::default(),
         is_alone: Since::default(),
+        session: Default::default(),
+        is_final: Default::default(),
     };
     let report = AttemptReport { result: AttemptResult::Succeeded, ..report() };
     let extend = ExtendLease {
@@ -82,6 +84,7 @@ pub(super) fn state(first: LogIndex) -> Vec<Operation> {
         ttl,
         checkpoint: Since(Some("7".into())),
         sequence: Since(0),
+        is_starting: Default::default(),
     };
     vec![
         create(&job, Some(Box::new(Action::Trigger(next.clone())))),

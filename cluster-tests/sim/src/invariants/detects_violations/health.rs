@@ -73,3 +73,30 @@ fn a_message_about_a_job_that_works_is_found() {
         builder.assert_found("no false alarm", kind);
     }
 }
+
+#[test]
+fn a_failure_may_be_reported_under_a_later_name_of_its_schedule_but_not_of_another() {
+    for (is_same_schedule, words) in [(true, None), (false, Some("failed"))] {
+        let mut builder = watched();
+        let (entry, position) = builder.find(|event| matches!(event, Event::AttemptEnded { .. }));
+        let Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } =
+            &mut entry.rows[position].event
+        else {
+            unreachable!()
+        };
+        *state = FiringResult::Failed;
+        let failed = firing.uid;
+        builder.put("n/renamed", every(2, Policy::default()), None);
+        let is_renamed =
+            |event: &Event| matches!(event, Event::Defined { name, .. } if name.as_str() == "n/renamed");
+        let (entry, position) = builder.find(is_renamed);
+        if let (Event::Defined { uid, .. }, true) = (&mut entry.rows[position].event, is_same_schedule) {
+            *uid = failed;
+        }
+        alert(&mut builder, "n/renamed", "failed", 149_000);
+        match words {
+            None => builder.assert_accepted("no false alarm"),
+            Some(words) => builder.assert_found("no false alarm", words),
+        }
+    }
+}

@@ -44,14 +44,14 @@ class OpenRequest:
 
 
 class Session:
-    """The leases of one worker in one queue. `preferences` are the other items of the header `Prefer`."""
+    """The leases of one worker in one queue. `preferences` are the items of the header `Prefer`."""
 
     def __init__(self, client: Client, queue: str, preferences: Sequence[str]) -> None:
         self.is_recorded = False
         """True after a response has shown that the cluster records sessions. Until then, this sends no requests."""
         self._client = client
         self._queue = queue
-        self._preferences = preferences
+        self._prefer = ", ".join(preferences)
         self._grace = FIRST_GRACE
         self._after_fork()
         reset_after_fork(self)
@@ -73,7 +73,7 @@ class Session:
     def request(self) -> Iterator[OpenRequest]:
         """Keeps a request open from before its first try until `receive`, or until it is given up."""
         with self._lock:
-            request = OpenRequest({"prefer": ", ".join([*self._preferences, f"session={self._id}"])})
+            request = OpenRequest({"prefer": self._prefer, "campanile-session": self._id})
             self._requests.add(request)
         try:
             yield request
@@ -93,6 +93,8 @@ class Session:
             if len(valid) < len(leases):
                 # Otherwise a slow link would have all its leases requeued.
                 self._grace = min(2 * self._grace, LONGEST_GRACE)
+            elif any(leased["lease"] not in self._missing_since for leased in leases):
+                self._grace = max(self._grace / 2, FIRST_GRACE)
             accepted = valid[:slots]
             self._received.update((leased["lease"], leased["fencing_token"]) for leased in accepted)
             if len(self._received) > MAX_RECEIVED:

@@ -116,12 +116,13 @@ fn latest(firings: &[Firing]) -> Option<&Firing> {
     of_decision.find(|firing| firing.state != "succeeded").or(Some(last))
 }
 
-fn commands_for(Firing { id, state, attempts, .. }: &Firing) -> Vec<String> {
+fn commands_for(firing: &Firing) -> Vec<String> {
+    let Firing { id, state, attempts, .. } = firing;
     let look = match attempts.last().is_some_and(is_by_worker) {
         true if state == "running" => format!("logs {id} --follow"),
         true => format!("logs {id}"),
         false => format!("firing get {id}"),
     };
-    let has_failed = matches!(state.as_str(), "failed" | "timed_out");
+    let has_failed = matches!(state.as_str(), "failed" | "timed_out") && !firing.is_unreported();
     [look].into_iter().chain(has_failed.then(|| format!("firing rerun {id}"))).collect()
 }

@@ -68,7 +68,7 @@ fn failure(schedule: &str, count: u64, error: &str) -> Vec<NotifyEvent> {
         incident: Some(format!("{:x}", error.len())),
         ..event
     };
-    vec![with_firing(event, serde_json::from_value(firing).unwrap())]
+    vec![with_firing(event, serde_json::from_value(firing).unwrap(), true)]
 }
 
 fn of_cluster(kind: NoticeKind, texts: &[&str]) -> Vec<NotifyEvent> {
@@ -195,4 +195,20 @@ fn an_alert_has_the_description_of_its_schedule() {
         let text = message(shown.to_vec()).text;
         assert!(text.contains("Description: Runbook: https://wiki.example/y\n"), "{text}");
     }
+}
+
+#[test]
+fn no_rerun_is_advised_for_a_job_that_may_have_run_or_has_been_run_again() {
+    let is_advised = |outcome: &str, error: &str, is_dead_letter: bool| {
+        let mut event = failure("a/x", 1, "").remove(0);
+        let mut firing = event.firing.take().unwrap();
+        let last = firing.attempts.last_mut().unwrap();
+        (last.outcome, last.error) = (Some(outcome.into()), Some(error.into()));
+        event.next = vec![advice::rerun_firing(&firing.id)];
+        !with_firing(event, firing, is_dead_letter).next.is_empty()
+    };
+    assert!(is_advised("failed", "exit code 1", true));
+    assert!(!is_advised("lease_ended", "", true));
+    assert!(is_advised("not_sent", Attempt::REQUEUED, true));
+    assert!(!is_advised("not_sent", Attempt::REQUEUED, false));
 }

@@ -489,6 +489,8 @@ impl Site {
             request: request(),
             owners: Since::default(),
             is_alone: Since::default(),
+            session: Default::default(),
+            is_final: Default::default(),
         };
         let work = LeaseOps { takes: vec![take], ..LeaseOps::default() };
         let Reply::LeaseOpsResult(result) = self.log.commit(self.clock.now(), Operation::LeaseOps(work))

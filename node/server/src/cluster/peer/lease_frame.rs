@@ -104,6 +104,7 @@ mod tests {
             ttl: Span::from_secs(60),
             checkpoint: Default::default(),
             sequence: Default::default(),
+            is_starting: Default::default(),
         };
         let work = LeaseOps { extends: vec![extend], ..LeaseOps::default() };
         let frame = encode_request(FormatVersion::OLDEST, &work, Duration::from_millis(900));

@@ -281,6 +281,7 @@ fn render_fired(context: &ExplainContext<'_>, steps: &[LatencyStep], sentences: 
     sentences.push(result(context, first));
     sentences.push(origin(first));
     sentences.extend(refusals(first));
+    sentences.extend(requeues(first));
     sentences.extend(on_workers(&context.record.firings));
     sentences
         .extend(context.left_out.iter().map(|name| format!("Worker {name} is paused, and was left out.")));
@@ -297,7 +298,7 @@ fn result(context: &ExplainContext<'_>, firing: &Firing) -> String {
     let is_own_instant = matches!(&*firing.kind, "scheduled" | "catch_up" | "backfill" | "rerun");
     let at = format!("{} {}", if is_own_instant { "for" } else { "at" }, format_time(context.at));
     let attempts = firing.counted_attempts() as u64;
-    let Some(last) = firing.attempts.last() else {
+    let Some(last) = firing.attempts.last().filter(|last| attempts > 0 || !last.is_requeued()) else {
         let due = format!("{name} was due at {}", format_time(context.at));
         return match &*firing.state {
             "queued" | "waiting" | "running" => format!("{due} and has not started: {}.", waits_for(context)),
@@ -324,7 +325,9 @@ fn result(context: &ExplainContext<'_>, firing: &Firing) -> String {
         "cancelled" => format!("{name} ran {at} and was cancelled: {}.", end_reason(firing)),
         "unknown" if matches!(last.holder, LeaseHolder::Worker(_)) => {
             format!(
-                "{name} ran {at}, and its result is unknown: {}. With at_most_once it is not started again.",
+                "{name} ran {at}, and its result is unknown: {}. With at_most_once it is not started again. If its worker \
+                 returns and reports that it never began, the cluster re-runs it, so discard its dead letter before you run \
+                 it by hand.",
                 end_reason(firing)
             )
         }
@@ -424,11 +427,21 @@ fn slow(step: &LatencyStep) -> Option<String> {
 
 /// Names the workers that could not start a firing.
 fn refusals(firing: &Firing) -> Option<String> {
-    let mut workers: Vec<String> = firing.attempts.iter().filter(|it| it.is_refusal()).map(holder).collect();
-    workers.sort();
-    workers.dedup();
-    (!workers.is_empty())
-        .then(|| format!("It was refused by {}, which is no attempt.", workers.join(" and ")))
+    let workers = holders(firing, |it| it.is_refusal() && !it.is_requeued())?;
+    Some(format!("It was refused by {workers}, which is no attempt."))
+}
+
+/// Names the workers that have given back a lease.
+fn requeues(firing: &Firing) -> Option<String> {
+    let workers = holders(firing, Attempt::is_requeued)?;
+    Some(format!("A lease did not reach {workers} in time and was given back, which is no attempt."))
+}
+
+fn holders(firing: &Firing, is_wanted: impl Fn(&Attempt) -> bool) -> Option<String> {
+    let mut holders: Vec<String> = firing.attempts.iter().filter(|it| is_wanted(it)).map(holder).collect();
+    holders.sort();
+    holders.dedup();
+    (!holders.is_empty()).then(|| holders.join(" and "))
 }
 
 /// Lists the firings of the first workers, if each worker has its own.

@@ -46,11 +46,18 @@ pub(super) fn cluster_problems(
     // Both sides report a mismatch, and it is one problem.
     let (mismatches, stated): (Vec<_>, Vec<_>) =
         stated.partition(|it| it.kind == ClusterProblem::LEDGER_MISMATCH);
+    // So are late jobs, which every node can see. The leader knows most about the cause.
+    let (late, stated): (Vec<_>, Vec<_>) =
+        stated.into_iter().partition(|it| it.kind == ClusterProblem::JOBS_LATE);
+    let mut of_leader =
+        reports.values().filter(|report| report.lead.is_some()).flat_map(|report| &report.problems);
+    let late = of_leader.find(|it| it.kind == ClusterProblem::JOBS_LATE).or(late.first()).cloned();
     stop.into_iter()
         .chain(mismatches.into_iter().take(1))
         .chain(held)
         .chain(seen)
         .chain(secrets)
+        .chain(late)
         .chain(stated)
         .collect()
 }

@@ -23,6 +23,7 @@ use campanile_core::firing::{Firing, FiringResult};
 use campanile_core::format::{Gate, Since};
 use campanile_core::machine::Machine;
 use campanile_core::model::placement::Alternative;
+use campanile_core::mutant::{self, Mutant};
 use campanile_core::reply::{LeaseError, SettleResult};
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime;
@@ -30,7 +31,7 @@ use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
-use super::{Leases, command_for_log, shown_deadline, with_slack};
+use super::{Leases, command_for_log, finalizing, shown_deadline, with_slack};
 use crate::history::AttemptHistory;
 use crate::lease_commands::split_reports;
 use crate::service::Consistency;
@@ -57,6 +58,7 @@ impl Leases {
         ttl: Option<Span>,
         checkpoint: Option<Box<str>>,
         sequence: Option<u32>,
+        is_starting: bool,
     ) -> Result<HeartbeatResponse, WriteError> {
         let firing = leased(&self.replica, lease).await?;
         let continues_until = || self.replica.cluster.state().continues_until(lease.firing, lease.attempt);
@@ -83,6 +85,7 @@ impl Leases {
             ttl: with_slack(ttl, slack),
             checkpoint: Since(checkpoint),
             sequence: Since(sequence.unwrap_or(0)),
+            is_starting: Since(is_starting && self.has_sessions()),
         };
         let deadline = self.replica.write_deadline();
         let commands = self.commands.clone();
@@ -129,15 +132,21 @@ impl Leases {
     ) -> Result<SettleResponse, WriteError> {
         let (outcome, item) =
             self.prepare_report(lease, request.result, request.started_at, request.refused).await?;
-        let deadline = self.replica.write_deadline();
         let reply = match item {
             None => Err(LeaseError::NotLive),
-            Some(item) => match self.commands.settle(item, deadline).await {
-                Ok(reply) => reply,
-                Err(error) => return Err(self.replica.submit_error(error).await.into()),
-            },
+            Some(item) => self.commit_report(item).await?,
         };
         Ok(self.settle_response(lease, outcome, request.refused, reply).await?)
+    }
+
+    pub(super) async fn commit_report(
+        &self,
+        item: SettleAttempt,
+    ) -> Result<Result<SettleResult, LeaseError>, Problem> {
+        match self.commands.settle(item, self.replica.write_deadline()).await {
+            Ok(reply) => Ok(reply),
+            Err(error) => Err(self.replica.submit_error(error).await),
+        }
     }
 
     /// Stores the output of a report. Returns its result, and the command for it if the log still takes one.
@@ -177,16 +186,14 @@ impl Leases {
             if is_refused && alternative != Alternative::None { AttemptResult::NotSent } else { outcome };
         let report = AttemptReport { result, sent_at, status: None, error, output };
         let item = SettleAttempt {
-            firing: lease.firing,
-            attempt: lease.attempt,
-            report,
             alternative: Since(alternative),
+            ..SettleAttempt::new(lease.firing, lease.attempt, report)
         };
         Ok((result, Some(item)))
     }
 
     /// Returns the response to a report from the reply of the log.
-    async fn settle_response(
+    pub(super) async fn settle_response(
         &self,
         lease: LeaseId,
         outcome: AttemptResult,
@@ -263,9 +270,15 @@ impl Leases {
     ) -> Result<SettleBatchResult, WriteError> {
         // The reports count also on a node that grants no leases.
         let grants_leases = self.replica.refuse_without_key().is_ok();
+        let may_be_stale = options.asks_again && self.pauses.has_just_resumed();
+        let is_final = self.needs_final_result(&options);
         let take = batch.lease.as_ref().filter(|request| request.max > 0 && grants_leases).map(|request| {
             let mut take = self.lease_command(caller, queue, request, options);
             let keep = Span::from_millis(take.ttl.as_millis() + KEPT_BEYOND_TTL.as_millis());
+            take.is_final = Since(is_final);
+            if mutant::is_on(Mutant::LateBatchLeases) {
+                take.session = Since(None);
+            }
             take.request.key.iter_mut().for_each(|key| key.keep = keep);
             take
         });
@@ -284,10 +297,13 @@ impl Leases {
         let deadline = self.replica.write_deadline();
         // With slow disks, a worker stops waiting and repeats its batch. Without a request for leases, that needs no commit
         // once the reports are recorded.
-        let logged = take
-            .as_ref()
-            .filter(|_| self.slack().is_none())
-            .map(|take| command_for_log(&self.replica.cluster.state(), take, self.replica.now()));
+        let logged = match &take {
+            Some(take) if self.slack().is_none() && !may_be_stale => {
+                Some(command_for_log(&self.replica.cluster.state(), take, self.replica.now()))
+            }
+            Some(take) if is_final && self.granted(take)?.is_none() => Some(finalizing(take)),
+            _ => None,
+        };
         let submitted =
             split_reports(items, logged).into_iter().map(|work| self.commands.submit(work, deadline));
         let replies = match try_join_all(submitted).await {

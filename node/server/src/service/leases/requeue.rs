@@ -1,0 +1,108 @@
+//! Lists the leases of a worker's session, and takes back those whose jobs the worker has not started.
+//!
+//! | the attempt | a requeue |
+//! |---|---|
+//! | runs | returns the firing to its queue |
+//! | has ended, and its firing has failed for it | runs the firing again if it can still start, and corrects the record |
+//! | has ended otherwise | corrects the record |
+//!
+//! The correction comes last, because it takes the lease off the list. Until then, the worker repeats its request.
+
+use std::sync::Arc;
+
+use campanile_api::firing::Attempt;
+use campanile_api::lease::{SessionLease, SessionLeases, SettleResponse};
+use campanile_api::lease_id::LeaseId;
+use campanile_api::problem::{Code, Problem};
+use campanile_core::attempt::{AttemptReport, AttemptResult};
+use campanile_core::command::SettleAttempt;
+use campanile_core::definition::Overlap;
+use campanile_core::format::{Gate, Since};
+use campanile_core::id::{FencingToken, MAX_LEASES_PER_ENTRY, SessionId};
+use campanile_core::plan::FiringOverrides;
+
+use super::Leases;
+use crate::history::NamespaceFilter;
+use crate::service::firing_commands::{RerunOptions, is_firing_specific};
+use crate::service::lease_lookup::leased;
+use crate::service::write::{Caller, WriteError};
+use crate::service::{Consistency, Service};
+
+impl Leases {
+    /// Returns true if the cluster records the sessions of workers.
+    pub fn has_sessions(&self) -> bool {
+        self.replica.cluster.state().has(Gate::WorkerSessions)
+    }
+
+    /// Returns the leases of a session that have no report, from the state of this node.
+    ///
+    /// Fails with `no_quorum` if this node is cut off, so that the worker asks another one.
+    pub async fn of_session(&self, session: SessionId) -> Result<SessionLeases, Problem> {
+        let consistency = match self.replica.cluster.has_lost_quorum() {
+            true => Consistency::Linearizable,
+            false => Consistency::Stale,
+        };
+        let machine = self.replica.read(consistency).await?;
+        let mut list = SessionLeases::default();
+        list.complete_through = FencingToken::of(machine.applied(), MAX_LEASES_PER_ENTRY - 1).0;
+        for (firing, attempt) in machine.leases_of(session) {
+            let mut listed = SessionLease::default();
+            listed.lease = LeaseId { firing, attempt }.to_string();
+            list.leases.push(listed);
+        }
+        Ok(list)
+    }
+}
+
+impl Service {
+    /// Takes back a lease whose job the worker has not started, and never will. Call it on the leader.
+    ///
+    /// Fails with `lease_lost` if that does not change the result of its firing.
+    pub async fn requeue(
+        self: &Arc<Self>,
+        caller: &Caller,
+        lease: LeaseId,
+    ) -> Result<SettleResponse, WriteError> {
+        if !self.leases.has_sessions() {
+            let detail = "a requeue needs format version 10: upgrade all nodes first";
+            return Err(Problem::new(Code::UpgradeRequired, detail).into());
+        }
+        let (result, sent_at) = (AttemptResult::NotSent, self.now());
+        let report = AttemptReport {
+            result,
+            sent_at,
+            status: None,
+            error: Attempt::REQUEUED.into(),
+            output: "".into(),
+        };
+        let late = SettleAttempt::new(lease.firing, lease.attempt, report);
+        leased(&self.replica, lease).await?;
+        let mut reply =
+            self.leases.commit_report(SettleAttempt { is_requeue: Since(true), ..late.clone() }).await?;
+        if reply.is_err() && self.cluster_handle().state().is_unreported(lease.firing, lease.attempt) {
+            self.start_again(caller, lease).await?;
+            reply = self.leases.commit_report(late).await?;
+        }
+        Ok(self.leases.settle_response(lease, result, false, reply).await?)
+    }
+
+    /// Runs a firing again that has failed without having started, if it still can.
+    async fn start_again(self: &Arc<Self>, caller: &Caller, lease: LeaseId) -> Result<(), WriteError> {
+        let machine = self.cluster_handle().state();
+        let Some(schedule) = machine.schedule(lease.firing.uid) else { return Ok(()) };
+        // It was admitted before, so it is not skipped now. Nor does it replace a newer run.
+        let overlap = (schedule.definition.policy.overlap != Overlap::Allow).then_some(Overlap::QueueAll);
+        let options = RerunOptions {
+            overrides: FiringOverrides { overlap, ..FiringOverrides::default() },
+            ignore_upstream: true,
+            namespaces: NamespaceFilter::default(),
+            unstarted: Some(lease.attempt),
+            ..RerunOptions::default()
+        };
+        match self.rerun(&caller.for_step("rerun"), lease.firing, options).await {
+            // It stays a dead letter, whose error then says that it did not start.
+            Err(WriteError::Problem(problem)) if is_firing_specific(problem.code) => Ok(()),
+            started => started.map(drop),
+        }
+    }
+}
