@@ -115,11 +115,12 @@ fn move_by(row: &mut EventRow, span: Span) {
 }
 
 /// Returns whether the ledger can be valid without this skip. One such skip is the last before a rule pauses or fails
-/// its schedule: until the next edit, its times then appear to belong to the pause. The other is the skip of a pause
-/// after the schedule has reached its maximum of firings.
+/// its schedule: until the next edit, its times then appear to belong to the pause. Another is the skip of a pause
+/// after the schedule has reached its maximum of firings. The last is that of a single time which a backfill runs before
+/// the next decision, because the backfill could have decided it.
 fn is_undetectable_skip(ledger: &[(LogIndex, EventRow)], row_index: usize) -> bool {
     let row = &ledger[row_index].1;
-    let Event::Skipped { uid, reason, .. } = row.event else { return false };
+    let Event::Skipped { uid, reason, from, to, .. } = row.event else { return false };
     let is_of_it = |row: &&EventRow| row.event.uid() == Some(uid);
     let before = ledger[..row_index].iter().map(|(_, row)| row).filter(is_of_it);
     let mut most = before.filter_map(|row| match &row.event {
@@ -130,8 +131,11 @@ fn is_undetectable_skip(ledger: &[(LogIndex, EventRow)], row_index: usize) -> bo
         return true;
     }
     let mut after = ledger[row_index + 1..].iter().map(|(_, row)| row).filter(is_of_it);
-    let next = after
-        .find(|row| is_decision(row) || matches!(row.event, Event::Paused { .. } | Event::Errored { .. }));
+    let hides_it = |row: &EventRow| match row.event {
+        Event::Fired { firing, kind: FiringKind::Backfill(_), .. } => from == to && firing.scheduled_at == to,
+        _ => matches!(row.event, Event::Paused { .. } | Event::Errored { .. }),
+    };
+    let next = after.find(|row| is_decision(row) || hides_it(row));
     next.is_some_and(|row| !is_decision(row))
 }
 
