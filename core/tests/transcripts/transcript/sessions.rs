@@ -71,7 +71,10 @@ impl Sessions {
 
 /// A firing whose job has not started ends only if it was cancelled, is past its deadline, or is in doubt after a restore.
 fn check_requeue(entry: &Entry<'_>, id: FiringId, outcome: AfterAttempt) {
-    let Some(firing) = entry.before.firing(id) else { return };
+    // A job that sends pings has no worker, and the API refuses a requeue of it.
+    let Some(firing) = entry.before.firing(id).filter(|it| it.definition.target.ping().is_none()) else {
+        return;
+    };
     let is_allowed = match outcome {
         AfterAttempt::Retry { at } => at == entry.command.at,
         AfterAttempt::End { state: FiringResult::Cancelled, .. } => {
