@@ -185,7 +185,7 @@ func (w *worker) reconcile(ctx context.Context, grace time.Duration) (pause time
 	}
 	id, _ := w.session.current()
 	var list leaseList
-	path := "/v1/queues/" + url.PathEscape(w.queue) + "/leases?session=" + id
+	path := "/v1/queues/" + url.PathEscape(w.queue) + "/sessions/" + id
 	if err := w.client.send(ctx, backgroundRequest(http.MethodGet, path, nil), &list); err != nil {
 		return pauseAfter(err, reconcileInterval)
 	}

@@ -109,7 +109,7 @@ func (n *recordingNode) respond(w http.ResponseWriter, r *http.Request) (hasResp
 	n.mutex.Lock()
 	defer n.mutex.Unlock()
 	n.requests = append(n.requests, r.Method+" "+r.URL.Path)
-	if strings.HasSuffix(r.URL.Path, "/leases") {
+	if strings.Contains(r.URL.Path, "/sessions/") {
 		json.NewEncoder(w).Encode(listOf(9, n.leases...))
 		return true
 	}
@@ -137,7 +137,7 @@ func TestFullWorkerRequeuesOnlyTheLeaseThatHasNotArrived(t *testing.T) {
 			io.WriteString(w, `[{"lease": "lse_1", "schedule": "team/job", "deadline": "9999-01-01T00:00:00Z"}]`)
 		})
 	}))
-	await(t, "a round after the requeue", func() bool { return len(node.seen("/shop/leases")) >= 3 })
+	await(t, "a round after the requeue", func() bool { return len(node.seen("/shop/sessions/")) >= 3 })
 	if got := node.seen("/requeue"); !slices.Equal(got, []string{"POST /v1/leases/lse_2/requeue"}) {
 		t.Error(got)
 	}

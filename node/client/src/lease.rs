@@ -170,7 +170,7 @@ pub(super) fn watch_call(lease: &str, wait: Duration) -> Result<ApiRequest, Erro
 
 /// Returns the request that lists the leases of a session.
 pub(super) fn session_call(queue: &str, session: &str) -> Result<ApiRequest, Error> {
-    Ok(ApiRequest::get(format!("/v1/queues/{}/leases", segment(queue)?)).query("session", session).raw())
+    Ok(ApiRequest::get(format!("/v1/queues/{}/sessions/{session}", segment(queue)?)).raw())
 }
 
 /// Returns the request that takes a worker off the list of a queue.

@@ -157,7 +157,7 @@ def test_a_running_job_is_not_requeued_if_a_node_that_lags_does_not_list_its_lea
 
     def lag_once(_path, request):
         status, headers, body = request()
-        if request.action == "leases":
+        if "/sessions/" in request.path:
             lists.append(body)
             body = body if len(lists) > 1 else b'{"leases": [], "complete_through": 1}'
         return status, headers, body

@@ -129,7 +129,7 @@ class _Handler(BaseHTTPRequestHandler):
         self._answer(kind)
 
     def do_GET(self) -> None:
-        if "/leases?session=" in self.path:
+        if "/sessions/" in self.path:
             self.server.paths.append(self.path)
             self._answer("leases")
         else:

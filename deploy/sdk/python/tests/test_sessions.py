@@ -128,8 +128,8 @@ def test_a_worker_that_stops_requeues_what_is_missing_if_the_cluster_records_ses
     with running(application(node, [])):
         wait_until(lambda: node.preferences)
     [session] = re.findall("^[0-9a-f]{32}$", str(node.sessions[0]))
-    expected = {f"/v1/queues/app/leases?session={session}", "/v1/leases/lse_1/requeue"} if is_recorded else set()
-    assert {path for path in node.paths if "/leases" in path} == expected
+    expected = {f"/v1/queues/app/sessions/{session}", "/v1/leases/lse_1/requeue"} if is_recorded else set()
+    assert {path for path in node.paths if "/leases" in path or "/sessions/" in path} == expected
     assert ("requeued the lease lse_1" in caplog.text) == is_recorded
 
 

@@ -124,7 +124,7 @@ export class LeaseSession {
     if (!this.isRecorded) return INTERVAL;
     const until = performance.now() + timeout;
     const id = this.#id;
-    const path = `/v1/queues/${encodeURIComponent(this.queue)}/leases?session=${id}`;
+    const path = `/v1/queues/${encodeURIComponent(this.queue)}/sessions/${id}`;
     try {
       const list = await this.client.request<LeaseList>("GET", path, undefined, background(signal, timeout));
       const due = id === this.#id ? this.#compare(list, grace) : [];

@@ -139,7 +139,7 @@ for (const isRecorded of [true, false]) {
       seen.filter((request) => /lse_|DELETE/.test(request)),
       expected,
     );
-    assert.equal(seen.includes("GET leases"), isRecorded);
+    assert.equal(seen.includes("GET sessions"), isRecorded);
   });
 }
 

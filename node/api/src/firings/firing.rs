@@ -65,7 +65,7 @@ pub struct Firing {
     pub lateness_ms: u64,
     /// The time from the scheduled time to the start of the first attempt, or until now while it waits for that, in
     /// milliseconds. If a user chose the scheduled time, it counts from the decision. Left out if it ended without an
-    /// attempt.
+    /// attempt. A lease that was requeued is no start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_delay_ms: Option<u64>,
     /// The earliest start of a waiting firing.

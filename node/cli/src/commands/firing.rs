@@ -508,6 +508,13 @@ pub(super) static FIRINGS: TableSpec<Firing> = TableSpec {
 /// Prints a firing and the output of each attempt.
 fn print_firing(io: &mut Io<'_>, firing: &Firing) -> Result<(), CliError> {
     pairs(io, overview(firing, io.wide))?;
+    if firing.state == "failed" && firing.attempts.last().is_some_and(Attempt::is_requeued) {
+        let schedule = optional(firing.schedule.as_ref());
+        writeln!(
+            io.out,
+            "\nIt may have been re-run automatically: campanile firing ls --schedule {schedule}"
+        )?;
+    }
     for Attempt { number, output, .. } in &firing.attempts {
         let Some(output) = non_empty(output.as_deref()) else { continue };
         writeln!(io.out, "\nOutput of attempt {number}:")?;

@@ -177,8 +177,10 @@ impl FiringBuilder {
             _ => None,
         };
         let due_at = if decided.kind.has_own_time() { id.scheduled_at } else { decided.at };
-        let first = self.attempts.first().filter(|first| first.number == 1).map(|first| first.started_at.0);
-        let started_at = first.or(live.filter(|live| live.attempt.0 == 0 && self.end.is_none()).map(|_| now));
+        let requeued = self.attempts.iter().take_while(|attempt| attempt.is_requeued()).count();
+        let first = self.attempts.get(requeued).filter(|first| first.number as usize == requeued + 1);
+        let is_unstarted = live.is_some_and(|live| live.attempt.0 as usize == requeued) && self.end.is_none();
+        let started_at = first.map(|first| first.started_at.0).or(is_unstarted.then_some(now));
         Firing {
             id: id.to_string(),
             schedule: None,

@@ -151,7 +151,7 @@ const RULES: &[(&str, Needs, Area)] = &[
     ("POST /v1/queues/{name}/pause", Needs::Operate, Area::Prefix),
     ("POST /v1/queues/{name}/resume", Needs::Operate, Area::Prefix),
     ("POST /v1/queues/{name}/lease", Needs::WorkerOfQueue, Area::Filtered),
-    ("GET /v1/queues/{name}/leases", Needs::WorkerOfQueue, Area::Filtered),
+    ("GET /v1/queues/{name}/sessions/{session}", Needs::WorkerOfQueue, Area::Filtered),
     ("POST /v1/queues/{name}/settle", Needs::WorkerOfQueue, Area::Filtered),
     ("DELETE /v1/queues/{name}/workers/{worker}", Needs::WorkerOfQueue, Area::Shared),
     ("POST /v1/queues/{name}/workers/{worker}/forget", Needs::Operate, Area::Filtered),

@@ -59,7 +59,10 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
     params(
         ("firing" = String, Path, description = "The id of the firing: `frg_` and 32 characters."),
     ),
-    responses((status = 204, description = "The firing has no dead letter.")),
+    responses(
+        (status = 204, description = "The firing has no dead letter."),
+        (status = 409, description = "`conflict`: its lease had not reached its worker, and it has been re-run for that."),
+    ),
 )]
 pub(crate) async fn delete(
     State(app): State<App>,

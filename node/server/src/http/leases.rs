@@ -166,27 +166,19 @@ fn session_id(queue: &str, text: &[u8]) -> SessionId {
 /// A response with leases can be lost. So a worker asks for this list every few seconds, and requeues each lease that it has
 /// not received. The node responds from its own state.
 #[utoipa::path(
-    get, path = "/v1/queues/{name}/leases", operation_id = "list_session_leases", tag = "leases",
+    get, path = "/v1/queues/{name}/sessions/{session}", operation_id = "list_session_leases", tag = "leases",
     params(
         ("name" = String, Path, description = "The name of the queue."),
-        ("session" = String, Query, description = "The id that the lease requests had in the header `Campanile-Session`."),
+        ("session" = String, Path, description = "The id that the lease requests had in the header `Campanile-Session`."),
     ),
     responses((status = 200, description = "The leases that have no report yet.", body = SessionLeases)),
 )]
 pub(crate) async fn list(
     State(app): State<App>,
-    Path(queue): Path<String>,
-    mut params: QueryParams,
+    Path((queue, session)): Path<(String, String)>,
+    _: NoParams,
 ) -> ApiResult {
-    let session = params.all("session");
-    params.reject_unknown()?;
     check_queue_name(&queue)?;
-    let [session] = &session[..] else {
-        return Err(Problem::bad_request(
-            "name one session: add ?session=ID, with the id from the header Campanile-Session",
-        )
-        .into());
-    };
     ok(&app.service.leases.of_session(session_id(&queue, session.as_bytes())).await?)
 }
 

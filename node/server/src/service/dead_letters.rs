@@ -27,7 +27,7 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::Service;
-use super::firing_commands::{RerunOptions, is_firing_specific};
+use super::firing_commands::{RerunOptions, is_firing_specific, refuse_if_restarted};
 use super::schedules::unexpected;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError};
 use crate::history::NamespaceFilter;
@@ -147,7 +147,15 @@ impl Service {
             let command = DiscardDeadLetters { firings: vec![firing], request: request.clone() };
             PlanOutcome::Propose(Box::new(Operation::DiscardDeadLetters(command)))
         });
-        Ok(discarded(&self.write(caller, plan).await?)? > 0)
+        let is_discarded = discarded(&self.write(caller, plan).await?)? > 0;
+        if !is_discarded {
+            let machine = self.cluster_handle().state();
+            self.run_blocking_for_write(move |service| {
+                refuse_if_restarted(service.history_store(), &machine, firing)
+            })
+            .await?;
+        }
+        Ok(is_discarded)
     }
 
     /// Discards the dead letters that match the filter. Returns how many were discarded and how many remain.

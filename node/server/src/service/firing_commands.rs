@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use campanile_api::firing::{Firing, RerunPlan, RerunTarget};
+use campanile_api::firing::{Attempt, Firing, RerunPlan, RerunTarget};
 use campanile_api::problem::{Code, Problem};
 use campanile_core::command::{CancelFiring, Operation, Precondition, Rerun};
 use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::firing::FiringId;
-use campanile_core::id::AttemptNumber;
+use campanile_core::id::{AttemptNumber, RerunNumber};
 use campanile_core::machine::Machine;
 use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError, WriteTarget};
 use campanile_core::repair::{self, Repair};
@@ -120,6 +120,9 @@ impl Service {
             {
                 return PlanOutcome::Refuse(problem);
             }
+            if let Err(problem) = refuse_if_restarted(&history, machine, id) {
+                return PlanOutcome::Refuse(problem);
+            }
             let (kept, decided_index) = match history.firing(machine, id) {
                 Ok(Some(firing)) => (firing.payload.map(|payload| payload.0), firing.decided.index),
                 Ok(None) => (None, 0),
@@ -229,6 +232,28 @@ pub(crate) fn no_such_firing(id: FiringId) -> Problem {
 /// Returns true if a problem concerns only this run, and not the cluster.
 pub(super) const fn is_firing_specific(code: Code) -> bool {
     matches!(code, Code::Conflict | Code::Overlap | Code::NotFound | Code::InvalidSchedule | Code::Forbidden)
+}
+
+/// Fails with `conflict` for a firing that never started and has a re-run. The cluster creates that by itself, so the user
+/// may not know of it, and would run the job twice.
+pub(super) fn refuse_if_restarted(
+    history: &HistoryStore,
+    machine: &Machine,
+    id: FiringId,
+) -> Result<(), Problem> {
+    let is_unstarted = |firing: &Firing| firing.attempts.last().is_some_and(Attempt::is_requeued);
+    let Some(firing) = history.firing(machine, id)?.filter(is_unstarted) else { return Ok(()) };
+    for run in (id.run.0..).skip(1) {
+        let Some(later) = history.firing(machine, FiringId { run: RerunNumber(run), ..id })? else { break };
+        if later.kind == "rerun" && later.worker == firing.worker {
+            let Firing { id: rerun, state, .. } = later;
+            let detail = format!(
+                "firing {id} did not start, and has already been re-run as {rerun} ({state}); cancel or re-run that one instead"
+            );
+            return Err(Problem::new(Code::Conflict, detail));
+        }
+    }
+    Ok(())
 }
 
 fn chain_at(id: FiringId, past: &dyn FiringHistory) -> Option<Timestamp> {

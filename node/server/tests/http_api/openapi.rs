@@ -46,6 +46,7 @@ async fn every_operation_is_served_and_has_a_summary() {
                 .replace("{id}", "1")
                 .replace("{key}", "1")
                 .replace("{lease}", "1")
+                .replace("{session}", "1")
                 .replace("{firing}", "1");
             let request = Request::builder().method(method.to_uppercase().as_str()).uri(&path);
             let response = api.router.clone().oneshot(request.body(Body::from("[]")).unwrap()).await.unwrap();

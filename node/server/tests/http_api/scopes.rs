@@ -118,7 +118,7 @@ const TABLE: [(&[&str], Bound, &str); 20] = [
         WORKER,
         Bound::All,
         "POST /v1/queues/{name}/lease POST /v1/queues/{name}/settle DELETE /v1/queues/{name}/workers/{worker} \
-         GET /v1/queues/{name}/leases",
+         GET /v1/queues/{name}/sessions/{session}",
     ),
     (
         ANY_WORKER,
@@ -187,7 +187,11 @@ async fn every_operation_accepts_exactly_the_scopes_and_namespaces_of_the_table(
                 route if route.starts_with("/v1/backfills") => &backfill,
                 _ => &firing,
             };
-            let path = route.replace("{namespace}", "a").replace("{name}", "batch").replace("{worker}", "w");
+            let path = route
+                .replace("{namespace}", "a")
+                .replace("{name}", "batch")
+                .replace("{worker}", "w")
+                .replace("{session}", "s");
             let path = path.replace("{lease}", &format!("{}_1", firing.replace("frg_", "lse_")));
             let path = path.replace("{id}", id).replace("{firing}", id).replace("{key}", "k");
             // A path, and whether users of all namespaces, of `a` and of `z` have access to it.

@@ -29,7 +29,7 @@ async fn lease(api: &Api, session: &str) -> Value {
 }
 
 async fn listed(api: &Api, session: &str) -> Value {
-    api.get(&format!("/v1/queues/q/leases?session={session}")).await.body["leases"].clone()
+    api.get(&format!("/v1/queues/q/sessions/{session}")).await.body["leases"].clone()
 }
 
 async fn send(api: &Api, lease: &Value, action: &str, headers: &[(&str, &str)]) -> Response {
@@ -48,7 +48,9 @@ async fn a_requeued_lease_leaves_its_session_and_frees_an_exclusive_job_at_once(
         assert_eq!(requeued.status, 200, "{}", requeued.text);
     }
     assert_eq!(listed(&api, "one").await, json!([]));
+    api.advance(Span::from_secs(7));
     let again = lease(&api, "two").await;
+    assert_eq!(api.firing_of(&again).await["start_delay_ms"], 7_000);
     assert_eq!(again["firing"], lost["firing"]);
     assert_eq!(api.firing_of(&again).await["attempts"][0]["outcome"], "not_sent");
     assert_eq!(send(&api, &lost, "heartbeat", &[]).await.problem(), (409, "lease_lost"));
@@ -81,6 +83,18 @@ async fn a_firing_whose_lease_has_expired_unstarted_runs_again_once_unless_its_s
             explained.contains("A lease did not reach worker w") && !explained.contains(" ran "),
             "{explained}"
         );
+        let firing = lost["firing"].as_str().unwrap();
+        if !is_paused {
+            let rerun = api.post(&format!("/v1/firings/{firing}/rerun"), &json!({})).await;
+            let discard = api.send("DELETE", &format!("/v1/dead_letters/{firing}"), &[], "").await;
+            for refused in [rerun, discard] {
+                assert!(
+                    refused.status == 409 && refused.text.contains("already been re-run"),
+                    "{}",
+                    refused.text
+                );
+            }
+        }
         let expected = if is_paused { &Value::Null } else { &lost["scheduled_at"] };
         assert_eq!(&lease(&api, "one").await["scheduled_at"], expected);
         assert_eq!(lease(&api, "one").await, Value::Null);
@@ -96,8 +110,6 @@ async fn only_a_cluster_at_format_10_confirms_a_session() {
         let requeued = send(&api, &response.body[0], "requeue", &[]).await;
         assert_eq!(requeued.status == 200, is_recorded, "{}", requeued.text);
     }
-    let refused = Api::leader().get("/v1/queues/q/leases").await;
-    assert!(refused.status == 400 && refused.text.contains("?session=ID"), "{}", refused.text);
 }
 
 #[tokio::test(start_paused = true)]

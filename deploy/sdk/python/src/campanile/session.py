@@ -125,7 +125,7 @@ class Session:
             return INTERVAL
         session = self._id
         try:
-            path = f"/v1/queues/{self._queue}/leases?session={session}"
+            path = f"/v1/queues/{self._queue}/sessions/{session}"
             call = Call("GET", path, aborted=aborted, affects_health=False)
             listing = self._client.send(call, time.monotonic() + timeout)
             until = time.monotonic() + timeout
