@@ -3,7 +3,6 @@
 
 pub mod api_network;
 pub mod backup;
-pub mod bad_worker;
 pub mod checker;
 pub mod clock;
 mod cluster;

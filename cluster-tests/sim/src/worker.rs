@@ -1,5 +1,5 @@
 //! Runs the real worker of `node/client`, with its polling, its heartbeats, its reports and its failover between nodes.
-//! Only its handler and its [machine](crate::worker_host) are simulated.
+//! Only its handler and its machine, `worker_host`, are simulated.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::history::{JobEnd, JobRun};
 use super::worker_host::WorkerHost;
 use super::workload::{Phases, names, pool};
 
-/// The queue of the schedules in [`definitions`], and their namespace.
+/// The queue of the schedules in `definitions`, and their namespace.
 pub const QUEUE: &str = "real";
 /// How long before the run becomes quiet the faults of the links end, in milliseconds.
 const LINKS_HEAL_BEFORE: u64 = 10_000;

@@ -10,6 +10,7 @@
 //! `pings` choose the requests, and [`coverage`] lists what a sweep must reach.
 
 mod administration;
+mod bad_worker;
 pub mod coverage;
 pub mod generators;
 pub mod names;
@@ -26,10 +27,10 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
+use self::bad_worker::BadWorker;
 use self::names::{SENTINEL_RECIPIENT, SENTINELS};
 use self::operations::{Known, Operation};
 use super::api_network::ApiNetwork;
-use super::bad_worker::BadWorker;
 use super::clock::SimTime;
 use super::history::CallResult;
 use super::retrying_client::{Request, RetryingClient};

@@ -92,6 +92,7 @@ impl LeaseRenewer {
         tokio::pin!(watching);
         loop {
             tokio::select! {
+                biased;
                 () = self.reached(LeaseTimer::next_heartbeat) => {}
                 () = &mut watching => watching.set(self.watch()),
             }

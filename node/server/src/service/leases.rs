@@ -14,7 +14,7 @@
 //! the new request gets a lease.
 //!
 //! Nor does an empty response show that a request has got no leases, because an earlier try of it can still be on its way to
-//! the log. A worker with a session finds such leases by itself, see [`requeue`]. For one without, the node makes the empty
+//! the log. A worker with a session finds such leases by itself, see `requeue`. For one without, the node makes the empty
 //! result [final](LeaseFromQueue::is_final) wherever an idle worker does not cause a commit by that.
 
 mod pauses;

@@ -17,11 +17,11 @@ use campanile_testkit::seed::Rng;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use super::history::{CallResult, LeaseHistory, LeaseResult, SettleCall};
-use super::retrying_client::{Request, RetryingClient, is_final};
-use super::workload::{Phases, names};
+use super::{Phases, names};
+use crate::history::{CallResult, LeaseHistory, LeaseResult, SettleCall};
+use crate::retrying_client::{Request, RetryingClient, is_final};
 
-pub struct BadWorker {
+pub(super) struct BadWorker {
     client: RetryingClient,
     queue: &'static str,
     phases: Phases,
@@ -31,12 +31,12 @@ pub struct BadWorker {
 const LEASE_TRIES: u32 = 3;
 
 impl BadWorker {
-    pub fn new(client: RetryingClient, queue: &'static str, phases: Phases) -> Self {
+    pub(super) fn new(client: RetryingClient, queue: &'static str, phases: Phases) -> Self {
         Self { client, queue, phases }
     }
 
     /// Works until the run ends.
-    pub async fn run(mut self) {
+    pub(super) async fn run(mut self) {
         self.client.pause(1_000, 5_000).await;
         while !self.phases.is_over() {
             if self.client.rng.below(120) == 0 {
@@ -167,7 +167,7 @@ impl BadWorker {
 
 /// How a worker treats a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WorkerBehavior {
+enum WorkerBehavior {
     /// Reports the result before the lease ends.
     Prompt,
     /// Works longer than the lease and sends heartbeats.
@@ -185,7 +185,7 @@ pub enum WorkerBehavior {
 }
 
 impl WorkerBehavior {
-    pub const fn as_str(self) -> &'static str {
+    const fn as_str(self) -> &'static str {
         match self {
             Self::Prompt => "prompt",
             Self::Beating => "beating",
