@@ -8,13 +8,13 @@ import argparse
 import json
 import re
 import shlex
+import shutil
 import socket
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,6 +23,7 @@ from typing import Any
 
 from scripts import SCRIPTS, Script, Step
 
+WORK_FOLDER = tempfile.TemporaryDirectory(prefix="campanile-compat-")
 EXPECTED = Path(__file__).resolve().parent.parent / "expected-differences.txt"
 TIMEOUT_SECONDS = 60
 VARYING_FIELDS = {"uid", "revision", "created_at", "updated_at", "status"}
@@ -83,31 +84,36 @@ class Node:
 
 
 @contextmanager
-def start_node(binary: Path) -> Iterator[Node]:
+def start_node(binary: Path, folder: Path) -> Iterator[Node]:
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         address = f"127.0.0.1:{probe.getsockname()[1]}"
-    with tempfile.TemporaryDirectory(prefix="campanile-compat-") as folder:
-        node = Node(binary, Path(folder), f"http://{address}")
-        log = node.folder / "node.log"
-        with log.open("w") as output:
-            command = [str(binary), "serve", "--dev", "--listen", address, "--data-dir", "data"]
-            process = subprocess.Popen(command, cwd=folder, env=node.environment, stdout=output, stderr=output)
-        try:
-            deadline = time.monotonic() + TIMEOUT_SECONDS
-            while node.call("health").returncode != 0:
-                if process.poll() is not None or time.monotonic() > deadline:
-                    sys.exit(f"error: the node of {binary} did not start:\n{log.read_text()}")
-                time.sleep(0.05)
-            yield node
-        finally:
-            process.kill()
-            process.wait()
+    node = Node(binary, folder, f"http://{address}")
+    log = node.folder / "node.log"
+    with log.open("w") as output:
+        command = [str(binary), "serve", "--dev", "--listen", address, "--data-dir", "data"]
+        process = subprocess.Popen(command, cwd=folder, env=node.environment, stdout=output, stderr=output)
+    try:
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while node.call("health").returncode != 0:
+            if process.poll() is not None or time.monotonic() > deadline:
+                sys.exit(f"error: the node of {binary} did not start:\n{log.read_text()}")
+            time.sleep(0.05)
+        yield node
+    finally:
+        process.kill()
+        process.wait()
 
 
 def run_script(binary: Path, script: Script) -> list[Outcome]:
-    with start_node(binary) as node:
-        return [node.run(step) for step in script.steps]
+    # An import records a hash of its file's path, so both binaries must work in the same folder.
+    folder = Path(WORK_FOLDER.name) / script.name
+    folder.mkdir()
+    try:
+        with start_node(binary, folder) as node:
+            return [node.run(step) for step in script.steps]
+    finally:
+        shutil.rmtree(folder)
 
 
 def changed_fields(old: Any, new: Any, pointer: str = "") -> Iterator[tuple[str, Any, Any]]:
@@ -179,11 +185,10 @@ def check_release(version: int, binary: Path, today: Path, todays_outcomes: dict
     scripts = [script for script in SCRIPTS if script.since <= version]
     found = {}
     for script in scripts:
-        with ThreadPoolExecutor(1) as thread:
-            released = thread.submit(run_script, binary, script)
-            if script.name not in todays_outcomes:
-                todays_outcomes[script.name] = run_script(today, script)
-        for name, description in find_differences(script, released.result(), todays_outcomes[script.name]).items():
+        released = run_script(binary, script)
+        if script.name not in todays_outcomes:
+            todays_outcomes[script.name] = run_script(today, script)
+        for name, description in find_differences(script, released, todays_outcomes[script.name]).items():
             found[script.name, name] = description
 
     problems = {key: description for key, description in found.items() if key not in expected}
