@@ -32,6 +32,8 @@ pub(super) struct JoinTracker {
 #[derive(Debug, Default)]
 struct TrackedPeriod {
     succeeded: BTreeSet<ScheduleName>,
+    /// The successes that rows have named as their cause.
+    counted: BTreeSet<FiringId>,
     has_started: bool,
     /// Whether a success can be followed by further results that count.
     can_wait: bool,
@@ -117,7 +119,11 @@ impl Verifier {
         let success = self.joins.successes.get(&cause.uid).filter(|(_, recent)| recent.contains_key(&cause));
         // The follow-up of the failure comes before that of the late success.
         tracked.can_wait |= success.is_some_and(|(name, recent)| recent[&cause] && awaited.contains(name));
-        tracked.succeeded.extend(success.map(|(name, _)| name.clone()));
+        // The check at the end of a period names an earlier cause again, which a failure may have taken back since.
+        let is_new = success.is_some() && tracked.counted.insert(cause);
+        tracked
+            .succeeded
+            .extend(success.map(|(name, _)| name.clone()).filter(|name| is_new || !awaited.contains(name)));
         // A later failure takes a success back.
         if let Some(failed) =
             self.schedules.get(&cause.uid).filter(|it| success.is_none() && awaited.contains(&it.name))
