@@ -95,9 +95,9 @@ struct Entry {
 /// How a lease request has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Response {
-    /// The worker has closed its connection, or the request has failed.
+    /// The worker has closed its connection.
     None,
-    /// With or without leases.
+    /// With leases, without any, or with an error.
     Sent,
     /// The worker was told that there is work, and to ask again.
     AskAgain,

@@ -204,12 +204,17 @@ impl Leases {
                 Taken::AskAgain => Taken::AskAgain,
             })
         });
-        let taken = match self.replica.unless_quorum_lost(leasing).await {
+        let result = self.replica.unless_quorum_lost(leasing).await;
+        // A worker that gets an error asks again too.
+        waiting.response = Response::Sent;
+        let taken = match result {
             Ok(result) => result?,
             Err(lost) if poll.waiter.has_requested() => return Err(lost.unknown_outcome().into()),
             Err(lost) => return Err(lost.no_quorum().into()),
         };
-        waiting.response = if matches!(taken, Taken::AskAgain) { Response::AskAgain } else { Response::Sent };
+        if matches!(taken, Taken::AskAgain) {
+            waiting.response = Response::AskAgain;
+        }
         Ok(taken)
     }
 

@@ -17,9 +17,11 @@ use campanile_api::problem::{Code, Problem};
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::SettleAttempt;
 use campanile_core::definition::Overlap;
+use campanile_core::firing::FiringResult;
 use campanile_core::format::{Gate, Since};
 use campanile_core::id::{FencingToken, MAX_LEASES_PER_ENTRY, SessionId};
 use campanile_core::plan::FiringOverrides;
+use campanile_core::reply::SettleResult;
 
 use super::Leases;
 use crate::history::NamespaceFilter;
@@ -80,16 +82,20 @@ impl Service {
         let mut reply =
             self.leases.commit_report(SettleAttempt { is_requeue: Since(true), ..late.clone() }).await?;
         if reply.is_err() && self.cluster_handle().state().is_unreported(lease.firing, lease.attempt) {
-            self.start_again(caller, lease).await?;
+            let has_rerun = self.start_again(caller, lease).await?;
             reply = self.leases.commit_report(late).await?;
+            if has_rerun {
+                // Another request may have corrected the record first, but an error would say that this one did nothing.
+                reply = reply.or(Ok(SettleResult::End(FiringResult::Failed)));
+            }
         }
         Ok(self.leases.settle_response(lease, result, false, reply).await?)
     }
 
-    /// Runs a firing again that has failed without having started, if it still can.
-    async fn start_again(self: &Arc<Self>, caller: &Caller, lease: LeaseId) -> Result<(), WriteError> {
+    /// Runs a firing again that has failed without having started, if it still can. Returns true if it does.
+    async fn start_again(self: &Arc<Self>, caller: &Caller, lease: LeaseId) -> Result<bool, WriteError> {
         let machine = self.cluster_handle().state();
-        let Some(schedule) = machine.schedule(lease.firing.uid) else { return Ok(()) };
+        let Some(schedule) = machine.schedule(lease.firing.uid) else { return Ok(false) };
         // It was admitted before, so it is not skipped now. Nor does it replace a newer run.
         let overlap = (schedule.definition.policy.overlap != Overlap::Allow).then_some(Overlap::QueueAll);
         let options = RerunOptions {
@@ -101,8 +107,8 @@ impl Service {
         };
         match self.rerun(&caller.for_step("rerun"), lease.firing, options).await {
             // It stays a dead letter, whose error then says that it did not start.
-            Err(WriteError::Problem(problem)) if is_firing_specific(problem.code) => Ok(()),
-            started => started.map(drop),
+            Err(WriteError::Problem(problem)) if is_firing_specific(problem.code) => Ok(false),
+            started => started.map(|_| true),
         }
     }
 }
