@@ -14,7 +14,6 @@ use campanile_core::attempt::{AttemptResult, Holder};
 use campanile_core::definition::Delivery;
 use campanile_core::event::{AfterAttempt, Event};
 use campanile_core::firing::{FiringId, FiringResult};
-use campanile_core::format::FormatVersion;
 use campanile_core::machine::Machine;
 
 use super::clock_gain::ClockGain;
@@ -24,11 +23,15 @@ use crate::worker::REAL_WORKERS;
 
 /// A lease that is younger than this at the end of the run may still be on its way.
 const IN_FLIGHT: SimMillis = 20_000;
+/// For this long after the upgrade, a lease can come from a request that its node had read before.
+const UPGRADE: SimMillis = 30_000;
 
 #[derive(Debug)]
 pub(super) struct LeasedJobsStart {
     bounds: Bounds,
     gain: ClockGain,
+    /// When the cluster reached format version 10.
+    upgraded: Option<SimMillis>,
     /// The attempts of `at_most_once` firings that were leased to workers which stay alive.
     attempts: BTreeMap<(FiringId, u32), Attempt>,
 }
@@ -49,7 +52,7 @@ struct Attempt {
 
 impl LeasedJobsStart {
     pub(super) fn new(bounds: Bounds) -> Self {
-        Self { bounds, gain: ClockGain::default(), attempts: BTreeMap::new() }
+        Self { bounds, gain: ClockGain::default(), upgraded: None, attempts: BTreeMap::new() }
     }
 
     fn check_unstarted(attempt: &Attempt) -> Result<(), String> {
@@ -78,12 +81,15 @@ impl Invariant for LeasedJobsStart {
 
     fn step(&mut self, step: &CommittedEntry<'_>, _: &mut Findings) {
         self.gain.record(step);
+        if step.after.format_level().0 >= 10 {
+            self.upgraded.get_or_insert(step.seen);
+        }
         for row in step.rows {
             match &row.event {
                 Event::AttemptStarted { firing, lease } => {
                     let stays_alive =
                         |name: &str| REAL_WORKERS.iter().any(|it| it.name == name && !it.is_killed);
-                    if step.before.format_level() == FormatVersion::NEWEST
+                    if self.upgraded.is_some_and(|at| at + UPGRADE < step.seen)
                         && matches!(&lease.holder, Holder::Worker(name) if stays_alive(name))
                         && definition_of(step, *firing)
                             .is_some_and(|it| it.policy.delivery == Delivery::AtMostOnce)
