@@ -56,7 +56,7 @@ def test_only_leases_without_a_job_are_requeued_and_only_after_the_grace_period(
     assert take(session, slots=1, running=1, surplus=2) == ["running"]
     assert (check(session, grace=3600), requeued(node)) == (MISSING_INTERVAL, [])
     check(session)
-    assert requeued(node) == ["surplus", "lost"]
+    assert sorted(requeued(node)) == ["lost", "surplus"]
     node.answers["leases"] = [listing("running")]
     assert check(session) == INTERVAL
 

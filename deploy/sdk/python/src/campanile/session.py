@@ -30,6 +30,7 @@ FIRST_GRACE, LONGEST_GRACE = 1.0, 60.0
 """Seconds for which a lease can be missing before it is requeued, because its response may be on its way."""
 LAST_ROUND_TIMEOUT = 2.0
 """Seconds for the list, and again for all requeues, when the worker stops."""
+CONCURRENT_REQUEUES = 16
 MAX_RECEIVED = 100_000
 """Leases above which a new session starts. Only a list removes leases, and old nodes have none."""
 
@@ -129,8 +130,9 @@ class Session:
             call = Call("GET", path, aborted=aborted, affects_health=False)
             listing = self._client.send(call, time.monotonic() + timeout)
             until = time.monotonic() + timeout
-            for lease in self._compare(session, listing, grace):
-                self._requeue(lease, until, aborted)
+            overdue = self._compare(session, listing, grace)
+            for first in range(0, len(overdue), CONCURRENT_REQUEUES):
+                self._requeue_together(overdue[first : first + CONCURRENT_REQUEUES], until, aborted)
         except UnavailableError:
             # The next round lists the same leases again.
             pass
@@ -157,6 +159,26 @@ class Session:
             for request in self._requests:
                 request.requeued.update(overdue)
         return overdue
+
+    def _requeue_together(self, leases: Sequence[str], until: float, aborted: threading.Event | None) -> None:
+        """Requeues leases at the same time, so that they share a commit. Raises the first error."""
+        errors: list[Exception] = []
+
+        def requeue(lease: str) -> None:
+            try:
+                self._requeue(lease, until, aborted)
+            except Exception as error:
+                errors.append(error)
+
+        # An executor would keep the interpreter from exiting.
+        threads = [threading.Thread(target=requeue, args=(lease,), daemon=True) for lease in leases[1:]]
+        for thread in threads:
+            thread.start()
+        requeue(leases[0])
+        for thread in threads:
+            thread.join()
+        if errors:
+            raise errors[0]
 
     def _requeue(self, lease: str, until: float, aborted: threading.Event | None) -> None:
         call = Call("POST", f"/v1/leases/{lease}/requeue", {}, aborted=aborted, affects_health=False)
