@@ -434,7 +434,7 @@ impl Leases {
             namespaces: Since(namespaces),
             owners: Since(owners),
             is_alone: Since(false),
-            session: Since(options.session.filter(|_| version.has(Gate::WorkerSessions))),
+            session: Since(options.session),
             is_final: Since(false),
             handlers: Since(options.handlers),
             most: request.max,
@@ -599,6 +599,8 @@ fn resolve<'a>(machine: &Machine, take: &'a LeaseFromQueue, now: Timestamp) -> C
 /// command names only those whose firings are next.
 fn command_for_log(machine: &Machine, take: &LeaseFromQueue, now: Timestamp) -> LeaseFromQueue {
     let mut take = resolve(machine, take, now.max(machine.clock())).into_owned();
+    // Only now, because the state of a node that has just started is at an old version until it has caught up.
+    take.session.0 = take.session.0.filter(|_| machine.has(Gate::WorkerSessions));
     if take.handlers.0.len() > LOGGED_HANDLERS {
         match query::next_functions(machine, &take.queue, take.taker(), now.max(machine.clock())) {
             // An empty list would select all firings.
