@@ -10,13 +10,14 @@ use std::path::{Path, PathBuf};
 use campanile_core::format::FormatVersion;
 
 /// The versions whose files in `data/` never change.
-const RELEASED: [FormatVersion; 6] = [
+const RELEASED: [FormatVersion; 7] = [
     FormatVersion(4),
     FormatVersion(5),
     FormatVersion(6),
     FormatVersion(7),
     FormatVersion(8),
     FormatVersion(9),
+    FormatVersion(10),
 ];
 
 fn data_file(version: FormatVersion, name: &str) -> PathBuf {
