@@ -130,7 +130,7 @@ def test_a_process_that_has_held_a_claim_never_applies_without_one(case):
     proxy = Proxy(case)
     case.variables["CAMPANILE_ENDPOINT"] = proxy.url
     case.start()
-    # This is the response of a node that is too old for deployments.
+    # A proxy that rewrites the path causes this response of a node.
     unknown = (404, JSON, b'{"code": "not_found", "detail": "there is no path"}')
     proxy.respond = lambda path, forward: unknown if "/deployments/" in path else forward()
     claims = proxy.count("/deployments/")

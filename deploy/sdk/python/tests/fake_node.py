@@ -46,9 +46,9 @@ class FakeNode(ThreadingHTTPServer):
             "apply": [APPLIED],
             "requeue": [SETTLED],
             "leases": [NO_ROUTE],
-            # The answers of an old node to a batch of reports, a claim, a wait for a cancellation, and a sign-off.
+            "claim": [(200, {"current": True})],
+            # After a rejected batch, each report is sent alone, and is recorded as `settle`.
             "reports": [NO_ROUTE],
-            "claim": [NO_ROUTE],
             "GET": [NO_ROUTE],
             "DELETE": [NO_ROUTE],
             **answers,

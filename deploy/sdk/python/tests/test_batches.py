@@ -3,7 +3,6 @@
 import json
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
 from datetime import datetime
 from functools import partial
@@ -17,7 +16,7 @@ from campanile.batcher import Batcher
 from campanile.pending import Pending
 from fake_node import LEASED, SETTLED
 from test_cluster import TEST_TIMEOUT, running, wait_until
-from test_worker import StartNode, run_once
+from test_worker import StartNode
 
 
 def test_calls_that_wait_go_out_together_within_the_limits_and_keys_keep_their_order() -> None:
@@ -120,12 +119,3 @@ def test_jobs_that_share_a_thread_do_not_share_a_context(fake_node: StartNode) -
     with running(app):
         wait_until(lambda: len(seen) == 2)
     assert seen == [(seen[0][0], "nobody")] * 2
-
-
-def test_an_old_node_gets_no_handlers_no_namespaces_and_single_reports(fake_node: StartNode) -> None:
-    node = fake_node(lease=[*[(400, {"code": "bad_request"})] * 2, (200, [LEASED]), (200, [])])
-    with ThreadPoolExecutor() as threads:
-        threads.submit(run_once, lambda _: None, node).result(TEST_TIMEOUT)
-    queries = [path.removeprefix("/v1/queues/app/lease") for path in node.paths[:3]]
-    assert queries == ["?namespace=default&handler=default%2Fwork", "?namespace=default", ""]
-    assert [report["outcome"] for report in node.bodies("settle")] == ["succeeded"]

@@ -43,8 +43,7 @@ def test_a_wrong_checkpoint_is_refused_with_the_limit(value: object) -> None:
     ("answer", "kind", "text"),
     [
         (LEASE_LOST, Cancelled, "lease is lost"),
-        ((422, {"code": "unknown_field"}), ApiError, "upgrade the cluster"),
-        ((409, {"code": "upgrade_required"}), ApiError, "upgrade the cluster"),
+        ((403, {"code": "forbidden", "detail": "no scope"}), ApiError, "no scope"),
     ],
 )
 def test_a_checkpoint_that_is_not_stored_raises(

@@ -18,7 +18,7 @@ from urllib.request import urlopen
 import pytest
 
 from campanile import ApiError, Campanile, Failed, Job, Retry
-from lab import Node, free_port
+from lab import Node, free_port, wait_for
 
 README = Path(__file__).parents[1] / "README.md"
 GUIDE = Path(__file__).parents[4] / "docs/guides/sdks.md"
@@ -45,10 +45,7 @@ def running(app: Campanile) -> Iterator[None]:
 
 
 def wait_until(condition: Callable[[], object]) -> None:
-    until = time.monotonic() + TEST_TIMEOUT
-    while not condition():
-        assert time.monotonic() < until, "timed out"
-        time.sleep(0.02)
+    wait_for("the condition", condition, TEST_TIMEOUT)
 
 
 def firings(app: Campanile, schedule: str) -> list[dict[str, Any]]:

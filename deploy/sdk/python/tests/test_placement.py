@@ -6,7 +6,7 @@ import re
 import pytest
 
 from campanile import Campanile
-from fake_node import LEASED, SETTLED, FakeNode
+from fake_node import LEASED, FakeNode
 from test_cluster import running, wait_until
 from test_runtime import IDLE
 from test_worker import StartNode
@@ -58,11 +58,11 @@ def test_a_shared_name_is_logged_each_time_that_it_begins(
     assert sum("under the same name" in message for message in caplog.messages) == 2
 
 
-def test_a_refusal_is_reported_alone_and_to_an_old_node_as_a_retry(fake_node: StartNode) -> None:
+def test_a_refusal_is_reported_alone(fake_node: StartNode) -> None:
     unknown = {**LEASED, "schedule": "default/new"}
-    node = fake_node(lease=[(200, [unknown]), IDLE], settle=[(400, {"code": "unknown_field"}), SETTLED])
+    node = fake_node(lease=[(200, [unknown]), IDLE])
     with running(application(node)):
-        wait_until(lambda: len(node.bodies("settle")) == 2)
+        wait_until(lambda: node.bodies("settle"))
     error = "this worker has no function for default/new"
     retry = {"outcome": "retry", "output": "", "error": error, "retry_after": "30s"}
-    assert (node.bodies("settle"), node.bodies("reports")) == ([{**retry, "refused": True}, retry], [])
+    assert (node.bodies("settle"), node.bodies("reports")) == ([{**retry, "refused": True}], [])

@@ -183,7 +183,7 @@ def test_a_job_that_is_not_confirmed_within_the_shutdown_is_given_back(late_node
     assert (starts, set(requeued(late_node))) == ([], {"lse_1"})
 
 
-def test_an_old_node_that_stops_a_job_before_its_start_gets_a_report(late_node: FakeNode) -> None:
+def test_without_a_session_a_job_that_is_stopped_before_its_start_is_reported(late_node: FakeNode) -> None:
     late_node.lease_headers = []
     late_node.answers["heartbeat"] = [STOP]
     with running(application(late_node, [])):

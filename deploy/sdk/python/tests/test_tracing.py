@@ -85,20 +85,6 @@ def test_another_firing_has_a_root_span_that_records_its_failure(
     assert span.events[0].attributes["exception.message"] == "no such order"
 
 
-@pytest.mark.usefixtures("exporter")
-def test_an_old_node_gets_timers_without_their_trace(fake_node: StartNode) -> None:
-    node = fake_node(timers=[(422, {"code": "unknown_field"}), (200, {"existed": []})])
-    remind = Campanile("app", [node.url]).task(name="remind")(lambda: None)
-    payload = {"order": 42, "traceparent": f"00-{TRACE}-00f067aa0ba902b7-01"}
-    with trace.get_tracer("web").start_as_current_span("GET /"):
-        remind.later("1h", payload=payload)
-        remind.later("1h", payload=payload)
-    remind.later("1h", payload=payload)
-    timers = [body["set"][0] for body in node.bodies("timers")]
-    assert ["traceparent" in timer for timer in timers] == [True, False, False, False]
-    assert [timer["payload"] for timer in timers] == [payload] * 4
-
-
 def test_the_package_imports_no_optional_one() -> None:
     program = """
 import sys, campanile, campanile.testing

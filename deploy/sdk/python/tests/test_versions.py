@@ -1,11 +1,10 @@
-"""Several versions of an application, and older nodes, with a fake node.
+"""Several versions of an application, with a fake node.
 
 A deployment is one version of the schedules that an application declares. During a rolling update, two run side by
 side. Each process claims its deployment when it starts, repeats the claim like a heartbeat, and releases it when it
-stops. The answer to a claim says whether the deployment is the newest (`CURRENT`) or not (`SUPERSEDED`), and whether
-another one still runs (`SHARED`) or not (`ALONE`). Only the newest may overwrite the schedules; a superseded one
-only adds what it needs and the cluster lacks. A claim with `force` makes a deployment the newest. An older node may
-reject any of this, and its answer `CURRENT` does not say whether the deployment is alone.
+stops. The answer to a claim says whether the deployment is the newest (`CURRENT`) or not (`SUPERSEDED`), and its
+`generation` changes when another one ends. Only the newest may overwrite the schedules; a superseded one only adds what
+it needs and the cluster lacks. A claim with `force` makes a deployment the newest.
 
 The last tests check declarations alone, and need no node.
 """
@@ -18,15 +17,12 @@ from typing import Any
 import pytest
 
 from campanile import ApiError, Campanile, deployment, runtime
-from fake_node import APPLIED, LEASED, NO_ROUTE, Answer, FakeNode
+from fake_node import APPLIED, NO_ROUTE, Answer, FakeNode
 from test_cluster import TEST_TIMEOUT, wait_until
 from test_runtime import CURRENT, IDLE, SUPERSEDED
 from test_worker import StartNode
 
-UNKNOWN_FIELD: Answer = (422, {"code": "unknown_field"})
 BAD_REQUEST: Answer = (400, {"code": "bad_request"})
-ALONE: Answer = (200, {"current": True, "alone": True})
-SHARED: Answer = (200, {"current": True, "alone": False})
 WARNING = {"code": "other_deployment", "pointer": "/schedules/0", "message": "another deployment differs"}
 DIFFERS: Answer = (200, {**APPLIED[1], "warnings": [WARNING]})
 
@@ -48,13 +44,22 @@ def ready(node: FakeNode, tasks: int = 1) -> Iterator[Campanile]:
         thread.join(TEST_TIMEOUT)
 
 
-def test_an_old_node_gets_a_claim_without_the_process_and_no_release(fake_node: StartNode) -> None:
-    node = fake_node(claim=[UNKNOWN_FIELD, SUPERSEDED], apply=[BAD_REQUEST], lease=[IDLE])
+def test_a_superseded_process_stores_only_its_missing_tasks(fake_node: StartNode) -> None:
+    node = fake_node(claim=[SUPERSEDED], lease=[IDLE])
     with ready(node):
-        assert [sorted(body) for body in node.bodies("claim")[:2]] == [["force", "process"], ["force"]]
+        assert sorted(node.bodies("claim")[0]) == ["force", "process"]
     assert [path for path in node.paths if "apply" in path] == ["/v1/apply?only=missing_tasks"]
     assert [[task["name"] for task in body["schedules"]] for body in node.bodies("apply")] == [["t0"]]
-    assert not any("deployments" in path for path in node.deleted)
+
+
+@pytest.mark.parametrize("start", [Campanile.run, Campanile.apply])
+def test_a_rejected_first_claim_is_an_error_and_nothing_is_applied(fake_node: StartNode, start: Any) -> None:
+    node = fake_node(claim=[NO_ROUTE])
+    app = Campanile("app", [node.url])
+    app.job(every="1m", name="work")(lambda: None)
+    with pytest.raises(ApiError, match="HTTP 404"):
+        start(app)
+    assert not node.bodies("apply")
 
 
 def test_the_release_follows_a_claim_that_is_in_flight(fake_node: StartNode, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -72,17 +77,14 @@ def test_the_release_follows_a_claim_that_is_in_flight(fake_node: StartNode, mon
     assert node.deleted[1:] == [f"{node.paths[0]}?process={node.bodies('claim')[0]['process']}"]
 
 
-@pytest.mark.parametrize(
-    ("claims", "applies"),
-    [([ALONE], 1), ([CURRENT], 1), ([SHARED, SHARED, ALONE], 2), ([ALONE, SHARED, ALONE, SHARED, ALONE], 3)],
-)
+@pytest.mark.parametrize(("generations", "applies"), [([1], 1), ([1, 1, 2], 2), ([1, 1, 2, 2, 3], 3)])
 def test_a_deployment_applies_again_each_time_that_the_others_have_gone(
-    fake_node: StartNode, monkeypatch: pytest.MonkeyPatch, claims: list[Answer], applies: int
+    fake_node: StartNode, monkeypatch: pytest.MonkeyPatch, generations: list[int], applies: int
 ) -> None:
     """An apply deletes no schedule while another deployment runs. The repeated one deletes those that are left."""
     monkeypatch.setattr(runtime, "CLAIM_INTERVAL", 0.01)
     monkeypatch.setattr(runtime, "SUPERSEDED_INTERVAL", 0.01)
-    node = fake_node(claim=list(claims), lease=[IDLE])
+    node = fake_node(claim=[(200, {"current": True, "generation": number}) for number in generations], lease=[IDLE])
     with ready(node):
         wait_until(lambda: len(node.bodies("claim")) > 7)
     assert len(node.bodies("apply")) == applies
@@ -109,20 +111,10 @@ def test_a_superseded_process_restores_its_stopped_jobs_and_names_those_that_dif
     assert ("default/work: another deployment differs" in caplog.text) == (answer is DIFFERS)
 
 
-def test_an_old_node_gets_no_handlers_in_the_body(fake_node: StartNode) -> None:
-    """A worker names its handlers in the URL, or in the body if there are many. If that is rejected, it names none."""
-    node = fake_node(lease=[UNKNOWN_FIELD, (200, [LEASED]), IDLE])
-    with ready(node, tasks=100):
-        wait_until(lambda: node.bodies("settle"))
-    assert [len(body.get("handlers", [])) for body in node.bodies("lease")[:2]] == [101, 0]
-    assert not any("handler" in path for path in node.paths)
-
-
 @pytest.mark.parametrize(
     ("answer", "tries", "text"),
     [
-        (BAD_REQUEST, 1, "timers$"),
-        (APPLIED, 2, "timers$"),
+        (APPLIED, 2, "first$"),
         ((403, {"code": "forbidden", "detail": "no scope"}), 1, r"\(no scope\)$"),
     ],
 )
@@ -130,7 +122,7 @@ def test_a_task_that_stays_missing_is_an_error_with_its_remedy(
     fake_node: StartNode, answer: Answer, tries: int, text: str
 ) -> None:
     """If its task is unknown, `later` stores the task, and tries once more if that has worked. The error ends with the
-    remedy ("... on nodes that support timers"), or with the reason why the task could not be stored."""
+    remedy, or with the reason why the task could not be stored."""
     node = fake_node(timers=[NO_ROUTE], apply=[answer])
     with pytest.raises(ApiError, match=f"store the task default/remind.*{text}") as raised:
         Campanile("app", [node.url]).task(name="remind")(lambda: None).later("1h")

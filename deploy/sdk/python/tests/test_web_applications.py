@@ -142,7 +142,7 @@ def test_each_payload_takes_common_objects(node: Node) -> None:
     [
         (70, [], [True]),
         (5, [(414, None)], [False, True]),
-        (70, [(400, {"code": "unknown_field"})], [True, False]),
+        (70, [(413, None)], [True, False]),
     ],
 )
 def test_long_names_move_into_the_body(

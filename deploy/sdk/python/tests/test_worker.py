@@ -187,8 +187,7 @@ def test_unknown_jobs_are_retried_and_notifications_run_nothing(fake_node: Start
     app.job(every="1m", name="work")(lambda: pytest.fail("a notification ran the job"))
     thread = threading.Thread(target=app.work)
     thread.start()
-    while len(node.bodies("settle")) < 2 and thread.is_alive():
-        time.sleep(0.01)
+    wait_until(lambda: len(node.bodies("settle")) >= 2 or not thread.is_alive())
     app.stop()
     thread.join(TEST_TIMEOUT)
     assert sorted(body["outcome"] for body in node.bodies("settle")) == ["failed", "retry"]
@@ -201,8 +200,7 @@ def test_an_idle_worker_stops_while_a_node_waits_for_work(fake_node: StartNode) 
     app.job(every="1m")(wait_for_stop)
     thread = threading.Thread(target=app.work)
     thread.start()
-    while not node.requests:
-        time.sleep(0.01)
+    wait_until(lambda: node.requests)
     stopped = time.monotonic()
     app.stop()
     thread.join(TEST_TIMEOUT)
@@ -221,13 +219,19 @@ def test_the_token_file_is_read_again_after_a_401(
 ) -> None:
     node = fake_node(GET=[(401, {"code": "unauthenticated"})])
     file = tmp_path / "token"
-    file.write_text("old\n")
+    file.write_bytes("old\r\n".encode("utf-8-sig"))
     monkeypatch.setenv("CAMPANILE_TOKEN_FILE", str(file))
     client = Client([node.url])
     file.write_text("new\n")
     with pytest.raises(ApiError):
         client.request("GET", "/x")
     assert node.tokens == ["Bearer old", "Bearer new"]
+    for encoding in ("utf-16", "utf-16-le", "utf-16-be"):
+        file.write_text("new\n", encoding)
+        with pytest.raises(ApiError, match="UTF-16, save it as UTF-8"):
+            client.request("GET", "/x")
+        with pytest.raises(ValueError, match="UTF-16, save it as UTF-8"):
+            Client([node.url])
 
 
 def test_retries_end_at_the_timeout(fake_node: StartNode, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -374,8 +374,8 @@ class Campanile:
         served = self._served().names()
         return not (self.namespaces and served) or namespace in served
 
-    def _create_missing_tasks(self, until: float) -> bool:
-        return Deployment(self.client, self.name, self.namespace, self._schedules).create_missing_tasks(until)
+    def _create_missing_tasks(self, until: float) -> None:
+        Deployment(self.client, self.name, self.namespace, self._schedules).create_missing_tasks(until)
 
     def _start(
         self,
@@ -474,7 +474,7 @@ def _stop_on_signals(stop: Callable[[], None]) -> Iterator[None]:
 
 
 def _former_names(formerly: Sequence[str]) -> dict[str, Any]:
-    """Returns the field `formerly` unless it is empty, because old nodes refuse it."""
+    """Returns the field `formerly` unless it is empty, because the id of a deployment is a hash of its fields."""
     if isinstance(formerly, str):
         raise TypeError(f"`formerly` is a list of names; write `formerly=[{formerly!r}]`")
     return {"formerly": list(formerly)} if formerly else {}

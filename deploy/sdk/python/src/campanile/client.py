@@ -33,8 +33,6 @@ RESPONSE_TIMEOUT = 10.0
 FIRST_WAIT, LONGEST_WAIT = 0.1, 2.0
 """Seconds between two rounds over all nodes. The wait doubles, but stays short: after an outage, the cluster may give a
 worker only 10 seconds to renew its leases."""
-SUPPORT_RECHECK = 60.0
-"""Seconds after which a request that the nodes did not support is tried again."""
 SIZE_LIMITS = {413: "client_max_body_size", 414: "large_client_header_buffers", 431: "large_client_header_buffers"}
 """The statuses with which a proxy refuses a body, a URL or headers that are too long, and the settings of nginx."""
 USER_AGENT = f"campanile-python/{VERSION}"
@@ -79,26 +77,6 @@ class ApiError(CampanileError):
 def is_lease_lost(error: CampanileError) -> bool:
     """Returns true if the lease has ended, or another worker has it."""
     return isinstance(error, ApiError) and error.code in ("lease_lost", "not_found")
-
-
-def is_unsupported(error: ApiError) -> bool:
-    """Returns true if the error can mean that a node is too old for the route or for a query parameter."""
-    return error.status in (400, 404, 405) or error.code == "upgrade_required"
-
-
-class Support:
-    """Remembers for a minute that the nodes are too old for a request. They can be upgraded at any time."""
-
-    def __init__(self) -> None:
-        self._denied_until = 0.0
-
-    def is_likely(self) -> bool:
-        """Returns true if the request should be tried."""
-        return time.monotonic() >= self._denied_until
-
-    def deny(self) -> None:
-        """Notes that a node did not support the request."""
-        self._denied_until = time.monotonic() + SUPPORT_RECHECK
 
 
 @dataclass(frozen=True)
@@ -236,7 +214,7 @@ class Client:
         if endpoints is None:
             endpoints = os.environ.get("CAMPANILE_ENDPOINT", "http://127.0.0.1:7700").split(",")
         self._token_file = os.environ.get("CAMPANILE_TOKEN_FILE") if token is None else None
-        self._token = (_read_token(self._token_file) if self._token_file else token or "").strip()
+        self._token = _read_token(self._token_file) if self._token_file else (token or "").strip()
         self._nodes = [_parse_endpoint(endpoint) for endpoint in endpoints]
         if not self._nodes:
             raise ValueError("the list of endpoints is empty")
@@ -335,8 +313,12 @@ class Client:
                 call.note_timeout()
             raise _RetryableError(str(error) or type(error).__name__) from None
         if response.status == 401 and self._token_file:
-            with suppress(OSError, ValueError):
-                self._token = _read_token(self._token_file).strip() or token
+            try:
+                self._token = _read_token(self._token_file) or token
+            except OSError:
+                pass
+            except ValueError as error:
+                raise ApiError(401, "unauthenticated", str(error)) from None
             if self._token != token:
                 return self._try(call, index, pool, timeout)
         answer = _read(response, pool)
@@ -398,8 +380,10 @@ def _unavailable(failures: dict[str, str]) -> UnavailableError:
 
 
 def _read_token(file: str) -> str:
-    """Reads a token file, which Windows can save with a byte order mark or as UTF-16. A token is ASCII."""
-    return Path(file).read_bytes().translate(None, b"\0\xef\xbb\xbf\xfe\xff").decode()
+    token = Path(file).read_text("utf-8-sig", errors="replace").strip()
+    if not (token.isascii() and token.isprintable()):
+        raise ValueError(f"the token in {file} is not one line of ASCII; if the encoding is UTF-16, save it as UTF-8")
+    return token
 
 
 def _context_of_environment() -> ssl.SSLContext:

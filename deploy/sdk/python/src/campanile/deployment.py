@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 from urllib.parse import quote
 
-from .client import ApiError, Call, CampanileError, Client, is_unsupported
+from .client import ApiError, Call, CampanileError, Client
 from .payload import dumps
 
 logger = logging.getLogger("campanile")
@@ -27,8 +27,6 @@ CLAIM_TIMEOUT = 20.0
 """Seconds for a claim or an apply of a running application, with its retries."""
 RELEASE_TIMEOUT = 2.0
 """Seconds for the request that gives up a claim."""
-MAX_SILENCE = 100.0
-"""Seconds without a claim after which an older deployment may have applied, on nodes without generations."""
 RESTORE_INTERVAL = 600.0
 """Seconds between two requests of a superseded process that restore its stopped schedules."""
 
@@ -70,8 +68,7 @@ class Deployment:
         self._path = f"/v1/applications/{self._namespace}/{quote(application, safe='')}/deployments/{self._id}"
         self._parameter = f"deployment={self._namespace}/{quote(application, safe='')}/{self._id}"
         self._process = uuid.uuid4().hex
-        self._has_own_claim = False
-        self._has_held_claim = False
+        self._has_claim = False
         self._has_started = False
         self._has_applied = False
         self._is_superseded = False
@@ -79,35 +76,38 @@ class Deployment:
         """True while another deployment of the application is known to run."""
         self._generation: int | None = None
         self._restored_at = -math.inf
-        self._claimed_at = time.monotonic()
 
     def apply(self, dry_run: bool, until: float) -> Changes:
         """Makes this deployment the current one, and stores its schedules."""
         if not dry_run:
-            return self._store(until, is_claimed=bool(self._claim({"force": True}, until)))
+            self._claim({"force": True}, until)
+            return self._store(until)
         try:
-            return self._store(until, is_claimed=True, dry_run=True)
+            return self._store(until, dry_run=True)
         except ApiError as error:
             # A dry run claims nothing, so a newer deployment can be current.
-            if error.code != "version_conflict" and not is_unsupported(error):
+            if error.code != "version_conflict":
                 raise
-            return self._store(until, is_claimed=False, dry_run=True)
+            return self._send(self._schedules, "", until, dry_run=True)
 
     def renew(self) -> None:
         """Claims that this process runs the deployment. Stores its schedules if the stored ones may differ."""
-        claim = self._claim_as_process(time.monotonic() + CLAIM_TIMEOUT)
-        if self._has_held_claim and not claim:
-            # An apply without the claim could delete the schedules of a newer deployment.
+        try:
+            claim = self._claim({"force": False, "process": self._process}, time.monotonic() + CLAIM_TIMEOUT)
+        except ApiError as error:
+            if error.status != 404 or not self._has_claim:
+                raise
+            # A proxy can lose the route for a while. An apply without the claim could undo a newer deployment.
             return
-        self._has_held_claim = bool(claim)
-        is_current = claim.get("current", True)
-        if claim and self._is_outdated(claim):
+        self._has_claim = True
+        is_current = claim["current"]
+        if claim.get("generation") != self._generation:
+            # Another deployment may have changed or kept schedules since the last claim.
             self._has_applied, self._restored_at = False, -math.inf
         self._generation = claim.get("generation")
-        self._claimed_at = time.monotonic()
         if is_current and not self._has_applied:
             try:
-                self._store(time.monotonic() + CLAIM_TIMEOUT, is_claimed=bool(claim))
+                self._store(time.monotonic() + CLAIM_TIMEOUT)
             except ApiError as error:
                 if error.code != "version_conflict":
                     raise
@@ -125,59 +125,29 @@ class Deployment:
 
     def release(self) -> None:
         """Gives up the claim of this process. If that fails, the claim expires."""
-        if self._has_own_claim:
+        if self._has_claim:
             with suppress(CampanileError):
                 self._client.request("DELETE", f"{self._path}?process={self._process}", timeout=RELEASE_TIMEOUT)
 
-    def create_missing_tasks(self, until: float) -> bool:
-        """Stores the tasks that do not exist, and changes nothing else. Returns false if the nodes are too old."""
+    def create_missing_tasks(self, until: float) -> None:
+        """Stores the tasks that do not exist, and changes nothing else."""
         tasks = {name: task for name, task in self._schedules.items() if "handler" in task["target"].get("queue", {})}
-        try:
-            if tasks:
-                self._send(tasks, "?only=missing_tasks", until)
-        except ApiError as error:
-            if error.status != 400:
-                raise
-            return False
-        return True
-
-    def _is_outdated(self, claim: Mapping[str, Any]) -> bool:
-        """Returns true if another deployment may have changed or kept schedules since the last claim."""
-        if "generation" in claim:
-            return bool(claim["generation"] != self._generation)
-        return bool(claim.get("alone") and self.has_rivals) or time.monotonic() - self._claimed_at > MAX_SILENCE
+        if tasks:
+            self._send(tasks, "?only=missing_tasks", until)
 
     def _restore_stopped(self) -> None:
         """Keeps the jobs of this process running if the newer deployment has removed or paused them."""
         try:
             self._send(self._schedules, f"?only=stopped&{self._parameter}", time.monotonic() + CLAIM_TIMEOUT)
         except ApiError as error:
-            if not is_unsupported(error):
-                logger.warning("application %s: its stopped schedules are not restored: %s", self._application, error)
+            logger.warning("application %s: its stopped schedules are not restored: %s", self._application, error)
         self._restored_at = time.monotonic()
 
-    def _claim_as_process(self, until: float) -> Mapping[str, Any]:
-        try:
-            claim = self._claim({"force": False, "process": self._process}, until)
-        except ApiError as error:
-            if error.code != "unknown_field":
-                raise
-            return self._claim({"force": False}, until)
-        self._has_own_claim |= bool(claim)
-        return claim
+    def _claim(self, body: Mapping[str, object], until: float) -> Any:
+        return self._client.send(Call("PUT", self._path, body, aborted=self._stop, headers=CLAIM_HEADERS), until)
 
-    def _claim(self, body: Mapping[str, object], until: float) -> Mapping[str, Any]:
-        """Returns the answer, which is empty if the nodes do not support deployments."""
-        try:
-            call = Call("PUT", self._path, body, aborted=self._stop, headers=CLAIM_HEADERS)
-            return dict(self._client.send(call, until))
-        except ApiError as error:
-            if is_unsupported(error):
-                return {}
-            raise
-
-    def _store(self, until: float, *, is_claimed: bool, dry_run: bool = False) -> Changes:
-        return self._send(self._schedules, f"?{self._parameter}" if is_claimed else "", until, dry_run=dry_run)
+    def _store(self, until: float, *, dry_run: bool = False) -> Changes:
+        return self._send(self._schedules, f"?{self._parameter}", until, dry_run=dry_run)
 
     def _send(self, schedules: Mapping[str, object], query: str, until: float, *, dry_run: bool = False) -> Changes:
         names = list(schedules)

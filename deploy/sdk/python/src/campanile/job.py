@@ -101,7 +101,6 @@ class Job:
             ValueError: the value is `None`, is not JSON, or has more than 2,048 bytes as JSON.
             Cancelled: the lease is lost, so another attempt may run.
             UnavailableError: no node answered before the lease ended. The value may be stored.
-            ApiError: with the code `upgrade_required`, the cluster is too old for checkpoints.
         """
         checkpoint = as_checkpoint(value)
         if self._lease and not self._lease.save_checkpoint(checkpoint):

@@ -157,7 +157,7 @@ class Lease:
                 if must_stop and can_requeue:
                     return "the cluster has asked the job to stop"
                 if must_stop:
-                    # On an old node, only the report of a job ends its attempt before the lease does.
+                    # Without a session, only the report of a job ends its attempt before the lease does.
                     self._stop()
                 if self._timer.can_start(CLOCK.now()):
                     return None
@@ -216,7 +216,7 @@ class Lease:
             try:
                 response = self._client.send(call, math.inf)
             except CampanileError as error:
-                # An old node does not have this route, and answers `not_found`. Heartbeats then stop the job.
+                # After any other error, heartbeats stop the job.
                 if isinstance(error, ApiError) and error.code == "lease_lost":
                     self._lose(str(error))
                 return
@@ -272,12 +272,9 @@ class Lease:
         until = max(self._timer.end, time.monotonic() + RESPONSE_TIMEOUT)
         try:
             self._extend({"checkpoint": checkpoint}, until, self._closed)
-        except CampanileError as error:
+        except CampanileError:
             if self._closed.is_set():
                 return False
-            if isinstance(error, ApiError) and error.code in ("unknown_field", "upgrade_required"):
-                remedy = "the cluster does not support checkpoints yet; upgrade the cluster on all nodes"
-                raise ApiError(error.status, "upgrade_required", remedy) from None
             raise
         return True
 
@@ -346,9 +343,6 @@ class Lease:
         except ApiError as error:
             if is_lease_lost(error):
                 raise
-            if error.code == "unknown_field" and "refused" in report:
-                # An old node counts a refusal as an attempt.
-                return self.settle({name: value for name, value in report.items() if name != "refused"}, shutdown)
             # The cluster does not accept the texts. Report at least the outcome.
             logger.warning("%s: the output was rejected: %s", self.name, error)
             return self._report({"outcome": report["outcome"]}, shutdown)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from .client import ApiError, Support, is_unsupported
+from .client import ApiError
 
 ALL = "*"
 MAX_NAMESPACES = 32
@@ -18,24 +18,18 @@ class ServedNamespaces:
         self._listed = listed
         own = [sorted({default, *declared}), sorted(declared), []]
         self._choices = [names for names in own if len(names) <= MAX_NAMESPACES]
-        self._support = Support()
         self.preferences = [] if listed else ["include-owned"]
 
     def names(self) -> Sequence[str]:
         """Returns the namespaces for the next request. Without any, the token decides."""
         if ALL in self._listed:
             return []
-        return self._listed or (self._choices[0] if self._support.is_likely() else [])
+        return self._listed or self._choices[0]
 
     def fall_back(self, refused: Sequence[str], error: ApiError) -> bool:
         """Returns true if a request with other namespaces can succeed after this error."""
-        if self._listed or not refused:
+        if self._listed or not refused or error.status != 403:
             return False
-        if error.status == 403:
-            # A token for some namespaces can lack the default one, or those that other processes serve.
-            self._choices = [names for names in self._choices if len(names) < len(refused)]
-        elif is_unsupported(error):
-            self._support.deny()
-        else:
-            return False
+        # A token for some namespaces can lack the default one, or those that other processes serve.
+        self._choices = [names for names in self._choices if len(names) < len(refused)]
         return True

@@ -11,7 +11,7 @@ from itertools import zip_longest
 from typing import Any
 
 from .batcher import Batcher
-from .client import ApiError, Call, Json, Support, is_unsupported
+from .client import ApiError, Call, Json
 from .lease import LONGEST_REPORT, ReportSender
 from .lease_clock import CLOCK
 from .pending import Pending
@@ -45,13 +45,10 @@ class Reports:
         self._request = request
         self._stop = stop
         self._session = session
-        self._batches = Support()
         self._batcher = Batcher(self._send, max_items=MAX_REPORTS, max_bytes=1_000_000, max_in_flight=2)
 
     def send(self, lease: str, report: Mapping[str, str], until: float) -> Reported:
         """Waits for the answer. Raises `UnavailableError` only if the worker stops, and not before `until`."""
-        if not self._batches.is_likely():
-            return Reported()
         body = json.dumps({"lease": lease, **report}).encode()
         return self._batcher.submit(Pending(lease, body, until)).wait(math.inf)
 
@@ -59,9 +56,7 @@ class Reports:
         sent = CLOCK.now()
         try:
             states, leases = self._exchange(reports)
-        except ApiError as error:
-            if is_unsupported(error):
-                self._batches.deny()
+        except ApiError:
             # The error can concern a single report. To repeat the others is harmless.
             for report in reports:
                 report.outcome = Reported()

@@ -32,7 +32,7 @@ LAST_ROUND_TIMEOUT = 2.0
 """Seconds for the list, and again for all requeues, when the worker stops."""
 CONCURRENT_REQUEUES = 16
 MAX_RECEIVED = 100_000
-"""Leases above which a new session starts. Only a list removes leases, and old nodes have none."""
+"""Leases above which a new session starts. Only a list removes leases, and a session that is not recorded has none."""
 
 
 @dataclass(eq=False)
@@ -49,7 +49,7 @@ class Session:
 
     def __init__(self, client: Client, queue: str, preferences: Sequence[str]) -> None:
         self.is_recorded = False
-        """True after a response has shown that the cluster records sessions. Until then, this sends no requests."""
+        """True after a response has confirmed the session, whose header a proxy can remove. Requests wait for that."""
         self._client = client
         self._queue = queue
         self._prefer = ", ".join(preferences)

@@ -15,10 +15,10 @@ from urllib.parse import quote
 
 from .awaitable import async_iterable, awaitable
 from .batcher import Batcher
-from .client import ApiError, Call, CampanileError, Json, Support, UnavailableError
+from .client import ApiError, Call, CampanileError, Json, UnavailableError
 from .connection import Connection, schedule_path
 from .pending import Pending
-from .timer import Delay, NewTimer, Timer, encode_key, encode_timer, read_timer, without_trace
+from .timer import Delay, NewTimer, Timer, encode_key, encode_timer, read_timer
 from .tracing import current_traceparent
 
 logger = logging.getLogger("campanile")
@@ -45,7 +45,7 @@ class Task:
         function: Callable[..., object],
         definition: Mapping[str, Any],
         connection: Connection,
-        create_missing_tasks: Callable[[float], bool],
+        create_missing_tasks: Callable[[float], None],
     ) -> None:
         functools.update_wrapper(self, function, updated=())
         self.name = f"{definition['namespace']}/{definition['name']}"
@@ -56,7 +56,6 @@ class Task:
         self._connection = connection
         self._create_missing_tasks = create_missing_tasks
         self._path = f"{schedule_path(self.name)}/timers"
-        self._traces = Support()
         self._logs_failures = True
         # A node puts requests up to this size into a shared log entry.
         self._batcher = Batcher(self._send_waiting, max_items=500, max_bytes=60_000, max_in_flight=4)
@@ -219,33 +218,23 @@ class Task:
 
     def _change(self, sets: Sequence[bytes], cancels: Sequence[bytes], until: float) -> set[str]:
         """Sends one change, and returns the keys that had a timer. Stores the task if it is missing."""
+        body = Json(b'{"set":[%b],"cancel":[%b]}' % (b",".join(sets), b",".join(cancels)))
         is_repeat = False
         while True:
             try:
-                return self._post(sets, cancels, until)
+                return set(self._connection.send(Call("POST", self._path, body), until)["existed"])
             except ApiError as error:
                 if error.code != "not_found":
                     raise
-                remedy = f"store the task {self.name} with `apply` or `run` first, on nodes that support timers"
+                remedy = f"store the task {self.name} with `apply` or `run` first"
                 missing = ApiError(error.status, error.code, f"{error.detail}; {remedy}")
+            if is_repeat:
+                raise missing
             try:
-                is_repeat = not is_repeat and self._create_missing_tasks(until)
+                self._create_missing_tasks(until)
             except CampanileError as error:
                 raise ApiError(missing.status, missing.code, f"{missing.detail} ({error})") from error
-            if not is_repeat:
-                raise missing
-
-    def _post(self, sets: Sequence[bytes], cancels: Sequence[bytes], until: float) -> set[str]:
-        items = list(sets if self._traces.is_likely() else map(without_trace, sets))
-        body = Json(b'{"set":[%b],"cancel":[%b]}' % (b",".join(items), b",".join(cancels)))
-        try:
-            return set(self._connection.send(Call("POST", self._path, body), until)["existed"])
-        except ApiError as error:
-            is_too_new = error.code in ("unknown_field", "upgrade_required")
-            if not is_too_new or (plain := list(map(without_trace, items))) == items:
-                raise
-        self._traces.deny()
-        return self._post(plain, cancels, until)
+            is_repeat = True
 
 
 def _encode(timer: NewTimer) -> tuple[str, bytes]:

@@ -22,8 +22,6 @@ MAX_DELAY = timedelta(days=36_525)
 DURATION = re.compile("".join(f"(?:([0-9]{{1,9}}){unit})?" for unit in ("d", "h", "m", "s", "ms")))
 MILLISECONDS = (86_400_000, 3_600_000, 60_000, 1000, 1)
 ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=encode_object)
-TRACE, TRACE_LENGTH = re.compile(rb',"traceparent":"[0-9a-f-]{55}"}'), 73
-"""The end of a timer with a trace context."""
 
 Delay = Duration | float
 """A duration, or a number of seconds."""
@@ -94,11 +92,6 @@ def encode_timer(timer: NewTimer, traceparent: str | None = None) -> tuple[str, 
     condition = b',"if_absent":true' if timer.if_absent else b""
     trace = b',"traceparent":"%b"' % traceparent.encode() if traceparent else b""
     return key, b'{"key":%b,%b,"payload":%b%b%b}' % (encode_key(key), time, payload, condition, trace)
-
-
-def without_trace(timer: bytes) -> bytes:
-    """Removes the trace context from the JSON of `encode_timer`."""
-    return timer[:-TRACE_LENGTH] + b"}" if TRACE.fullmatch(timer[-TRACE_LENGTH:]) else timer
 
 
 @lru_cache(maxsize=64)

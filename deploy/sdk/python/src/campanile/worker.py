@@ -19,17 +19,7 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from .alarms import Alarms
-from .client import (
-    RESPONSE_TIMEOUT,
-    ApiError,
-    Call,
-    CampanileError,
-    Client,
-    Json,
-    Support,
-    UnavailableError,
-    is_unsupported,
-)
+from .client import RESPONSE_TIMEOUT, ApiError, Call, CampanileError, Client, Json, UnavailableError
 from .hooks import Hooks
 from .job import Detached, Failed, Job, Retry, read_job
 from .lease import WATCH_DELAY, Lease, ReportSender, duration_text
@@ -50,6 +40,8 @@ MAX_QUERY_LENGTH = 7000
 """Bytes of a query above which the functions are named in the body. nginx and Apache accept a request line of 8 KiB."""
 MAX_HANDLERS = 5000
 """Functions that a request can name. A worker with more gets all firings of its queue."""
+SIZE_RECHECK = 60.0
+"""Seconds after which a worker tries again what was too large for a proxy, whose limit may have been raised."""
 MAX_WAIT = 20.0
 """Seconds for which a node waits for work before it answers."""
 IDLE = 1.0
@@ -89,8 +81,8 @@ class QueueWorker:
         self._name = f"{socket.gethostname()}/{os.getpid()}"
         self._slots = threading.Semaphore(self.concurrency)
         self._request: Call | None = None
-        self._handlers = Support()
-        self._handlers_in_body = Support()
+        self._unnamed_until = 0.0
+        self._in_query_until = 0.0
         self._max_query_length = MAX_QUERY_LENGTH
         preferences = [*self.namespaces.preferences, ASK_AGAIN, f"process={_process_id(os.getpid())}"]
         self._session = Session(self.client, self.queue, preferences)
@@ -127,7 +119,7 @@ class QueueWorker:
         if drain.is_alive():
             logger.warning("queue %s: %d jobs have not ended within `drain_within`", self.queue, self.running())
         self._session.close()
-        # An old node does not have this route. A worker that does not sign off leaves the list later.
+        # A worker that does not sign off leaves the list later.
         with suppress(CampanileError):
             path = f"/v1/queues/{self.queue}/workers/{quote(self._name, safe='')}"
             self.client.request("DELETE", path, timeout=SIGN_OFF_TIMEOUT)
@@ -173,11 +165,12 @@ class QueueWorker:
 
     def _route(self, action: str) -> tuple[str, dict[str, Any]]:
         """Returns the path of a request for work, and the fields of its body that name the functions."""
-        handlers = list(self.functions) if len(self.functions) <= MAX_HANDLERS and self._handlers.is_likely() else []
+        now = time.monotonic()
+        handlers = list(self.functions) if len(self.functions) <= MAX_HANDLERS and now >= self._unnamed_until else []
         namespaces = {"namespace": self.namespaces.names()}
         query = urlencode({**namespaces, "handler": handlers[:MAX_IN_QUERY]}, doseq=True)
         is_long = bool(handlers) and len(query) > self._max_query_length
-        is_in_body = len(handlers) > MAX_IN_QUERY or (is_long and self._handlers_in_body.is_likely())
+        is_in_body = len(handlers) > MAX_IN_QUERY or (is_long and now >= self._in_query_until)
         if is_in_body:
             query = urlencode(namespaces, doseq=True)
         path = f"/v1/queues/{self.queue}/{action}?{query}".removesuffix("?")
@@ -224,16 +217,15 @@ class QueueWorker:
             return self._session.receive(request, call, leases, body["max"]), call
 
     def _move_handlers(self, error: ApiError, *, were_in_body: bool) -> bool:
-        """Names the functions elsewhere in the next request, or omits them. Returns false if that cannot help."""
+        """Names the functions elsewhere, or omits them, if they are too long for a proxy. Returns false otherwise."""
+        now = time.monotonic()
         is_url_too_long = error.status in (414, 431) and not were_in_body
-        is_refused = is_unsupported(error) or error.code == "unknown_field" or error.status == 413
-        if is_url_too_long and self._handlers_in_body.is_likely():
+        if is_url_too_long and now >= self._in_query_until:
             self._max_query_length = 0
-        elif is_refused and were_in_body and len(self.functions) <= MAX_IN_QUERY:
-            # An old node reads the names only from the query.
-            self._handlers_in_body.deny()
-        elif is_url_too_long or is_refused:
-            self._handlers.deny()
+        elif error.status == 413 and were_in_body and len(self.functions) <= MAX_IN_QUERY:
+            self._in_query_until = now + SIZE_RECHECK
+        elif is_url_too_long or error.status == 413:
+            self._unnamed_until = now + SIZE_RECHECK
         else:
             return False
         return True

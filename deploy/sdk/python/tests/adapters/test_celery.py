@@ -45,12 +45,12 @@ def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(workers, "SURVEY_INTERVAL", 0.05)
 
 
-@pytest.fixture(params=["checkpoints", "older cluster"])
+@pytest.fixture(params=["checkpoints", "rejected checkpoints"])
 def any_cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object) -> None:
-        raise ApiError(422, "upgrade_required", "upgrade the cluster")
+        raise ApiError(403, "forbidden", "no scope")
 
-    if request.param == "older cluster":
+    if request.param == "rejected checkpoints":
         monkeypatch.setattr(Job, "save_checkpoint", refuse)
 
 

@@ -107,7 +107,7 @@ class Delivery:
             raise RefusedError("a newer scheduled time runs in its place")
 
     def _save(self, job: Job, sent: Sent) -> None:
-        """Records the send in the checkpoint, or else in the report of this attempt, which any cluster stores."""
+        """Records the send in the checkpoint, or else in the report of this attempt."""
         self.watcher.prepare(job)
         while True:
             try:
