@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { COMMAND_TIMEOUT, DEFAULT_TIMEOUT, type Requester, shutdownTimeout, TRY_LIMIT } from "./client.js";
-import { ApiError, hasCode, isLeaseLost, messageOf, UnavailableError } from "./errors.js";
+import { ApiError, isLeaseLost, messageOf, UnavailableError } from "./errors.js";
 import { execute, type JobHandler, type Report } from "./execute.js";
 import { JobStopped, type Logger, type StopReason } from "./job.js";
 import { type LeasedFiring, LeaseTimer, type Ttl } from "./lease.js";
@@ -152,7 +152,7 @@ export class Attempt {
         if (!(error instanceof UnavailableError)) await sleep(REJECTED_DELAY, undefined, { signal }).catch(() => {});
       }
       if (signal.aborted && this.session?.isRecorded) throw signal.reason;
-      // An old node cannot requeue. It gets a report, without a call of the function.
+      // Without a session, nothing requeues the lease. The node gets a report, without a call of the function.
       if (signal.aborted) return;
       const now = leaseNow();
       if (isExtended && now < timer.latestStart) return;
@@ -227,7 +227,7 @@ export class Attempt {
         await sleep(WATCH_DELAY, undefined, { signal });
       }
     } catch (error) {
-      // An old node does not have this route, and answers `not_found`. Heartbeats then stop the job.
+      // After any other error, heartbeats stop the job.
       if (error instanceof ApiError && error.code === "lease_lost") this.#lose("lease_lost", error.message);
     }
   }
@@ -239,8 +239,7 @@ export class Attempt {
       if (isLeaseLost(error)) this.#lose("lease_lost", messageOf(error));
       if (this.#ended.signal.aborted)
         throw this.#lost ?? new TypeError("the job has ended; await saveCheckpoint in it");
-      if (!hasCode(error, "unknown_field") && !hasCode(error, "upgrade_required")) throw error;
-      throw new ApiError(409, "upgrade_required", "not all nodes support checkpoints; upgrade the cluster");
+      throw error;
     }
   }
 

@@ -473,7 +473,10 @@ function parseEndpoint(text: string): string {
   return url.replace(/\/+$/, "");
 }
 
-/** Returns the token of a file, which Windows can save with a byte order mark or as UTF-16. A token is ASCII. */
+/** Returns the token in the text of a file. `trim` also removes a byte order mark. */
 function tokenOf(text: string): string {
-  return text.replaceAll("\0", "").replaceAll("\ufffd", "").trim();
+  const token = text.trim();
+  if (/^[ -~]*$/.test(token)) return token;
+  const detail = "the token file is not one line of ASCII; if its encoding is UTF-16, save it as UTF-8";
+  throw new ApiError(401, "unauthenticated", detail);
 }

@@ -4,7 +4,7 @@ import { createHash, randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { MAX_DELAY, query, type Requester, type RequestOptions, shutdownTimeout } from "./client.js";
-import { ApiError, hasCode, isUnsupported, messageOf, UnavailableError } from "./errors.js";
+import { ApiError, hasCode, messageOf, UnavailableError } from "./errors.js";
 import type { Logger } from "./job.js";
 import type { Framework, Registry } from "./registry.js";
 import type { Definition } from "./schedule.js";
@@ -34,15 +34,13 @@ export interface Changes {
   readonly retired?: readonly string[];
 }
 
-/** The answer to a claim. With `unsupported`, the cluster is too old for deployments. */
-type Standing = "current" | "superseded" | "unsupported";
-
+/** The answer to a claim. */
 interface Claim {
-  readonly standing: Standing;
-  /** True if no other deployment of the application runs. Old nodes do not say. */
-  readonly isAlone: boolean | undefined;
-  /** Changes when another deployment may have changed or kept schedules. Old nodes have none. */
-  readonly generation?: number | undefined;
+  readonly current: boolean;
+  /** True if no other deployment of the application runs. */
+  readonly alone: boolean;
+  /** Changes when another deployment may have changed or kept schedules. Only the claim of a process gets one. */
+  readonly generation?: number;
 }
 
 /** One version of the schedules of an application. */
@@ -54,17 +52,12 @@ export class Deployment {
   readonly #namespace: string;
   readonly #id: string;
   /** The answer to the last claim on which this process has acted. */
-  #standing: Standing | undefined;
+  #last: Claim | undefined;
   readonly #process = randomUUID();
   /** True after a node has accepted a claim of this process. */
   #hasOwnClaim = false;
-  /** Also true if that node was too old to know processes. */
-  #hasHeldClaim = false;
   /** The configured namespace. That of the deployment differs if no job is in it. */
   readonly #environment: string;
-  /** What the last claim on which this process has acted says about other deployments. */
-  #wasAlone: boolean | undefined;
-  #generation: number | undefined;
   /** When a superseded process next restores its schedules, as `performance.now()`. */
   #restoreAt = 0;
 
@@ -89,19 +82,19 @@ export class Deployment {
 
   /** True if another deployment of the application runs, so that the stored schedules can differ from the declared ones. */
   get hasOthers(): boolean {
-    return this.#standing === "superseded" || this.#wasAlone === false;
+    return this.#last?.current === false || this.#last?.alone === false;
   }
 
   /** Makes this deployment the current one, and stores its schedules. */
   async force(): Promise<Changes> {
-    const { standing } = await this.#claim({ force: true }, { timeout: APPLY_TIMEOUT });
-    return this.#apply({ isClaimed: standing !== "unsupported" });
+    await this.#claim({ force: true }, { timeout: APPLY_TIMEOUT });
+    return this.#apply({ isClaimed: true });
   }
 
   /** Returns what `force` would change. */
   dryRun(): Promise<Changes> {
     return this.#apply({ isClaimed: true, dryRun: true }).catch((error: unknown) => {
-      if (!isUnsupported(error) && !isSuperseded(error)) throw error;
+      if (!isSuperseded(error)) throw error;
       return this.#apply({ isClaimed: false, dryRun: true });
     });
   }
@@ -163,42 +156,35 @@ export class Deployment {
   }
 
   async #reconcile(signal: AbortSignal): Promise<void> {
-    let { standing, isAlone, generation } = await this.#claimAsProcess(signal);
-    // An apply without the claim could delete the schedules of a newer deployment.
-    if (standing === "unsupported" && this.#hasHeldClaim) return;
-    this.#hasHeldClaim = standing !== "unsupported";
-    const isOutdated = generation !== this.#generation || (this.#wasAlone === false && isAlone);
+    const claim = await this.#claimAsProcess(signal).catch((error: unknown) => {
+      if (!(this.#hasOwnClaim && error instanceof ApiError && error.status === 404)) throw error;
+    });
+    // A proxy can lose the route for a while. An apply without the claim could undo a newer deployment.
+    if (!claim) return;
+    this.#hasOwnClaim = true;
+    const last = this.#last;
+    let { current } = claim;
+    const isOutdated = claim.generation !== last?.generation;
     if (isOutdated) this.#restoreAt = 0;
-    const isDue =
-      standing === "current"
-        ? this.#standing !== "current" || isOutdated
-        : standing === "unsupported" && !this.#standing;
-    // Old nodes would let an empty set delete the jobs of replicas that still run.
-    const mayApply = !this.#isEmpty || isAlone;
     try {
-      if (isDue && mayApply) await this.#apply({ isClaimed: standing === "current", signal });
+      if (current && (!last?.current || isOutdated)) await this.#apply({ isClaimed: true, signal });
     } catch (error) {
       if (!isSuperseded(error)) throw error;
-      standing = "superseded";
+      current = false;
     }
-    if (standing === "superseded" && !this.#standing && this.#definitions.some(({ target }) => target.queue.handler)) {
-      await this.createMissingTasks({ signal, timeout: APPLY_TIMEOUT }).catch((error: unknown) => {
-        if (!isUnsupported(error) && !hasCode(error, "unknown_field")) throw error;
-      });
+    if (!current && !last && this.#definitions.some(({ target }) => target.queue.handler)) {
+      await this.createMissingTasks({ signal, timeout: APPLY_TIMEOUT });
     }
-    if (standing === "superseded" && this.#standing !== "superseded") {
+    const wasSuperseded = last?.current === false;
+    if (!current && !wasSuperseded) {
       this.logger.info(
         `a newer deployment of ${this.#application} runs: this process works, and keeps its jobs running`,
       );
     }
     // Not at the first such claim: in a rolling deployment, this process is about to stop.
-    if (standing !== "superseded") this.#restoreAt = 0;
-    else if (this.#standing === "superseded" && performance.now() >= this.#restoreAt) await this.#restore(signal);
-    this.#standing = standing;
-    this.#wasAlone = isAlone;
-    this.#generation = generation;
-    // On an old node, a replica that this claim supersedes may be unable to restore its jobs.
-    if (this.#isEmpty && generation === undefined) await this.release();
+    if (current) this.#restoreAt = 0;
+    else if (wasSuperseded && performance.now() >= this.#restoreAt) await this.#restore(signal);
+    this.#last = { ...claim, current };
   }
 
   /** Creates and activates the declared schedules that a newer deployment has stopped, and logs those that differ. */
@@ -208,7 +194,7 @@ export class Deployment {
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       // The jobs that are stored still need this process.
-      if (!isUnsupported(error)) this.logger.warn(`${this.#application} cannot restore its jobs: ${error.message}`);
+      this.logger.warn(`${this.#application} cannot restore its jobs: ${error.message}`);
     }
     this.#restoreAt = performance.now() + RESTORE_INTERVAL;
   }
@@ -216,31 +202,14 @@ export class Deployment {
   /** A claim that `stop` cuts off could arrive after the release. So it can finish, unless no node answers. */
   #claimAsProcess(stop: AbortSignal): Promise<Claim> {
     const grace = () => (this.client.outage ? 0 : shutdownTimeout(this.client));
-    return withGrace(stop, grace, async (signal) => {
+    return withGrace(stop, grace, (signal) => {
       const options = { signal, timeout: 10_000, nodeTimeout: 5_000, headers: CLAIM_HEADERS };
-      try {
-        const claim = await this.#claim({ force: false, process: this.#process }, options);
-        this.#hasOwnClaim ||= claim.standing !== "unsupported";
-        return claim;
-      } catch (error) {
-        // An old node does not know processes.
-        if (!hasCode(error, "unknown_field")) throw error;
-        if (this.#isEmpty) return { standing: "unsupported", isAlone: undefined };
-        return this.#claim({ force: false }, options);
-      }
+      return this.#claim({ force: false, process: this.#process }, options);
     });
   }
 
-  async #claim(body: { force: boolean; process?: string }, options: RequestOptions): Promise<Claim> {
-    type Response = { current: boolean; alone?: boolean; generation?: number };
-    try {
-      const answer = await this.client.request<Response>("PUT", this.#path, body, { ...options, idempotencyKey: null });
-      const { current, alone: isAlone, generation } = answer;
-      return { standing: current ? "current" : "superseded", isAlone, generation };
-    } catch (error) {
-      if (isUnsupported(error)) return { standing: "unsupported", isAlone: undefined };
-      throw error;
-    }
+  #claim(body: { force: boolean; process?: string }, options: RequestOptions): Promise<Claim> {
+    return this.client.request("PUT", this.#path, body, { ...options, idempotencyKey: null });
   }
 
   async #apply(options: { isClaimed: boolean; dryRun?: boolean; signal?: AbortSignal }): Promise<Changes> {

@@ -47,11 +47,6 @@ export function isLeaseLost(error: unknown): boolean {
   return error instanceof ApiError && ["lease_lost", "not_found"].includes(error.code);
 }
 
-/** Returns true if a node, or a cluster in a rolling upgrade, may be too old for the route or a query parameter. */
-export function isUnsupported(error: unknown): boolean {
-  return error instanceof ApiError && ([400, 404, 405].includes(error.status) || error.code === "upgrade_required");
-}
-
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message || error.name : String(error);
 }

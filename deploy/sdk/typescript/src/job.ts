@@ -128,8 +128,7 @@ export class Job<Payload = unknown> {
    * Stores the progress of the job, so that the next attempt can resume from it. The value is any JSON except `null`, of
    * at most 2,048 bytes. Resolves when the cluster has replicated it.
    *
-   * Rejects with `JobStopped` if the lease is lost, with `UnavailableError` if no node answers in time, and with the
-   * code `upgrade_required` if the cluster is too old for checkpoints.
+   * Rejects with `JobStopped` if the lease is lost, and with `UnavailableError` if no node answers in time.
    */
   async saveCheckpoint(value: unknown): Promise<void> {
     const checkpoint = checkpointOf(value);

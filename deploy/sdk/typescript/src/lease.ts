@@ -29,7 +29,7 @@ export interface LeasedFiring {
   readonly timer?: string | null;
   /** The period of a schedule with `after`. */
   readonly period?: { readonly from: string; readonly until: string } | null;
-  /** True if the job continues while no node extends the lease. Old nodes leave it out. */
+  /** True if the job continues while no node extends the lease. */
   readonly may_outlive_lease?: boolean;
   /** The last checkpoint that an earlier attempt of the firing has stored. */
   readonly checkpoint?: unknown;

@@ -1,12 +1,13 @@
 /** The namespaces in which a worker asks for leases. */
 
-import { hasCode, isUnsupported } from "./errors.js";
+import { hasCode } from "./errors.js";
 import type { Logger } from "./job.js";
 import type { Registry } from "./registry.js";
-import { RECHECK } from "./reporter.js";
 
 /** Maximum number of namespaces in a request. */
 const MAX_NAMESPACES = 32;
+/** Milliseconds after which a worker tries again what its token or a proxy has not allowed. */
+export const RECHECK = 60_000;
 
 /** The namespaces that the user has listed, or else those of the application, as far as the cluster accepts them. */
 export class Namespaces {
@@ -45,9 +46,8 @@ export class Namespaces {
   /** Moves to another choice after the cluster has rejected a request. Returns false if none can help. */
   replace(rejected: readonly string[], error: unknown): boolean {
     const [index, last] = [this.choices.indexOf(rejected), this.choices.length - 1];
-    if (index === last || !(hasCode(error, "forbidden") || isUnsupported(error))) return false;
-    // Nodes of format version 4 reject every namespace.
-    this.#index = isUnsupported(error) ? last : index + 1;
+    if (index === last || !hasCode(error, "forbidden")) return false;
+    this.#index = index + 1;
     if (this.#index === last) this.#until = performance.now() + RECHECK;
     return true;
   }

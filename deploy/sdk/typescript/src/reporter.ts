@@ -10,14 +10,12 @@ import {
   type Requester,
   TRY_LIMIT,
 } from "./client.js";
-import { ApiError, hasCode, isUnsupported, UnavailableError } from "./errors.js";
+import { ApiError, UnavailableError } from "./errors.js";
 import type { LeasedFiring } from "./lease.js";
 import { MIN_TRY_LIMIT, TryLimit } from "./try-limit.js";
 
 /** Maximum number of leases in one response, and of reports in one request. */
 export const MAX_LEASES = 100;
-/** Milliseconds after which a worker tries again what a node was too old for. */
-export const RECHECK = 60_000;
 /** Number of batches that can be in flight. A worker with more than 400 slots has one for each 100. */
 const MIN_IN_FLIGHT = 4;
 
@@ -73,8 +71,6 @@ interface BatchResult {
 export class Reporter {
   readonly #waiting: Waiting[] = [];
   #inFlight = 0;
-  /** Until this time, each report is sent alone, because a node was too old for batches. */
-  #aloneUntil = 0;
   /** Milliseconds that the last successful request took, from its first try. */
   #lastDuration = 0;
 
@@ -89,7 +85,7 @@ export class Reporter {
   readonly settle: Settle = (lease, body, timeout, limit) => {
     const now = performance.now();
     // A batch has no field for a refusal.
-    if (now < this.#aloneUntil || "refused" in body || limit) return this.#sendAlone(lease, body, timeout, limit);
+    if ("refused" in body || limit) return this.#sendAlone(lease, body, timeout, limit);
     return new Promise((resolve, reject) => {
       if (this.#waiting.push({ lease, body, until: now + timeout, resolve, reject }) === 1) this.#flushSoon();
     });
@@ -125,7 +121,6 @@ export class Reporter {
         else resolve(result.settled.shift() as Settled);
       }
     } catch (error) {
-      if (isUnsupported(error)) this.#aloneUntil = performance.now() + RECHECK;
       // Each report has its own time, and one that is invalid must not fail the others. A repeat changes nothing.
       for (const { lease, body, until, resolve, reject } of batch) {
         const left = until - performance.now();
@@ -155,21 +150,14 @@ export class Reporter {
 }
 
 /** Reports the result of one lease in a request of its own. */
-export async function settleAlone(
+export function settleAlone(
   client: Requester,
   lease: string,
   body: object,
   timeout: number,
   options: ReportOptions = {},
 ): Promise<Settled> {
-  try {
-    return await client.request("POST", `/v1/leases/${lease}/settle`, body, limits(timeout, options));
-  } catch (error) {
-    if (!("refused" in body && hasCode(error, "unknown_field"))) throw error;
-    // An old node does not know refusals.
-    const { refused: _, ...rest } = body;
-    return settleAlone(client, lease, rest, timeout, options);
-  }
+  return client.request("POST", `/v1/leases/${lease}/settle`, body, limits(timeout, options));
 }
 
 /** Returns the time limit for one node to respond to a report. At first it leaves time to try other nodes. */

@@ -19,7 +19,7 @@ const REJECTED_INTERVAL = 60_000;
 /** Milliseconds for which a missing lease may still be on its way, at first and at most. */
 const FIRST_GRACE = 1_000;
 const MAX_GRACE = 60_000;
-/** Maximum number of leases that a session remembers. Only a list removes them, and old nodes send none. */
+/** Maximum number of leases that a session remembers. Only the list of a recorded session removes them. */
 const MAX_RECEIVED = 100_000;
 /** Maximum number of requeues that are sent together, and so can share a commit. */
 const MAX_REQUEUES = 100;

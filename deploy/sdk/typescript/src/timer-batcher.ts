@@ -1,8 +1,7 @@
 /** Sends the changes of timers that are made at the same time in shared requests. */
 
 import type { Connection } from "./connection.js";
-import { ApiError, hasCode, UnavailableError } from "./errors.js";
-import { RECHECK } from "./reporter.js";
+import { ApiError, UnavailableError } from "./errors.js";
 import { untraced } from "./tracing.js";
 import { type Limit, within } from "./wait.js";
 
@@ -35,8 +34,6 @@ export class TimerBatcher {
   #inFlight = 0;
   /** The last request that no node has processed, and when it was sent. */
   #failure: { readonly sent: number; readonly error: UnavailableError } | undefined;
-  /** Until this time, timers have no `traceparent` of their own, because a node was too old for it. */
-  #untracedUntil = 0;
 
   constructor(
     private readonly connection: Connection,
@@ -127,24 +124,14 @@ export class TimerBatcher {
     }
   }
 
-  /** A trace that all timers share goes into the header, which keeps the body small and which old nodes ignore. */
+  /** A trace that all timers share goes into the header, which keeps the body small. */
   async #request(changes: readonly Change[], limit?: Limit): Promise<{ existed: string[] }> {
     const traces = new Set(changes.filter(({ list }) => list === "set").map(({ traceparent }) => traceparent));
     const [shared] = traces.size === 1 ? traces : [];
-    const send = (jsonOf: (change: Change) => string) => {
-      const items = (name: Change["list"]) => changes.filter(({ list }) => list === name).map(jsonOf);
-      const body = Buffer.from(`{"set":[${items("set")}],"cancel":[${items("cancel")}]}`);
-      return untraced(() => this.connection.changeTimers(this.path, body, shared, limit));
-    };
-    if (traces.size > 1 && performance.now() >= this.#untracedUntil) {
-      try {
-        return await send(tracedJson);
-      } catch (error) {
-        if (!hasCode(error, "unknown_field") && !hasCode(error, "upgrade_required")) throw error;
-        this.#untracedUntil = performance.now() + RECHECK;
-      }
-    }
-    return send(({ json }) => json);
+    const jsonOf = traces.size > 1 ? tracedJson : ({ json }: Change) => json;
+    const items = (name: Change["list"]) => changes.filter(({ list }) => list === name).map(jsonOf);
+    const body = Buffer.from(`{"set":[${items("set")}],"cancel":[${items("cancel")}]}`);
+    return untraced(() => this.connection.changeTimers(this.path, body, shared, limit));
   }
 }
 

@@ -8,14 +8,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { Attempt } from "./attempt.js";
 import { COMMAND_TIMEOUT, ON_HEADERS, query, type Requester, shutdownTimeout } from "./client.js";
-import { ApiError, isUnsupported, UnavailableError } from "./errors.js";
+import { ApiError, UnavailableError } from "./errors.js";
 import type { JobHandler } from "./execute.js";
 import type { Logger } from "./job.js";
 import { type LeasedFiring, type Ttl, ttlRange } from "./lease.js";
 import { leaseNow } from "./lease-clock.js";
-import type { Namespaces } from "./namespaces.js";
+import { type Namespaces, RECHECK } from "./namespaces.js";
 import type { Framework } from "./registry.js";
-import { MAX_LEASES, RECHECK, Reporter, type Reservation } from "./reporter.js";
+import { MAX_LEASES, Reporter, type Reservation } from "./reporter.js";
 import { LeaseSession } from "./session.js";
 import { withGrace } from "./wait.js";
 import type { Watchdog } from "./watchdog.js";
@@ -71,9 +71,9 @@ export class Worker {
   #reserved = 0;
   /** The number of requests that wait for work. */
   #polls = 0;
-  /** Until this time, requests name no handlers, because a node was too old for them. */
+  /** Until this time, requests name no handlers, because they were too long for a proxy. */
   #unnamedUntil = 0;
-  /** Until this time, long names stay in the path, because a node was too old for handlers in the body. */
+  /** Until this time, long names stay in the path, because a proxy has refused the size of the body. */
   #inPathUntil = 0;
   /** True after a proxy has refused the length of a path with handlers. */
   #isPathRefused = false;
@@ -143,7 +143,7 @@ export class Worker {
     await this.#session.close();
     // Both steps share one time limit, so that a cluster that is away delays the shutdown only once.
     const timeout = until - performance.now();
-    // An old node does not have this route. A worker that does not sign off leaves the list later.
+    // A worker that does not sign off leaves the list later.
     const path = `${this.#path}/workers/${encodeURIComponent(this.#name)}`;
     await this.client.request("DELETE", path, undefined, { timeout }).catch(() => {});
   }
@@ -243,9 +243,8 @@ export class Worker {
       this.#isPathRefused = true;
       return true;
     }
-    const refusesBody = inBody && (error.code === "unknown_field" || error.status === 413);
-    if (!refusesBody && !isUnsupported(error)) return false;
-    if (inBody && this.#canNameInPath(inBody)) this.#inPathUntil = performance.now() + RECHECK;
+    if (!inBody || error.status !== 413) return false;
+    if (this.#canNameInPath(inBody)) this.#inPathUntil = performance.now() + RECHECK;
     else this.#unnamedUntil = performance.now() + RECHECK;
     return true;
   }

@@ -31,8 +31,8 @@ export function start(t: TestContext, app: Campanile, options: WorkOptions = {})
 }
 
 /** Waits for a condition, at most until the time limit of the test. */
-export async function until(t: TestContext, isMet: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await isMet())) await sleep(10, undefined, { signal: t.signal });
+export async function until(t: TestContext, isMet: () => boolean | Promise<boolean>, pause = 10): Promise<void> {
+  while (!(await isMet())) await sleep(pause, undefined, { signal: t.signal });
 }
 
 export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {

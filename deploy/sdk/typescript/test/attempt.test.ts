@@ -16,7 +16,7 @@ const QUIET = { info: () => {}, warn: () => {}, error: console.error };
 
 /** `status` and `body` answer the request that waits for a cancellation. With `isLate`, no success is accepted. */
 const CASES = [
-  { name: "with an old node", status: 404, body: { code: "not_found" }, expected: "succeeded" },
+  { name: "without a stop", status: 404, body: { code: "not_found" }, expected: "succeeded" },
   { name: "after the loss of its lease", status: 409, body: { code: "lease_lost" }, expected: "cancelled" },
   { name: "after it was replaced", status: 200, body: { stop: true }, expected: "succeeded" },
   { name: "after it was replaced, too late", status: 200, body: { stop: true }, isLate: true, expected: "cancelled" },

@@ -56,7 +56,7 @@ async function runOnce(
   options: Partial<JobOptions> = {},
   isDone = (firing: Firing) => !["queued", "running"].includes(firing.state),
 ): Promise<Firing> {
-  // As with an old node, only heartbeats can stop a job.
+  // Without this route, only heartbeats can stop a job.
   const { url } = await proxy(t, node.url, ({ path }) =>
     /^\/v1\/leases\/[^/]+\?wait=/.test(path) ? [404, "not_found"] : undefined,
   );

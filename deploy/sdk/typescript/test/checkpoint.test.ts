@@ -35,8 +35,7 @@ test("the next attempt gets the last checkpoint, and another firing gets none", 
 });
 
 const REFUSALS = [
-  [422, "unknown_field", { code: "upgrade_required", message: /upgrade the cluster/ }],
-  [409, "upgrade_required", { code: "upgrade_required", message: /upgrade the cluster/ }],
+  [403, "forbidden", { code: "forbidden" }],
   [409, "lease_lost", { name: "JobStopped", reason: "lease_lost" }],
 ] as const;
 for (const [status, code, expected] of REFUSALS) {

@@ -84,7 +84,7 @@ test("the token file is read again after a 401", async (t) => {
     rmSync(folder, { recursive: true });
   });
   const node = await serve(t, [401, { code: "unauthenticated" }]);
-  writeFileSync(file, "old\n");
+  writeFileSync(file, "\ufeffold\r\n");
   const client = new Client({ endpoints: [node.url] });
   writeFileSync(file, "new\n");
   await assert.rejects(client.request("GET", "/x"), { status: 401 });
@@ -92,6 +92,11 @@ test("the token file is read again after a 401", async (t) => {
     node.requests.map(({ headers }) => headers.authorization),
     ["Bearer old", "Bearer new"],
   );
+  for (const text of ["\ufeffnew\r\n", "new"]) {
+    writeFileSync(file, text, "utf16le");
+    await assert.rejects(client.request("GET", "/x"), /UTF-16, save it as UTF-8/);
+    assert.throws(() => new Client({ endpoints: [node.url] }), /UTF-16, save it as UTF-8/);
+  }
 });
 
 test("invalid endpoints are rejected", () => {

@@ -8,7 +8,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { Deployment } from "../src/deployment.js";
 import type { Campanile, Client } from "../src/index.js";
 import { internals } from "../src/registry.js";
-import { all, application, LIMIT, NEVER, progress, proxy, QUIET, type Refuse, start, until } from "./application.js";
+import { all, application, LIMIT, NEVER, progress, proxy, QUIET, start, until } from "./application.js";
 import { Node } from "./node.js";
 
 let node: Node;
@@ -103,20 +103,13 @@ test("deployments that disagree keep each job running and say so, until one of t
 });
 
 test("a superseded process continues if the cluster does not restore its schedules", LIMIT, async (t) => {
-  for (const [name, status, warnings] of [
-    ["unknown", 400, 0],
-    ["taken", 409, 1],
-  ] as const) {
-    const { url, seen } = await proxy(t, node.url, ({ path }) =>
-      path.includes("stopped") ? [status, "no"] : undefined,
-    );
-    const [app, lines] = [withJobs(application(name, url), "old"), [] as string[]];
-    const stop = await deploy(t, app, lines);
-    await withJobs(application(name, node.url), "new").apply();
-    await until(t, () => seen.slice(0, -3).some(({ path }) => path.includes("stopped")));
-    await stop();
-    assert.equal(lines.filter((line) => line.includes("cannot restore")).length, warnings);
-  }
+  const { url, seen } = await proxy(t, node.url, ({ path }) => (path.includes("stopped") ? [409, "no"] : undefined));
+  const [app, lines] = [withJobs(application("taken", url), "old"), [] as string[]];
+  const stop = await deploy(t, app, lines);
+  await withJobs(application("taken", node.url), "new").apply();
+  await until(t, () => seen.slice(0, -3).some(({ path }) => path.includes("stopped")));
+  await stop();
+  assert.equal(lines.filter((line) => line.includes("cannot restore")).length, 1);
 });
 
 test("an application does not take the schedule of another", LIMIT, async (t) => {
@@ -127,26 +120,10 @@ test("an application does not take the schedule of another", LIMIT, async (t) =>
   assert.match(second.health().lastError ?? "", /shared\/cleanup belongs to application=first/);
 });
 
-test("tasks work with nodes that do not retire them", LIMIT, async (t) => {
-  const { url, seen } = await proxy(t, node.url, ({ path, body }) => {
-    if (path.includes("only=")) return [400, "bad_request"];
-    return /"(process|handlers)":/.test(body) ? [422, "unknown_field"] : undefined;
-  });
-  const app = application("earlier", url);
-  const keys: unknown[] = [];
-  const task = app.task("remind", {}, (job) => void keys.push(job.timer));
-  for (let count = 0; count < 100; count += 1) app.job(`job-${count}`, NEVER, () => {});
-  await assert.rejects(task.later(0), { code: "not_found", message: /store the task first/ });
-  await app.apply();
-  // The timer keeps the task in the newer deployment.
-  await task.later("1h", { key: "ada" });
-  await withJobs(application("earlier", node.url), "newer").apply();
-  const stop = start(t, app);
-  await task.later(0, { key: "ada" });
-  await until(t, () => keys.length > 0);
-  await stop();
-  assert.deepEqual([keys, await stored(app)], [["ada"], ["newer", "remind"]]);
-  assert(!seen.some(({ path }) => path.includes("process=")));
+test("a rejected first claim is an error, and nothing is applied", LIMIT, async (t) => {
+  const { url, seen } = await proxy(t, node.url, () => [404, "not_found"]);
+  await assert.rejects(withJobs(application("unclaimed", url), "job").run({ signal: t.signal }), { code: "not_found" });
+  assert(!seen.some(({ path }) => path.startsWith("/v1/apply")));
 });
 
 test("a claim that is in flight at the stop ends before it is given up", LIMIT, async (t) => {
@@ -169,23 +146,6 @@ test("a claim that is in flight at the stop ends before it is given up", LIMIT, 
   const [[, path, body] = [], [, released] = []] = request.mock.calls.map((call) => call.arguments);
   assert.equal(released, `${path}?process=${(body as { process: string }).process}`);
 });
-
-const OLD: Record<string, Refuse> = {
-  old: ({ path }) => {
-    if (/^\/v1\/(applications|queues\/\w+\/settle)/.test(path)) return [404, "not_found"];
-    return /namespace=|handler=|deployment=/.test(path) ? [400, "bad_request"] : undefined;
-  },
-  upgrading: ({ path }) => (/applications|handler=|deployment=/.test(path) ? [409, "upgrade_required"] : undefined),
-};
-for (const [name, refuse] of Object.entries(OLD)) {
-  test(`jobs run with ${name} nodes`, LIMIT, async (t) => {
-    const app = withJobs(application(name, (await proxy(t, node.url, refuse)).url), "job");
-    const stop = start(t, app);
-    const firing = await app.schedules.trigger("job");
-    await until(t, async () => (await progress(app, firing)) === "succeeded,succeeded");
-    await stop();
-  });
-}
 
 test("the start waits for the cluster, and the health follows it", LIMIT, async (t) => {
   let isAway = true;

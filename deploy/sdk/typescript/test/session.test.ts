@@ -112,7 +112,7 @@ test("a round neither begins nor ends an outage, and pauses after a rejection", 
 });
 
 for (const isRecorded of [true, false]) {
-  const name = isRecorded ? "requeues while it is full, and before it signs off" : "sends an old node no new requests";
+  const name = isRecorded ? "requeues while it is full, and before it signs off" : "requeues nothing without a session";
   test(`a worker ${name}`, LIMIT, async (t) => {
     const listed = new Set([1, 2]);
     const seen: string[] = [];
@@ -152,12 +152,17 @@ const CONFIRMATIONS = [
   { name: "meets an outage", first: OUTAGE, minutes: 120, expected: ["starting", "starting", "job", "succeeded"] },
   { name: "is lost", first: new ApiError(409, "lease_lost", "ended"), expected: ["starting", "requeue"] },
   { name: "is replaced", first: { stop: true }, expected: ["starting", "requeue"] },
-  { name: "is replaced on an old node", first: { stop: true }, isOld: true, expected: ["starting", "cancelled"] },
+  {
+    name: "is replaced without a session",
+    first: { stop: true },
+    isUnrecorded: true,
+    expected: ["starting", "cancelled"],
+  },
   { name: "nears its deadline", first: {}, minutes: 9, deadline: "03:10", expected: ["starting", "requeue"] },
   { name: "meets an outage at a shutdown", first: OUTAGE, isStopping: true, expected: ["starting", "requeue"] },
 ];
 
-for (const { name, first, minutes = 0, deadline = "23:00", isOld, isStopping, expected } of CONFIRMATIONS) {
+for (const { name, first, minutes = 0, deadline = "23:00", isUnrecorded, isStopping, expected } of CONFIRMATIONS) {
   test(`a late lease that ${name} leads to: ${expected.join(", ")}`, LIMIT, async (t) => {
     const jump = jumping(t);
     const seen: unknown[] = [];
@@ -168,7 +173,7 @@ for (const { name, first, minutes = 0, deadline = "23:00", isOld, isStopping, ex
       return first instanceof Error ? Promise.reject(first) : first;
     });
     const session = new LeaseSession(client, "shop", QUIET);
-    session.isRecorded = !isOld;
+    session.isRecorded = !isUnrecorded;
     const leased = { ...leases(1)[0], deadline: `2026-12-01T${deadline}:00Z`, may_outlive_lease: true } as LeasedFiring;
     const settle = async (_: string, report: object) => {
       seen.push((report as { outcome: string }).outcome);

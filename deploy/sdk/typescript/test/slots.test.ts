@@ -99,14 +99,11 @@ test("an automatic ttl asks for a short lease, and waits long", LIMIT, async (t)
   assert.deepEqual([body.ttl, body.wait], ["6000ms", "20000ms"]);
 });
 
-test("a job without a function is refused alone, and again without the field for an old node", LIMIT, async (t) => {
+test("a job without a function is refused alone", LIMIT, async (t) => {
   const requests = await start(t, 1, { ttl: 3_600_000 });
   const leased = { ...LEASED, lease: "lse_1", schedule: "default/other" };
   for (const { response } of await requests(1)) response.end(JSON.stringify([leased]));
   const first = (await requests(2))[1] as Held;
   assert.deepEqual([first.response.req.url, first.body.refused], ["/v1/leases/lse_1/settle", true]);
-  first.response.writeHead(422).end('{"code": "unknown_field"}');
-  const second = (await requests(3))[2] as Held;
-  second.response.end("{}");
-  assert.deepEqual([second.body.refused, second.body.error], [undefined, first.body.error]);
+  first.response.end("{}");
 });

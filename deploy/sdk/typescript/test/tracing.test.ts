@@ -11,7 +11,7 @@ import { HttpInstrumentation } from "@opentelemetry/instrumentation-http";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 
 import { PermanentError } from "../src/index.js";
-import { application, LIMIT, NEVER, proxy, start, until } from "./application.js";
+import { application, LIMIT, NEVER, start, until } from "./application.js";
 import { Node } from "./node.js";
 
 const exporter = new InMemorySpanExporter();
@@ -84,20 +84,6 @@ test("timers that share a request keep their own traces, or none", LIMIT, async 
     spans.map((_, key) => traces.get(`${key}`)),
     spans.map((span) => span?.spanContext().traceId),
   );
-});
-
-test("with an old node, timers are set without their traces", LIMIT, async (t) => {
-  const hasTrace = ({ body }: { body: string }) => body.includes("traceparent");
-  const { url, seen } = await proxy(t, node.url, (request) => (hasTrace(request) ? [422, "unknown_field"] : undefined));
-  const app = application("old", url);
-  const task = app.task("remind", {}, () => {});
-  await app.apply();
-  for (const round of ["a", "b"]) {
-    await Promise.all(
-      [1, 2].map((key) => within(tracer.startSpan("set"), () => task.later("1h", { key: round + key }))),
-    );
-  }
-  assert.deepEqual([(await app.schedules.get("remind"))?.timers, seen.filter(hasTrace).length], [4, 1]);
 });
 
 test("a trigger passes its trace on, a scheduled time starts one, and a span has the failure", LIMIT, async (t) => {

@@ -29,8 +29,6 @@ export interface CampanileModuleOptions extends CampanileOptions, Pick<WorkOptio
    * default, the application starts, and the module logs the error and retries.
    */
   readonly failOnRejection?: boolean;
-  /** @deprecated Has no effect: patterns always follow the rules of Campanile at a clock change. */
-  readonly acceptClockChanges?: boolean;
   /** Maximum number of methods that run at the same time in one replica. The default is 100. */
   readonly concurrency?: number;
   /**

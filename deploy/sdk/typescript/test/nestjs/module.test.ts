@@ -46,7 +46,7 @@ test(
   LIMIT,
   async (t) => {
     for (const name of ["first", "last"]) {
-      const imports = scheduling(name, node.url, { local: ["cache"], acceptClockChanges: true }).reverse();
+      const imports = scheduling(name, node.url, { local: ["cache"] }).reverse();
       const values = ["https://example.com", 8080, true, null, Symbol(), Object.create(null)];
       const providers = [
         Jobs,

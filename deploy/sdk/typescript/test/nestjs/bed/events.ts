@@ -10,6 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
 import { Client } from "../../../src/index.js";
+import { until as poll } from "../../application.js";
 import { freeAddress, Node } from "../../node.js";
 import { Postgres } from "./postgres.js";
 import { Recorder } from "./recorder.js";
@@ -52,9 +53,7 @@ after(async () => {
 });
 
 /** Polls slowly, because the replicas need the processor. */
-async function until(t: TestContext, isMet: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await isMet())) await sleep(200, undefined, { signal: t.signal });
-}
+const until: typeof poll = (t, isMet) => poll(t, isMet, 200);
 
 async function firings(state: string): Promise<{ id: string; scheduled_at: string }[]> {
   return (await client.request<{ items: [] }>("GET", `/v1/firings?state=${state}&limit=1000`)).items;
