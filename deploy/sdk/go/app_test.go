@@ -20,6 +20,8 @@ import (
 // patience limits each wait of a test. No test waits this long unless it fails.
 const patience = 30 * time.Second
 
+var eventually = campanile.Eventually
+
 type attempt struct {
 	Outcome, Output, Error string
 }
@@ -55,16 +57,13 @@ func trigger(n *node, schedule string, payload any) firing {
 }
 
 // ended waits until a firing has ended.
-func ended(n *node, id string) firing {
+func ended(n *node, id string) (found firing) {
 	n.t.Helper()
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		found := call[firing](n, http.MethodGet, "/v1/firings/"+id, nil)
-		if !slices.Contains([]string{"queued", "waiting", "running"}, found.State) {
-			return found
-		}
-	}
-	n.t.Fatalf("%s has not ended", id)
-	return firing{}
+	eventually(n.t, "the end of "+id, func() bool {
+		found = call[firing](n, http.MethodGet, "/v1/firings/"+id, nil)
+		return !slices.Contains([]string{"queued", "waiting", "running"}, found.State)
+	})
+	return found
 }
 
 // receive returns the next value of a channel.

@@ -117,14 +117,12 @@ type deployment struct {
 
 	// hasOwnClaim is true after a node has accepted a claim of the process.
 	hasOwnClaim bool
-	// waitsForOthers is true if another deployment ran at the last claim. It may have kept or created schedules.
+	// waitsForOthers is true if another deployment ran at the last claim.
 	waitsForOthers bool
 	// generation is that of the last claim.
 	generation uint64
 	// comparedAt is when the superseded deployment last called restoreStopped.
 	comparedAt time.Time
-	// isClaimed is true after a node has accepted any claim. Old nodes do not support deployments.
-	isClaimed bool
 	// isApplied and isSuperseded describe the time since the deployment last became current or superseded.
 	isApplied, isSuperseded bool
 }
@@ -179,15 +177,22 @@ func (d *deployment) update(ctx context.Context) error {
 	log := d.app.client().logger()
 	for try := 0; ; try++ {
 		standing, err := d.claim(ctx, false)
-		if d.isClaimed && isUnsupported(err) {
-			// An apply without the claim could delete the schedules of a newer deployment.
+		if d.hasOwnClaim && hasStatus(err, http.StatusNotFound) {
+			// A proxy can lose the route for a while. An apply without the claim could undo a newer deployment.
 			return nil
 		}
 		isCurrent := standing.Current
-		isOutdated := standing.Generation != d.generation || d.waitsForOthers && standing.Alone
+		isOutdated := standing.Generation != d.generation
 		if isCurrent && (!d.isApplied || isOutdated) {
 			_, err = d.apply(ctx)
 			d.comparedAt = time.Time{}
+		}
+		if hasCode(err, "version_conflict") {
+			isCurrent, err = false, nil
+		}
+		isFirst := !d.isApplied && !d.isSuperseded
+		if err == nil && isFirst && !isCurrent && slices.ContainsFunc(d.app.schedules, Schedule.IsTask) {
+			err = d.createMissingTasks(ctx)
 		}
 		switch {
 		case hasCode(err, "upgrade_required"):
@@ -196,15 +201,8 @@ func (d *deployment) update(ctx context.Context) error {
 			}
 			sleep(ctx, longestWait)
 			continue
-		case hasCode(err, "version_conflict"):
-			isCurrent = false
 		case err != nil:
 			return err
-		}
-		if isFirst := !d.isApplied && !d.isSuperseded; isFirst && !isCurrent && slices.ContainsFunc(d.app.schedules, Schedule.IsTask) {
-			if err := d.createMissingTasks(ctx); err != nil && !isUnsupported(err) && !hasCode(err, "unknown_field") {
-				return err
-			}
 		}
 		if !isCurrent && !d.isSuperseded {
 			log.Info("a newer deployment runs, so its schedules stay", "application", d.app.Name, "deployment", d.id)
@@ -220,11 +218,11 @@ func (d *deployment) update(ctx context.Context) error {
 
 // A standing is the answer to a claim.
 type standing struct {
-	// Current is true if the deployment may apply. On nodes without deployments, it always may.
+	// Current is true if the deployment may apply.
 	Current bool
 	// Alone is true if no other deployment of the application runs.
 	Alone bool
-	// Generation changes when another deployment may have changed or kept schedules. It is 0 on older nodes.
+	// Generation changes when another deployment may have changed or kept schedules.
 	Generation uint64
 }
 
@@ -238,14 +236,6 @@ func (d *deployment) claim(ctx context.Context, force bool) (answer standing, er
 	}
 	err = d.app.client().send(ctx, r.repeatable(), &answer)
 	d.hasOwnClaim = d.hasOwnClaim || err == nil
-	if hasCode(err, "unknown_field") {
-		// An old node does not know processes.
-		delete(body, "process")
-		err = d.app.client().send(ctx, r.repeatable(), &answer)
-	}
-	if d.isClaimed = d.isClaimed || err == nil; !d.isClaimed && isUnsupported(err) {
-		return standing{Current: true}, nil
-	}
 	return answer, err
 }
 
@@ -269,11 +259,8 @@ func (d *deployment) query() string {
 }
 
 func (d *deployment) apply(ctx context.Context) (*Changes, error) {
-	a, query := d.app, ""
-	if d.isClaimed {
-		query = d.query()
-	}
-	changes, err := d.post(ctx, query)
+	a := d.app
+	changes, err := d.post(ctx, d.query())
 	if err == nil {
 		a.client().logger().Info("schedules applied", "application", a.Name, "created", changes.Created,
 			"changed", changes.Changed, "unchanged", len(changes.Unchanged), "pruned", changes.Pruned,
@@ -293,7 +280,7 @@ func (d *deployment) createMissingTasks(ctx context.Context) error {
 
 // restoreStopped keeps the jobs running that a newer deployment has deleted or paused, and logs what else differs.
 func (d *deployment) restoreStopped(ctx context.Context) {
-	if _, err := d.post(ctx, d.query()+"&only=stopped"); err != nil && !isUnsupported(err) && ctx.Err() == nil {
+	if _, err := d.post(ctx, d.query()+"&only=stopped"); err != nil && ctx.Err() == nil {
 		d.app.client().logger().Warn("the schedules of this deployment were not compared", "error", err)
 	}
 	d.comparedAt = time.Now()

@@ -248,7 +248,7 @@ func (w *worker) confirm(working, jobCtx context.Context, l *lease, cancelJob co
 		case jobCtx.Err() != nil && w.session.isRecorded.Load():
 			return context.Cause(jobCtx)
 		case jobCtx.Err() != nil:
-			// An old node cannot requeue. It gets a report, without a call of the function.
+			// Without a session, nothing requeues the lease. The node gets a report, without a call of the function.
 			return nil
 		case err == nil && now.Before(l.timer.latestStart):
 			return nil
@@ -284,7 +284,7 @@ func (w *worker) watch(ctx context.Context, l *lease, cancelJob, lose context.Ca
 			path:       "/v1/leases/" + l.ID + "?wait=" + pollWait.String(),
 			tryTimeout: pollWait + tryTimeout,
 		}, &answer)
-		// An old node does not have this route, and answers not_found. Heartbeats then stop the job.
+		// After any other error, heartbeats stop the job.
 		switch {
 		case hasCode(err, "lease_lost"):
 			lose(fmt.Errorf("%w: %w", ErrLeaseLost, err))
@@ -396,11 +396,6 @@ func (w *worker) settle(working context.Context, l *lease, report settleRequest,
 		}, nil)
 		isUnanswered := err != nil && ctx.Err() != nil
 		cancel()
-		if report.Refused && hasCode(err, "unknown_field") {
-			// An old node does not know refusals.
-			report.Refused = false
-			continue
-		}
 		if !isUnanswered || working.Err() != nil {
 			return err
 		}

@@ -21,7 +21,7 @@ func TestOutcomeOfAJobThatReturnsNilDependsOnWhyItWasStopped(t *testing.T) {
 		isLate bool
 		want   string
 	}{
-		{"old node", 404, `{"code": "not_found"}`, false, "succeeded"},
+		{"not stopped", 404, `{"code": "not_found"}`, false, "succeeded"},
 		{"lease lost", 409, `{"code": "lease_lost"}`, false, "cancelled"},
 		{"replaced", 200, `{"stop": true}`, false, "succeeded"},
 		{"replaced, and late", 200, `{"stop": true}`, true, "cancelled"},
@@ -77,18 +77,14 @@ func TestNoErrorOfAHandlerCrashesTheWorker(t *testing.T) {
 	}
 }
 
-func TestJobWithoutAFunctionIsRefusedAloneAndAgainWithoutTheFieldForAnOldNode(t *testing.T) {
+func TestJobWithoutAFunctionIsRefusedAlone(t *testing.T) {
 	var accepted atomic.Pointer[settleRequest]
-	var wasRefused atomic.Bool
 	client := &Client{Endpoints: []string{serve(t, func(w http.ResponseWriter, r *http.Request) {
 		var report settleRequest
 		json.NewDecoder(r.Body).Decode(&report)
 		switch {
 		case strings.HasPrefix(r.URL.Path, "/v1/queues/"):
 			t.Error("the refusal is in a batch")
-		case report.Refused:
-			wasRefused.Store(true)
-			http.Error(w, `{"code": "unknown_field"}`, http.StatusUnprocessableEntity)
 		case strings.HasSuffix(r.URL.Path, "/settle"):
 			accepted.Store(&report)
 		}
@@ -96,7 +92,7 @@ func TestJobWithoutAFunctionIsRefusedAloneAndAgainWithoutTheFieldForAnOldNode(t 
 	w := &worker{namespaces: &servedNamespaces{}, client: client, ttl: time.Hour, drained: context.Background()}
 	w.handle(context.Background(), granted(time.Hour), time.Now())
 	report := accepted.Load()
-	if !wasRefused.Load() || report == nil || report.Outcome != "retry" || !strings.Contains(report.Error, "no function") {
-		t.Error(wasRefused.Load(), report)
+	if report == nil || !report.Refused || report.Outcome != "retry" || !strings.Contains(report.Error, "no function") {
+		t.Error(report)
 	}
 }

@@ -33,7 +33,7 @@ type change struct {
 	// item is the JSON in the list "set" or "cancel".
 	item     []byte
 	isCancel bool
-	// traceparent is a further field of the item, which older nodes do not know.
+	// traceparent is a further field of the item.
 	traceparent string
 
 	// The mutex of the queue guards these fields. next is the following change of the same key.
@@ -268,15 +268,10 @@ func (t *Task) sendChanges(ctx context.Context, changes []*change) {
 	}
 }
 
-// postChanges sends changes in one request. Older nodes get them without their traces.
+// postChanges sends changes in one request.
 func (t *Task) postChanges(ctx context.Context, changes []*change, onFailure func(error), result any) error {
-	r := request{method: http.MethodPost, path: t.path, body: encodeChanges(changes, true), onFailure: onFailure}
-	err := t.post(ctx, r, result)
-	if isUnknownToCluster(err) && slices.ContainsFunc(changes, func(c *change) bool { return c.traceparent != "" }) {
-		r.body = encodeChanges(changes, false)
-		return t.post(ctx, r, result)
-	}
-	return err
+	r := request{method: http.MethodPost, path: t.path, body: encodeChanges(changes), onFailure: onFailure}
+	return t.post(ctx, r, result)
 }
 
 // isInvalid reports whether the cluster rejected a request for something in its body.
@@ -287,7 +282,7 @@ func isInvalid(err error) bool {
 }
 
 // encodeChanges returns the body of a request.
-func encodeChanges(changes []*change, withTraces bool) encodedJSON {
+func encodeChanges(changes []*change) encodedJSON {
 	size := len(`{"set":[],"cancel":[]}`)
 	for _, c := range changes {
 		size += c.size()
@@ -299,7 +294,7 @@ func encodeChanges(changes []*change, withTraces bool) encodedJSON {
 				continue
 			}
 			body, separator = append(append(body, separator...), c.item...), ","
-			if withTraces && c.traceparent != "" {
+			if c.traceparent != "" {
 				body = append(appendText(append(body[:len(body)-1], `,"traceparent":`...), c.traceparent), '}')
 			}
 		}

@@ -47,11 +47,8 @@ func (w *worker) storeCheckpoint(ctx context.Context, l *lease, checkpoint json.
 		limit:  &tryLimit{current: max(heartbeatLimit(ttl).current, tryTimeout), longest: defaultTimeout},
 		prefer: fmt.Sprintf("sequence=%d", sequence),
 	}, nil)
-	switch {
-	case isLeaseLost(err):
+	if isLeaseLost(err) {
 		return fmt.Errorf("%w: %w", ErrLeaseLost, err)
-	case isUnknownToCluster(err):
-		return fmt.Errorf("checkpoints need newer nodes: upgrade the cluster: %w", err)
 	}
 	return err
 }

@@ -123,7 +123,7 @@ type request struct {
 	ifAbsent bool
 	// traceparent, if set, is the header with the trace context.
 	traceparent string
-	// prefer, if set, is the header with options that older nodes must ignore.
+	// prefer, if set, is the header Prefer.
 	prefer string
 	// session, if set, is the id under which the cluster records the leases of the response.
 	session string
@@ -294,9 +294,14 @@ func (c *Client) try(ctx context.Context, index int, via *route, r request, body
 	if err != nil {
 		return incompleteResponse(ctx, endpoint, err)
 	}
-	if response.StatusCode == http.StatusUnauthorized && c.readToken() == nil && c.token.Load() != token {
-		c.isTokenRejected.Store(false)
-		return c.try(ctx, index, via, r, body, result)
+	if response.StatusCode == http.StatusUnauthorized {
+		if err := c.readToken(); errors.Is(err, errTokenEncoding) {
+			return err
+		}
+		if c.token.Load() != token {
+			c.isTokenRejected.Store(false)
+			return c.try(ctx, index, via, r, body, result)
+		}
 	}
 	if !isSuccess {
 		return readError(endpoint, response.StatusCode, answer)
@@ -377,15 +382,23 @@ func (c *Client) configure() {
 	}
 }
 
+var errTokenEncoding = &Error{
+	Status: http.StatusUnauthorized,
+	Code:   "unauthenticated",
+	Detail: "the token file is not one line of ASCII; if its encoding is UTF-16, save it as UTF-8",
+}
+
 // readToken reads the token from its file, if it has one. An empty file changes nothing.
 func (c *Client) readToken() error {
 	if c.tokenFile == "" {
 		return nil
 	}
 	content, err := os.ReadFile(c.tokenFile)
-	// Windows can save the file with a byte order mark or as UTF-16. A token is ASCII.
-	text := strings.NewReplacer("\x00", "", "\ufeff", "", "\xff\xfe", "", "\xfe\xff", "").Replace(string(content))
-	if token := strings.TrimSpace(text); err == nil && token != "" {
+	token := strings.TrimSpace(strings.TrimPrefix(string(content), "\ufeff"))
+	if strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return errTokenEncoding
+	}
+	if err == nil && token != "" {
 		c.token.Store(token)
 	}
 	return err

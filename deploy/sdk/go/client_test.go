@@ -67,18 +67,26 @@ func TestTokenFileIsReadAgainAfterA401(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	write("old\n")
+	write("\ufeffold\r\n")
 	t.Setenv("CAMPANILE_TOKEN_FILE", file)
 	var tokens []string
+	next := "new\n"
 	client := &Client{Endpoints: []string{serve(t, func(w http.ResponseWriter, r *http.Request) {
 		tokens = append(tokens, r.Header.Get("Authorization"))
-		write("new\n")
+		write(next)
 		w.WriteHeader(401)
 		w.Write([]byte(`{"code": "unauthenticated"}`))
 	})}}
 	err := client.Do(context.Background(), http.MethodGet, "/v1/x", nil, nil)
 	if err == nil || strings.Join(tokens, ", ") != "Bearer old, Bearer new" {
 		t.Error(err, tokens)
+	}
+	for _, next = range []string{"\xff\xfen\x00", "n\x00"} {
+		for _, client := range []*Client{client, {Endpoints: client.Endpoints}} {
+			if err := client.Do(context.Background(), http.MethodGet, "/v1/x", nil, nil); !errors.Is(err, errTokenEncoding) {
+				t.Error(err)
+			}
+		}
 	}
 }
 

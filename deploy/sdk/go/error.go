@@ -112,16 +112,6 @@ func isLeaseLost(err error) bool {
 	return hasCode(err, "lease_lost", "not_found")
 }
 
-// isUnsupported reports whether this is how an old node rejects a route or a parameter, or a cluster with such a node.
-func isUnsupported(err error) bool {
-	return hasCode(err, "bad_request", "not_found", "method_not_allowed", "upgrade_required")
-}
-
-// isUnknownToCluster reports whether this is how an old node rejects a field, or a cluster with such a node.
-func isUnknownToCluster(err error) bool {
-	return hasCode(err, "unknown_field", "upgrade_required")
-}
-
 // hasStatus reports whether a node or a proxy rejected a request with one of the HTTP statuses.
 func hasStatus(err error, statuses ...int) bool {
 	var rejected *Error

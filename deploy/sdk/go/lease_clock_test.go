@@ -50,10 +50,10 @@ func TestExclusiveJobStopsWhenTheMachineWakesUpAfterTheEndOfItsLease(t *testing.
 			w.handlers = handlers{l.Schedule: func(ctx context.Context, _ *Job) error {
 				if duringHeartbeat {
 					jump(30 * time.Minute)
-					await(t, "a heartbeat", func() bool { return heartbeats.Load() > 0 })
+					Eventually(t, "a heartbeat", func() bool { return heartbeats.Load() > 0 })
 				}
 				jump(time.Hour)
-				await(t, "the job is stopped", func() bool { return errors.Is(context.Cause(ctx), ErrLeaseLost) })
+				Eventually(t, "the job is stopped", func() bool { return errors.Is(context.Cause(ctx), ErrLeaseLost) })
 				return nil
 			}}
 			w.handle(context.Background(), l, w.clock.now())

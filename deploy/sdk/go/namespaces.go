@@ -1,7 +1,6 @@
 package campanile
 
 import (
-	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -20,8 +19,7 @@ type servedNamespaces struct {
 
 	mutex sync.Mutex
 	// own has lists of the application's namespaces, the longest first. A token may not allow each of them.
-	own         [][]string
-	unsupported fallback
+	own [][]string
 }
 
 func (a *App) servedNamespaces() *servedNamespaces {
@@ -47,7 +45,7 @@ func (a *App) servedNamespaces() *servedNamespaces {
 func (s *servedNamespaces) names() []string {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	if len(s.own) == 0 || s.unsupported.isActive() {
+	if len(s.own) == 0 {
 		return s.listed
 	}
 	return s.own[0]
@@ -58,16 +56,9 @@ func (s *servedNamespaces) names() []string {
 func (s *servedNamespaces) fallBack(refused []string, err error) bool {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	var rejected *Error
-	switch {
-	case s.listed != nil || len(refused) == 0:
-		return false
-	case isUnsupported(err):
-		s.unsupported.start()
-	case errors.As(err, &rejected) && rejected.Status == http.StatusForbidden:
-		s.own = slices.DeleteFunc(s.own, func(names []string) bool { return len(names) >= len(refused) })
-	default:
+	if s.listed != nil || len(refused) == 0 || !hasStatus(err, http.StatusForbidden) {
 		return false
 	}
+	s.own = slices.DeleteFunc(s.own, func(names []string) bool { return len(names) >= len(refused) })
 	return true
 }

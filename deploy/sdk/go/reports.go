@@ -60,9 +60,6 @@ func (s *senders) add(limit int) bool {
 func (w *worker) settleTogether(
 	working context.Context, l *lease, report settleRequest, until time.Time,
 ) (isAnswered bool, rejection error) {
-	if w.withoutBatches.isActive() {
-		return false, nil
-	}
 	report.Lease = l.ID
 	queued := &queuedReport{settleRequest: report, until: until, done: make(chan struct{})}
 	w.reports.mutex.Lock()
@@ -166,9 +163,6 @@ func (w *worker) sendReports(working context.Context, batch []*queuedReport) {
 	}, &answer)
 	if err != nil {
 		w.session.end(open, nil)
-		if isUnsupported(err) {
-			w.withoutBatches.start()
-		}
 		w.slots.release(reserved - len(batch))
 		return
 	}

@@ -125,7 +125,7 @@ func TestWaitingRequestLeavesASilentAddressAfterAnotherRequestHas(t *testing.T) 
 	nodes[0].isSilent.Store(true)
 	waiting := make(chan string)
 	go func() { waiting <- ask(t, client, time.Hour) }()
-	await(t, "the first request", func() bool { return nodes[0].requests.Load() > 0 })
+	Eventually(t, "the first request", func() bool { return nodes[0].requests.Load() > 0 })
 	if ask(t, client, 300*time.Millisecond) == "" || <-waiting == "" {
 		t.Error("a request has no response")
 	}

@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -151,71 +149,23 @@ func TestJobThatOutlastsTheDrainIsTriedAgain(t *testing.T) {
 	})
 }
 
-func TestJobsRunOnNodesWithoutDeploymentsHandlersAndBatches(t *testing.T) {
-	t.Parallel()
-	n := startNode(t)
-	var reports atomic.Int64
-	app := &campanile.App{Name: "shop", Concurrency: 1, Client: intercepted(n, func(r *http.Request) *http.Response {
-		switch path := r.URL.Path; {
-		case strings.HasPrefix(path, "/v1/applications/"), path == "/v1/queues/shop/settle":
-			return respond(404, `{"code": "not_found"}`)
-		case r.URL.Query().Has("handler"), r.URL.Query().Has("deployment"):
-			return respond(400, `{"code": "bad_request"}`)
-		case strings.HasSuffix(path, "/settle"):
-			reports.Add(1)
-		}
-		return nil
-	})}
-	app.Handle(never("job"), nothing)
-	run(t, app)
-	reaches(t, app, campanile.Ready)
-	for i := range int64(2) {
-		if got := ended(n, trigger(n, "job", nil).ID); got.State != "succeeded" || reports.Load() <= i {
-			t.Error(got, reports.Load())
-		}
-	}
-}
-
 // bodyOf returns the body of a request, which can still be sent.
 func bodyOf(r *http.Request) string {
 	return string(must(io.ReadAll(must(r.GetBody()))))
 }
 
-func TestTasksWorkOnNodesThatDoNotRetireThem(t *testing.T) {
+func TestRejectedFirstClaimIsAnErrorAndNothingIsApplied(t *testing.T) {
 	t.Parallel()
-	ctx, n := context.Background(), startNode(t)
-	app := &campanile.App{Name: "shop", Client: intercepted(n, func(r *http.Request) *http.Response {
-		switch body := bodyOf(r); {
-		case r.URL.Query().Has("process"):
-			t.Error("the process has no claim to give up")
-		case r.URL.Query().Has("only"):
-			return respond(400, `{"code": "bad_request"}`)
-		case strings.Contains(body, `"process":`), strings.Contains(body, `"handlers":`):
-			return respond(422, `{"code": "unknown_field"}`)
+	mock := &node{Client: &campanile.Client{Endpoints: []string{"http://mock.invalid"}}}
+	app := &campanile.App{Name: "shop", Client: intercepted(mock, func(r *http.Request) *http.Response {
+		if r.URL.Path == "/v1/apply" {
+			t.Error(r.URL)
 		}
-		return nil
+		return respond(404, `{"code": "not_found"}`)
 	})}
-	fired := make(chan string, 1)
-	remind := app.Task("remind", campanile.TaskOptions{}, func(_ context.Context, job *campanile.Job) error {
-		fired <- job.Timer
-		return nil
-	})
-	for i := range 100 {
-		app.Handle(never(fmt.Sprint("job-", i)), nothing)
-	}
-	ada := campanile.TimerOptions{Key: "ada"}
-	if _, err := remind.Later(ctx, 0, ada); codeOf(err) != "not_found" || !strings.Contains(err.Error(), "Run or Apply") {
+	app.Handle(never("job"), nothing)
+	if err := app.Run(context.Background()); codeOf(err) != "not_found" {
 		t.Error(err)
-	}
-	must(app.Apply(ctx))
-	// The timer keeps the task in the newer deployment.
-	must(remind.Later(ctx, time.Hour, ada))
-	must((&campanile.App{Name: "shop", Client: n.Client}).Apply(ctx))
-	run(t, app)
-	reaches(t, app, campanile.Ready)
-	must(remind.Later(ctx, 0, ada))
-	if key := receive(t, fired); key != "ada" || must(app.Schedules().Get(ctx, "job-0")) != nil {
-		t.Error(key)
 	}
 }
 

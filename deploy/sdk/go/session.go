@@ -20,7 +20,7 @@ const (
 	// The time for which a missing lease may still be on its way grows from firstGrace to longestGrace.
 	firstGrace   = time.Second
 	longestGrace = time.Minute
-	// maxReceived limits the leases that a session remembers. Only a list removes them, and old nodes send none.
+	// maxReceived limits the leases that a session remembers. Only the list of a recorded session removes them.
 	maxReceived = 100_000
 )
 

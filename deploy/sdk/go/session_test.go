@@ -137,7 +137,7 @@ func TestFullWorkerRequeuesOnlyTheLeaseThatHasNotArrived(t *testing.T) {
 			io.WriteString(w, `[{"lease": "lse_1", "schedule": "team/job", "deadline": "9999-01-01T00:00:00Z"}]`)
 		})
 	}))
-	await(t, "a round after the requeue", func() bool { return len(node.seen("/shop/sessions/")) >= 3 })
+	Eventually(t, "a round after the requeue", func() bool { return len(node.seen("/shop/sessions/")) >= 3 })
 	if got := node.seen("/requeue"); !slices.Equal(got, []string{"POST /v1/leases/lse_2/requeue"}) {
 		t.Error(got)
 	}
@@ -176,19 +176,19 @@ func TestLateLeaseStartsOnlyAfterItsConfirmationAndIsOtherwiseGivenBack(t *testi
 	for _, test := range []struct {
 		name string
 		// status and body answer the first heartbeat, which takes this long, or gets no response. Later ones succeed.
-		status                     int
-		body                       string
-		takes, deadline            time.Duration
-		isOld, isStopping, wantRun bool
-		wantHeartbeats             int64
-		want                       string
+		status                            int
+		body                              string
+		takes, deadline                   time.Duration
+		isUnrecorded, isStopping, wantRun bool
+		wantHeartbeats                    int64
+		want                              string
 	}{
 		{name: "confirmed", status: 200, wantRun: true, wantHeartbeats: 1, want: settled},
 		{name: "slow", status: 200, takes: 50 * time.Minute, wantRun: true, wantHeartbeats: 2, want: settled},
 		{name: "long outage", takes: 2 * time.Hour, wantRun: true, wantHeartbeats: 2, want: settled},
 		{name: "lost", status: 409, body: `{"code": "lease_lost"}`, wantHeartbeats: 1, want: requeued},
 		{name: "replaced", status: 200, body: `{"stop": true}`, wantHeartbeats: 1, want: requeued},
-		{name: "replaced on an old node", status: 200, body: `{"stop": true}`, isOld: true, wantHeartbeats: 1, want: settled},
+		{name: "replaced without a session", status: 200, body: `{"stop": true}`, isUnrecorded: true, wantHeartbeats: 1, want: settled},
 		{name: "near the deadline", status: 200, takes: 9 * time.Minute, deadline: 10 * time.Minute, wantHeartbeats: 1, want: requeued},
 		{name: "shutdown", takes: time.Minute, isStopping: true, wantHeartbeats: 1, want: requeued},
 	} {
@@ -215,7 +215,7 @@ func TestLateLeaseStartsOnlyAfterItsConfirmationAndIsOtherwiseGivenBack(t *testi
 				io.WriteString(w, test.body)
 			}).worker("shop", context.Background())
 			jump = jumping(&w.clock)
-			w.session.isRecorded.Store(!test.isOld)
+			w.session.isRecorded.Store(!test.isUnrecorded)
 			l := granted(24 * time.Hour)
 			if test.deadline > 0 {
 				l = granted(test.deadline)

@@ -34,16 +34,6 @@ func codeOf(err error) string {
 	return fmt.Sprint(err)
 }
 
-// eventually waits until a condition holds.
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !holds(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("not in time:", what)
-		}
-	}
-}
-
 // An interceptor sees each request. It returns a response, or nil for the one of the node.
 type interceptor func(*http.Request) *http.Response
 

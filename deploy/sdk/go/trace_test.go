@@ -2,10 +2,6 @@ package campanile_test
 
 import (
 	"context"
-	"io"
-	"net/http"
-	"strings"
-	"sync/atomic"
 	"testing"
 
 	"example.com/campanile"
@@ -13,15 +9,9 @@ import (
 
 const traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
-func TestJobsContinueTheTraceOfTheirCallerUnlessTheNodesAreTooOld(t *testing.T) {
+func TestJobsContinueTheTraceOfTheirCaller(t *testing.T) {
 	t.Parallel()
-	var isOld atomic.Bool
-	client := intercepted(startNode(t), func(r *http.Request) *http.Response {
-		if body := string(must(io.ReadAll(must(r.GetBody())))); isOld.Load() && strings.Contains(body, "traceparent") {
-			return respond(http.StatusUnprocessableEntity, `{"code": "unknown_field"}`)
-		}
-		return nil
-	})
+	client := startNode(t).Client
 	app := &campanile.App{Name: "shop", Client: client, Traceparent: func(context.Context) string { return traceparent }}
 	continues := make(chan bool, 1)
 	remind := app.Task("remind", campanile.TaskOptions{}, func(_ context.Context, job *campanile.Job) error {
@@ -40,9 +30,5 @@ func TestJobsContinueTheTraceOfTheirCallerUnlessTheNodesAreTooOld(t *testing.T) 
 		if call(); !receive(t, continues) {
 			t.Error(name, "loses the trace")
 		}
-	}
-	isOld.Store(true)
-	if later(); receive(t, continues) {
-		t.Error("the timer was not sent again without its trace")
 	}
 }

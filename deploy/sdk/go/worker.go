@@ -31,7 +31,7 @@ const (
 	signOffTime = 2 * time.Second
 	// lastReportTime is how long a worker waits for the jobs that it has cancelled at the end of the drain.
 	lastReportTime = 2 * time.Second
-	// fallbackTime is how long a worker does without a feature that a node has rejected.
+	// fallbackTime is how long a worker avoids a body that was too large for a proxy.
 	fallbackTime = 10 * time.Second
 	// askAgain is the preference with which a worker offers to repeat a request that has waited, and so to show that it is
 	// alive before it gets a lease.
@@ -61,23 +61,22 @@ type worker struct {
 	// onFailure is called each time that no node has answered.
 	onFailure func(error)
 
-	slots                        slots
-	jobs                         sync.WaitGroup
-	reports                      reportQueue
-	withoutNames, withoutBatches fallback
-	clock                        leaseClock
-	session                      session
+	slots   slots
+	jobs    sync.WaitGroup
+	reports reportQueue
+	clock   leaseClock
+	session session
 	// lastReport is the duration of the last successful request with reports, from its first try.
 	lastReport atomic.Int64
-	// withoutBody is active after a node has refused names in the body that it may accept in the path.
-	withoutBody fallback
+	// After a proxy has refused a body with names, withoutBody is active if the path can hold them, or else withoutNames.
+	withoutBody, withoutNames fallback
 	// isPathRefused is true after a proxy has refused the length of a path with names.
 	isPathRefused atomic.Bool
 	// sharesName is true while the nodes say that another process uses the same name.
 	sharesName atomic.Bool
 }
 
-// A fallback remembers that a node does not support a feature. It expires, because nodes are upgraded.
+// A fallback remembers that a proxy has refused a request. It expires, because the limit of the proxy can be raised.
 type fallback struct{ until atomic.Pointer[time.Time] }
 
 func (f *fallback) start() {
@@ -240,7 +239,7 @@ func (w *worker) signOff() {
 	defer cancel()
 	w.reconcile(ctx, 0)
 	path := "/v1/queues/" + url.PathEscape(w.queue) + "/workers/" + url.PathEscape(w.name)
-	// An old node does not have this route. A worker that does not sign off leaves the list later.
+	// A worker that does not sign off leaves the list later.
 	_ = w.client.Do(ctx, http.MethodDelete, path, nil, nil)
 }
 
@@ -347,9 +346,9 @@ func (w *worker) poll(ctx context.Context, count int, wait time.Duration) (pollR
 			return result, nil
 		case len(inPath) > 0 && hasStatus(err, http.StatusRequestURITooLong, http.StatusRequestHeaderFieldsTooLarge):
 			w.isPathRefused.Store(true)
-		case len(inBody) > 0 && w.canNameInPath() && (isUnsupported(err) || isInvalid(err)):
+		case len(inBody) > 0 && w.canNameInPath() && hasStatus(err, http.StatusRequestEntityTooLarge):
 			w.withoutBody.start()
-		case len(inPath)+len(inBody) > 0 && isUnsupported(err), len(inBody) > 0 && isInvalid(err):
+		case len(inBody) > 0 && hasStatus(err, http.StatusRequestEntityTooLarge):
 			w.withoutNames.start()
 		case !w.namespaces.fallBack(namespaces, err):
 			return pollResult{sent: result.sent}, err

@@ -14,16 +14,6 @@ import (
 	"time"
 )
 
-// await waits until a condition holds.
-func await(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !holds(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("not in time:", what)
-		}
-	}
-}
-
 // appWithNode returns an application with one job, whose requests for leases and batches of reports go to a fake node.
 func appWithNode(t *testing.T, concurrency int, job Handler, node http.HandlerFunc) *App {
 	endpoint := serve(t, func(w http.ResponseWriter, r *http.Request) {
@@ -83,55 +73,38 @@ func TestRequestWaitsForEachHundredSlotsAndEveryLeaseStarts(t *testing.T) {
 			fmt.Fprint(w, "[", strings.Repeat(lease+",", request.Max-1), lease, "]")
 		}
 	}))
-	await(t, "unanswered requests ask for all slots", func() bool { return asked.Load() == concurrency })
+	Eventually(t, "unanswered requests ask for all slots", func() bool { return asked.Load() == concurrency })
 	close(isDue)
-	await(t, "all jobs run", func() bool { return started.Load() >= concurrency })
+	Eventually(t, "all jobs run", func() bool { return started.Load() >= concurrency })
 	if asked.Load() != concurrency {
 		t.Error(asked.Load())
 	}
 }
 
 func TestRequestsThatAreRefusedTogetherFallBackOnce(t *testing.T) {
-	for _, test := range []struct {
-		name    string
-		status  int
-		code    string
-		refused string
-		want    string
-	}{
-		{"old node", http.StatusBadRequest, "bad_request", "namespace=", ""},
-		{"token without the default namespace", http.StatusForbidden, "forbidden", "namespace=default", "team"},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
-			const polls = 3
-			var refused, accepted atomic.Int64
-			together := make(chan struct{})
-			work(t, appWithNode(t, polls*maxLeases, doNothing, func(w http.ResponseWriter, r *http.Request) {
-				io.Copy(io.Discard, r.Body)
-				query := r.URL.Query()
-				refuse := func() { http.Error(w, `{"code": "`+test.code+`"}`, test.status) }
-				switch {
-				case test.want == "" && query.Has("handler"):
-					refuse()
-				case strings.Contains(r.URL.RawQuery, test.refused):
-					if refused.Add(1) == polls {
-						close(together)
-					}
-					select {
-					case <-together:
-					case <-r.Context().Done():
-					}
-					refuse()
-				case query.Get("namespace") == test.want:
-					accepted.Add(1)
-				default:
-					t.Error(query)
-				}
-			}))
-			await(t, "all requests are accepted", func() bool { return accepted.Load() >= polls })
-		})
-	}
+	t.Parallel()
+	const polls = 3
+	var refused, accepted atomic.Int64
+	together := make(chan struct{})
+	work(t, appWithNode(t, polls*maxLeases, doNothing, func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		switch query := r.URL.Query(); {
+		case strings.Contains(r.URL.RawQuery, "namespace=default"):
+			if refused.Add(1) == polls {
+				close(together)
+			}
+			select {
+			case <-together:
+			case <-r.Context().Done():
+			}
+			http.Error(w, `{"code": "forbidden"}`, http.StatusForbidden)
+		case query.Get("namespace") == "team":
+			accepted.Add(1)
+		default:
+			t.Error(query)
+		}
+	}))
+	Eventually(t, "all requests are accepted", func() bool { return accepted.Load() >= polls })
 }
 
 func TestEachRequestForAPausedQueueIsRepeatedOnceASecond(t *testing.T) {
@@ -140,7 +113,7 @@ func TestEachRequestForAPausedQueueIsRepeatedOnceASecond(t *testing.T) {
 	began := time.Now()
 	work(t, appWithNode(t, 2*maxLeases, doNothing, func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
 	// The first request is repeated immediately, so the fourth is the first that follows a pause.
-	await(t, "four requests", func() bool { return requests.Load() >= 4 })
+	Eventually(t, "four requests", func() bool { return requests.Load() >= 4 })
 	if took := time.Since(began); took < idleWait {
 		t.Error(took)
 	}
@@ -166,14 +139,14 @@ func TestReportsWaitForJobsThatAreAboutToStart(t *testing.T) {
 	w.countStarting(ctx, 1)
 	for count := 1; count <= 2; count++ {
 		go w.settleTogether(ctx, &lease{}, settleRequest{}, time.Now().Add(time.Hour))
-		await(t, "the report waits", func() bool {
+		Eventually(t, "the report waits", func() bool {
 			w.reports.mutex.Lock()
 			defer w.reports.mutex.Unlock()
 			return len(w.reports.waiting) == count && w.reports.senders.count == 0
 		})
 	}
 	w.countStarting(ctx, -1)
-	await(t, "one request with both reports", func() bool { return batchSize.Load() == 2 })
+	Eventually(t, "one request with both reports", func() bool { return batchSize.Load() == 2 })
 }
 
 func TestWorkerAsksAgainWithoutAPause(t *testing.T) {
@@ -188,7 +161,7 @@ func TestWorkerAsksAgainWithoutAPause(t *testing.T) {
 		fmt.Fprint(w, "[]")
 	}))
 	// With a pause after each, these would take longer than await waits.
-	await(t, "50 requests", func() bool { return requests.Load() >= 50 })
+	Eventually(t, "50 requests", func() bool { return requests.Load() >= 50 })
 }
 
 func TestSharedNameIsLoggedOnceEachTimeItAppears(t *testing.T) {
