@@ -247,25 +247,13 @@ describe("holds", () => {
     });
   });
 
-  test("a cluster that is held after a restore has a banner, and an old node refuses to catch up", LIMIT, () =>
-    open(
-      "settings/maintenance",
-      async (page) => {
-        const restore = { name: "restore", state: "active", until: "2050-01-01T00:00:00Z", updated_by: "admin" };
-        await page.route("**/v1/freezes?*", (route) => route.fulfill({ json: { items: [restore] } }));
-        await page.route("**/v1/freezes/new", (route) =>
-          route.fulfill({ status: 409, json: { code: "upgrade_required" } }),
-        );
-        await page.reload();
-        await message(page, /held after a restore .* campanile cluster release/);
-        await press(page, "New freeze");
-        await field(page, "Name").fill("new");
-        await find(page, "radio", "All schedules").check();
-        await press(dialog(page), "Save");
-        await dialog(page).getByText("Upgrade them, or skip the runs").waitFor();
-      },
-      { allowed: /409/ },
-    ),
+  test("a cluster that is held after a restore has a banner", LIMIT, () =>
+    open("settings/maintenance", async (page) => {
+      const restore = { name: "restore", state: "active", until: "2050-01-01T00:00:00Z", updated_by: "admin" };
+      await page.route("**/v1/freezes?*", (route) => route.fulfill({ json: { items: [restore] } }));
+      await page.reload();
+      await message(page, /held after a restore .* campanile cluster release/);
+    }),
   );
 
   test("problems of the cluster need attention, and a held restore is not shown as a freeze", LIMIT, async () => {

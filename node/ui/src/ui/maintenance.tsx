@@ -177,10 +177,7 @@ export function MaintenanceDialog({ kind, item, namespace, onSaved, onClose }: M
     const { note, rule } = draft;
     const catchesUp = rule === "run_once" || rule === "catch_up";
     const body = { ...window, note, ...(catchesUp && { [rule]: true }) };
-    await send("PUT", `${path}/${name}`, { body, headers: item ? {} : ONLY_NEW }).catch((error) => {
-      if (!catchesUp || error.code !== "upgrade_required") throw error;
-      throw invalid("/rule", "not all nodes support this choice", "upgrade them, or skip the runs");
-    });
+    await send("PUT", `${path}/${name}`, { body, headers: item ? {} : ONLY_NEW });
     const effect = await loadEffect(window, rule).catch(() => undefined);
     const text = `Saved ${kind} ${draft.name}. ${effect ? effectText(kind, effect) : ""}`;
     toast(text, effect?.schedules === 0 ? "error" : "info");

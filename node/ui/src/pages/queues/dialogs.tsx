@@ -48,8 +48,7 @@ export function LimitsDialog({ queue, onDone, onClose }: QueueDialogProps) {
   const [namespaces, setNamespaces] = useState(allowed);
   const save = async () => {
     const limits = { max_in_flight: Number(most) || null, max_in_flight_per_key: Number(perKey) || 1, rate: Number(leases) ? { count: Number(leases), per } : null };
-    // The leader can be an older node, which rejects these fields.
-    const body = { ...limits, ...(limits.rate && Number(burst) ? { burst: Number(burst) } : {}), ...(order === (queue.order ?? "default") ? {} : { order }) };
+    const body = { ...limits, burst: (limits.rate && Number(burst)) || null, order };
     // A request without namespaces keeps them.
     await send("PUT", `/v1/queues/${name}`, { body: namespaces === allowed ? body : { ...body, namespaces: words(namespaces) } });
     await onDone(`Limits of ${name} saved`);
