@@ -7,11 +7,13 @@ the machine.
 import json
 import os
 import shlex
-import socket
 import subprocess
 import sys
-import time
+from contextlib import suppress
 from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "deploy/tests"))
+from lab import BINARY, Lab, Node, wait_for
 
 TIMEOUT_SECONDS = 30
 STAND_IN = """#!/bin/sh
@@ -21,26 +23,6 @@ echo "output of $name"
 while [ -e {home}/hold/"$name" ]; do sleep 0.1; done
 [ ! -e {home}/fail/"$name" ]
 """
-
-
-def wait_for(what, condition):
-    """Returns the first true result of a function."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not (result := condition()):
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.1)
-    return result
-
-
-def reserve_port():
-    """Returns a socket that is bound but does not listen.
-
-    On Linux, a node can still listen on its port, but nobody else is given the port, even while that node is down.
-    """
-    reservation = socket.socket()
-    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    reservation.bind(("127.0.0.1", 0))
-    return reservation
 
 
 def write_program(path, text):
@@ -55,30 +37,23 @@ def write_program(path, text):
 class Reader:
     """Runs the blocks of one recipe against its own node, and stops its processes at the end of a `with` block."""
 
-    def __init__(self, binary, home, blocks, programs):
-        self.home = Path(home)
+    def __init__(self, blocks, programs):
+        self.lab = Lab()
+        self.home = self.lab.folder
         self.blocks = blocks
         self.unused = set(range(len(blocks)))
         self.workers = []
-        self.node = None
-        self.reservation = reserve_port()
-        self.address = f"127.0.0.1:{self.reservation.getsockname()[1]}"
-        if sys.platform != "linux":
-            self.reservation.close()
-        self.env = {
-            "PATH": f"{self.home}/bin:{os.environ['PATH']}",
-            "HOME": str(self.home),
-            "TZ": "UTC",
-            "CAMPANILE_ENDPOINT": f"http://{self.address}",
-        }
+        self.lab.env = {"PATH": f"{self.home}/bin:{os.environ['PATH']}", "HOME": str(self.home), "TZ": "UTC"}
         for folder in ["hold", "fail"]:
             (self.home / folder).mkdir()
         (self.home / "calls").touch()
         write_program(self.home / "stand-in", STAND_IN.format(home=shlex.quote(str(self.home))))
         (self.home / "bin").mkdir()
-        (self.home / "bin/campanile").symlink_to(binary)
+        (self.home / "bin/campanile").symlink_to(BINARY)
         for program in programs:
             (self.home / "bin" / program).symlink_to(self.home / "stand-in")
+        self.node = Node(self.lab, "--dev", "--worker")
+        self.lab.env["CAMPANILE_ENDPOINT"] = self.node.url
 
     def __enter__(self):
         return self
@@ -87,30 +62,14 @@ class Reader:
         for held in (self.home / "hold").iterdir():
             held.unlink()
         # The workers come first, because they need the node for their last reports.
-        for process in filter(None, [*self.workers, self.node]):
+        for process in [*self.workers, self.node.process]:
             process.terminate()
-            try:
+            with suppress(subprocess.TimeoutExpired):
                 process.wait(TIMEOUT_SECONDS)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
-        self.reservation.close()
-
-    def start(self, line):
-        with (self.home / "log").open("a") as log:
-            options = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
-            return subprocess.Popen(shlex.split(line), cwd=self.home, env=self.env, **options)
-
-    def start_node(self):
-        self.node = self.start(f"campanile serve --dev --worker --listen {self.address}")
-        self.shell(f"campanile health --wait {TIMEOUT_SECONDS}s")
-
-    def crash_node(self):
-        self.node.kill()
-        self.node.wait()
+        self.lab.close()
 
     def start_worker(self, name, line):
-        self.workers.append(self.start(f"{line} --name {name}"))
+        self.workers.append(self.lab.start(name, *shlex.split(line), "--name", name, start_new_session=False))
         wait_for(f"the worker {name}", lambda: self.worker(name))
         return self.workers[-1]
 
@@ -134,7 +93,7 @@ class Reader:
         result = subprocess.run(
             ["bash", "-euo", "pipefail", "-c", script],
             cwd=self.home,
-            env=self.env | (env or {}),
+            env=self.lab.env | (env or {}),
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,

@@ -5,12 +5,8 @@
 Each recipe gets its own node. A code block that no check runs is an error. The recipes need bash and jq.
 """
 
-import http.server
-import os
 import re
 import sys
-import tempfile
-import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
@@ -82,9 +78,10 @@ def only_the_latest_missed_run_starts(reader):
     second = first + timedelta(seconds=9)
     daily = [f"--cron '{time.second} {time.minute} {time.hour} * * *'" for time in [first, second]]
     reader.run(0, {"--cron '0 3 * * *'": " ".join(daily)})
-    reader.crash_node()
+    reader.node.kill()
     wait_for("both scheduled times", lambda: now() > second + timedelta(seconds=1))
-    reader.start_node()
+    reader.node.start()
+    reader.node.wait_until_ready()
     [late] = reader.wait_for_firings("backup", "succeeded")
     equal(parse(late["scheduled_at"]), second)
     equal([firing["reason"] for firing in reader.firings("backup", "skipped")], ["coalesced"])
@@ -406,25 +403,13 @@ def the_waiting_runs_are_cancelled(reader):
     reader.wait_for_firings("weekly", "cancelled", count=3)
 
 
-class Receiver(http.server.BaseHTTPRequestHandler):
-    def do_POST(self):
-        self.send_response(204)
-        self.end_headers()
-
-    def log_message(self, *_):
-        pass
-
-
 @recipe("rate limit")
 def a_backlog_of_requests_is_spaced_evenly(reader):
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        reader.run(0, {"https://api.example.com": f"http://127.0.0.1:{server.server_port}"})
-        reader.shell("campanile queue pause partner --note backlog")
-        reader.trigger("sync", 8)
-        reader.shell("campanile queue resume partner")
-        firings = reader.wait_for_firings("sync", "succeeded", 8)
-        server.shutdown()
+    reader.run(0, {"https://api.example.com": reader.lab.start_receiver()})
+    reader.shell("campanile queue pause partner --note backlog")
+    reader.trigger("sync", 8)
+    reader.shell("campanile queue resume partner")
+    firings = reader.wait_for_firings("sync", "succeeded", 8)
     starts = sorted(parse(attempts(reader, firing)[0]["started_at"]) for firing in firings)
     assert min(gaps(starts)) >= timedelta(milliseconds=100), starts
 
@@ -463,10 +448,11 @@ def a_command_outlasts_a_restart_of_its_node_and_worker(reader):
     reader.hold("build-report")
     reader.trigger("report")
     reader.wait_for_call("build-report")
-    for process in [worker, reader.node]:
+    for process in [worker, reader.node.process]:
         process.terminate()
         process.wait()
-    reader.start_node()
+    reader.node.start()
+    reader.node.wait_until_ready()
     reader.release("build-report")
     reader.wait_for_firings("report", "succeeded")
     equal(reader.calls(), ["build-report"])
@@ -518,20 +504,20 @@ def read_recipes():
     return {heading: re.findall(r"(?ms)^```\w+\n(.*?)^```$", text) for heading, text in sections}
 
 
-def run_check(binary, check, blocks):
+def run_check(check, blocks):
     """Returns the report of a failure, or None."""
-    with tempfile.TemporaryDirectory() as home, Reader(binary, home, blocks, STAND_INS.split()) as reader:
+    with Reader(blocks, STAND_INS.split()) as reader:
         try:
-            reader.start_node()
+            reader.node.wait_until_ready()
             check(reader)
             assert not reader.unused, f"the check does not run the blocks {sorted(reader.unused)}"
         except Exception:
-            return f"{traceback.format_exc()}\n{(reader.home / 'log').read_text()[-2000:]}"
+            logs = [log.read_text()[-2000:] for log in reader.home.glob("*.log")]
+            return "\n".join([traceback.format_exc(), *logs])
     return None
 
 
 def main(selection=""):
-    binary = Path(os.environ["CAMPANILE_BINARY"]).resolve(strict=True)
     recipes = read_recipes()
     checks = {}
     for words, check in CHECKS.items():
@@ -544,7 +530,7 @@ def main(selection=""):
     selected = [heading for heading in checks if selection in heading]
     assert selected, f"no heading contains {selection!r}"
     with ThreadPoolExecutor(PARALLEL_RECIPES) as pool:
-        reports = list(pool.map(lambda heading: run_check(binary, checks[heading], recipes[heading]), selected))
+        reports = list(pool.map(lambda heading: run_check(checks[heading], recipes[heading]), selected))
     for heading, report in zip(selected, reports, strict=True):
         if report:
             print(f"FAILED: {heading}\n{report}")

@@ -3,18 +3,12 @@
     python3 receiver.py PORT > messages
 """
 
+import signal
 import sys
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "deploy/tests"))
+from lab import Lab
 
-class Receiver(BaseHTTPRequestHandler):
-    def do_POST(self) -> None:
-        print(self.rfile.read(int(self.headers["content-length"])).decode(), flush=True)
-        self.send_response(200)
-        self.end_headers()
-
-    def log_message(self, *_: object) -> None:
-        """Prints nothing for a request."""
-
-
-HTTPServer(("127.0.0.1", int(sys.argv[1])), Receiver).serve_forever()
+Lab(Path.cwd()).start_receiver(lambda _, body: print(body.decode() + "\n", end="", flush=True), int(sys.argv[1]))
+signal.pause()

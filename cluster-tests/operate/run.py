@@ -7,44 +7,22 @@ Each line is one step, with its duration and the largest lateness of a run in it
 250 ms late. At the end, the ledgers must have no missing and no duplicate run.
 """
 
-import http.server
 import json
-import os
 import random
 import shutil
 import signal
-import subprocess
 import sys
 import tempfile
-import threading
 import time
 from datetime import datetime, timezone
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "deploy/tests"))
+from lab import Lab, wait_for
+
 SCHEDULES = 100
 MAX_LATENESS_MS = 250
 READY_SECONDS = 60
-
-
-class Receiver(http.server.BaseHTTPRequestHandler):
-    """Answers the webhooks of all schedules."""
-
-    protocol_version = "HTTP/1.1"
-
-    def do_POST(self):
-        self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        self.send_response(204)
-        self.end_headers()
-
-    def log_message(self, *_):
-        pass
-
-
-class Server(http.server.ThreadingHTTPServer):
-    """Ignores connections of nodes that were killed."""
-
-    def handle_error(self, *_):
-        pass
 
 
 class Node:
@@ -54,7 +32,7 @@ class Node:
         self.cluster, self.host, self.process = cluster, host, None
         # `campanile init` writes to the first folder. The second one stands for `/etc/campanile` on the machine.
         self.made, self.folder = cluster.folder / "files" / host, cluster.folder / host
-        self.data, self.log = self.folder / "data", cluster.folder / f"{host}.log"
+        self.data = self.folder / "data"
 
     def install(self):
         shutil.copytree(self.made, self.folder)
@@ -67,10 +45,9 @@ class Node:
         return next(line for line in lines if line.startswith("peers = "))
 
     def start(self):
-        environment = {**os.environ, "CAMPANILE_EGRESS__ALLOW": "127.0.0.0/8"}
+        environment = {"CAMPANILE_EGRESS__ALLOW": "127.0.0.0/8"}
         command = [self.cluster.program, "serve", "--config", self.folder / "campanile.toml"]
-        with self.log.open("ab") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
+        self.process = self.cluster.lab.start(self.host, *command, env=environment, start_new_session=False)
 
     def wait_ready(self):
         self.cluster.run("health", "--endpoint", self.url, "--wait", f"{READY_SECONDS}s")
@@ -91,18 +68,14 @@ class Node:
 class Cluster:
     """All nodes, and the steps that were taken."""
 
-    def __init__(self, program, folder):
-        self.program, self.folder, self.nodes, self.steps = program, folder, [], []
+    def __init__(self, program, lab):
+        self.program, self.lab, self.folder, self.nodes, self.steps = program, lab, lab.folder, [], []
         # Each cluster has its own loopback network, so the ports are free.
         self.network = f"127.{random.randint(16, 250)}.{random.randint(0, 250)}"
         self.environment = {}
 
     def run(self, *arguments, check=True):
-        environment = {**os.environ, **self.environment}
-        done = subprocess.run([self.program, *arguments], capture_output=True, text=True, env=environment)
-        if check and done.returncode != 0:
-            raise SystemExit(f"campanile {' '.join(map(str, arguments))}: {done.stderr}{done.stdout}")
-        return done.stdout
+        return self.lab.run(self.program, *arguments, env=self.environment, check=check)
 
     def add(self, count):
         """Makes the files of new nodes, and starts them."""
@@ -139,12 +112,12 @@ class Cluster:
             voters = [node for node in members if node["role"] != "learner" and node["reachable"] is not False]
             return len(voters) == len(members) == count
 
-        wait_until(f"{count} voters", is_complete)
+        wait_for(f"{count} voters", is_complete)
         for node in self.nodes:
             node.wait_ready()
 
     def leader(self):
-        status = wait_until("a leader", lambda: (found := self.status()).get("leader") and found)
+        status = wait_for("a leader", lambda: (found := self.status()).get("leader") and found)
         address = next(node["peer_address"] for node in status["nodes"] if node["id"] == status["leader"])
         return next(node for node in self.nodes if address.startswith(f"{node.host}:"))
 
@@ -180,29 +153,14 @@ class Cluster:
         lines = self.run("verify", "-o", "wide", "--wait", "--timeout", "120s").splitlines()
         print("\n".join(line for line in lines if "missing" in line or line.startswith("node ")), flush=True)
 
-    def stop(self):
-        for node in self.nodes:
-            if node.process and node.process.poll() is None:
-                node.process.kill()
-                node.process.wait()
-
 
 def seconds(text):
     return datetime.fromisoformat(text.replace("Z", "+00:00")).astimezone(timezone.utc).timestamp()
 
 
-def wait_until(what, condition):
-    end = time.monotonic() + READY_SECONDS
-    while not (found := condition()):
-        if time.monotonic() > end:
-            raise SystemExit(f"waited {READY_SECONDS} s for {what}")
-        time.sleep(0.1)
-    return found
-
-
-def create_schedules(cluster, port):
+def create_schedules(cluster, url):
     def schedule(number):
-        target = {"webhook": {"url": f"http://127.0.0.1:{port}/"}}
+        target = {"webhook": {"url": url}}
         return {"namespace": "operate", "name": f"job-{number}", "specs": [{"every": "1s"}], "target": target}
 
     file = cluster.folder / "schedules.jsonl"
@@ -229,14 +187,14 @@ def renew_certificates(cluster):
         cluster.run("cert", "node", node.host, *files, "--days", "400", "--force")
         for file in ["node.pem", "node-key.pem"]:
             shutil.copy(node.made / file, node.folder)
-    wait_until("the new certificates", lambda: not set(expiries()) & set(before))
+    wait_for("the new certificates", lambda: not set(expiries()) & set(before))
 
 
 def transfer_leadership(cluster):
     for _ in range(3):
         before = cluster.leader()
         cluster.run("cluster", "transfer")
-        wait_until("another leader", lambda: cluster.leader() is not before)
+        wait_for("another leader", lambda: cluster.leader() is not before)
 
 
 def replace_node(cluster):
@@ -286,9 +244,9 @@ def lose_majority(cluster):
     restore(cluster, backup)
 
 
-def operate(cluster, port):
+def operate(cluster, url):
     cluster.add(1)
-    create_schedules(cluster, port)
+    create_schedules(cluster, url)
     cluster.step("1 -> 3 nodes", lambda: cluster.add(2))
     cluster.step("3 -> 5 nodes", lambda: cluster.add(2))
     cluster.step("restart each node", lambda: restart_all(cluster))
@@ -308,15 +266,13 @@ def operate(cluster, port):
 
 def main():
     program = Path(sys.argv[1]).resolve()
-    server = Server(("127.0.0.1", 0), Receiver)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
     folder = Path(tempfile.mkdtemp(prefix="campanile-operate-"))
-    cluster, is_good = Cluster(program, folder), False
+    is_good = False
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     try:
-        is_good = operate(cluster, server.server_address[1])
+        with Lab(folder) as lab:
+            is_good = operate(Cluster(program, lab), lab.start_receiver())
     finally:
-        cluster.stop()
         if is_good:
             shutil.rmtree(folder)
         else:

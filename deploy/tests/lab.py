@@ -11,10 +11,12 @@ import socket
 import ssl
 import subprocess
 import tempfile
+import threading
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
 from functools import partial
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -46,13 +48,15 @@ def wait_for(what: str, check: Callable[[], Value | None], seconds: float = 90, 
     """Returns the first true result of `check`. A failed request or command counts as false, as do `ignored` errors."""
     ignored += (OSError, http.client.HTTPException, subprocess.CalledProcessError)
     end, last_error = time.monotonic() + seconds, None
+    pause = 0.02
     while time.monotonic() < end:
         try:
             if found := check():
                 return found
         except ignored as error:
             last_error = repr(error)
-        time.sleep(0.2)
+        time.sleep(pause)
+        pause = min(pause * 1.2, 0.2)
     raise AssertionError(f"waited {seconds} s for {what}; the last error was {last_error}")
 
 
@@ -103,6 +107,29 @@ class Lab(ExitStack):
     def campanile(self, *arguments: str | Path, **options: Any) -> Any:
         return self.run(BINARY, *arguments, **options)
 
+    def start_receiver(self, on_request: Callable[[Any, bytes], object] | None = None, port: int = 0) -> str:
+        """Accepts all webhooks, and returns their URL. `on_request` gets the headers and the body of each."""
+
+        class Receiver(BaseHTTPRequestHandler):
+            protocol_version = "HTTP/1.1"
+
+            def handle(self) -> None:
+                # Tests kill nodes that have open connections.
+                with suppress(ConnectionError):
+                    super().handle()
+
+            def do_POST(self) -> None:
+                body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+                if on_request:
+                    on_request(self.headers, body)
+                self.send_response_only(204)
+                self.end_headers()
+
+        server = self.enter_context(ThreadingHTTPServer(("127.0.0.1", port), Receiver))
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.callback(server.shutdown)
+        return f"http://127.0.0.1:{server.server_port}"
+
     def start_node(self, binary: str = BINARY, env: Variables | None = None) -> None:
         """Starts a node with a token, which all later commands use. Sets `node`, and its `url` and `get`."""
         token = str(self.write("admin.token", TOKEN))
@@ -146,14 +173,14 @@ class Node:
 
     def start(self) -> None:
         """Does not wait, because a member of a cluster is ready only after a quorum has started."""
-        self._process = self._lab.start(self.data.name, *self._command, **self._options)
+        self.process = self._lab.start(self.data.name, *self._command, **self._options)
 
     def wait_until_ready(self) -> None:
         wait_for(f"the node {self.url}", lambda: self.get("/readyz?for=clients") and self.get("/v1/schedules?limit=1"))
 
     def kill(self) -> None:
         """Ends the process without a warning. Its data stays."""
-        kill(self._process)
+        kill(self.process)
 
     def get(self, path: str) -> Any:
         """Returns the JSON or the text of a response, which must be a success."""
