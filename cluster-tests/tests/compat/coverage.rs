@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use campanile_core::command::Operation;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::Operation;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::LogIndex;
 use campanile_raft::encoding::decode_entry;
 use campanile_raft::snapshot::read_machine;
 use campanile_raft::types::Payload;

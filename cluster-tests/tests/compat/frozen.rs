@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use campanile_cluster_tests::binary::run_to_end;
-use campanile_core::format::FormatVersion;
+use campanile_core::primitives::format::FormatVersion;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
@@ -38,10 +38,12 @@ pub(crate) const VERSION_8: Release =
     Release { version: 8, commands: 56, replies: 25, events: 55, program_successes: 2 };
 pub(crate) const VERSION_9: Release =
     Release { version: 9, commands: 59, replies: 25, events: 55, program_successes: 2 };
+pub(crate) const VERSION_10: Release =
+    Release { version: 10, commands: 59, replies: 25, events: 55, program_successes: 2 };
 
 /// Returns all releases. Prints each as it is taken, so that a failure names it.
 pub(crate) fn releases() -> impl Iterator<Item = Release> {
-    [VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9]
+    [VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9, VERSION_10]
         .into_iter()
         .inspect(|release| println!("the release of format version {}", release.version))
 }

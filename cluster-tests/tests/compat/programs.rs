@@ -30,6 +30,11 @@ mod rust_program_8;
 #[path = "../../compat/v9/programs/program.rs"]
 mod rust_program_9;
 
+#[rustfmt::skip]
+#[allow(dead_code, deprecated, clippy::all, reason = "the file is frozen")]
+#[path = "../../compat/v10/programs/program.rs"]
+mod rust_program_10;
+
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -54,6 +59,7 @@ async fn the_rust_programs_work() {
                 7 => Box::pin(rust_program_7::run("rust-7", &url, &token_file)).await,
                 8 => Box::pin(rust_program_8::run("rust-8", &url, &token_file)).await,
                 9 => Box::pin(rust_program_9::run("rust-9", &url, &token_file)).await,
+                10 => Box::pin(rust_program_10::run("rust-10", &url, &token_file)).await,
                 version => panic!("add the program of version {version} as a module"),
             }
         };

@@ -2,6 +2,10 @@
 //!
 //! The clock of each node is set to the moment at which the release stopped, so the date of the test does not matter.
 
+#[cfg(target_os = "linux")]
+mod killed_cluster;
+mod switch;
+mod version_10;
 mod version_5;
 mod version_6;
 mod version_7;
@@ -21,7 +25,7 @@ use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::ledger_reader::Ledger;
 use campanile_cluster_tests::receiver::{self, Receiver};
 use campanile_cluster_tests::wait::wait_for;
-use campanile_core::cron::parse_timestamp;
+use campanile_core::recurrence::cron::parse_timestamp;
 use campanile_testkit::seed::Seed;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -292,6 +296,9 @@ impl Node {
         }
         if self.release.version >= 9 {
             version_9::continue_work(self).await;
+        }
+        if self.release.version >= 10 {
+            version_10::continue_work(self).await;
         }
         if self.release.version >= 5 {
             version_5::continue_work(self).await;

@@ -1,17 +1,19 @@
 //! What format version 5 has added to the state still takes effect, and data with its wrong counter opens.
 
 use campanile_cluster_tests::wait::wait_for;
-use campanile_core::format::FormatVersion;
+use campanile_core::primitives::format::FormatVersion;
 use serde_json::{Value, json};
 
 use super::{Node, PARTS, WITHIN};
 use crate::compat::frozen::{self, VERSION_5};
 
+/// The directories with a wrong count of blocked firings.
+pub(super) const WRONG_COUNTERS: [&str; 2] = ["wrong-counter", "wrong-counter-in-use"];
 const DAY_MILLIS: i64 = 86_400_000;
 
 #[tokio::test]
 async fn a_directory_with_a_wrong_count_of_blocked_firings_opens_and_is_corrected() {
-    for name in ["wrong-counter", "wrong-counter-in-use"] {
+    for name in WRONG_COUNTERS {
         let mut node = Node::open(VERSION_5, name).await;
         node.assert_answers_as_recorded(|_| true).await;
         wait_for("the newest format version", WITHIN, async || {

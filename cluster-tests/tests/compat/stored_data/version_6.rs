@@ -42,7 +42,7 @@ fn restore_cases() -> impl Iterator<Item = (Release, &'static str)> {
     releases.flat_map(|release| [(release, "run"), (release, "skip")])
 }
 
-async fn continue_after_release(node: &Node, gap: &str) {
+pub(super) async fn continue_after_release(node: &Node, gap: &str) {
     if gap == "run" {
         for time in TIMES_OF_THE_GAP {
             assert_eq!(node.lease("sync").await["scheduled_at"], time);

@@ -1,7 +1,7 @@
 //! What format version 9 has added to the state still takes effect, including the times at which pages are repeated.
 
 use campanile_cluster_tests::wait::wait_for;
-use campanile_core::cron::parse_timestamp;
+use campanile_core::recurrence::cron::parse_timestamp;
 use serde_json::{Value, json};
 
 use super::version_8::{sent_keys, wait_for_page};
