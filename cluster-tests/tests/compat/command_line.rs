@@ -1,4 +1,4 @@
-//! Every command and flag of each release still exists, with its aliases, short form, variable, values and default.
+//! Every command and flag of the previous release still exists, with its aliases, short form, variable, values and default.
 
 use std::collections::BTreeSet;
 
@@ -6,10 +6,7 @@ use crate::compat::frozen::{self, List};
 
 #[test]
 fn no_command_or_flag_was_removed_and_none_became_required() {
-    let current = current();
-    for release in frozen::releases() {
-        frozen::assert_compatible(&breaks(&release.list("command-line.txt"), &current));
-    }
+    frozen::assert_still_offered(&breaks(&frozen::PREVIOUS.list("command-line.txt"), &current()));
 }
 
 fn breaks(released: &List, current: &List) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! Every configuration key of each release is still accepted, with the same meaning and the same default.
+//! Every configuration key of the previous release is still accepted, with the same meaning and the same default.
 
 use std::fs;
 use std::process::Command;
@@ -7,7 +7,7 @@ use campanile_cluster_tests::binary::campanile;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::compat::frozen::{self, Release};
+use crate::compat::frozen::{self, PREVIOUS};
 
 /// Returns a folder with `ca.pem`, and with `127.0.0.1.pem` and its key. Frozen certificates would expire.
 pub(crate) fn certificates() -> TempDir {
@@ -45,7 +45,7 @@ fn the_defaults_are_the_same() {
 #[test]
 fn variables_of_the_environment_still_set_keys() {
     let folder = TempDir::new().unwrap();
-    let mut command = check(frozen::VERSION_4, "no-key", &folder);
+    let mut command = check("no-key", &folder);
     command.envs([
         ("CAMPANILE_API__RATE_LIMIT", "7"),
         ("CAMPANILE_DATA_DIR", "other"),
@@ -59,18 +59,16 @@ fn variables_of_the_environment_still_set_keys() {
 }
 
 /// Returns the command `config check`, which starts no node and opens no connection.
-fn check(release: Release, name: &str, folder: &TempDir) -> Command {
+fn check(name: &str, folder: &TempDir) -> Command {
     let mut command = campanile(["config", "check"]);
-    command.arg(release.path(&format!("{name}.toml"))).current_dir(folder.path());
+    command.arg(PREVIOUS.path(&format!("{name}.toml"))).current_dir(folder.path());
     command
 }
 
 fn assert_prints_as_released(name: &str, folder: &TempDir) {
-    for release in frozen::releases() {
-        let released = parse(&release.text(&format!("{name}.checked.toml")));
-        let current = parse(&frozen::succeed(check(release, name, folder)));
-        frozen::assert_compatible(&frozen::changed(name, &released, &current));
-    }
+    let released = parse(&PREVIOUS.text(&format!("{name}.checked.toml")));
+    let current = parse(&frozen::succeed(check(name, folder)));
+    frozen::assert_still_offered(&frozen::changed(name, &released, &current));
 }
 
 fn parse(text: &str) -> Value {

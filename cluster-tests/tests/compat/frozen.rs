@@ -22,24 +22,17 @@ pub(crate) struct Release {
     pub(crate) commands: usize,
     pub(crate) replies: usize,
     pub(crate) events: usize,
-    /// The attempts that succeed in each of its programs.
-    pub(crate) program_successes: usize,
 }
 
-pub(crate) const VERSION_4: Release =
-    Release { version: 4, commands: 40, replies: 23, events: 45, program_successes: 2 };
-pub(crate) const VERSION_5: Release =
-    Release { version: 5, commands: 49, replies: 25, events: 51, program_successes: 3 };
-pub(crate) const VERSION_6: Release =
-    Release { version: 6, commands: 53, replies: 25, events: 55, program_successes: 3 };
-pub(crate) const VERSION_7: Release =
-    Release { version: 7, commands: 54, replies: 25, events: 55, program_successes: 2 };
-pub(crate) const VERSION_8: Release =
-    Release { version: 8, commands: 56, replies: 25, events: 55, program_successes: 2 };
-pub(crate) const VERSION_9: Release =
-    Release { version: 9, commands: 59, replies: 25, events: 55, program_successes: 2 };
-pub(crate) const VERSION_10: Release =
-    Release { version: 10, commands: 59, replies: 25, events: 55, program_successes: 2 };
+pub(crate) const VERSION_4: Release = Release { version: 4, commands: 40, replies: 23, events: 45 };
+pub(crate) const VERSION_5: Release = Release { version: 5, commands: 49, replies: 25, events: 51 };
+pub(crate) const VERSION_6: Release = Release { version: 6, commands: 53, replies: 25, events: 55 };
+pub(crate) const VERSION_7: Release = Release { version: 7, commands: 54, replies: 25, events: 55 };
+pub(crate) const VERSION_8: Release = Release { version: 8, commands: 56, replies: 25, events: 55 };
+pub(crate) const VERSION_9: Release = Release { version: 9, commands: 59, replies: 25, events: 55 };
+pub(crate) const VERSION_10: Release = Release { version: 10, commands: 59, replies: 25, events: 55 };
+/// The only release whose lists of interfaces and programs are kept.
+pub(crate) const PREVIOUS: Release = VERSION_10;
 
 /// Returns all releases. Prints each as it is taken, so that a failure names it.
 pub(crate) fn releases() -> impl Iterator<Item = Release> {
@@ -126,15 +119,25 @@ pub(crate) fn changed(location: &str, released: &Value, current: &Value) -> Vec<
     }
 }
 
+/// Fails if stored data is read differently.
 #[track_caller]
 pub(crate) fn assert_compatible(breaks: &[String]) {
+    assert_none(breaks, "stored data must open unchanged");
+}
+
+/// Fails if an entry in a list of the previous release is gone or has changed.
+#[track_caller]
+pub(crate) fn assert_still_offered(breaks: &[String]) {
+    let advice = "an entry may go only if the changelog has its step under \"When you upgrade\"; \
+                  then remove it from the frozen list, and update SHA256SUMS";
+    assert_none(breaks, advice);
+}
+
+#[track_caller]
+fn assert_none(breaks: &[String], advice: &str) {
     const SHOWN: usize = 40;
     let shown = breaks[..breaks.len().min(SHOWN)].join("\n  ");
-    assert!(
-        breaks.is_empty(),
-        "{} change(s) break the release; add, but never remove or change:\n  {shown}",
-        breaks.len()
-    );
+    assert!(breaks.is_empty(), "{} change(s) break the release; {advice}:\n  {shown}", breaks.len());
 }
 
 #[test]
@@ -143,6 +146,7 @@ fn only_the_newest_format_version_can_be_without_frozen_files() {
         let is_frozen = releases().any(|release| release.version == version);
         assert!(is_frozen, "freeze version {version}; see docs/development/release.md");
     }
+    assert_eq!(PREVIOUS.version, FormatVersion::PREVIOUS.0);
 }
 
 #[test]
@@ -158,7 +162,7 @@ fn assert_unchanged(release: Release) {
         let found = format!("{:x}", Sha256::digest(fs::read(release.path(name)).unwrap()));
         assert_eq!(found, *sum, "{name} has changed; restore it from the history");
     }
-    for folder in ["", "programs/"] {
+    for folder in ["", "programs/"].into_iter().filter(|folder| release.path(folder).is_dir()) {
         for file in fs::read_dir(release.path(folder))
             .unwrap()
             .map(Result::unwrap)

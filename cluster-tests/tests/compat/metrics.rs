@@ -1,4 +1,4 @@
-//! Every metric of each release still exists, with its type and its labels.
+//! Every metric of the previous release still exists, with its type and its labels.
 
 use std::time::Duration;
 
@@ -33,17 +33,15 @@ async fn no_metric_or_label_was_removed() {
     let settle = format!("/v1/leases/{}/settle", leased[0]["lease"].as_str().unwrap());
     api.post(&settle, &json!({ "outcome": "succeeded" })).await.unwrap();
 
-    for release in frozen::releases() {
-        let released = release.list("metrics.txt");
-        let mut breaks = Vec::new();
-        poll_until(Duration::from_secs(10), async || {
-            let page = api.get("/metrics").await.unwrap().body;
-            breaks = frozen::removed(&released, &families(page.as_str().unwrap()));
-            breaks.is_empty().then_some(())
-        })
-        .await;
-        frozen::assert_compatible(&breaks);
-    }
+    let released = frozen::PREVIOUS.list("metrics.txt");
+    let mut breaks = Vec::new();
+    poll_until(Duration::from_secs(10), async || {
+        let page = api.get("/metrics").await.unwrap().body;
+        breaks = frozen::removed(&released, &families(page.as_str().unwrap()));
+        breaks.is_empty().then_some(())
+    })
+    .await;
+    frozen::assert_still_offered(&breaks);
 }
 
 /// Lists the metrics of a page in the text format of Prometheus, in which the series of a metric follow its type.

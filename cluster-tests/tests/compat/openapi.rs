@@ -1,4 +1,4 @@
-//! Every request that the OpenAPI document of a release allows is still allowed, and every response keeps its fields.
+//! Every request that the OpenAPI document of the previous release allows is still allowed, and every response keeps its fields.
 //!
 //! Both documents become a list of elements: routes, parameters, bodies, statuses, headers and fields.
 
@@ -32,9 +32,7 @@ struct Element {
 async fn no_route_or_field_was_removed_and_no_input_became_required() {
     let cluster = Cluster::start(Options { nodes: 1, ..Options::new(Seed::from_environment()) }).await;
     let current = cluster.api(1).get("/v1/openapi.json").await.unwrap().body;
-    for release in frozen::releases() {
-        frozen::assert_compatible(&breaks(&release.json("openapi.json.xz"), &current));
-    }
+    frozen::assert_still_offered(&breaks(&frozen::PREVIOUS.json("openapi.json.xz"), &current));
 }
 
 fn breaks(released: &Value, current: &Value) -> Vec<String> {
