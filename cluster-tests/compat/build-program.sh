@@ -52,7 +52,6 @@ END
   go build -buildvcs=false -trimpath=false -o program
   ;;
 typescript)
-  # The programs of all releases share one build of the SDK.
   stamp=$sdk/node_modules/.built
   if [[ ! -d $sdk/dist || ! -f $stamp || -n $(find "$sdk/src" "$sdk"/*.json -newer "$stamp") ]]; then
     (cd "$sdk" && { test node_modules/.package-lock.json -nt package-lock.json || npm ci; } && npm run --silent build)

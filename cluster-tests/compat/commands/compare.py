@@ -1,4 +1,4 @@
-"""Runs scripts of everyday commands with released binaries and with today's, and compares what they do.
+"""Runs scripts of everyday commands with the previous release's binary and with today's, and compares the results.
 
 Each binary is both the node and the command line, and gets a new node for each script. After every command, the exit
 codes and the stored schedules must be the same. cluster-tests/compat/run.sh builds the binaries and starts this script.
@@ -6,7 +6,6 @@ codes and the stored schedules must be the same. cluster-tests/compat/run.sh bui
 
 import argparse
 import json
-import re
 import shlex
 import shutil
 import socket
@@ -163,44 +162,14 @@ def find_differences(script: Script, released: list[Outcome], today: list[Outcom
     return differences
 
 
-def read_expected(version: int) -> set[tuple[str, str]]:
-    """Returns the script and the name of each accepted difference. sdks/check.py reads the lines of other suites."""
+def read_expected() -> set[str]:
+    """Returns the accepted differences, each with the name of its script."""
     expected = set()
     for paragraph in EXPECTED.read_text().strip().split("\n\n"):
-        for line in paragraph.splitlines():
-            if line.startswith("#") or not re.match(r"\S+ commands/", line):
-                continue
-            entry = re.fullmatch(r"(\d+(?:,\d+)*) commands/(\S+) (.+)", line)
-            if not entry or not paragraph.startswith("#"):
-                sys.exit(f"{EXPECTED}: write a comment with the reason, and then `VERSIONS SUITE/FILE TEST`: {line}")
-            if version in map(int, entry[1].split(",")):
-                expected.add((entry[2], entry[3]))
+        if not paragraph.startswith("#"):
+            sys.exit(f"{EXPECTED}: write a comment with the reason before: {paragraph}")
+        expected |= {line for line in paragraph.splitlines() if not line.startswith("#")}
     return expected
-
-
-def check_release(version: int, binary: Path, today: Path, todays_outcomes: dict[str, list[Outcome]]) -> bool:
-    """Prints the result for one release, and returns whether it passed. Adds to `todays_outcomes` for the next."""
-    start = time.monotonic()
-    expected = read_expected(version)
-    scripts = [script for script in SCRIPTS if script.since <= version]
-    found = {}
-    for script in scripts:
-        released = run_script(binary, script)
-        if script.name not in todays_outcomes:
-            todays_outcomes[script.name] = run_script(today, script)
-        for name, description in find_differences(script, released, todays_outcomes[script.name]).items():
-            found[script.name, name] = description
-
-    problems = {key: description for key, description in found.items() if key not in expected}
-    problems |= dict.fromkeys(sorted(expected - found.keys()), f"did not occur; remove it from {EXPECTED.name}")
-    summary = f"{len(scripts)} scripts, {len(expected & found.keys())} expected differences"
-    if not scripts:
-        summary = "NOT tested, because no script applies to this release"
-    print(f"{'FAILED' if problems else 'ok':6} {version} commands: {summary}, {time.monotonic() - start:.0f} s")
-    for (script_name, name), description in problems.items():
-        print(f"  {version} commands/{script_name} {name}\n{indent(description, '      ')}")
-    sys.stdout.flush()
-    return not problems
 
 
 def executable(text: str) -> Path:
@@ -209,20 +178,32 @@ def executable(text: str) -> Path:
     return Path(text).resolve()
 
 
-def release(text: str) -> tuple[int, Path]:
-    version, _, path = text.partition("=")
-    return int(version), executable(path)
+def parse_binaries(description: str | None) -> tuple[Path, Path]:
+    parser = argparse.ArgumentParser(description=description)
+    parser.add_argument("release", type=executable, help="the binary of the previous release")
+    parser.add_argument("today", type=executable, help="today's binary")
+    options = parser.parse_args()
+    return options.release, options.today
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("releases", type=release, nargs="+", metavar="VERSION=BINARY", help="the released binaries")
-    parser.add_argument("--binary", type=executable, required=True, help="today's binary")
-    options = parser.parse_args()
-    todays_outcomes: dict[str, list[Outcome]] = {}
-    passed = [check_release(version, binary, options.binary, todays_outcomes) for version, binary in options.releases]
-    if not all(passed):
-        sys.exit("error: commands of a release behave differently today; see the lines after FAILED")
+    release, today = parse_binaries(__doc__)
+    expected = read_expected()
+    found: dict[str, str] = {}
+    for script in SCRIPTS:
+        differences = find_differences(script, run_script(release, script), run_script(today, script))
+        found |= {f"{script.name} {name}": description for name, description in differences.items()}
+
+    problems = {name: description for name, description in found.items() if name not in expected}
+    problems |= dict.fromkeys(sorted(expected - found.keys()), f"did not occur; remove it from {EXPECTED.name}")
+    summary = f"{len(SCRIPTS)} scripts, {len(expected & found.keys())} expected differences"
+    print(f"{'FAILED' if problems else 'ok':6} commands: {summary}")
+    for name, description in problems.items():
+        print(f"  {name}\n{indent(description, '      ')}")
+    if problems:
+        sys.exit(
+            f"error: commands behave differently today; if the changelog has the step, add them to {EXPECTED.name}"
+        )
 
 
 if __name__ == "__main__":

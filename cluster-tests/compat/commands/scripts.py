@@ -1,4 +1,4 @@
-"""Scripts of everyday commands, from the manuals and the command line tests of the releases.
+"""Scripts of everyday commands, from the manual and the tests of the command line.
 
 No worker runs, so no command of a schedule is ever started. A schedule with a webhook must be paused.
 """
@@ -20,8 +20,6 @@ class Step:
 @dataclass(frozen=True)
 class Script:
     name: str
-    since: int
-    """The format version of the first release to which the script applies."""
     steps: list[Step]
     """expected-differences.txt refers to the steps by their number, from 1, so add new ones at the end."""
 
@@ -93,21 +91,20 @@ DKRON_JOBS = json.dumps(
 )
 
 
-def edited_crontab(name: str, since: int, line: str) -> Script:
+def edited_crontab(name: str, line: str) -> Script:
     """Returns a script that imports the crontab, replaces its backup line, and imports it again."""
     texts = [CRONTAB, CRONTAB.replace(BACKUP, line)]
-    return Script(name, since, [Step(IMPORT_CRONTAB, {"crontab.txt": text}) for text in texts])
+    return Script(name, [Step(IMPORT_CRONTAB, {"crontab.txt": text}) for text in texts])
 
 
-def repeated_import(importer: str, since: int, file: str, texts: list[str]) -> Script:
-    return Script(importer, since, [Step(f"import {importer} {file} --apply", {file: text}) for text in texts])
+def repeated_import(importer: str, file: str, texts: list[str]) -> Script:
+    return Script(importer, [Step(f"import {importer} {file} --apply", {file: text}) for text in texts])
 
 
 SCRIPTS = [
     # The examples of the guides.
     Script(
         "create",
-        7,
         [
             Step("schedule create backup --cron '0 3 * * *' --command 'pg_dump mydb > /backup/mydb.sql'"),
             Step("schedule create reindex --every 1h -- /usr/local/bin/reindex --full"),
@@ -126,7 +123,6 @@ SCRIPTS = [
     ),
     Script(
         "apply",
-        7,
         [
             Step("schedule put -f jobs.yaml", {"jobs.yaml": SCHEDULES}),
             Step("schedule apply -f jobs.yaml", {"jobs.yaml": f"{SCHEDULES}---\n{REMINDERS}"}),
@@ -136,10 +132,8 @@ SCRIPTS = [
             Step("schedule put -f jobs.yaml", {"jobs.yaml": SCHEDULES}),
         ],
     ),
-    # From node/tests/cli/edit.rs of 0.1.0, the first release whose `schedule edit` has flags.
     Script(
         "edit",
-        7,
         [
             Step(
                 "schedule create a --cron '0 3 * * *' --tz Europe/Berlin --exclude-weekends --command x --env A=1 "
@@ -165,7 +159,6 @@ SCRIPTS = [
     ),
     Script(
         "edit-target",
-        7,
         [
             Step("schedule create a --every 1h --command x --queue night --worker-label gpu=yes --paused"),
             Step("schedule edit a --handler send"),
@@ -175,10 +168,9 @@ SCRIPTS = [
             Step("schedule edit a --cron @daily"),
         ],
     ),
-    # The migration guide of 0.1.0 gives this edit, and says that another import overwrites it.
+    # A second import follows an edit by hand.
     Script(
         "crontab-retry",
-        7,
         [
             Step(IMPORT_CRONTAB, {"crontab.txt": CRONTAB}),
             Step("schedule edit backup --delivery at_least_once --retry 3"),
@@ -186,12 +178,12 @@ SCRIPTS = [
             Step(IMPORT_CRONTAB),
         ],
     ),
-    edited_crontab("crontab-time", 7, "0 3 * * * /opt/backup --keep 7"),
-    edited_crontab("crontab-argument", 7, "0 2 * * * /opt/backup --keep 30"),
-    edited_crontab("crontab-redirection", 7, f"{BACKUP} >> /var/log/backup.log 2>&1"),
-    edited_crontab("crontab-flock", 7, "0 2 * * * flock /run/backup.lock /opt/backup --keep 7"),
-    edited_crontab("crontab-time-and-argument", 7, "0 3 * * * /opt/backup --keep 30"),
+    edited_crontab("crontab-time", "0 3 * * * /opt/backup --keep 7"),
+    edited_crontab("crontab-argument", "0 2 * * * /opt/backup --keep 30"),
+    edited_crontab("crontab-redirection", f"{BACKUP} >> /var/log/backup.log 2>&1"),
+    edited_crontab("crontab-flock", "0 2 * * * flock /run/backup.lock /opt/backup --keep 7"),
+    edited_crontab("crontab-time-and-argument", "0 3 * * * /opt/backup --keep 30"),
     # Shortened from node/tests/data. Each file is imported twice unchanged, and then once more after an edit.
-    repeated_import("k8s", 7, "jobs.yaml", [CRON_JOB, CRON_JOB, CRON_JOB.replace("30 2", "0 4")]),
-    repeated_import("dkron", 7, "jobs.json", [DKRON_JOBS, DKRON_JOBS, DKRON_JOBS.replace("days 7", "days 30")]),
+    repeated_import("k8s", "jobs.yaml", [CRON_JOB, CRON_JOB, CRON_JOB.replace("30 2", "0 4")]),
+    repeated_import("dkron", "jobs.json", [DKRON_JOBS, DKRON_JOBS, DKRON_JOBS.replace("days 7", "days 30")]),
 ]

@@ -9,7 +9,7 @@ from abc import ABC, abstractmethod
 from pathlib import Path
 
 from lab import Lab, Process, wait_for
-from trees import HERE, Tree, build_typescript
+from trees import HERE, Tree
 
 PROGRAMS = HERE / "programs"
 
@@ -45,15 +45,15 @@ class Application(ABC):
 class Python(Application):
     """Unlike the others, this application has no namespace of its own."""
 
-    def __init__(self, lab: Lab, *, has_tasks: bool) -> None:
-        others, task = (["python-customer/report"], "default/remind") if has_tasks else ([], None)
-        super().__init__(lab, "python", jobs_in_several_namespaces("python"), others, task)
+    def __init__(self, lab: Lab) -> None:
+        jobs = jobs_in_several_namespaces("python")
+        super().__init__(lab, "python", jobs, ["python-customer/report"], "default/remind")
 
     def pattern(self, job: str) -> str:
         return job if "/" in job else f"default/{job}"
 
     def start(self, tree: Tree, *, is_first: bool = False) -> None:
-        env = tree.python_path | {"FIRST_START": "1" if is_first else "", "HAS_TASKS": "1" if self.task else ""}
+        env = tree.python_path | {"FIRST_START": "1" if is_first else ""}
         self.process = self.lab.start(self.name, sys.executable, PROGRAMS / "plain.py", *self.jobs, env=env)
 
 
@@ -105,7 +105,7 @@ class Celery(Application):
         super().__init__(lab, "celery", ["eu", "us", "asia", "africa"], ["celery/send-*"], "celery/celery.timers")
 
     def pattern(self, job: str) -> str:
-        """The releases generate different names, which all end with the hash of the name that Celery generates."""
+        """The name of the schedule ends with the hash of the name that Celery generates."""
         return "celery/*-" + hashlib.sha256(f"shop.bill({job!r})".encode()).hexdigest()[:8]
 
     def start(self, tree: Tree, *, is_first: bool = False) -> None:
@@ -129,12 +129,9 @@ class NestJs(Application):
         self.process = self.lab.start(self.name, "node", program, *self.jobs)
 
 
-def applications_of(version: int, languages: list[str], lab: Lab) -> list[Application]:
-    """Returns the applications that a release can run. The adapters and the drivers came with format version 6."""
-    applications: list[tuple[str, Application]] = [("python", Python(lab, has_tasks=version >= 5))]
-    if version >= 6:
-        applications += [("python", Celery(lab)), ("typescript", NestJs(lab))]
-        applications += [(language, Driver(lab, language)) for language in ("go", "typescript", "rust")]
+def applications_of(languages: list[str], lab: Lab) -> list[Application]:
+    applications = [("python", Python(lab)), ("python", Celery(lab)), ("typescript", NestJs(lab))]
+    applications += [(language, Driver(lab, language)) for language in ("go", "typescript", "rust")]
     return [application for language, application in applications if language in languages]
 
 
@@ -144,5 +141,5 @@ def jobs_in_several_namespaces(application: str) -> list[str]:
 
 def built_package(tree: Tree) -> Path:
     if not (tree.sdk / "typescript/dist").exists():
-        build_typescript(tree)
+        subprocess.run(["npm", "run", "--silent", "build"], cwd=tree.sdk / "typescript", check=True)
     return tree.sdk / "typescript"

@@ -5,21 +5,19 @@ pauses and timers, except for the jobs that were removed from the code. All of t
 """
 
 import json
-import threading
 import urllib.request
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-from applications import Application, applications_of
+from applications import applications_of
 from lab import TOKEN, Lab, wait_for
 from trees import Tree
 
 TIMEOUT = 150
-"""Seconds for each step. The SDK of 0.0.5 does not release its claim, which postpones pruning for two minutes."""
+"""Seconds for each step. The claim of the first, explicit apply can postpone pruning for two minutes."""
 WEBHOOK = "hooks/ping"
 Steps = Iterator[tuple[str, list[str]]]
 """The name of each step, with its problems."""
@@ -33,18 +31,18 @@ class Schedule:
     timers: list[dict[str, Any]]
 
 
-def upgrade_applications(version: int, release: Tree, today: Tree, languages: list[str]) -> Steps:
+def upgrade_applications(release: Tree, today: Tree, languages: list[str]) -> Steps:
     folder = today.root / "logs"
     folder.mkdir()
     with Lab(folder) as lab:
-        for step, problems in Upgrade(lab, version, languages).run(release, today):
+        for step, problems in Upgrade(lab, languages).run(release, today):
             yield step, [*problems, f"the logs are in {folder}"] if problems else []
 
 
 class Upgrade:
-    def __init__(self, lab: Lab, version: int, languages: list[str]) -> None:
-        self.lab, self.version = lab, version
-        self.applications = applications_of(version, languages, lab)
+    def __init__(self, lab: Lab, languages: list[str]) -> None:
+        self.lab = lab
+        self.applications = applications_of(languages, lab)
         self.traceparents: list[str | None] = []
         self.expected: dict[str, Schedule] = {}
         self.paused: dict[str, set[str]] = {}
@@ -56,10 +54,8 @@ class Upgrade:
         binary.symlink_to(release.binary)
         self.lab.start_node(str(binary))
         self.create_schedules(release)
-        # The SDKs of 0.1.0 did not ask for the firings of run-time schedules in other namespaces.
-        stuck = self.matching("*-customer/report") if self.version == 7 else []
         names = ", ".join(application.name for application in self.applications)
-        yield f"create {len(self.expected)} schedules with the release ({names})", self.compare(stuck)
+        yield f"create {len(self.expected)} schedules with the release ({names})", self.compare()
 
         self.lab.node.kill()
         binary.unlink()
@@ -67,24 +63,23 @@ class Upgrade:
         self.lab.node.start()
         wait_for("the newest format version", self.has_newest_format)
         self.traceparents.clear()
-        yield "upgrade the node", self.compare(stuck) + self.check_sampling()
+        yield "upgrade the node", self.compare() + self.check_sampling()
 
-        removed = self.remove_jobs()
+        self.remove_jobs()
         self.deploy(release)
-        reported = self.delete_reported(removed)
-        yield f"remove a job with the old SDK ({reported} kept with a warning)", self.compare(stuck)
+        yield "remove a job with the old SDK", self.compare()
 
         self.deploy(today)
-        yield "upgrade the SDK", self.compare([])
+        yield "upgrade the SDK", self.compare()
 
         self.remove_jobs()
         self.deploy(today)
-        yield "remove a job with the new SDK", self.compare([])
-        if self.tasks:
-            yield "run the timers of the old SDK", self.run_timers()
+        yield "remove a job with the new SDK", self.compare()
+        yield "run the timers of the old SDK", self.run_timers()
 
     def create_schedules(self, release: Tree) -> None:
-        self.lab.run(release.binary, "schedule", "create", WEBHOOK, "--every=2s", f"--url={self.start_receiver()}")
+        url = self.lab.start_receiver(lambda headers, _body: self.traceparents.append(headers.get("traceparent")))
+        self.lab.run(release.binary, "schedule", "create", WEBHOOK, "--every=2s", f"--url={url}")
         for application in self.applications:
             application.start(release, is_first=True)
         patterns = [pattern for app in self.applications for pattern in (*map(app.pattern, app.jobs), *app.others)]
@@ -101,38 +96,21 @@ class Upgrade:
         self.paused = {name: self.firings(name) for name, it in self.expected.items() if it.state == "paused"}
         assert len(self.paused) == len(self.applications), self.expected
 
-    def remove_jobs(self) -> dict[str, Application]:
-        removed = {}
+    def remove_jobs(self) -> None:
         for application in self.applications:
             [name] = self.matching(application.pattern(application.jobs.pop()))
             del self.expected[name]
-            removed[name] = application
-        return removed
-
-    def delete_reported(self, removed: dict[str, Application]) -> int:
-        """Deletes the removed jobs that the node has kept with a warning, as an operator would, and counts them.
-
-        Old nodes recorded no owner, so at the first apply, a job in another namespace may be another environment's.
-        """
-
-        def reported() -> set[str]:
-            return {name for name, application in removed.items() if f"{name} is not deleted" in application.log()}
-
-        remaining(lambda: (removed.keys() & self.schedules().keys()) - reported())
-        for name in (names := reported()):
-            self.request("DELETE", f"/v1/schedules/{name}", {})
-        return len(names)
 
     def deploy(self, tree: Tree) -> None:
         for application in self.applications:
             application.stop()
             application.start(tree)
 
-    def compare(self, stuck: list[str]) -> list[str]:
-        """Waits for the expected schedules, and for a new successful run of each active one that is not `stuck`."""
+    def compare(self) -> list[str]:
+        """Waits for the expected schedules, and for a new successful run of each active one."""
         # A request fails if a deployment deletes its schedule in between.
         earlier = wait_for("the firings", lambda: {name: self.firings(name) for name in self.schedules()})
-        waiting = self.expected.keys() - {*self.paused, *self.tasks, *stuck}
+        waiting = self.expected.keys() - {*self.paused, *self.tasks}
 
         def problems() -> Iterator[str]:
             found = self.schedules()
@@ -196,21 +174,6 @@ class Upgrade:
         headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
         request = urllib.request.Request(self.lab.url + path, json.dumps(body).encode(), headers, method=method)
         urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT).close()
-
-    def start_receiver(self) -> str:
-        traceparents = self.traceparents
-
-        class Receiver(BaseHTTPRequestHandler):
-            def do_POST(self) -> None:
-                self.rfile.read(int(self.headers.get("Content-Length", 0)))
-                traceparents.append(self.headers.get("traceparent"))
-                self.send_response_only(204)
-                self.end_headers()
-
-        server = self.lab.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Receiver))
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        self.lab.callback(server.shutdown)
-        return f"http://127.0.0.1:{server.server_port}/"
 
 
 def remaining(problems: Callable[[], Iterable[str]]) -> list[str]:

@@ -1,12 +1,10 @@
-//! Checks that every node behaves as the format version of the cluster, whichever binary it runs.
-//!
-//! Version 5 changes pauses, and the payload of a trigger.
+//! Checks that every node behaves the same, whichever binary it runs.
 
 use campanile_cluster_tests::api::{Api, ApiResponse};
 use campanile_cluster_tests::cluster::Cluster;
 use campanile_cluster_tests::receiver;
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron::timestamp_text;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -14,11 +12,8 @@ pub(crate) fn tomorrow() -> String {
     timestamp_text(receiver::now() + Span::from_secs(24 * 60 * 60))
 }
 
-pub(crate) async fn check(cluster: &Cluster, stage: &str, version: u16, upgraded: &[usize]) {
-    match version {
-        4 => check_version_4(cluster, stage, upgraded).await,
-        _ => check_since_version_5(cluster, stage).await,
-    }
+pub(crate) async fn check(cluster: &Cluster, stage: &str) {
+    check_reruns_and_pauses(cluster, stage).await;
     check_mistakes(cluster, stage).await;
 }
 
@@ -43,31 +38,7 @@ async fn check_mistakes(cluster: &Cluster, stage: &str) {
     println!("every node refuses a mistyped field: 422 unknown_field");
 }
 
-/// While a node of version 4 is a member, all nodes behave like it, and refuse the new field.
-async fn check_version_4(cluster: &Cluster, stage: &str, upgraded: &[usize]) {
-    for node in cluster.node_numbers() {
-        let schedule = Schedule::create(cluster.api(node), format!("{stage}-{node}")).await;
-        schedule.trigger_and_rerun().await;
-        schedule.post(&schedule.path("/pause"), json!({})).await;
-
-        let refused = schedule.replace_pause().await;
-        if upgraded.contains(&node) {
-            let detail = refused.body["detail"].as_str().unwrap_or_default();
-            assert_eq!((refused.status, refused.code()), (409, "upgrade_required"), "{}", refused.body);
-            assert!(detail.contains("upgrade all nodes first"), "{detail}");
-            println!("new node {node} refuses `replace`: 409 upgrade_required: {detail}");
-        } else {
-            assert!((400..500).contains(&refused.status), "{}", refused.body);
-            println!("old node {node} refuses `replace`: {} {}", refused.status, refused.code());
-        }
-        schedule.assert_pause_has_end(cluster, false).await;
-
-        schedule.post(&schedule.path("/pause"), json!({ "until": tomorrow() })).await;
-        schedule.assert_pause_has_end(cluster, true).await;
-    }
-}
-
-async fn check_since_version_5(cluster: &Cluster, stage: &str) {
+async fn check_reruns_and_pauses(cluster: &Cluster, stage: &str) {
     for node in cluster.node_numbers() {
         let schedule = Schedule::create(cluster.api(node), format!("{stage}-{node}")).await;
         let rerun = schedule.trigger_and_rerun().await;

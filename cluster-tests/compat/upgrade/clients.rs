@@ -82,14 +82,11 @@ pub(crate) fn check_backup(cluster: &Cluster) {
     assert!(output.code == Some(0) && is_saved, "{output}");
 }
 
-/// The command line verifies a backup before it keeps the file. Up to format version 7, it must therefore refuse a backup
-/// with a newer version. Later releases verify its checksums, and save it with a warning.
-pub(crate) fn check_newer_backup(cluster: &Cluster, old_version: u16) {
+/// Checks that the old command line saves a backup with a newer version, and warns that it has verified only its checksums.
+pub(crate) fn check_newer_backup(cluster: &Cluster) {
     let (output, is_saved) = take_backup(cluster);
-    let must_save = old_version >= 8;
-    assert_eq!((output.code == Some(0), is_saved), (must_save, must_save), "{output}");
-    let sentence = if must_save { "the cluster runs a newer release" } else { "start a version that reads" };
-    assert!(output.stderr.contains(sentence), "{output}");
+    assert!(output.code == Some(0) && is_saved, "{output}");
+    assert!(output.stderr.contains("the cluster runs a newer release"), "{output}");
     println!("the old command line says about a newer backup: {}", output.stderr.lines().next().unwrap());
 }
 

@@ -6,13 +6,14 @@ use std::path::Path;
 use campanile_cluster_tests::cluster::Cluster;
 use campanile_cluster_tests::ledger_reader::{Ledger, Row};
 use campanile_cluster_tests::wait::wait_for;
-use campanile_core::format::FormatVersion;
+use campanile_core::primitives::format::FormatVersion;
 use campanile_raft::encoding::decode_entry;
 use campanile_raft::types::Payload;
 use campanile_storage::log::{LogStore, SledLog};
 
 use crate::WITHIN;
 
+pub(crate) const OLD: u16 = FormatVersion::PREVIOUS.0;
 pub(crate) const NEW: u16 = FormatVersion::NEWEST.0;
 
 pub(crate) async fn assert_written(cluster: &Cluster, nodes: &[usize], version: u16) {
@@ -24,13 +25,13 @@ pub(crate) async fn assert_written(cluster: &Cluster, nodes: &[usize], version: 
 }
 
 /// Waits until the leader knows which version each node reads.
-pub(crate) async fn wait_for_reports(cluster: &Cluster, leader: usize, old: u16, upgraded: usize) {
+pub(crate) async fn wait_for_reports(cluster: &Cluster, leader: usize, upgraded: usize) {
     wait_for("every node to report its format version", WITHIN, async || {
         let status = cluster.status(leader).await?;
         let members = status["nodes"].as_array()?;
         let reading =
             |version: u16| members.iter().filter(|node| node["max_format_version"] == version).count();
-        (reading(NEW) == upgraded && reading(old) == members.len() - upgraded).then_some(())
+        (reading(NEW) == upgraded && reading(OLD) == members.len() - upgraded).then_some(())
     })
     .await;
 }
@@ -73,11 +74,11 @@ async fn rows(cluster: &Cluster, node: usize, at_least: usize) -> Vec<Row> {
 }
 
 /// Returns the index of the one entry that has raised the version above that of the release.
-pub(crate) async fn raised_at(cluster: &Cluster, old: u16) -> u64 {
+pub(crate) async fn raised_at(cluster: &Cluster) -> u64 {
     let mut raised = rows(cluster, 1, 1).await;
-    raised.retain(|row| row.json["type"] == "format_version_set" && row.json["level"] != old);
+    raised.retain(|row| row.json["type"] == "format_version_set" && row.json["level"] != OLD);
     let [row] = &raised[..] else { panic!("{raised:?}") };
-    assert!(row.json["from"] == old && row.json["level"] == NEW, "{}", row.json);
+    assert!(row.json["from"] == OLD && row.json["level"] == NEW, "{}", row.json);
     row.position.index
 }
 
@@ -109,7 +110,7 @@ async fn assert_stops(cluster: &mut Cluster, node: usize, old: &Path, sentence: 
 }
 
 /// Checks the versions of the commands in the log of a stopped node.
-pub(crate) fn assert_log_changes_version_at(data: &Path, raised_at: u64, old: u16) {
+pub(crate) fn assert_log_changes_version_at(data: &Path, raised_at: u64) {
     let log = SledLog::open(&data.join("log")).unwrap();
     let mut written = Vec::new();
     for (index, bytes) in log.reader().read_range(0..u64::MAX, usize::MAX).unwrap() {
@@ -118,10 +119,10 @@ pub(crate) fn assert_log_changes_version_at(data: &Path, raised_at: u64, old: u1
         }
     }
     // Commands that were proposed before the leader applied that entry still have the old version.
-    let first_new = written.iter().find(|(version, _)| *version > old);
+    let first_new = written.iter().find(|(version, _)| *version > OLD);
     let is_after = first_new.is_some_and(|(version, index)| *version == NEW && *index > raised_at);
     assert!(
-        written.is_sorted() && written.contains(&(old, raised_at)) && is_after,
+        written.is_sorted() && written.contains(&(OLD, raised_at)) && is_after,
         "{raised_at}: {written:?}"
     );
     println!("entry {raised_at} raised the version; no command before it has version {NEW}");

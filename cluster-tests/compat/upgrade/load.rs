@@ -1,5 +1,4 @@
 //! The load during the upgrade: webhooks and queue work every second, and a client that keeps writing.
-//! If the release has timers, the client sets one in each round.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,7 +48,7 @@ struct Progress {
 
 impl Load {
     /// Starts the load. The workers are those of the binary that the cluster was started with.
-    pub(crate) async fn start(cluster: &Cluster, version: u16) -> Self {
+    pub(crate) async fn start(cluster: &Cluster) -> Self {
         let receiver = Receiver::start().await;
         let url = receiver.url("/");
         let webhooks = (0..WEBHOOKS).map(|n| {
@@ -77,7 +76,7 @@ impl Load {
         let workers = Workers::start_all(cluster, folder.path(), options);
         let progress = Arc::new(Progress::default());
         let nodes = cluster.node_numbers().map(|node| cluster.api(node)).collect();
-        let writer = Writer { nodes, sent: 0, sets_timers: version >= 5 };
+        let writer = Writer { nodes, sent: 0 };
         let writer = Some(tokio::spawn(writer.run(url, Arc::clone(&progress))));
         Self { receiver, workers, writer, progress, _folder: folder }
     }
@@ -167,11 +166,10 @@ impl Load {
 struct Writer {
     nodes: Vec<Api>,
     sent: usize,
-    sets_timers: bool,
 }
 
 impl Writer {
-    /// Repeats the writes whose effect depends on the format version.
+    /// Repeats a round of writes: a schedule, a trigger, a re-run, two pauses and a timer.
     async fn run(mut self, url: String, progress: Arc<Progress>) -> Written {
         let mut written = Written::default();
         let target = json!({ "webhook": { "url": url, "timeout": "5s" } });
@@ -189,11 +187,9 @@ impl Writer {
             for pause in [json!({}), json!({ "until": crate::behavior::tomorrow() })] {
                 self.send(Method::POST, &format!("{path}/pause"), pause).await;
             }
-            if self.sets_timers {
-                let key = format!("round-{round}");
-                self.send(Method::PUT, &format!("{TIMED}/timers/{key}"), json!({ "delay": "3s" })).await;
-                written.timer_keys.push(key);
-            }
+            let key = format!("round-{round}");
+            self.send(Method::PUT, &format!("{TIMED}/timers/{key}"), json!({ "delay": "3s" })).await;
+            written.timer_keys.push(key);
             progress.rounds.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(Duration::from_millis(200)).await;
         }

@@ -1,9 +1,9 @@
-//! Upgrades a cluster of a release under load, one node at a time. `compat/run.sh` builds and starts it.
+//! Upgrades a cluster of the previous release under load, one node at a time. `compat/run.sh` builds and starts it.
 //!
 //! ```text
 //!   old old old ─▶ new follower ─▶ back ─▶ new follower ─▶ leader killed, new ─▶ last node down ─▶ new new new
 //! ```
-//! Its arguments are the format version of the release, its binary, its source tree, and its frozen programs.
+//! Its arguments are the binary of the release, its source tree, and its frozen programs.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
@@ -32,8 +32,6 @@ struct Upgrade {
     load: Load,
     clients: OldClients,
     cluster: Cluster,
-    /// The format version of the release.
-    old_version: u16,
     /// The nodes that run the new binary.
     upgraded: Vec<usize>,
 }
@@ -41,10 +39,9 @@ struct Upgrade {
 #[tokio::main]
 async fn main() {
     let arguments: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
-    let [old_version, old, source, programs @ ..] = &arguments[..] else {
+    let [old, source, programs @ ..] = &arguments[..] else {
         panic!("arguments are missing; run `make compat`")
     };
-    let old_version: u16 = old_version.to_string_lossy().parse().expect("a format version");
     let new = binary::path();
     // The timeouts allow for unoptimized binaries on a busy machine.
     let options = Options {
@@ -53,11 +50,11 @@ async fn main() {
         ..Options::new(Seed::from_environment())
     };
     let cluster = Cluster::start(options).await;
-    format::wait_for_version(&cluster, old_version).await;
+    format::wait_for_version(&cluster, format::OLD).await;
     let ids = ids_of(&cluster).await;
-    let load = Load::start(&cluster, old_version).await;
+    let load = Load::start(&cluster).await;
     let clients = OldClients::new(source.clone(), programs.to_vec());
-    let mut upgrade = Upgrade { load, clients, cluster, old_version, upgraded: Vec::new() };
+    let mut upgrade = Upgrade { load, clients, cluster, upgraded: Vec::new() };
 
     let leader = upgrade.cluster.leader().await;
     let (first, last) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -78,15 +75,15 @@ async fn main() {
     println!("== node {last}, the last old one, is down");
     assert_eq!(upgrade.cluster.shut_down_node(last).await, Some(0));
     upgrade.load.wait_for_progress().await;
-    format::assert_written(&upgrade.cluster, &upgrade.upgraded, old_version).await;
+    format::assert_written(&upgrade.cluster, &upgrade.upgraded, format::OLD).await;
 
     println!("== all nodes are new");
     upgrade.start(last, new).await;
     format::wait_for_version(&upgrade.cluster, format::NEW).await;
     println!("the cluster has the id {}", upgrade.cluster.id().await);
-    behavior::check(&upgrade.cluster, "upgraded", format::NEW, &upgrade.upgraded).await;
+    behavior::check(&upgrade.cluster, "upgraded").await;
     upgrade.clients.run(&upgrade.cluster, "upgraded").await;
-    clients::check_newer_backup(&upgrade.cluster, old_version);
+    clients::check_newer_backup(&upgrade.cluster);
     assert_eq!(ids_of(&upgrade.cluster).await, ids, "a node has set its data aside and joined again");
     upgrade.check_history(new).await;
 
@@ -96,11 +93,11 @@ async fn main() {
     for node in cluster.node_numbers() {
         assert!(!cluster.output(node).contains("and another differ"), "node {node} has reported a mismatch");
     }
-    let raised_at = format::raised_at(&cluster, old_version).await;
+    let raised_at = format::raised_at(&cluster).await;
     format::assert_release_is_refused(&mut cluster, last, old).await;
     cluster.kill_all();
-    format::assert_log_changes_version_at(cluster.data(first), raised_at, old_version);
-    println!("the upgrade from format version {old_version} to {} is compatible", format::NEW);
+    format::assert_log_changes_version_at(cluster.data(first), raised_at);
+    println!("the upgrade from format version {} to {} is compatible", format::OLD, format::NEW);
 }
 
 async fn ids_of(cluster: &Cluster) -> [u64; 3] {
@@ -125,12 +122,12 @@ impl Upgrade {
     async fn check_mixed(&mut self, stage: &str, leader: usize) {
         println!("== {stage}: nodes {:?} are new, node {leader} leads", self.upgraded);
         self.cluster.make_leader(leader).await;
-        format::wait_for_reports(&self.cluster, leader, self.old_version, self.upgraded.len()).await;
-        behavior::check(&self.cluster, stage, self.old_version, &self.upgraded).await;
+        format::wait_for_reports(&self.cluster, leader, self.upgraded.len()).await;
+        behavior::check(&self.cluster, stage).await;
         self.clients.run(&self.cluster, stage).await;
         clients::check_backup(&self.cluster);
         self.load.wait_for_progress().await;
-        format::assert_written(&self.cluster, &[1, 2, 3], self.old_version).await;
+        format::assert_written(&self.cluster, &[1, 2, 3], format::OLD).await;
         format::assert_equal_hashes(&self.cluster).await;
     }
 

@@ -12,11 +12,9 @@ app = Campanile("python", ttl=5)
 for name in sys.argv[1:]:
     app.job(name=name, every=EVERY)(lambda: None)
 
-# Release 0.0.4 has no tasks.
-if os.environ["HAS_TASKS"]:
-    remind = app.task(name="remind")(lambda: None)
-    if os.environ["FIRST_START"]:
-        app.apply()
-        app.schedules.put("python-customer/report", remind, every=EVERY)
-        remind.later("1d", key="order-1", payload={"order": 1})
+remind = app.task(name="remind")(lambda: None)
+if os.environ["FIRST_START"]:
+    app.apply()
+    app.schedules.put("python-customer/report", remind, every=EVERY)
+    remind.later("1d", key="order-1", payload={"order": 1})
 app.run()
