@@ -1,12 +1,10 @@
 /** The page of an incident, from the link on the pager to the repair. These tests have a node of their own. */
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { createServer } from "node:http";
-import { json } from "node:stream/consumers";
 import { after, before, describe, test } from "node:test";
 import { Cluster, waitFor } from "./cluster.js";
 import { inspect, violations } from "./inspect.js";
+import { startReceiver } from "./samples.js";
 import { confirm, dialog, find, press, withPage } from "./session.js";
 
 const LIMIT = { timeout: 180_000 };
@@ -16,7 +14,7 @@ const RUNBOOK = "Runbook: <b>restart</b> the database\nhttps://wiki.example.com/
 const allowed = /404 .*\/v1\/(incidents\/|dead_letters)|401/;
 let cluster;
 let pagerDuty;
-const events = [];
+const events = () => pagerDuty.calls.map(({ body }) => JSON.parse(body));
 
 const open = (path, use, options) => withPage({ url: cluster.nodes[0].url, path, allowed, ...options }, use);
 const queueOf = (name) => name.replace("/", "-");
@@ -41,22 +39,15 @@ async function run(name, error, worker) {
 
 describe("incidents", () => {
   before(async () => {
-    pagerDuty = createServer(async (request, response) => {
-      events.push(await json(request));
-      response.writeHead(202).end("{}");
-    }).listen(0, "127.0.0.1");
-    await once(pagerDuty, "listening");
+    pagerDuty = await startReceiver((_, response) => response.writeHead(202).end("{}"));
     const sections = `[pagerduty]
-url = "http://127.0.0.1:${pagerDuty.address().port}"
+url = "${pagerDuty.url}"
 [[notify]]
 pagerduty = "${"a".repeat(32)}"
 `;
     cluster = await Cluster.start({ size: 1, sections, variables: { CAMPANILE_TEST_NOTIFY_SPEEDUP: "10" } });
   });
-  after(() => {
-    cluster?.stop();
-    pagerDuty.close();
-  });
+  after(() => cluster?.stop());
 
   for (const [size, viewport] of Object.entries(SIZES)) {
     test(`the link on the pager survives sign-in, and repairs only its incident (${size})`, LIMIT, async () => {
@@ -66,7 +57,7 @@ pagerduty = "${"a".repeat(32)}"
       for (const name of own) await run(name, error);
       await run(other, `no ${size} template`);
       const { links, dedup_key: key } = await waitFor("the trigger", () =>
-        events.find(({ payload }) => JSON.stringify(payload ?? "").includes(error)),
+        events().find(({ payload }) => JSON.stringify(payload ?? "").includes(error)),
       );
       const repair = async (page) => {
         await page.goto("about:blank");
@@ -98,7 +89,9 @@ pagerduty = "${"a".repeat(32)}"
           assert.equal(items.length, name === other ? 1 : 2, name);
         }
         assert.deepEqual(await deadLetters(size), [other]);
-        await waitFor("the resolve", () => events.some((it) => it.event_action === "resolve" && it.dedup_key === key));
+        await waitFor("the resolve", () =>
+          events().some((it) => it.event_action === "resolve" && it.dedup_key === key),
+        );
         await find(page, "link", "See what needs attention now").click();
         await find(page, "link", `Details: ${other}`).waitFor();
       };

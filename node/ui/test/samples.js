@@ -9,15 +9,20 @@ export const HISTORY_MS = 225 * MINUTE;
 /** The length of the outage in it. Schedules run times that are missed for less than a minute. */
 const OUTAGE_MS = 42 * MINUTE;
 
-/** Starts a receiver of webhooks. The path is the answer: `/ok`, `/fails`, `/hangs` until the test ends. */
-export async function startReceiver() {
+/** The path is the answer: `/ok`, `/fails`, `/hangs` until the test ends. */
+function answerByPath({ url }, response) {
+  if (url === "/hangs") return;
+  const isError = url === "/fails";
+  setTimeout(() => response.writeHead(isError ? 500 : 200).end(isError ? "cannot connect to warehouse-db:5432: connection refused\n" : "imported 1,284 rows\n"), 20 + Math.random() * 60);
+}
+
+/** Starts a receiver of webhooks, which records its calls. */
+export async function startReceiver(answer = answerByPath) {
   const calls = [];
   const server = createServer((request, response) => {
     const call = { path: request.url, headers: request.headers, body: "" };
     request.on("data", (part) => (call.body += part)).on("end", () => calls.push(call));
-    if (request.url === "/hangs") return;
-    const isError = request.url === "/fails";
-    setTimeout(() => response.writeHead(isError ? 500 : 200).end(isError ? "cannot connect to warehouse-db:5432: connection refused\n" : "imported 1,284 rows\n"), 20 + Math.random() * 60);
+    answer(request, response);
   });
   await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
   server.unref();

@@ -1,31 +1,20 @@
 /** The link that `serve --dev` prints when it listens beyond loopback, as in the trial image. */
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { chromium } from "playwright-core";
-import { BINARY, freePort, waitFor } from "./cluster.js";
+import { Cluster, freePort, waitFor } from "./cluster.js";
 import { serveDist } from "./dist.js";
 
 /** Starts a node that ends with the test, and returns its link. */
 async function startNode(t) {
-  const folder = mkdtempSync(join(tmpdir(), "campanile-link-"));
-  const args = ["serve", "--dev", "--listen", `0.0.0.0:${await freePort()}`, "--data-dir", folder];
-  const node = spawn(BINARY, args, { env: {}, stdio: ["ignore", "ignore", "pipe"] });
-  await once(node, "spawn");
-  const ended = once(node, "exit");
-  t.after(async () => {
-    node.kill("SIGKILL");
-    await ended;
-    rmSync(folder, { recursive: true });
-  });
-  let log = "";
-  node.stderr.on("data", (data) => (log += data));
-  return waitFor("the link", () => log.match(/Dashboard: (\S+)\n/)?.[1] ?? assert.fail(log), 60_000);
+  const cluster = new Cluster();
+  t.after(() => cluster.stop());
+  cluster.run("node", ["serve", "--dev", "--listen", `0.0.0.0:${await freePort()}`, "--data-dir", "data"]);
+  const log = () => readFileSync(join(cluster.folder, "node.log"), "utf8");
+  return waitFor("the link", () => log().match(/Dashboard: (\S+)\n/)?.[1] ?? assert.fail(log()), 60_000);
 }
 
 test("the printed link signs in and leaves the address, and a wrong one fails", { timeout: 240_000 }, async (t) => {

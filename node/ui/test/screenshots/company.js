@@ -1,10 +1,9 @@
 /** The 60 schedules of a small company, with 20 days of history. The clocks of the nodes move through them in minutes. */
 
-import { once } from "node:events";
 import { mkdirSync, writeFileSync } from "node:fs";
-import { createServer } from "node:http";
 import { join } from "node:path";
 import { waitFor } from "../cluster.js";
+import { startReceiver } from "../samples.js";
 
 const HOUR = 3_600_000;
 export const HISTORY_MS = 20 * 24 * HOUR;
@@ -95,12 +94,11 @@ export async function fill(cluster) {
   const end = Date.now();
   const failing = new Set();
   let calls = 0;
-  const receiver = createServer(({ url }, response) => {
+  const receiver = await startReceiver(({ url }, response) => {
     const fails = failing.has(url) || (/retry-cards|sync-accounts|bounces/.test(url) && ++calls % 13 === 5);
     const answer = () => response.writeHead(fails ? 503 : 200).end(fails ? "warehouse-api is in maintenance" : "done");
     setTimeout(answer, 20 + ((calls++ * 37) % 90));
   });
-  await once(receiver.listen(0, "127.0.0.1").unref(), "listening");
   const bin = join(cluster.folder, "bin");
   mkdirSync(bin);
   process.env.PATH = `${bin}:${process.env.PATH}`;
@@ -113,7 +111,7 @@ export async function fill(cluster) {
       writeFileSync(join(bin, name), PROGRAM, { mode: 0o755 });
       const target = COMMANDS.test(`${namespace}/${name}`)
         ? { command: { run: `${name} --database shop`, timeout: "2h" } }
-        : { webhook: { url: `http://127.0.0.1:${receiver.address().port}/jobs/${name}` } };
+        : { webhook: { url: `${receiver.url}/jobs/${name}` } };
       const specs = [{ cron, time_zone: "Europe/Berlin" }];
       definitions.set(`${namespace}/${name}`, {
         specs,
@@ -124,7 +122,7 @@ export async function fill(cluster) {
     }
   }
   await cluster.api("PUT", "/v1/secrets/ops.db", { secret: "not-a-real-password" });
-  await cluster.api("PUT", "/v1/secrets/ops.slack", { secret: `http://127.0.0.1:${receiver.address().port}/slack` });
+  await cluster.api("PUT", "/v1/secrets/ops.slack", { secret: `${receiver.url}/slack` });
   await cluster.api("PUT", "/v1/recipients/ops", { slack: { secret: "ops.slack" } });
   const backup = definitions.get("ops/backup-database");
   backup.description = "Dumps the database of the shop, and keeps 14 copies.";
