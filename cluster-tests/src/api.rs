@@ -86,6 +86,7 @@ impl Api {
 /// Creates an HTTP client that several [`Api`]s can share.
 pub fn client() -> Client {
     // The tests do not use TLS, but the client requires a provider. An error means that one is installed already.
+    #[expect(deprecated, reason = "ring is our only provider; see deny.toml")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     Client::builder()
         .timeout(REQUEST_TIMEOUT)

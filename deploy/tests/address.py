@@ -16,7 +16,7 @@ from lab import ROOT, Lab
 OLD_MODULE = "example.com/campanile"
 PLACEHOLDERS = r"HOST/REPO|registry\.example/(campanile|charts)|campanile@localhost|until published|<!-- downloads"
 # It also imports campaniletest, which imports the module by its name.
-PROGRAM = (ROOT / "cluster-tests/compat/v6/programs/program.go").read_text()
+PROGRAM = (ROOT / "cluster-tests/compat/v10/programs/program.go").read_text()
 
 
 def commit(lab):
@@ -81,10 +81,10 @@ def check_package_pages(lab, address):
 
 
 def tag_go_module(lab, address):
-    command = ["deploy/tag-go-module.sh", address, "v0.4.0"]
+    command = ["deploy/tag-go-module.sh", address, "v0.5.0"]
     for _ in ["first", "repeated"]:
-        assert lab.run(*command) == "deploy/sdk/go/v0.4.0\n"
-    refuses(lab, "release a new one", command[0], "github.com/a/b", "v0.4.0")
+        assert lab.run(*command) == "deploy/sdk/go/v0.5.0\n"
+    refuses(lab, "release a new one", command[0], "github.com/a/b", "v0.5.0")
 
 
 def build_go(way, env, program, *edit):

@@ -136,7 +136,6 @@ const RULES: &[CrateRules] = &[
     CrateRules {
         folder: "cluster-tests",
         below: &[
-            "campanile-api",
             "campanile-cli",
             "campanile-client",
             "campanile-core",

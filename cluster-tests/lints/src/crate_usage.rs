@@ -23,6 +23,8 @@ const RESTRICTED_CRATES: &[CrateUsage] = &[
         ],
     },
     CrateUsage { krate: "rrule", inside: &["core/src/recurrence/rrule/engine.rs"] },
+    CrateUsage { krate: "encoding_rs", inside: &["core/src/primitives/text.rs"] },
+    CrateUsage { krate: "lru", inside: &["core/src/recurrence/occurrences.rs"] },
     CrateUsage { krate: "bincode", inside: &["storage/src/codec.rs"] },
     CrateUsage { krate: "postcard", inside: &["storage/src/codec.rs"] },
     CrateUsage { krate: "sled", inside: &["storage/src/log/sled", "storage/tests/log"] },

@@ -48,6 +48,7 @@ impl TestCa {
     /// Returns an HTTPS client that trusts only this authority.
     pub fn client(&self) -> reqwest::ClientBuilder {
         // An error means that a provider is already installed.
+        #[expect(deprecated, reason = "ring is our only provider; see deny.toml")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let certificate = reqwest::Certificate::from_pem(self.pem().as_bytes()).unwrap();
         reqwest::Client::builder().no_proxy().tls_certs_only([certificate])
@@ -88,6 +89,7 @@ impl SelfSigned {
 fn server_config(certificate: &str, key: &str) -> Arc<ServerConfig> {
     let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+    #[expect(deprecated, reason = "ring is our only provider; see deny.toml")]
     let builder = ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
     let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     builder.with_single_cert(vec![certificate], key).unwrap().into()

@@ -332,6 +332,7 @@ fn random_key() -> Result<String, Error> {
 /// Returns the common settings of all HTTP clients. `is_encrypted` is true if an address starts with `https`.
 fn http_client(is_encrypted: bool) -> reqwest::ClientBuilder {
     // An error means that a provider is already installed.
+    #[expect(deprecated, reason = "ring is our only provider; see deny.toml")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let builder = reqwest::Client::builder()
         .user_agent(concat!("campanile/", env!("CARGO_PKG_VERSION")))

@@ -12,7 +12,7 @@ use reqwest::header::{HeaderMap, LOCATION};
 use reqwest::{ClientBuilder, StatusCode};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WantsClientCert, verify_server_name};
-use rustls::crypto::ring::default_provider;
+
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -251,6 +251,11 @@ fn wrong_name(host: &str, presented: &[String]) -> String {
     }
     let more = if presented.len() > MAX_NAMES { " and others" } else { "" };
     format!("is not for {host}, but for {names}{more}; correct the address, or reissue it")
+}
+
+#[expect(deprecated, reason = "ring is our only provider; see deny.toml")]
+fn default_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use campanile_testkit::tls::SelfSigned;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -399,4 +399,9 @@ fn https_at_a_port_without_tls_is_named_as_the_reason() {
         assert_eq!(ran.code, Some(6), "{}", ran.err);
         assert!(ran.err.contains("write http://"), "{}", ran.err);
     }
+}
+
+#[expect(deprecated, reason = "ring is our only provider; see deny.toml")]
+fn default_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }

@@ -128,6 +128,7 @@ async fn a_cluster_with_tls_refuses_clients_without_a_certificate_and_requests_i
     }
 
     let roots = second.certificates.roots().unwrap();
+    #[expect(deprecated, reason = "ring is our only provider; see deny.toml")]
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
     let connector = TlsConnector::from(Arc::new(config.with_no_client_auth()));

@@ -300,6 +300,10 @@ impl Role {
 /// Checks that a token is valid now, and returns when it expires.
 fn check_times(claims: &Value) -> Result<f64, Problem> {
     let (now, leeway) = (get_current_timestamp() as f64, LEEWAY as f64);
+    // A claim of the wrong type must not count as absent, because the token would then be valid too early.
+    if claims.get("nbf").is_some_and(|starts| !starts.is_number()) {
+        return Err(unauthenticated("its claim \"nbf\" is not a number"));
+    }
     match (claims["exp"].as_f64(), claims["nbf"].as_f64()) {
         (None, _) => Err(unauthenticated("it has no claim \"exp\"")),
         (Some(expires), _) if expires < now - leeway => Err(unauthenticated("it has expired")),

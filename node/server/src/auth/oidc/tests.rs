@@ -145,6 +145,7 @@ async fn invalid_tokens_are_rejected_with_the_reason() {
     for (token, why) in [
         (token(&key, "a", &json!({"exp": get_current_timestamp() - 120})), "expired"),
         (token(&key, "a", &json!({"nbf": get_current_timestamp() + 120})), "not valid yet"),
+        (token(&key, "a", &json!({"nbf": (get_current_timestamp() + 120).to_string()})), "not a number"),
         (token(&key, "a", &json!({"aud": "wiki"})), "another audience"),
         (token(&key, "a", &json!({"iss": "https://other.example.com"})), "another issuer"),
         (token(&key, "a", &json!({"email": null})), "no claim \"email\""),

@@ -58,6 +58,7 @@ impl ApiTls {
 /// Returns the settings for the current certificate. TLS sessions belong to the settings, so a client cannot resume one
 /// that began with an old CA certificate.
 fn server_config(certificates: &CertificateStore) -> Result<Arc<ServerConfig>, String> {
+    #[expect(deprecated, reason = "ring is our only provider; see deny.toml")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
