@@ -5,5 +5,4 @@
 
 pub mod fair_semaphore;
 pub mod fair_share;
-pub(crate) mod lru;
 pub(crate) mod packed;

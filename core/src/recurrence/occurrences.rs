@@ -10,13 +10,15 @@ mod part;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::num::NonZero;
 use std::sync::Arc;
+
+use lru::LruCache;
 
 use super::calendar::Calendar;
 use super::cron::{Cron, CronError, Occurrence};
 use super::rrule::Rule;
 use super::spec::{CronSpec, Exclusion, RRuleSpec, Spec, Window};
-use crate::collections::lru::LruCache;
 use crate::primitives::id::LogIndex;
 use crate::primitives::time::{Span, Timestamp};
 use exclusion::CompiledExclusion;
@@ -28,10 +30,10 @@ use part::{CompiledSpec, Part, normal};
 const NEAR: Span = Span::from_secs(86_400);
 
 /// The maximum number of cron patterns in the cache. They take 25 MB if all of them have been searched (6 KB each).
-const MAX_CRONS: usize = 4096;
+const MAX_CRONS: NonZero<usize> = NonZero::new(4096).expect("not zero");
 /// The maximum number of recurrence rules in the cache. A fully searched daily rule takes 43 KB, a weekly one 9 KB, a
 /// monthly one 4 KB. The worst case is 45 MB.
-const MAX_RULES: usize = 1024;
+const MAX_RULES: NonZero<usize> = NonZero::new(1024).expect("not zero");
 
 /// The cost in units of searching a block of at most one day that contains excluded times.
 const BLOCK: u64 = 10;
@@ -203,7 +205,7 @@ pub struct ParseCache {
 
 impl Default for ParseCache {
     fn default() -> Self {
-        Self { crons: LruCache::new(MAX_CRONS), rules: LruCache::new(MAX_RULES) }
+        Self { crons: LruCache::sparse(MAX_CRONS), rules: LruCache::sparse(MAX_RULES) }
     }
 }
 
@@ -211,13 +213,13 @@ impl ParseCache {
     /// Returns the parsed form of a cron spec from the cache, or parses it.
     /// Fails as [`Cron::parse`] does.
     pub fn cron(&mut self, spec: &CronSpec) -> Result<Cron, CronError> {
-        self.crons.get(spec, Cron::parse)
+        self.crons.try_get_or_insert_ref(spec, || Cron::parse(spec)).cloned()
     }
 
     /// Returns the parsed form of a recurrence rule from the cache, or parses it.
     /// Fails as [`Rule::parse`] does.
     pub fn rule(&mut self, spec: &RRuleSpec) -> Result<Rule, CronError> {
-        self.rules.get(spec, Rule::parse)
+        self.rules.try_get_or_insert_ref(spec, || Rule::parse(spec)).cloned()
     }
 }
 
