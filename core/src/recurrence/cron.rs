@@ -30,7 +30,6 @@ mod engine;
 mod exclusion;
 mod field;
 pub(crate) mod lint;
-mod on_calendar;
 mod parser;
 mod pattern;
 pub(crate) mod search;
@@ -48,7 +47,6 @@ use crate::primitives::time::Timestamp;
 use compiled::CompiledCron;
 
 pub use lint::CronWarning;
-pub use on_calendar::OnCalendar;
 pub(crate) use seconds::{SecondSet, fill_scheduled_times};
 pub use spec::{
     CronError, CronErrorKind, CronSpec, DayMatch, DstClass, DstEffect, DstGap, DstOverlap, Occurrence,

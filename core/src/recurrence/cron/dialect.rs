@@ -2,8 +2,6 @@
 //!
 //! Only hints and warnings use this. A pattern is never read in another dialect than ours.
 
-use super::on_calendar::OnCalendar;
-
 /// The weekdays of Quartz and EventBridge, which count from 1.
 const WEEKDAYS: [&str; 7] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
 
@@ -28,10 +26,12 @@ pub(super) fn hint(text: &str, is_valid: impl Fn(&str) -> bool) -> Option<String
             ("Quartz", quartz(&words[..6])?, years(year))
         }
         [_, _, _, "?", _, _] | [_, _, _, _, _, "?"] => ("Quartz", quartz(&words)?, None),
-        _ => {
-            let OnCalendar { pattern, time_zone } = OnCalendar::parse(text).ok()?;
-            ("systemd (OnCalendar)", pattern, time_zone.map(|zone| format!("set the time zone {zone}")))
+        _ if text.contains(':') => {
+            let hint = "a cron expression begins with the minute and the hour, so 09:30 is `30 9 * * *`; \
+                        `campanile import systemd` converts an OnCalendar of systemd";
+            return Some(hint.into());
         }
+        _ => return None,
     };
     let rest = rest.map(|rest| format!(", and {rest}")).unwrap_or_default();
     is_valid(&pattern)
