@@ -164,7 +164,7 @@ impl Pem {
         let read = |path: &Path| {
             let file =
                 std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()));
-            file.map(|file| campanile_core::text::normalize(&file))
+            file.map(|file| campanile_core::text::decode(&file).as_bytes().to_vec())
         };
         Ok(Self {
             cert: read(&files.cert)?,
@@ -248,6 +248,7 @@ fn roots(path: &Path, pem: &[u8]) -> Result<RootCertStore, String> {
 }
 
 /// Returns the cryptography for all TLS connections. The process may have no default one.
+#[expect(deprecated, reason = "ring is our only provider; see deny.toml")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -1,17 +1,63 @@
-//! Decodes text files as people save them. Every reader of a file uses this module.
+//! Decodes text files. Every reader of a file uses this module.
 //!
-//! A file can have a byte order mark, be UTF-16, and have the line ends of Windows or of old Macs. Comments can be
-//! Latin-1.
+//! A file is UTF-8, unless a byte order mark says that it is UTF-16. A bad byte, such as Latin-1 in a comment, does not
+//! matter unless it is in a value that the reader uses, so the reader checks those with [`Text::check`].
 
 use std::fmt;
+use std::ops::Deref;
 
-/// A file has bytes that are neither UTF-8 nor part of a comment.
+/// The text of a file, with `\n` as its line end, and U+FFFD in place of each bad byte.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Text {
+    text: String,
+    /// False if the file has no bad byte, so that it can contain U+FFFD itself.
+    is_lossy: bool,
+}
+
+/// A value in a file has bytes that are not UTF-8.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NotText {
     /// The line, from 1.
     pub line: usize,
-    /// The column in bytes, from 1.
-    pub column: usize,
+}
+
+pub fn decode(file: &[u8]) -> Text {
+    let (text, _, is_lossy) = encoding_rs::UTF_8.decode(file);
+    Text { text: text.replace("\r\n", "\n").replace('\r', "\n"), is_lossy }
+}
+
+impl Text {
+    /// Fails if a value that was read from this text has a bad byte.
+    pub fn check(&self, value: &str) -> Result<(), NotText> {
+        if !self.is_lossy {
+            return Ok(());
+        }
+        let Some(word) = words(value).find(|word| word.contains(char::REPLACEMENT_CHARACTER)) else {
+            return Ok(());
+        };
+        // An escape sequence can make the word differ from its source.
+        let line = self.lines().position(|line| line.contains(word));
+        let line = line.or_else(|| self.lines().position(|line| line.contains(char::REPLACEMENT_CHARACTER)));
+        Err(NotText { line: 1 + line.unwrap_or_default() })
+    }
+
+    /// Returns the text of a file that is one value, such as a password. Fails if it has a bad byte.
+    pub fn into_value(self) -> Result<String, NotText> {
+        self.check(&self.text)?;
+        Ok(self.text)
+    }
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|letter: char| letter.is_ascii() && !letter.is_ascii_alphanumeric())
+}
+
+impl Deref for Text {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.text
+    }
 }
 
 impl NotText {
@@ -27,103 +73,26 @@ impl fmt::Display for NotText {
 
 impl std::error::Error for NotText {}
 
-/// Returns the text of a file, with `\n` as its line end.
-/// Fails with the first line that is not text.
-pub fn decode(file: &[u8]) -> Result<String, NotText> {
-    String::from_utf8(normalize(file))
-        .or_else(|_| Ok(lines(file).into_iter().collect::<Result<Vec<_>, _>>()?.join("\n")))
-}
-
-/// Returns each line of a file, for readers that continue after a wrong one.
-pub fn lines(file: &[u8]) -> Vec<Result<String, NotText>> {
-    let decode = |(line, bytes): (usize, &[u8])| match str::from_utf8(bytes) {
-        Ok(text) => Ok(text.to_owned()),
-        Err(error) => match bytes.split_at(error.valid_up_to()) {
-            (before, rest) if has_comment(before) => {
-                Ok(String::from_utf8_lossy(before).into_owned() + &latin1(rest))
-            }
-            (before, _) => Err(NotText { line, column: before.len() + 1 }),
-        },
-    };
-    (1..).zip(normalize(file).split(|byte| *byte == b'\n')).map(decode).collect()
-}
-
-/// Converts UTF-16 and line ends, and removes the byte order mark. Keeps bytes that are not UTF-8.
-pub fn normalize(file: &[u8]) -> Vec<u8> {
-    let mut bytes = match file {
-        [0xef, 0xbb, 0xbf, rest @ ..] => rest.to_vec(),
-        [0xff, 0xfe, rest @ ..] | rest @ [1..=0x7f, 0, _, 0, ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] | rest @ [0, 1..=0x7f, 0, _, ..] => utf16(rest, u16::from_be_bytes),
-        _ => file.to_vec(),
-    };
-    if !bytes.contains(&b'\n') {
-        bytes.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
-    }
-    // `dedup_by` passes each byte together with the last one that was kept, so this turns CRLF into LF.
-    bytes.dedup_by(|next, kept| {
-        let is_line_end = (*kept, *next) == (b'\r', b'\n');
-        if is_line_end {
-            *kept = b'\n';
-        }
-        is_line_end
-    });
-    bytes
-}
-
-/// Decodes Latin-1, in which every byte is one character.
-pub(crate) fn latin1(bytes: &[u8]) -> String {
-    bytes.iter().copied().map(char::from).collect()
-}
-
-/// Returns true if a comment has begun in this part of a line.
-fn has_comment(line: &[u8]) -> bool {
-    matches!(line.trim_ascii_start().first(), Some(b'#' | b';'))
-        || line.windows(2).any(|pair| pair[0].is_ascii_whitespace() && pair[1] == b'#')
-}
-
-/// Converts UTF-16 to UTF-8. An unpaired surrogate or an odd last byte becomes a byte that is not valid UTF-8.
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Vec<u8> {
-    let (pairs, half) = bytes.as_chunks::<2>();
-    let mut converted = Vec::with_capacity(pairs.len());
-    for letter in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        match letter {
-            Ok(letter) => converted.extend(letter.encode_utf8(&mut [0; 4]).bytes()),
-            Err(_) => converted.push(0xff),
-        }
-    }
-    converted.extend(half.iter().map(|_| 0xff));
-    converted
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const CLEAN: &str = "# für uns\na: 1 # größe\n\nb: c\n";
-
     #[test]
     fn each_way_to_save_a_file_gives_the_same_text() {
-        let wide = |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
-        let windows = format!("\u{feff}{}", CLEAN.replace('\n', "\r\n"));
-        let files: [Vec<u8>; 8] = [
-            CLEAN.into(),
-            CLEAN.replace('\n', "\r").into(),
-            CLEAN.chars().map(|letter| letter as u8).collect(),
-            wide(&windows, u16::to_le_bytes),
-            wide(&windows, u16::to_be_bytes),
-            wide(CLEAN, u16::to_le_bytes),
-            wide(CLEAN, u16::to_be_bytes),
-            windows.clone().into(),
-        ];
+        let clean = "# für uns\na: \u{fffd}\n\nb: c\n";
+        let windows = format!("\u{feff}{}", clean.replace('\n', "\r\n"));
+        let wide = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect();
+        let (little, big) = (wide(u16::to_le_bytes), wide(u16::to_be_bytes));
+        let files: [Vec<u8>; 4] = [clean.replace('\n', "\r").into(), little, big, windows.into()];
         for file in files {
-            assert_eq!(decode(&file).as_deref(), Ok(CLEAN), "{file:?}");
+            assert_eq!(decode(&file).into_value().as_deref(), Ok(clean), "{file:?}");
         }
     }
 
     #[test]
-    fn latin1_outside_of_a_comment_is_an_error_with_its_place() {
-        assert_eq!(decode(b"# \xfc\nb: a#\xfc\n"), Err(NotText { line: 2, column: 6 }));
-        assert_eq!(decode(b"\xff\xfea\0\0\xd8"), Err(NotText { line: 1, column: 2 }));
-        assert_eq!(decode(b"a\rb\n").as_deref(), Ok("a\rb\n"), "a return inside of a line stays");
+    fn a_bad_byte_is_an_error_only_in_a_value() {
+        let text = decode(b"# f\xfcr\na: 1\nb: gr\xfcn\n");
+        assert_eq!(text.check("1"), Ok(()));
+        assert_eq!(text.check("gr\u{fffd}n"), Err(NotText { line: 3 }));
     }
 }

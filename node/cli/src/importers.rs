@@ -26,6 +26,7 @@ use campanile_api::policy::RetryFields;
 use campanile_api::preset;
 use campanile_client::draft::NewSchedule;
 use campanile_core::definition::{ScheduleName, check_payload};
+use campanile_core::text::NotText;
 use campanile_core::time::{Span, Timestamp};
 
 pub use spanned::Unreadable;
@@ -146,6 +147,18 @@ impl ImportOptions {
 }
 
 impl Import {
+    /// Turns each schedule that has a bad byte of its file into an error. Such bytes do not matter in the rest of a file.
+    fn without_bad_text(mut self) -> Self {
+        let is_bad =
+            |it: &mut ImportedSchedule| format!("{:?}", it.draft).contains(char::REPLACEMENT_CHARACTER);
+        for ImportedSchedule { line, source, .. } in self.schedules.extract_if(.., is_bad).collect::<Vec<_>>()
+        {
+            let detail = format!("{source} has a value that is not UTF-8 text");
+            self.report(SourceLocation { line, column: None }, Severity::Error, &detail, NotText::HINT);
+        }
+        self
+    }
+
     /// Returns the number of jobs that were not converted.
     pub fn error_count(&self) -> usize {
         self.diagnostics.iter().filter(|remark| remark.severity == Severity::Error).count()

@@ -85,22 +85,23 @@ fn cut(text: &str, mark: char) -> Option<(&str, &str)> {
     index.map(|(index, _)| (&text[..index], &text[index + mark.len_utf8()..]))
 }
 
-/// Returns the text of a file. Lines are unfolded first, because a fold can split a letter (RFC 5545, 3.1). A line that
-/// is not UTF-8 is read as Latin-1. All lines keep their numbers.
+/// Returns the text of a file. Lines are unfolded first, because a fold can split a letter (RFC 5545, 3.1). All lines keep
+/// their numbers.
 pub fn decode(file: &[u8]) -> String {
-    let bytes = text::normalize(file);
-    let mut raw = bytes.split(|byte| *byte == b'\n').peekable();
-    let mut decoded = String::with_capacity(bytes.len());
+    let mut raw = file.split_inclusive(|byte| *byte == b'\n').peekable();
+    let mut unfolded = Vec::with_capacity(file.len());
     while let Some(first) = raw.next() {
-        let (mut line, mut ends) = (first.to_vec(), usize::from(raw.peek().is_some()));
-        while let Some(more) = raw.next_if(|line| matches!(line.first(), Some(b' ' | b'\t'))) {
-            line.extend(&more[1..]);
-            ends += 1;
+        unfolded.extend(first);
+        let mut folds = 0;
+        while let Some(more) = raw.next_if(|line| matches!(line, [b' ' | b'\t', ..])) {
+            unfolded.pop();
+            unfolded.pop_if(|byte| *byte == b'\r');
+            unfolded.extend(&more[1..]);
+            folds += 1;
         }
-        decoded += &String::from_utf8(line).unwrap_or_else(|error| text::latin1(error.as_bytes()));
-        decoded += &"\n".repeat(ends);
+        unfolded.extend(b"\n".repeat(folds));
     }
-    decoded
+    text::decode(&unfolded).to_string()
 }
 
 /// Returns all content lines of a text in order. An invalid line gives its number as the error.

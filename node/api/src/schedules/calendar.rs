@@ -290,8 +290,8 @@ type Content = (CoreCalendar, Vec<CalendarWarning>, Titles);
 /// Returns true if a file starts like an iCalendar text. No JSON or YAML does.
 #[must_use]
 pub fn looks_like_ical(file: &[u8]) -> bool {
-    let start = text::normalize(&file[..file.len().min(1024)]);
-    start.trim_ascii_start().get(..15).is_some_and(|head| head.eq_ignore_ascii_case(b"BEGIN:VCALENDAR"))
+    let start = text::decode(&file[..file.len().min(1024)]);
+    start.trim_ascii_start().get(..15).is_some_and(|head| head.eq_ignore_ascii_case("BEGIN:VCALENDAR"))
 }
 
 /// Imports a file. One without a usable event is an error, because it would empty the stored calendar.

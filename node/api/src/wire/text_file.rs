@@ -4,12 +4,20 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use campanile_core::text;
+use campanile_core::text::{self, Text};
 
-/// Reads a file as [`text::decode`] does.
+/// Reads a file that is one value, such as a token.
 ///
 /// # Errors
 /// Fails if the file cannot be read, or is not text.
 pub fn read(path: &Path) -> io::Result<String> {
-    text::decode(&fs::read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    read_lossy(path)?.into_value().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+}
+
+/// Reads a file that can have comments. The caller checks the values that it uses.
+///
+/// # Errors
+/// Fails if the file cannot be read.
+pub fn read_lossy(path: &Path) -> io::Result<Text> {
+    Ok(text::decode(&fs::read(path)?))
 }

@@ -15,7 +15,7 @@ use super::schedule::apply;
 use crate::connection::response::read_as;
 use crate::connection::{check_exist, connect, print_list, remove_each};
 use crate::input::args::RemoteArgs;
-use crate::input::files::{decode, read_file};
+use crate::input::files::{check_text, read_file};
 use crate::input::yaml;
 use crate::terminal::error::CliError;
 use crate::terminal::format::{NOTHING, escape_control, optional, shown};
@@ -191,11 +191,12 @@ fn put_request(io: &mut Io<'_>, name: &str, file: &Path) -> Result<ApiRequest, C
         }
         return Ok(ApiRequest::put_text(path_of(name), text, "text/calendar"));
     }
-    let documents = yaml::parse_values(&decode(file, &bytes)?);
+    let text = campanile_core::text::decode(&bytes);
+    let documents = yaml::parse_values(&text);
     let mut documents = documents.map_err(|error| CliError::usage(format!("{shown}: {error}"), ""))?;
     documents.retain(|document| !document.is_null());
     match <[Value; 1]>::try_from(documents) {
-        Ok([body]) => Ok(ApiRequest::put(path_of(name), body)),
+        Ok([body]) => check_text(file, &text, &body).map(|()| ApiRequest::put(path_of(name), body)),
         Err(_) => Err(CliError::usage(
             format!("{shown} must have one calendar"),
             "for an empty one, write `dates: []`",

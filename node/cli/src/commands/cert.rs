@@ -144,7 +144,7 @@ impl CertFileArgs {
 pub(super) fn read_authority(dir: &Path) -> Result<Authority, CliError> {
     let read = |name: &str| {
         let path = dir.join(name);
-        campanile_api::text_file::read(&path).map_err(|error| {
+        campanile_api::text_file::read_lossy(&path).map_err(|error| {
             let hint = "--dir names the directory of the CA; `campanile cert init` creates one";
             CliError::usage(format!("cannot read {}: {error}", path.display()), hint)
         })

@@ -164,7 +164,9 @@ fn client_environment(dir: &Path, hosts: &[String]) -> Result<String, CliError> 
 
 /// Adds the URL of a node to `client.env`, unless the file does not exist or already has it.
 fn add_endpoint(dir: &Path, host: &str) -> Result<(), CliError> {
-    let (url, Ok(text)) = (api_url(host), text_file::read(&dir.join("client.env"))) else { return Ok(()) };
+    let (url, Ok(text)) = (api_url(host), text_file::read_lossy(&dir.join("client.env"))) else {
+        return Ok(());
+    };
     let lines = text.lines().map(|line| match line.strip_prefix(ENDPOINT) {
         Some(urls) if !urls.split(',').any(|known| known == url) => format!("{line},{url}\n"),
         _ => format!("{line}\n"),
@@ -208,7 +210,8 @@ fn random_text() -> Result<String, CliError> {
 }
 
 fn read(path: &Path) -> Result<String, CliError> {
-    text_file::read(path)
+    text_file::read_lossy(path)
+        .map(|text| text.to_string())
         .map_err(|error| CliError::usage(format!("cannot read {}: {error}", path.display()), ""))
 }
 
@@ -245,7 +248,7 @@ impl ClusterSettings {
     /// with the most nodes, which is the newest.
     fn read(dir: &Path) -> Option<Self> {
         let files = fs::read_dir(dir).ok()?.filter_map(|entry| Some(entry.ok()?.path().join(CONFIG_FILE)));
-        let tables = files.filter_map(|file| text_file::read(&file).ok()?.parse::<Table>().ok());
+        let tables = files.filter_map(|file| text_file::read_lossy(&file).ok()?.parse::<Table>().ok());
         tables.filter_map(|table| Self::from_table(&table)).max_by_key(|found| found.peers.len())
     }
 

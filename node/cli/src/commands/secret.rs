@@ -142,7 +142,8 @@ fn read(io: &mut Io<'_>, path: &Path) -> Result<String, CliError> {
     if bytes.len() as u64 > MAX_FILE {
         return Err(wrong("is too large for a secret"));
     }
-    let text = files::decode(path, &bytes)?;
+    let text =
+        campanile_core::text::decode(&bytes).into_value().map_err(|error| files::not_text(path, error))?;
     let line = text.strip_suffix('\n').unwrap_or(&text);
     let value = match line.contains('\n') {
         // A secret is UTF-8, so only a file in another encoding is converted.

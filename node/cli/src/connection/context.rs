@@ -190,8 +190,12 @@ impl Locked {
 }
 
 fn read(path: &Path) -> io::Result<Option<String>> {
-    match campanile_api::text_file::read(path) {
-        Ok(text) => Ok(Some(text)),
+    match campanile_api::text_file::read_lossy(path) {
+        Ok(text) => {
+            let values = text.parse::<toml::Table>().unwrap_or_default().to_string();
+            text.check(&values).map_err(|error| file_error("read", path, &io::Error::other(error)))?;
+            Ok(Some(text.to_string()))
+        }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(file_error("read", path, &error)),
     }

@@ -99,11 +99,14 @@ pub(crate) fn read_machine(
 }
 
 fn read_lines(text: &[u8], mut reader: Reader<'_>) -> Import {
-    for (number, line) in (1..).zip(text::lines(text)) {
+    let text = text::decode(text);
+    for (number, line) in (1..).zip(text.split('\n')) {
         reader.line = number;
-        match line {
-            Ok(line) => reader.read(&line),
-            Err(NotText { column, .. }) => reader.not_text(column),
+        // The words leave out comments, also one at the end of a command, which its shell ignores.
+        let words = shlex::split(line).map_or_else(|| line.to_owned(), |words| words.join(" "));
+        match text.check(&words) {
+            Ok(()) => reader.read(line),
+            Err(_) => reader.not_text(line),
         }
     }
     reader.end();
@@ -240,10 +243,11 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn not_text(&mut self, column: usize) {
+    fn not_text(&mut self, line: &str) {
         self.name = None;
         self.directive = None;
-        self.report_error(Some(column), "is not UTF-8 text".into(), NotText::HINT);
+        let column = line.find(char::REPLACEMENT_CHARACTER).map(|offset| offset + 1);
+        self.report_error(column, "is not UTF-8 text".into(), NotText::HINT);
     }
 
     /// Reports what applies to the whole file.

@@ -42,7 +42,7 @@ const HASHED_FIELDS: [(u32, u32); 6] = [(60, 0), (60, 0), (24, 0), (28, 1), (12,
 /// Converts the response of `GET /v1/jobs`, a single job, or `{"jobs": […]}`.
 /// Fails if the text is not valid JSON. Problems of a single job become diagnostics.
 pub fn read(text: &[u8], settings: &ImportOptions) -> Result<Import, Unreadable> {
-    let text = &campanile_core::text::decode(text)?;
+    let text = &campanile_core::text::decode(text);
     let root = SpannedValue::from_json(text)?;
     let mut import = Import::default();
     let mut names = UniqueNames::default();
@@ -55,7 +55,7 @@ pub fn read(text: &[u8], settings: &ImportOptions) -> Result<Import, Unreadable>
         }
     }
     follow_up::link(&converted, &mut import);
-    Ok(import.sorted_by_line())
+    Ok(import.without_bad_text().sorted_by_line())
 }
 
 fn jobs<'a>(root: &'a SpannedValue, import: &mut Import) -> Vec<&'a SpannedValue> {

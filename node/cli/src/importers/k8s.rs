@@ -48,12 +48,12 @@ const NOT_STARTED: u8 = 75;
 /// Converts a stream of manifests.
 /// Fails if the text is not valid YAML. Problems of a single object become diagnostics.
 pub fn read(text: &[u8], settings: &ImportOptions) -> Result<Import, Unreadable> {
-    let text = &campanile_core::text::decode(text)?;
+    let text = &campanile_core::text::decode(text);
     let mut reader = Reader { settings, names: UniqueNames::default(), import: Import::default() };
     for document in SpannedValue::all_from_yaml(text)? {
         reader.object(&document, None);
     }
-    Ok(reader.import.sorted_by_line())
+    Ok(reader.import.without_bad_text().sorted_by_line())
 }
 
 struct Reader<'a> {

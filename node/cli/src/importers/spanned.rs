@@ -12,7 +12,6 @@ mod yaml;
 
 use std::collections::BTreeSet;
 
-use campanile_core::text::NotText;
 use serde_json::{Number, Value};
 
 use super::{Import, Severity, SourceLocation};
@@ -27,15 +26,6 @@ pub struct Unreadable {
     pub location: Option<SourceLocation>,
     /// What is wrong, in lower case and without a full stop.
     pub detail: String,
-}
-
-impl From<NotText> for Unreadable {
-    fn from(NotText { line, .. }: NotText) -> Self {
-        Self {
-            location: Some(SourceLocation { line, column: None }),
-            detail: format!("is not UTF-8 text; {}", NotText::HINT),
-        }
-    }
 }
 
 /// A value with its position.

@@ -86,7 +86,7 @@ pub(crate) fn convert(units: &Units, options: &ImportOptions) -> Import {
     if !unused.is_empty() {
         import.report(NOWHERE, Severity::Info, format!("no timer uses {}", unused.join(", ")), "");
     }
-    import
+    import.without_bad_text()
 }
 
 /// The conversion of one timer.

@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::path::Path;
 
-use campanile_core::text::NotText;
+use campanile_core::text::{self, NotText, Text};
 use serde_json::Value;
 
 use crate::terminal::error::{CliError, ExitStatus};
@@ -30,15 +30,17 @@ pub(crate) fn read_file(io: &mut Io<'_>, path: &Path) -> Result<Vec<u8>, CliErro
 }
 
 /// Reads a text file, or standard input for `-`.
-pub(super) fn read_text_file(io: &mut Io<'_>, path: &Path) -> Result<String, CliError> {
-    decode(path, &read_file(io, path)?)
+pub(super) fn read_text_file(io: &mut Io<'_>, path: &Path) -> Result<Text, CliError> {
+    Ok(text::decode(&read_file(io, path)?))
 }
 
-/// Returns the text of a file that was read from `path`.
-pub(crate) fn decode(path: &Path, file: &[u8]) -> Result<String, CliError> {
-    campanile_core::text::decode(file).map_err(|NotText { line, .. }| {
-        CliError::usage(format!("{}: line {line} is not UTF-8 text", path.display()), NotText::HINT)
-    })
+/// Fails if a value from the text of a file has a bad byte.
+pub(crate) fn check_text(path: &Path, text: &Text, value: &Value) -> Result<(), CliError> {
+    text.check(&value.to_string()).map_err(|error| not_text(path, error))
+}
+
+pub(crate) fn not_text(path: &Path, NotText { line }: NotText) -> CliError {
+    CliError::usage(format!("{}: line {line} is not UTF-8 text", path.display()), NotText::HINT)
 }
 
 /// Reads at most `limit` bytes of a file, or of standard input for `-`.
@@ -55,7 +57,9 @@ pub(crate) fn read_at_most(io: &mut Io<'_>, path: &Path, limit: u64) -> std::io:
 /// Parses a payload flag: JSON, or `@FILE` with a JSON file.
 pub(crate) fn payload(io: &mut Io<'_>, text: &str) -> Result<Value, CliError> {
     let json = match text.strip_prefix('@') {
-        Some(path) => read_text_file(io, Path::new(path))?,
+        Some(path) => {
+            read_text_file(io, path.as_ref())?.into_value().map_err(|it| not_text(path.as_ref(), it))?
+        }
         None => text.to_owned(),
     };
     serde_json::from_str(&json).map_err(|error| {

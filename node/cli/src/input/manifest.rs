@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use campanile_core::definition::ScheduleName;
 use serde_json::Value;
 
-use super::files::read_text_file;
+use super::files::{check_text, read_text_file};
 use super::yaml;
 use crate::terminal::error::CliError;
 use crate::terminal::io::Io;
@@ -109,7 +109,9 @@ fn collect(path: &Path, visited: &mut Visited, files: &mut Vec<PathBuf>) -> Resu
 fn read(io: &mut Io<'_>, path: &Path) -> Result<Vec<ScheduleManifest>, CliError> {
     let text = read_text_file(io, path)?;
     let file = if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() };
-    read_text(&file, &text)
+    let manifests = read_text(&file, &text)?;
+    manifests.iter().try_for_each(|it| check_text(path, &text, &it.body))?;
+    Ok(manifests)
 }
 
 /// Reads the definitions of a text. `file` names it in errors.
@@ -129,8 +131,9 @@ pub(crate) fn read_text(file: &str, text: &str) -> Result<Vec<ScheduleManifest>,
 /// Reads a file with one object, such as a freeze.
 pub(crate) fn read_object(io: &mut Io<'_>, path: &Path) -> Result<Value, CliError> {
     let wrong = |why: &str| CliError::usage(format!("{}: {why}", path.display()), "");
-    match <[Value; 1]>::try_from(parse(&read_text_file(io, path)?).map_err(|why| wrong(&why))?) {
-        Ok([object]) if object.is_object() => Ok(object),
+    let text = read_text_file(io, path)?;
+    match <[Value; 1]>::try_from(parse(&text).map_err(|why| wrong(&why))?) {
+        Ok([object]) if object.is_object() => check_text(path, &text, &object).map(|()| object),
         _ => Err(wrong("the file must have one YAML or JSON object")),
     }
 }

@@ -5,7 +5,6 @@
 //! key, and each error names its file and line, its variable or its flag.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::path::Path;
 
 use campanile_api::suggest::did_you_mean;
@@ -96,9 +95,8 @@ impl Settings {
 
     fn add_file(&mut self, path: &Path) -> Result<(), String> {
         let name = path.display();
-        let text = text_file::read(path).map_err(|error| match error.kind() {
-            ErrorKind::InvalidData => format!("{name}: {error}"),
-            _ => format!("{name}: cannot read the file ({error}); give the path of a TOML file"),
+        let text = text_file::read_lossy(path).map_err(|error| {
+            format!("{name}: cannot read the file ({error}); give the path of a TOML file")
         })?;
         let line = |offset| 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
         let document = DeTable::parse(&text).map_err(|error| {
@@ -106,6 +104,7 @@ impl Settings {
             format!("{name}:{line}: invalid TOML: {}", error.message().replace('\n', "; "))
         });
         let document = document?.into_inner();
+        text.check(&format!("{document:?}")).map_err(|error| format!("{name}: {error}"))?;
         let origin = |offset| format!("{name}:{}", line(offset));
         // An integer beyond 64 bits stays a text, which no numeric key accepts.
         let untyped = |value: &Spanned<DeValue<'_>>| {

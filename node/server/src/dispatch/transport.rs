@@ -129,6 +129,7 @@ pub struct ClientBuildError(String);
 /// Returns the TLS configuration of the client. Also returns a warning if it trusts no CA.
 fn tls_config(ca_file: Option<&Path>) -> Result<(ClientConfig, Option<String>), ClientBuildError> {
     // Other clients of this process use the default provider. An error means that one is already installed.
+    #[expect(deprecated, reason = "ring is our only provider; see deny.toml")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let extra = ca_file.map(read_certificates).transpose()?.unwrap_or_default();
     let (store, warning) = trust_store(extra).map_err(ClientBuildError)?;
@@ -163,7 +164,7 @@ pub(crate) fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'stati
     let invalid = |why: String| ClientBuildError(format!("dispatch.ca_file {} {why}", file.display()));
     let pem = std::fs::read(file)
         .map_err(|error| invalid(format!("cannot be read ({error}); make it readable for this user")))?;
-    let certificates: Vec<_> = CertificateDer::pem_slice_iter(&text::normalize(&pem))
+    let certificates: Vec<_> = CertificateDer::pem_slice_iter(text::decode(&pem).as_bytes())
         .collect::<Result<_, _>>()
         .map_err(|_| invalid("is not a valid PEM file; export the certificates again".into()))?;
     if certificates.is_empty() {

@@ -18,7 +18,7 @@ pub(super) fn install(directory: &Path) -> Result<(), ServeError> {
             "tzdata_dir {directory} {why}; install the package tzdata, or leave the key out"
         ))
     };
-    let index = campanile_api::text_file::read(&directory.join(INDEX));
+    let index = campanile_api::text_file::read_lossy(&directory.join(INDEX));
     let index = index.map_err(|error| invalid(format!("has no readable {INDEX} ({error})")))?;
     let version = index.lines().next().and_then(|line| line.strip_prefix("# version "));
     let version = version.map(str::trim).filter(|version| version.starts_with('2'));

@@ -192,7 +192,7 @@ fn read(path: &Path) -> Result<String, String> {
         return Err("it is not a regular file of at most 1 MiB".to_owned());
     }
     fs::File::open(path).and_then(|file| file.take(MAX_SIZE).read_to_end(&mut content)).map_err(failed)?;
-    text::decode(&content).map_err(|why| format!("line {} is not UTF-8; {}", why.line, text::NotText::HINT))
+    Ok(text::decode(&content).to_string())
 }
 
 /// Returns the owner of the units in the output of `systemctl cat`.
