@@ -15,7 +15,7 @@ MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
 .PHONY: help demo ui check fix test test-all sdks adapters compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
 .PHONY: check-macos test-gate test-nightly test-short test-failover test-dashboard test-new-seeds test-computing test-long test-slow
-.PHONY: test-docs test-recipes test-real-clock test-waiting test-portable test-binaries program optimized
+.PHONY: test-smoke test-docs test-recipes test-real-clock test-waiting test-portable test-binaries program optimized
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -117,7 +117,7 @@ endif
 #
 # What every commit must pass, in addition to `test`. Its seeds are fixed. WITH=check adds the linters.
 test-gate: test-binaries
-	@.ci/steps "test-short" $(if $(WITH),"$(WITH)") --then "test-failover test-dashboard test-recipes sdks"
+	@.ci/steps "test-smoke test-short" $(if $(WITH),"$(WITH)") --then "test-failover test-dashboard test-recipes sdks"
 
 # All other tests, with new seeds. SEED_BASE repeats those of an earlier run.
 test-nightly: test-binaries
@@ -138,6 +138,11 @@ ALL     := LONG=1 $(NEXTEST) $(SUITES) --run-ignored all
 # The example is the driver of the Rust SDK for the conformance suite.
 optimized: demo-setup ui
 	@$(CARGO) build --locked --profile optimized --workspace --bin campanile --example driver
+
+# `-p` leaves out the features that only test dependencies turn on. The profile `dev` builds fastest.
+test-smoke: demo-setup ui
+	$(call timed,binary without test dependencies,$(CARGO) build --locked -p campanile --bin campanile; \
+		CAMPANILE_BINARY=$(PROGRAM) python3 -B deploy/tests/smoke.py)
 
 test-short: test-setup ui
 	$(call timed,short simulation and released logs,$(ALL) --profile short)
