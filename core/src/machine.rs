@@ -101,7 +101,7 @@ use crate::model::idempotency::RequestMeta;
 use crate::model::reply::{Rejection, Reply};
 use crate::model::schedule::Schedule;
 use crate::model::task::with_handler;
-use crate::primitives::format::{FormatVersion, Gate};
+use crate::primitives::format::FormatVersion;
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -296,7 +296,7 @@ impl<'a> ApplyContext<'a> {
 
     /// Returns true if the log has reached the format version of this gate. Every change to the behaviour of a command
     /// is behind one, because old nodes and old logs must get the old result.
-    fn has(&self, gate: Gate) -> bool {
+    fn has(&self, gate: impl Into<FormatVersion>) -> bool {
         self.state.has(gate)
     }
 

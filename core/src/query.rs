@@ -23,7 +23,7 @@ use crate::model::definition::ScheduleName;
 use crate::model::firing::{Firing, FiringId};
 use crate::model::queue::Namespaces;
 use crate::model::schedule::Schedule;
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::hash::mix;
 use crate::primitives::id::{BackfillId, ScheduleUid};
 use crate::primitives::time::Timestamp;
@@ -90,9 +90,9 @@ pub(crate) fn next_in_queue(
 pub(crate) fn timer_flood(state: &MachineState, queue: &str, now: Timestamp, leases: usize) -> usize {
     let millis = now.as_millis() as u64;
     let has_rate = || state.queue(queue).is_some_and(|queue| queue.settings.rate.is_some());
-    let start = if state.has(Gate::SharedQueues) && has_rate() { mix(millis) } else { millis };
+    let start = if state.has(ReplayGate::SharedQueues) && has_rate() { mix(millis) } else { millis };
     let prefers_others = start.is_multiple_of(2) == leases.is_multiple_of(2);
-    if state.has(Gate::TimerFloodFairness) && prefers_others {
+    if state.has(ReplayGate::TimerFloodFairness) && prefers_others {
         state.capacities().queued_timers
     } else {
         usize::MAX
@@ -228,7 +228,7 @@ pub(crate) fn own_limit(state: &MachineState, job: Job<'_>, now: Timestamp) -> O
         match webhooks::opens_at(state, name, &HostKey::new(schedule.name.namespace(), webhook)) {
             None => return Some(QueueLimit::Namespace),
             Some(until) if until > now => return Some(QueueLimit::Throttled(until)),
-            Some(_) if !state.has(Gate::SharedQueues) => return None,
+            Some(_) if !state.has(ReplayGate::SharedQueues) => return None,
             Some(_) => {}
         }
     }

@@ -56,7 +56,7 @@ use crate::model::secret::Secret;
 use crate::model::task::{Callers, FormerNames, TaskIndex};
 use crate::model::timer::TimerSet;
 use crate::model::token::Token;
-use crate::primitives::format::{FormatVersion, Gate};
+use crate::primitives::format::{FormatVersion, ReplayGate};
 use crate::primitives::id::{BackfillId, Epoch, LogIndex, NodeId, RerunNumber, ScheduleUid, Term};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -469,13 +469,8 @@ impl MachineState {
     }
 
     /// Returns the quota rule for a table of this size that namespaces share.
-    pub const fn table_quota(&self, size: usize) -> TableQuota {
-        TableQuota { size, has_shares: self.has(Gate::FairShares) }
-    }
-
-    /// The released name of [`MachineState::table_quota`].
-    pub const fn room(&self, size: usize) -> TableQuota {
-        self.table_quota(size)
+    pub fn table_quota(&self, size: usize) -> TableQuota {
+        TableQuota { size, has_shares: self.has(ReplayGate::FairShares) }
     }
 
     pub(crate) fn set_capacities(&mut self, capacities: Capacities) {
@@ -544,7 +539,7 @@ impl MachineState {
         let [was_after, is_after] = [old, new].map(|it| it.map_or(&[][..], Definition::upstream));
         self.joins.set_upstream(uid, was_after, is_after);
         // Like the watermark, a started period lasts as long as its schedule, so that no edit can repeat it.
-        let keeps_started = self.has(Gate::PeriodsOutlastEdits);
+        let keeps_started = self.has(ReplayGate::PeriodsOutlastEdits);
         if is_after.is_empty() && (!was_after.is_empty() || keeps_started && new.is_none()) {
             self.joins.retain(uid, |join| keeps_started && new.is_some() && join.has_started());
         }
@@ -632,7 +627,7 @@ impl MachineState {
     }
 
     fn pools(&self) -> KeyPools {
-        match !self.has(Gate::ShortKeyTable) || mutant::is_on(Mutant::OwnKeysEvicted) {
+        match !self.has(ReplayGate::ShortKeyTable) || mutant::is_on(Mutant::OwnKeysEvicted) {
             true => KeyPools::One(self.capacities.replies),
             false => KeyPools::Two { short: self.capacities.short_replies, long: self.capacities.replies },
         }

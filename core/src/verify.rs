@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 use crate::model::definition::ScheduleName;
 use crate::model::event::EventRow;
-use crate::primitives::format::{FormatVersion, Gate};
+use crate::primitives::format::{FormatVersion, ReplayGate};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::cron::timestamp_text;
@@ -79,7 +79,7 @@ struct CheckerState {
 impl CheckerState {
     fn context(&mut self, at: Timestamp, position: Option<RowPosition>) -> CheckContext<'_> {
         let Self { scope, findings, order, calendars, attempts, format } = self;
-        let edits_record_pauses = format.is_some_and(|format| format.has(Gate::EditRecordsPausedTimes));
+        let edits_record_pauses = format.is_some_and(|format| format.has(ReplayGate::EditRecordsPausedTimes));
         CheckContext { scope, findings, order, calendars, attempts, edits_record_pauses, at, position }
     }
 }

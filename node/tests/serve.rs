@@ -7,7 +7,6 @@ mod egress;
 mod exit_codes;
 mod monitoring_files;
 mod notify;
-mod prerelease;
 mod secrets;
 mod start;
 mod user_files;

@@ -41,8 +41,6 @@ use crate::{quarantine, runtime};
 
 /// The file with a line for each member whose ledger differs.
 const MISMATCHES: &str = "ledger-mismatches";
-/// How long a node of an older release gets to apply what this node has applied: a few heartbeats.
-const OLDER_RELEASE_LAG: Duration = Duration::from_millis(200);
 
 /// What this node has found about the other members.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -188,19 +186,9 @@ impl ConsistencyChecker {
     async fn compare_with(&self, member: &(u64, Peer)) -> Option<bool> {
         let other = NodeId(member.0);
         let own = self.summary();
-        let index = match digest::fetch_summary(&self.client, member).await {
-            Ok(Some(theirs)) => {
-                self.compare_states(other, &own.states, &theirs.states);
-                own.applied.min(theirs.applied)
-            }
-            // An older release does not say how far it is, and has a digest only up to its last row.
-            Ok(None) => {
-                let index = self.reader.head().index();
-                tokio::time::sleep(OLDER_RELEASE_LAG).await;
-                index
-            }
-            Err(_) => return None,
-        };
+        let theirs = digest::fetch_summary(&self.client, member).await?;
+        self.compare_states(other, &own.states, &theirs.states);
+        let index = own.applied.min(theirs.applied);
         let is_equal = self.ledgers.digests_match(member, index).await?;
         let known = self.lock().ledger_mismatches.get(&other).map(|known| known.index.0);
         match known {

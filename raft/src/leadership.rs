@@ -3,7 +3,7 @@
 //! ```text
 //!   metrics report "leader of term t" (a hint) -> read index: a quorum agrees, everything committed is applied
 //!     -> commit LeaderEpoch { node, incarnation, term, ledger, leaderless_since }
-//!     -> its reply is the proof -> Some(proposer)
+//!     -> its reply is the proof -> if the log has an older format: commit SetFormatVersion(PREVIOUS) -> Some(proposer)
 //!   metrics report anything else, or the disk watchdog steps down -> None at once
 //! ```
 //! A borrow of the metrics is never held across an await: openraft could not publish meanwhile, and would block.
@@ -12,7 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::command::{Command, LeaderEpoch, Operation};
+use campanile_core::format::FormatVersion;
 use campanile_core::id::Term;
+use campanile_core::machine::Machine;
 use campanile_core::mutant::{self, Mutant};
 use campanile_core::reply::Reply;
 use openraft::ReadPolicy;
@@ -129,9 +131,20 @@ impl LeadershipTask {
         let body = Operation::LeaderEpoch(epoch);
         let command = Command { at, epoch: machine.epoch(), body };
         let pending = context.submit(term, &command).map_err(|error| error.to_string())?;
-        match pending.reply().await.map_err(|error| error.to_string())? {
-            Reply::LeaderEpoch(epoch) => Ok(Proposer::new(Arc::clone(context), epoch, term, at)),
-            other => Err(format!("unexpected reply: {other:?}")),
+        let proposer = match pending.reply().await.map_err(|error| error.to_string())? {
+            Reply::LeaderEpoch(epoch) => Proposer::new(Arc::clone(context), epoch, term, at),
+            other => return Err(format!("unexpected reply: {other:?}")),
+        };
+        // Nothing outside of `apply` knows the rules of older formats, so the switch comes before every other proposal.
+        // It does not wait for absent members, because jobs would wait too.
+        if proposer.machine().format_level() < FormatVersion::PREVIOUS {
+            context.stop_beside_outdated_peer().map_err(|peer| peer.to_string())?;
+            let switch = |_, _: &Machine| Some(Operation::SetFormatVersion(FormatVersion::PREVIOUS));
+            match proposer.propose(at, switch).await.map_err(|error| error.to_string())? {
+                Some(Reply::Changed(_)) => {}
+                other => return Err(format!("unexpected reply: {other:?}")),
+            }
         }
+        Ok(proposer)
     }
 }

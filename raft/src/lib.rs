@@ -24,7 +24,6 @@ mod limits;
 mod local;
 pub mod log;
 pub mod peer_service;
-pub mod prerelease;
 pub mod progress;
 pub mod proposer;
 pub mod quarantine;

@@ -792,9 +792,9 @@ mod tests {
         let target = Target { address, node: ANY_NODE };
         let transfer = Arc::new(Transfer::new(snapshot.index().0));
         let send = || {
-            let note = message::snapshot_note_bytes(&Vote::new_committed(90, 7), None);
-            let body =
-                snapshot_stream::body(note, snapshot.clone().open().unwrap(), Arc::downgrade(&transfer));
+            let opened = snapshot.clone().open().unwrap();
+            let note = message::snapshot_note_bytes(&Vote::new_committed(90, 7), opened.base);
+            let body = snapshot_stream::body(note, opened, Arc::downgrade(&transfer));
             receiver.0.client.send(&target, Purpose::Snapshot, path::SNAPSHOT, body)
         };
         let is_refused = |sent: Option<Result<Bytes, CallError>>| {

@@ -35,6 +35,7 @@ use crate::fatal::Fatal;
 use crate::ledger_check::{self, LedgerChecker};
 use crate::state_machine::Node;
 use crate::timestamp_limit::TimestampLimiter;
+use crate::transport::peer_info::OutdatedPeer;
 use crate::types::{ApplyResult, Proposal, ProposalResponder, TypeConfig};
 use crate::view::AppliedState;
 
@@ -113,6 +114,18 @@ impl ProposerContext {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         self.limiter.clamp(now, log, metrics.membership_config.membership().voter_ids())
+    }
+
+    /// Stops this node if it has not switched to [`FormatVersion::PREVIOUS`] yet, and a peer could not follow that switch.
+    /// It has then written nothing that the older release cannot read.
+    pub(crate) fn stop_beside_outdated_peer(&self) -> Result<(), OutdatedPeer> {
+        let peers = &self.limiter.peers;
+        if self.view.machine().format_level().max(peers.cluster_format_version()) >= FormatVersion::PREVIOUS {
+            return Ok(());
+        }
+        peers
+            .check_releases(Instant::now())
+            .inspect_err(|peer| self.fatal.stop_for_operator(peer.to_string()))
     }
 
     fn why(&self, stopped: &impl ToString) -> String {

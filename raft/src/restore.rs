@@ -33,7 +33,6 @@ use campanile_storage::snapshot::SnapshotDir;
 use campanile_storage::{StorageError, files};
 
 use crate::identity::{self, Identity, NodeOrigin};
-use crate::prerelease::{self, MIGRATION_HINT, WRITTEN_BEFORE_RELEASE};
 use crate::settings::Options;
 use crate::snapshot::{self, SnapshotError, SnapshotHeader};
 use crate::stores::{self, STORE_DIRS};
@@ -70,8 +69,6 @@ pub enum RestoreError {
     /// The file is an export: it has rows but no state.
     #[error("this is an export of the ledger, which holds no state: only a backup can be restored")]
     NoState,
-    #[error("this backup {WRITTEN_BEFORE_RELEASE}: {MIGRATION_HINT}")]
-    Prerelease,
     #[error("its state cannot be read: {0}")]
     BackupSnapshot(#[from] SnapshotError),
     #[error("its state ends at entry {index}, but its rows do not end there")]
@@ -130,10 +127,7 @@ impl<R: Read> BackupReader<R> {
         let archive = ArchiveReader::open(input)?;
         let (header, body) = archive.snapshot().ok_or(RestoreError::NoState)?;
         let header = SnapshotHeader::from_bytes(&header).map_err(SnapshotError::from)?;
-        let machine = snapshot::decode_machine(&body).map_err(|error| match error {
-            SnapshotError::Codec(error) if prerelease::is_snapshot(&body, &error) => RestoreError::Prerelease,
-            error => error.into(),
-        })?;
+        let machine = snapshot::decode_machine(&body)?;
         let backup = Self { archive, header, machine };
         match backup.machine.applied() == backup.index() {
             true => Ok(backup),

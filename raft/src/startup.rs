@@ -1,6 +1,7 @@
 //! Starts a node: from its options and its disk to a member of the cluster.
 //!
 //! ```text
+//!   a peer runs a release before the previous one --------------------> fail, and change nothing
 //!   a staged backup on disk: make the data of a founder from it ------> start under its id
 //!   identity on disk ------------------------------------------------> start under it
 //!   no identity: send "hello" to all peers, and to a member that still sends requests to this address
@@ -23,11 +24,14 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
+use campanile_core::format::FormatVersion;
 use campanile_core::id::NodeId;
 use campanile_core::machine::Machine;
 use campanile_core::mutant::{self, Mutant};
 use campanile_storage::StorageError;
+use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
 use openraft::Raft;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -44,7 +48,6 @@ use crate::ledger_check::LedgerChecker;
 use crate::local::Local;
 use crate::log::{LogAdapter, flush_commit_position, forget_own_term};
 use crate::peer_service::{PeerService, Services};
-use crate::prerelease::{self, MIGRATION_HINT, WRITTEN_BEFORE_RELEASE};
 use crate::proposer::{ProposerContext, TICK_PERMITS};
 use crate::restore::{self, RestoreError};
 use crate::runtime::{self, CurrentNode, Pace, watch};
@@ -59,7 +62,7 @@ use crate::transport::handshake::Credentials;
 use crate::transport::link::PeerNetworkFactory;
 use crate::transport::message::{self, ReadIndexResponse};
 use crate::transport::network::{Handler, Listener};
-use crate::transport::peer_info::Peers;
+use crate::transport::peer_info::{OutdatedPeer, Peers};
 use crate::transport::pool::HttpPool;
 use crate::transport::tls::check_own;
 use crate::transport::{Purpose, digest, path};
@@ -92,8 +95,14 @@ pub enum StartError {
         /// The one in the configuration.
         wanted: String,
     },
-    #[error("{} {WRITTEN_BEFORE_RELEASE}. Nothing in it was changed: {MIGRATION_HINT}", .0.display())]
+    #[error(
+        "{} was written by a development version from before the first release, and is unchanged: run that version with \
+         it, save `campanile schedule ls -o yaml`, and apply the file to a new cluster",
+        .0.display()
+    )]
     Prerelease(PathBuf),
+    #[error(transparent)]
+    OutdatedPeer(#[from] OutdatedPeer),
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error("the backup in the data directory cannot be restored: {0}")]
@@ -159,7 +168,7 @@ impl Consensus {
         pace: Pace,
     ) -> Result<Self, StartError> {
         let index = founder_index(&options)?;
-        if prerelease::is_data_directory(&options.data) {
+        if stores::is_prerelease(&options.data) {
             return Err(StartError::Prerelease(options.data));
         }
         if let Some(tls) = &options.tls {
@@ -231,6 +240,7 @@ fn start_peer_server(
 
 /// Reads or requests the id of this node, and opens its storage.
 async fn load_or_join(startup: &Startup, index: usize) -> Result<(Identity, NodeStorage), StartError> {
+    check_peer_releases(&startup.client, &startup.options).await?;
     restore_staged(&startup.client, &startup.options).await?;
     wait_if_reverted(&startup.client, &startup.options).await;
     if let Some(known) = open_existing(&startup.options).await? {
@@ -468,6 +478,21 @@ fn spawn(
 ) {
     let task = stop.clone().run_until_cancelled_owned(runtime::guarded(name, task));
     runtime::spawn_on(tasks, task);
+}
+
+/// Fails if a peer runs a release beside which this one cannot run. The storage is not open yet, so the older release can
+/// start again on the unchanged directory.
+async fn check_peer_releases(client: &PeerClient, options: &Options) -> Result<(), OutdatedPeer> {
+    let addresses = bootstrap::others(client, options);
+    let mut responses: FuturesUnordered<_> =
+        addresses.iter().map(|it| bootstrap::hello(client, it)).collect();
+    while responses.next().await.is_some() {
+        // After the switch, it is the older node that stops. So a silent peer need not delay this start.
+        if client.peers().cluster_format_version() >= FormatVersion::PREVIOUS {
+            return Ok(());
+        }
+    }
+    client.peers().check_releases(Instant::now())
 }
 
 /// Creates the data of this node from the staged backup, if there is one ([`crate::restore`]). It asks its peers first,

@@ -49,6 +49,12 @@ pub(crate) fn first_free(path: &Path) -> PathBuf {
         .expect("there are more numbers than files")
 }
 
+/// Returns true if a development version from before the first release has written a data directory. No release reads it,
+/// but it is not damaged, so it must not be set aside.
+pub(crate) fn is_prerelease(data: &Path) -> bool {
+    data.join("images").is_dir() && !data.join("snapshots").exists()
+}
+
 /// Returns true if a data directory contains more than an identity.
 pub fn has_any_store(data: &Path) -> bool {
     STORE_DIRS.iter().any(|part| data.join(part).exists())

@@ -78,7 +78,7 @@ pub mod path {
     /// Asks whether the peer would grant a vote.
     pub const PRE_VOTE: &str = "/raft/pre-vote";
     pub const TRANSFER: &str = "/raft/transfer";
-    /// Asks which rows of a snapshot's ledger a node has already. Releases up to format version 6 answer 404.
+    /// Asks which rows of a snapshot's ledger a node has already.
     pub const SNAPSHOT_OFFER: &str = "/raft/snapshot-offer";
     /// Sends a snapshot with its ledger.
     pub const SNAPSHOT: &str = "/raft/snapshot";
@@ -91,7 +91,7 @@ pub mod path {
     pub const READ_INDEX: &str = "/peer/read-index";
     /// Returns the digest of the ledger at an entry.
     pub const LEDGER_END: &str = "/peer/ledger-end";
-    /// Returns how far a node has applied the log, and the hashes of its state. Releases up to 0.1.0 answer 404.
+    /// Returns how far a node has applied the log, and the hashes of its state.
     pub const REPLICA_SUMMARY: &str = "/peer/replica-summary";
     /// Forwards a request of the node.
     pub const FORWARD: &str = "/peer/forward";

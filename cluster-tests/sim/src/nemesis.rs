@@ -278,11 +278,10 @@ impl Nemesis {
         }
     }
 
-    /// Runs a random earlier release on a node, then the current one again.
+    /// Runs the previous release on a node, then the current one again.
     async fn older(&self, sim_node: &SimNode, lasts: Duration) {
-        let (oldest, newest) = (FormatVersion::OLDEST.0, FormatVersion::NEWEST.0);
         sim_node.kill();
-        sim_node.set_release(Some(FormatVersion(oldest + self.roll(u64::from(newest - oldest)) as u16)));
+        sim_node.set_release(Some(FormatVersion::PREVIOUS));
         sim_node.start();
         sleep(lasts).await;
         sim_node.kill();

@@ -39,9 +39,6 @@ pub struct TableQuota {
     pub has_shares: bool,
 }
 
-/// The released name of [`TableQuota`].
-pub type Room = TableQuota;
-
 impl TableQuota {
     /// Rejects and evicts nothing.
     pub(crate) const UNLIMITED: Self = Self { size: usize::MAX, has_shares: false };

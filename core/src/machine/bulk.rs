@@ -25,7 +25,7 @@ use crate::model::definition::{Definition, ScheduleName};
 use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::reply::{Change, Rejection, Reply, WriteResult};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::{LogIndex, MAX_CREATES_PER_ENTRY, Revision, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::query;
@@ -305,7 +305,7 @@ pub(super) fn resolve_put(
 /// while the set was staged, and must still fire.
 fn first_watermark(cx: &ApplyContext<'_>, definition: &Definition) -> Timestamp {
     let now = cx.commit.at;
-    let is_recent = |at: &Timestamp| *at + RECENT >= now && cx.has(Gate::RecentTimesBesideSpecs);
+    let is_recent = |at: &Timestamp| *at + RECENT >= now && cx.has(ReplayGate::RecentTimesBesideSpecs);
     let first = definition.single_times().filter(|at| definition.specs.len() == 1 || is_recent(at)).min();
     first.map_or(now, |first| now.min(first - Span::from_millis(1)))
 }

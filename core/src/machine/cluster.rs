@@ -11,7 +11,7 @@ use crate::model::firing::Firing;
 use crate::model::idempotency::{IdempotencyCache, RequestMeta};
 use crate::model::identities::RandomId;
 use crate::model::reply::Reply;
-use crate::primitives::format::{FormatVersion, Gate, Needs};
+use crate::primitives::format::{FormatVersion, Needs, ReplayGate};
 use crate::primitives::id::{Epoch, NodeId, Term};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -70,7 +70,7 @@ pub(super) fn start_epoch(cx: &mut ApplyContext<'_>, command: &LeaderEpoch) -> R
         ledger: command.ledger,
     });
     emit_outage(cx, command);
-    if cx.has(Gate::LeasesOutlastOutages) {
+    if cx.has(ReplayGate::LeasesOutlastOutages) {
         let gap = cx.commit.at.since(command.leaderless_since.unwrap_or(cx.before));
         lease::extend_all_by(cx, gap);
     }
@@ -119,16 +119,16 @@ pub(super) fn set_format_version(cx: &mut ApplyContext<'_>, level: &FormatVersio
         cx.state.version_4_until = cx.commit.index;
     }
     let opens = |gate| !from.has(gate) && level.has(gate);
-    if from.has(Gate::Pings) && opens(Gate::ExactBlockedCount) {
+    if from.has(ReplayGate::Pings) && opens(ReplayGate::ExactBlockedCount) {
         cx.state.recount_blocked();
     }
-    if opens(Gate::Problems) {
+    if opens(ReplayGate::Problems) {
         problem::adopt_reported(cx);
     }
-    if opens(Gate::Incidents) {
+    if opens(ReplayGate::Incidents) {
         incident::adopt_alerts(cx);
     }
-    if opens(Gate::SharedQueues) {
+    if opens(ReplayGate::SharedQueues) {
         let is_webhook = |firing: &Firing| firing.definition.target.queued_webhook().is_some();
         cx.state.reindex_firings(is_webhook, |due| due.set_format(level));
     }

@@ -51,7 +51,7 @@ pub use super::timers::ChangeTimers;
 pub use super::token::{CreateToken, DeleteToken, RecordAction, RotateToken};
 pub use super::waiting::WaitingFirings;
 pub use super::workers::{ForgetWorker, PauseWorker, ResumeWorker, UpdateRoster, UpdateWorkers};
-pub use crate::model::idempotency::{IdempotencyKey, Origin, Precondition, RequestMeta, RequestOrigin};
+pub use crate::model::idempotency::{IdempotencyKey, Precondition, RequestMeta, RequestOrigin};
 pub use crate::model::schedule::ScheduleVersion;
 pub use crate::model::timer::{SetTimer, TimerChange, When};
 

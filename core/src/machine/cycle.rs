@@ -8,7 +8,7 @@ use super::ApplyContext;
 use crate::model::definition::{Action, Definition, ScheduleName};
 use crate::model::follow_up::MAX_FOLLOW_UP_DEPTH;
 use crate::model::reply::Rejection;
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 
 /// Searches for cycles. The definitions of one log entry share it, so that each schedule is visited once.
 #[derive(Default)]
@@ -62,7 +62,7 @@ impl CycleCheck {
                 continue;
             }
             // One schedule can have many dependents, so they count only by the length of their chain.
-            let visited = if cx.has(Gate::FollowUpDepthPerChain) { 0 } else { self.done.len() - known };
+            let visited = if cx.has(ReplayGate::FollowUpDepthPerChain) { 0 } else { self.done.len() - known };
             if visited + path.len() > MAX_FOLLOW_UP_DEPTH {
                 let why = format!("more than {MAX_FOLLOW_UP_DEPTH} schedules in a chain of follow-up jobs");
                 return Err(Rejection::Limit(why.into()));

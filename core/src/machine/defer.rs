@@ -7,7 +7,7 @@ use super::ApplyContext;
 use crate::model::definition::Definition;
 use crate::model::event::Event;
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Gate, Needs};
+use crate::primitives::format::{Needs, ReplayGate};
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -27,7 +27,7 @@ pub(super) fn times(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {
 
 /// Returns true if a pause or a freeze holds times of a schedule that stay undecided when it gets this definition.
 pub(super) fn outlasts_edit(cx: &ApplyContext<'_>, schedule: &Schedule, new: &Definition) -> bool {
-    if !cx.has(Gate::HeldTimesOutlastEdits) || !new.has_times_of(&schedule.definition) {
+    if !cx.has(ReplayGate::HeldTimesOutlastEdits) || !new.has_times_of(&schedule.definition) {
         return false;
     }
     if schedule.is_paused_after(new) {
@@ -101,7 +101,7 @@ fn held_until(
     uid: ScheduleUid,
     defers: impl Fn(Hold<'_>, &Schedule) -> bool,
 ) -> Option<Timestamp> {
-    let schedule = cx.state.schedule(uid).filter(|_| cx.has(Gate::DeferredWork))?;
+    let schedule = cx.state.schedule(uid).filter(|_| cx.has(ReplayGate::DeferredWork))?;
     let holds = hold::planned(cx.state, schedule).filter(|hold| hold.covers(cx.commit.at));
     holds.filter(|hold| defers(*hold, schedule)).map(Hold::until).max()
 }

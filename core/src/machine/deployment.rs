@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::ApplyContext;
 use crate::model::idempotency::RequestMeta;
 use crate::model::reply::Reply;
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::time::Span;
 use crate::state::deployment::DeploymentId;
 
@@ -32,12 +32,12 @@ pub(super) fn claim(cx: &mut ApplyContext<'_>, command: &ClaimDeployment) -> Rep
     let is_current = runs && (command.force || !cx.state.is_superseded(deployment, now));
     if is_current {
         let (quota, kept) = (cx.quota(|sizes| sizes.applications), cx.capacities().deployments);
-        if cx.has(Gate::ProcessClaims) {
+        if cx.has(ReplayGate::ProcessClaims) {
             cx.state.deployments.begin_processes(&deployment.application);
         }
         cx.state.deployments.claim(deployment, now, quota, kept);
     }
-    if cx.has(Gate::ProcessClaims) {
+    if cx.has(ReplayGate::ProcessClaims) {
         let led_since = cx.state.current_leader.since;
         cx.state.deployments.set_process(
             deployment,
@@ -47,7 +47,7 @@ pub(super) fn claim(cx: &mut ApplyContext<'_>, command: &ClaimDeployment) -> Rep
             now,
         );
     }
-    if cx.has(Gate::DeploymentGenerations) {
+    if cx.has(ReplayGate::DeploymentGenerations) {
         cx.state.deployments.update_generation(&deployment.application, &before, cx.commit.index);
     }
     Reply::Changed(is_current)

@@ -12,7 +12,7 @@ pub use crate::model::decision::Skip;
 use crate::model::event::{BY_CATCH_UP, BY_EARLY_PING, BY_RESTORE, DropReason, Event, SkipReason};
 use crate::model::firing::Firing;
 use crate::model::follow_up::{FollowUp, FollowUpAction};
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::{Revision, ScheduleUid};
 use crate::state::problem::Reason;
 
@@ -102,7 +102,7 @@ pub(super) fn follow_up(cx: &mut ApplyContext<'_>, follow_up: &FollowUp, reason:
 
 /// Drops the result of an upstream firing whose period is unusable. Health learns of that from format version 7 on.
 pub(super) fn upstream_result(cx: &mut ApplyContext<'_>, result: &FollowUp, reason: DropReason) {
-    if cx.has(Gate::LostFollowUpAlerts) {
+    if cx.has(ReplayGate::LostFollowUpAlerts) {
         follow_up(cx, result, reason)
     } else {
         emit_follow_up(cx, result, reason)

@@ -20,7 +20,7 @@ use crate::model::firing::{
 };
 use crate::model::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::model::schedule::{PAUSED_AFTER_FAILURES, RecentFiring};
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::{BackfillId, Revision, ScheduleUid};
 use crate::primitives::time::Span;
 use crate::state::dead_letter::DeadLetterRecord;
@@ -52,9 +52,9 @@ pub(super) fn finish_firing(
     state: FiringResult,
 ) {
     remove(cx, firing, report, state);
-    if cx.has(Gate::LateReports) && report.is_none() && state.is_failure() && is_unreported(firing) {
-        let mut lost = LostFiring::new(firing, state, cx.has(Gate::LogicalTimes));
-        if cx.has(Gate::WorkerSessions) && firing.may_have_run.0 == MayHaveRun::No {
+    if cx.has(ReplayGate::LateReports) && report.is_none() && state.is_failure() && is_unreported(firing) {
+        let mut lost = LostFiring::new(firing, state, cx.has(ReplayGate::LogicalTimes));
+        if cx.has(ReplayGate::WorkerSessions) && firing.may_have_run.0 == MayHaveRun::No {
             match firing.cancel_requested_at {
                 Some(_) => lost.is_cancel_requested = Since(true),
                 None => lost.start_by = Since(Some(firing.requeued().start_limit(cx.commit.at))),
@@ -77,8 +77,11 @@ pub(super) fn finish_firing(
 pub(super) fn end_for_absence(cx: &mut ApplyContext<'_>, firing: &Firing) {
     remove(cx, firing, None, FiringResult::TimedOut);
     cx.state.count_end(firing.id.uid, FiringResult::TimedOut);
-    if let Some(name) =
-        cx.state.schedule(firing.id.uid).filter(|_| cx.has(Gate::JoinsPerWorker)).map(|it| it.name.clone())
+    if let Some(name) = cx
+        .state
+        .schedule(firing.id.uid)
+        .filter(|_| cx.has(ReplayGate::JoinsPerWorker))
+        .map(|it| it.name.clone())
     {
         let cause = result_of(cx, firing, name, FiringResult::TimedOut);
         add_follow_ups(cx, Vec::new(), None, cause);
@@ -130,7 +133,7 @@ fn record_end(
         None if state == FiringResult::Unknown && firing.lease().is_none() => MAY_HAVE_RUN.into(),
         None if firing.lease().is_some() => {
             match worker_with_lease(firing)
-                .filter(|_| cx.has(Gate::LateReports) && firing.deadline() > cx.commit.at)
+                .filter(|_| cx.has(ReplayGate::LateReports) && firing.deadline() > cx.commit.at)
             {
                 Some(worker) => lost_contact(worker).into(),
                 None => "its lease ended, and its holder had not reported".into(),
@@ -156,7 +159,7 @@ fn record_end(
             error: Box::clone(&error),
             worker: firing.worker.clone(),
             timer: firing.timer.clone(),
-            chain_at: Since(firing.chain_at().filter(|_| cx.has(Gate::LogicalTimes))),
+            chain_at: Since(firing.chain_at().filter(|_| cx.has(ReplayGate::LogicalTimes))),
         };
         let quota = cx.quota(|sizes| sizes.dead_letters);
         cx.state.dead_letters.enter(Arc::new(letter), quota);
@@ -186,9 +189,9 @@ fn result_of(
         attempts: firing.attempt,
         status: None,
         error: "".into(),
-        chain_at: Since(firing.chain_at().filter(|_| cx.has(Gate::FollowUpChainTime))),
+        chain_at: Since(firing.chain_at().filter(|_| cx.has(ReplayGate::FollowUpChainTime))),
         period: Since(firing.period()),
-        worker: Since(firing.worker.as_deref().filter(|_| cx.has(Gate::JoinsPerWorker)).cloned()),
+        worker: Since(firing.worker.as_deref().filter(|_| cx.has(ReplayGate::JoinsPerWorker)).cloned()),
         may_have_run: firing.may_have_run,
     }
 }
@@ -234,7 +237,7 @@ fn add_follow_ups(
         let cause = Arc::new(cause);
         for next in all {
             let to = match &next {
-                FollowUpAction::Trigger(name) if cx.has(Gate::FollowUpsByUid) => cx
+                FollowUpAction::Trigger(name) if cx.has(ReplayGate::FollowUpsByUid) => cx
                     .state
                     .triggered(name, followers.and_then(|it| it.get(name)))
                     .map(|follower| follower.uid),
@@ -316,7 +319,7 @@ fn shorten(text: &mut Box<str>) {
 /// Counts the result of a firing that has just ended.
 fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult) {
     let (uid, now) = (firing.id.uid, cx.commit.at);
-    let worker = firing.worker.as_deref().filter(|_| cx.has(Gate::FailuresPerWorker));
+    let worker = firing.worker.as_deref().filter(|_| cx.has(ReplayGate::FailuresPerWorker));
     let before = failures(cx, uid, worker);
     notice::firing_ended(cx, firing.id, worker, state, before);
     if state == FiringResult::Succeeded {
@@ -336,7 +339,7 @@ fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult)
         FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => before.saturating_add(1),
     };
     // A cancellation says nothing about the job, so it does not reset any consecutive failures.
-    let is_result = state != FiringResult::Cancelled || !cx.has(Gate::CancellationKeepsFailures);
+    let is_result = state != FiringResult::Cancelled || !cx.has(ReplayGate::CancellationKeepsFailures);
     let highest = if is_result { set_failures(cx, uid, worker, after) } else { failures(cx, uid, None) };
     let limit = cx.state.update_unindexed(uid, |schedule| {
         schedule.record_result(outcome, now);

@@ -11,7 +11,7 @@ use crate::model::event::DropReason;
 use crate::model::firing::{FiringId, FiringKind, MayHaveRun, RunsFor};
 use crate::model::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::model::schedule::{Schedule, ScheduleState};
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::RerunNumber;
 use crate::primitives::time::Timestamp;
 use crate::recurrence::period::Period;
@@ -132,7 +132,7 @@ fn admit(
         return Ok(());
     }
     // Each period has work of its own, so it waits where a scheduled time would be skipped.
-    let is_period = matches!(follow_up.next, FollowUpAction::Join { .. }) && cx.has(Gate::JoinResults);
+    let is_period = matches!(follow_up.next, FollowUpAction::Join { .. }) && cx.has(ReplayGate::JoinResults);
     let mode = schedule.definition.policy.overlap;
     let mode =
         if is_period && matches!(mode, Overlap::Skip | Overlap::QueueOne) { Overlap::QueueAll } else { mode };
@@ -173,7 +173,7 @@ fn decide_join(
                 Some(id)
             }
             Some(Err(reason)) => {
-                if cx.has(Gate::JoinResults) {
+                if cx.has(ReplayGate::JoinResults) {
                     join.state = JoinState::Skipped(reason, Needs);
                 }
                 None
@@ -189,7 +189,7 @@ fn decide_join(
             if let Some(firing) = cx.state.firing(id).cloned() {
                 settle::fail(cx, &firing, &join::error(schedule, &join));
             }
-            join.report = Since(cx.has(Gate::JoinResults).then_some(id));
+            join.report = Since(cx.has(ReplayGate::JoinResults).then_some(id));
             Some(id)
         }
         JoinState::Reported | JoinState::Waiting { .. } | JoinState::Skipped(..) => None,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Machine;
 use crate::model::backfill::{Backfill, BackfillState};
 use crate::model::firing::{FiringKind, Phase};
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::{BackfillId, ScheduleUid};
 use crate::recurrence::spec::Exclusion;
 use crate::state::due::DueIndex;
@@ -75,7 +75,7 @@ fn schedules_are_valid(machine: &Machine) -> Result<(), String> {
         let blocked =
             machine.live_firings_of(schedule.uid).filter(|firing| firing.phase == Phase::Blocked).count();
         // See `MachineState::miscount_blocked`.
-        let may_be_higher = machine.has(Gate::Pings) && !machine.has(Gate::ExactBlockedCount);
+        let may_be_higher = machine.has(ReplayGate::Pings) && !machine.has(ReplayGate::ExactBlockedCount);
         if blocked > schedule.held as usize || blocked < schedule.held as usize && !may_be_higher {
             return Err(format!("{name} counts {} blocked firings, but has {blocked}", schedule.held));
         }

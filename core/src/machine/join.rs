@@ -8,7 +8,7 @@ use crate::model::event::Event;
 use crate::model::firing::{FiringId, FiringResult, UpstreamResult};
 use crate::model::follow_up::{FollowUp, FollowUpAction, Follower};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Gate, Needs};
+use crate::primitives::format::{Needs, ReplayGate};
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::cron::timestamp_text;
@@ -34,11 +34,11 @@ pub(super) fn advance(
         Some(known) if known.has_started() => return None,
         Some(known) => Join::clone(known),
         // An edit has dropped the period since its check began.
-        None if is_check && cx.has(Gate::PeriodsOutlastEdits) => return None,
+        None if is_check && cx.has(ReplayGate::PeriodsOutlastEdits) => return None,
         None => Join::new(period, waiting(period, cause, now)),
     };
     let mut join = before.clone();
-    if cx.has(Gate::JoinResults) {
+    if cx.has(ReplayGate::JoinResults) {
         if !is_check {
             join.note(cause);
         }

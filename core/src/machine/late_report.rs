@@ -20,7 +20,7 @@ use crate::model::event::{Correction, Event};
 use crate::model::firing::{
     FiringId, FiringKind, FiringResult, MAX_ERROR_BYTES, MayHaveRun, Phase, UpstreamResult,
 };
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -56,7 +56,7 @@ pub(super) fn report(
 ) -> Option<FiringResult> {
     let is_first = cx.state.unreported.remove((id, attempt)).is_some();
     cx.state.sessions.remove((id, attempt));
-    let counted = if cx.has(Gate::LateReports) { count(cx, id, attempt, report) } else { None };
+    let counted = if cx.has(ReplayGate::LateReports) { count(cx, id, attempt, report) } else { None };
     let has_text = !report.output.is_empty() || !report.error.is_empty();
     if counted.is_none() && is_first && has_text {
         emit(cx, id, attempt, report, None);
@@ -76,17 +76,17 @@ fn count(
     let state = match report.result {
         AttemptResult::Succeeded if mutant::is_on(Mutant::LateSuccessDropped) => return None,
         AttemptResult::Succeeded => FiringResult::Succeeded,
-        AttemptResult::FAILED if has_continued => FiringResult::Failed,
+        AttemptResult::Failed if has_continued => FiringResult::Failed,
         AttemptResult::Retry { .. } if has_continued && waiting.is_none() => FiringResult::Failed,
         AttemptResult::TimedOut if has_continued && waiting.is_none() => FiringResult::TimedOut,
-        AttemptResult::NotSent if cx.has(Gate::WorkerSessions) && waiting.is_none() => {
+        AttemptResult::NotSent if cx.has(ReplayGate::WorkerSessions) && waiting.is_none() => {
             match cx.state.lost.get((id, attempt))? {
                 lost if lost.is_cancel_requested.0 => FiringResult::Cancelled,
                 lost if lost.start_by.0? > cx.commit.at => FiringResult::Failed,
                 _ => FiringResult::TimedOut,
             }
         }
-        AttemptResult::FAILED
+        AttemptResult::Failed
         | AttemptResult::Retry { .. }
         | AttemptResult::TimedOut
         | AttemptResult::Gone
@@ -144,7 +144,7 @@ fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, report: &AttemptReport,
             error,
             chain_at,
             period: Since(lost.runs_for.0.period),
-            worker: Since(lost.worker.clone().filter(|_| cx.has(Gate::JoinsPerWorker))),
+            worker: Since(lost.worker.clone().filter(|_| cx.has(ReplayGate::JoinsPerWorker))),
             may_have_run: Since(lost.may_have_run.0.min(MayHaveRun::Unlikely)),
         };
         finish::create_follow_up(cx, (&schedule.definition, schedule.revision), None, cause);

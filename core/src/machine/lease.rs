@@ -22,7 +22,7 @@ use crate::model::firing::{Firing, FiringId, Phase};
 use crate::model::idempotency::RequestMeta;
 use crate::model::queue::{LEASE_TTL, MAX_LEASES, Namespaces, Queue};
 use crate::model::reply::{LeaseError, LeaseExtension, LeaseOpsResult, LeasedFiring, Rejection, Reply};
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::{AttemptNumber, SessionId};
 use crate::primitives::time::{Span, Timestamp};
 use crate::query::worker::Job;
@@ -188,7 +188,7 @@ fn begin_one(cx: &mut ApplyContext<'_>, holder: &Holder, item: &BeginAttempt) ->
         if query::free_slots(cx.state, queue) == 0 {
             return Err(LeaseError::Held);
         }
-        if cx.has(Gate::SharedQueues) {
+        if cx.has(ReplayGate::SharedQueues) {
             match query::own_limit(cx.state, Job::of_firing(cx.state, &firing), cx.commit.at) {
                 Some(QueueLimit::Throttled(until)) => return Err(LeaseError::NotYet(until)),
                 Some(_) => return Err(LeaseError::Held),
@@ -233,7 +233,7 @@ fn lease_next(cx: &mut ApplyContext<'_>, command: &LeaseFromQueue) -> Vec<Leased
         }
         // A worker runs one suspect at a time. Otherwise a firing that crashes the worker would use up the attempts of
         // all firings that are retried with it.
-        if cx.has(Gate::SuspectsRunAlone)
+        if cx.has(ReplayGate::SuspectsRunAlone)
             && firing.is_suspect()
             && cx.state.due().has_suspect(&command.worker)
         {
@@ -274,7 +274,7 @@ fn take_token(cx: &mut ApplyContext<'_>, name: &Arc<str>) -> Result<(), Timestam
 pub(super) fn extend(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<LeaseExtension, LeaseError> {
     let extension = renew(cx, item)?;
     if let Some(checkpoint) = &item.checkpoint.0 {
-        let sequence = (cx.has(Gate::NumberedCheckpoints) && item.sequence.0 > 0)
+        let sequence = (cx.has(ReplayGate::NumberedCheckpoints) && item.sequence.0 > 0)
             .then_some((item.attempt, item.sequence.0));
         cx.state.set_checkpoint(item.firing, checkpoint, sequence);
     }
@@ -314,7 +314,7 @@ pub(super) fn extend_all_by(cx: &mut ApplyContext<'_>, gap: Span) {
     // The backoff of workers grows with the outage. After an election, a longer time would only delay the jobs of a
     // worker that has died together with the leader.
     let grace = match gap > MIN_OUTAGE {
-        true if cx.has(Gate::ProportionalOutageGrace) => {
+        true if cx.has(ReplayGate::ProportionalOutageGrace) => {
             Span::from_millis(2 * gap.min(AFTER_OUTAGE).as_millis())
         }
         true => AFTER_OUTAGE,

@@ -8,7 +8,7 @@ use crate::model::backfill::BackfillState;
 use crate::model::definition::AfterCompletion;
 use crate::model::event::{DropReason, Event};
 use crate::model::schedule::{Schedule, ScheduleState};
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::{BackfillId, LogIndex, ScheduleUid};
 use crate::primitives::time::Timestamp;
 
@@ -54,7 +54,7 @@ pub(super) fn remove_if_done(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     let is_over = is_over
         && !cx.state.backfills().any(|backfill| backfill.uid == uid && backfill.is_running())
         && cx.state.timers_of(uid).is_none()
-        && !(cx.has(Gate::DeadLettersKeepSchedule) && cx.state.dead_letters.has_schedule(uid));
+        && !(cx.has(ReplayGate::DeadLettersKeepSchedule) && cx.state.dead_letters.has_schedule(uid));
     if is_over {
         remove(cx, uid, "campanile");
     }

@@ -14,7 +14,7 @@ use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Selector};
 use crate::model::reply::{Change, Rejection, Reply};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::time::Timestamp;
 use crate::query::hold::{self, Hold, Times};
 
@@ -100,7 +100,7 @@ fn check(cx: &ApplyContext<'_>, new: &Maintenance) -> Result<(), Rejection> {
 }
 
 fn check_limits(cx: &ApplyContext<'_>, new: &Maintenance) -> Result<(), Rejection> {
-    let is_separate = cx.has(Gate::SeparateWindowLimits);
+    let is_separate = cx.has(ReplayGate::SeparateWindowLimits);
     let what = match new.kind {
         _ if !is_separate => "freezes and silences",
         MaintenanceKind::Freeze => "freezes",
@@ -148,7 +148,10 @@ pub(super) fn remove(cx: &mut ApplyContext<'_>, kind: MaintenanceKind, name: &st
 
 /// Ends a window that was removed or replaced. The firings that it held stop waiting, unless a freeze still holds them.
 fn release(cx: &mut ApplyContext<'_>, old: &Maintenance) {
-    if old.kind == MaintenanceKind::Freeze && old.from < cx.commit.at && cx.has(Gate::RemovedFreezesKept) {
+    if old.kind == MaintenanceKind::Freeze
+        && old.from < cx.commit.at
+        && cx.has(ReplayGate::RemovedFreezesKept)
+    {
         let elapsed = Maintenance { until: old.until.min(cx.commit.at), ..old.clone() };
         cx.state.removed_freezes.insert(0, Arc::new(elapsed));
         cx.state.removed_freezes.truncate(cx.state.capacities.ended_windows);
@@ -158,7 +161,7 @@ fn release(cx: &mut ApplyContext<'_>, old: &Maintenance) {
         for firing in held.cloned().collect::<Vec<_>>() {
             phase::postpone(cx, firing.id, held_until(cx, &firing).unwrap_or(cx.commit.at), Wait::Hold);
         }
-        if cx.has(Gate::DeferredWork) {
+        if cx.has(ReplayGate::DeferredWork) {
             notice::freeze_ended(cx, old);
             defer::review(cx, |schedule| old.selector.selects(schedule));
         }

@@ -9,7 +9,7 @@ use crate::model::attempt::{AttemptEnd, Holder, Lease};
 use crate::model::event::Event;
 use crate::model::firing::{Firing, FiringId, Phase};
 use crate::model::placement::Placement;
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::{AttemptNumber, FencingToken};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -36,7 +36,7 @@ pub(super) fn unblock(cx: &mut ApplyContext<'_>, id: FiringId) {
 
 /// `Ready` or `Waiting` to `Waiting`: the next attempt cannot start before `until`.
 pub(super) fn postpone(cx: &mut ApplyContext<'_>, id: FiringId, until: Timestamp, why: Wait) {
-    let is_own = why == Wait::Own && cx.has(Gate::OwnWaits);
+    let is_own = why == Wait::Own && cx.has(ReplayGate::OwnWaits);
     cx.state.change_firing(id, |firing| {
         let can_start = matches!(firing.phase, Phase::Ready | Phase::Waiting { .. });
         assert!(can_start, "{id:?} is postponed while it is {:?}", firing.phase);
@@ -59,7 +59,7 @@ pub(super) fn start_attempt(cx: &mut ApplyContext<'_>, id: FiringId, lease: Leas
         firing.phase = Phase::Running(lease);
     });
     if let Some(held) = held.filter(|held| {
-        *held > 0 && (!cx.has(Gate::ExactBlockedCount) || mutant::is_on(Mutant::BlockedCountKept))
+        *held > 0 && (!cx.has(ReplayGate::ExactBlockedCount) || mutant::is_on(Mutant::BlockedCountKept))
     }) {
         cx.state.miscount_blocked(id.uid, held);
     }
@@ -82,7 +82,7 @@ pub(super) fn await_retry(
     until: Timestamp,
     placement: Option<Box<Placement>>,
 ) {
-    let is_own = cx.has(Gate::OwnWaits);
+    let is_own = cx.has(ReplayGate::OwnWaits);
     cx.state.change_firing(id, |firing| {
         assert!(firing.lease().is_some(), "{id:?} ends an attempt while it is {:?}", firing.phase);
         firing.last_end = Some(end);
@@ -111,7 +111,7 @@ pub(super) fn grant(cx: &mut ApplyContext<'_>, firing: &Firing, holder: Holder, 
     notice::firing_started(cx, firing);
     cx.state.roster.clear_missed(firing.id.uid);
     start_attempt(cx, firing.id, lease.clone());
-    if cx.has(Gate::SharedQueues) {
+    if cx.has(ReplayGate::SharedQueues) {
         let turn = Turn { at: now, sequence: lease.fencing_token.0 };
         cx.state.due.record_turn(firing, &cx.state.schedules, turn);
     }

@@ -12,7 +12,7 @@ use crate::model::idempotency::RequestMeta;
 use crate::model::maintenance::MaintenanceKind;
 use crate::model::placement::Alternative;
 use crate::model::reply::{LeasedFiring, Rejection, Reply};
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::{RerunNumber, ScheduleUid};
 use crate::state::ping::{self, Owner, Request};
 
@@ -41,7 +41,7 @@ pub(super) fn record(cx: &mut ApplyContext<'_>, command: &RecordPing) -> Result<
     else {
         return Ok(Reply::Leased(Vec::new()));
     };
-    if cx.has(Gate::PingRuns) && cx.state.schedule(command.uid).is_some() {
+    if cx.has(ReplayGate::PingRuns) && cx.state.schedule(command.uid).is_some() {
         let log = cx.state.pings.entry(command.uid).or_default();
         log.record(request, &firing);
         log.unexpected_at = if is_expected { log.unexpected_at } else { Some(request.at) };

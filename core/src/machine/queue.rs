@@ -12,7 +12,7 @@ use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::queue::{Queue, QueuePause, QueueSettings, TokenBucket};
 use crate::model::reply::{Change, Rejection, Reply};
 use crate::model::secret::{MAX_KEEP_PREVIOUS, MAX_STORED_SECRET, MAX_STORED_SECRET_5, Secret, SecretText};
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::LogIndex;
 use crate::primitives::time::{Span, Timestamp};
 
@@ -107,7 +107,7 @@ pub(super) fn put(cx: &mut ApplyContext<'_>, command: &PutQueue) -> Result<Reply
         Some(_) => Change::Changed,
         None => Change::Created,
     };
-    let keeps_tokens = cx.has(Gate::RateOutlastsEdits);
+    let keeps_tokens = cx.has(ReplayGate::RateOutlastsEdits);
     change_queue(cx, &command.name, &command.request.by, |queue, now| {
         let (old, new) = (queue.settings.rate_limit(), command.settings.rate_limit());
         // With a full bucket, every edit would allow another burst.
@@ -198,7 +198,7 @@ fn change_queue(
 }
 
 pub(super) fn put_secret(cx: &mut ApplyContext<'_>, command: &PutSecret) -> Result<Reply, Rejection> {
-    let max = if cx.has(Gate::GeneralSecrets) { MAX_STORED_SECRET_5 } else { MAX_STORED_SECRET };
+    let max = if cx.has(ReplayGate::GeneralSecrets) { MAX_STORED_SECRET_5 } else { MAX_STORED_SECRET };
     if !(1..=max).contains(&command.text.expose().len()) {
         return Err(Rejection::Invalid(format!("a secret must have 1-{max} bytes").into()));
     }
@@ -288,7 +288,7 @@ pub(super) fn discard(cx: &mut ApplyContext<'_>, command: &DiscardDeadLetters) -
             cx.emit(Event::DeadLetterDiscarded { firing: *firing, by: command.request.by.clone() });
             // A schedule no longer counts as failed once its last dead letter is discarded.
             dismiss::dead_letter_discarded(cx, firing.uid, &command.request.by);
-            if cx.has(Gate::DeadLettersKeepSchedule) {
+            if cx.has(ReplayGate::DeadLettersKeepSchedule) {
                 lifecycle::remove_if_done(cx, firing.uid);
             }
         }

@@ -3,7 +3,7 @@
 //! It keeps its uid, and with it its watermark, pause, timers, firings, dead letters and history. A rename is a new
 //! revision, so the ledger has the new name.
 //!
-//! A [set](super::bulk) renames its schedules in its own entry. The two commands here are for clusters below format 10.
+//! A [set](super::bulk) renames its schedules in its own entry. The two commands here occur only in logs below format 10.
 
 use std::sync::Arc;
 

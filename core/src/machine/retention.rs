@@ -11,7 +11,7 @@ use super::{ApplyContext, defer};
 use crate::model::event::{Event, LedgerDigest};
 use crate::model::reply::Reply;
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::state::{Checkpoint, CheckpointProgress};
 
@@ -67,7 +67,7 @@ pub(super) fn write_checkpoint(cx: &mut ApplyContext<'_>, command: &WriteCheckpo
 
 fn begin(cx: &mut ApplyContext<'_>) -> CheckpointProgress {
     let (epoch, zones) = (cx.state.current_leader.epoch, cx.state.rules.tzdb_version.clone());
-    let level = Since(cx.has(Gate::EditRecordsPausedTimes).then_some(cx.state.format_level()));
+    let level = Since(cx.has(ReplayGate::EditRecordsPausedTimes).then_some(cx.state.format_level()));
     cx.emit(Event::CheckpointStarted { epoch, zones, level });
     let calendars: Vec<Event> = cx
         .state

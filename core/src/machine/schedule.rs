@@ -20,7 +20,7 @@ use crate::model::firing::{FiringResult, Phase};
 use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::reply::{Change, Rejection, Reply, TickResult, WriteResult};
 use crate::model::schedule::{PAUSED_BY_DEFINITION, Schedule, ScheduleState, ScheduleVersion};
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::{LogIndex, Revision, ScheduleUid};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -302,7 +302,7 @@ fn edit(
     if keeps_held_times {
         defer::times(cx, uid);
         mark = before.watermark;
-    } else if before.is_paused() && cx.has(Gate::EditRecordsPausedTimes) {
+    } else if before.is_paused() && cx.has(ReplayGate::EditRecordsPausedTimes) {
         if !mutant::is_on(Mutant::PausedTimesUnrecorded) {
             let has_unrecorded_times;
             (mark, has_unrecorded_times) = record_paused_times(cx, before, command);
@@ -331,7 +331,7 @@ fn edit(
         waiting::resume(cx, uid);
     }
     // A trigger or a backfill can have its own overlap rule, which an unrelated edit must not lift.
-    let keeps_overlap = cx.has(Gate::EditKeepsOverlap)
+    let keeps_overlap = cx.has(ReplayGate::EditKeepsOverlap)
         && before.definition.policy.overlap == command.definition.policy.overlap;
     if command.definition.policy.overlap == Overlap::Allow && !keeps_overlap {
         release::release_all_of(cx, uid);
@@ -421,7 +421,7 @@ pub(super) fn pause(cx: &mut ApplyContext<'_>, command: &PauseSchedule) -> Resul
     check(Some(&schedule), Precondition::None, command.seen)?;
     let paused = ScheduleState::Paused { note: command.note.clone(), until: command.until };
     let keeps_longer =
-        cx.has(Gate::LongerPauseKept) && !command.replace.0 && schedule.is_paused_beyond(command.until);
+        cx.has(ReplayGate::LongerPauseKept) && !command.replace.0 && schedule.is_paused_beyond(command.until);
     let pauses = schedule.state != paused && !keeps_longer;
     if pauses {
         decide_before(cx, &schedule, command.before.as_ref())?;

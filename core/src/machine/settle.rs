@@ -15,7 +15,7 @@ use crate::model::placement::Alternative;
 use crate::model::reply::{LeaseError, SettleResult};
 use crate::model::retry::{MAX_RETRY_AFTER, wait_after};
 use crate::model::schedule::PAUSED_AS_GONE;
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -175,7 +175,7 @@ fn throttle_host(cx: &mut ApplyContext<'_>, firing: &Firing, end: AttemptEnd) {
     let AttemptEnd::Reported(AttemptResult::Retry { not_before: Some(requested) }) = end else { return };
     let Some((webhook, queue)) = firing.definition.target.queued_webhook() else { return };
     let Some(schedule) = cx.state.schedule(firing.id.uid) else { return };
-    if cx.has(Gate::QueuesObeyRetryAfter) {
+    if cx.has(ReplayGate::QueuesObeyRetryAfter) {
         let host = HostKey::new(schedule.name.namespace(), webhook);
         let now = cx.commit.at;
         cx.state.throttles.extend(queue, host, requested.min(now + MAX_RETRY_AFTER), now);
@@ -202,7 +202,7 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
         return false;
     }
-    if cx.has(Gate::EarlyPings) && ping::claim_early_run(cx.state, &firing) {
+    if cx.has(ReplayGate::EarlyPings) && ping::claim_early_run(cx.state, &firing) {
         finish::cancel(cx, &firing, Canceller::EarlyPing);
         lifecycle::remove_if_done(cx, id.uid);
     } else if let Some(target) = firing.definition.target.ping() {
@@ -227,7 +227,7 @@ fn next_attempt(
     let policy = &firing.definition.policy;
     let final_result = match end {
         AttemptEnd::Reported(AttemptResult::Succeeded) => return Err(FiringResult::Succeeded),
-        AttemptEnd::Reported(AttemptResult::FAILED | AttemptResult::Gone) => {
+        AttemptEnd::Reported(AttemptResult::Failed | AttemptResult::Gone) => {
             return Err(FiringResult::Failed);
         }
         AttemptEnd::Reported(AttemptResult::Stopped) => return Err(FiringResult::Cancelled),
@@ -250,7 +250,7 @@ fn next_attempt(
             AttemptEnd::Reported(AttemptResult::NotSent) => {}
             // A worker that reports a timeout has stopped the job, so the result is not `unknown`.
             AttemptEnd::Reported(AttemptResult::TimedOut)
-                if cx.has(Gate::WorkerTimeoutIsFinal) && firing.definition.target.queue().is_some() =>
+                if cx.has(ReplayGate::WorkerTimeoutIsFinal) && firing.definition.target.queue().is_some() =>
             {
                 return Err(final_result);
             }
@@ -261,7 +261,7 @@ fn next_attempt(
             AttemptEnd::Reported(
                 AttemptResult::Succeeded
                 | AttemptResult::Retry { .. }
-                | AttemptResult::FAILED
+                | AttemptResult::Failed
                 | AttemptResult::Gone
                 | AttemptResult::Stopped,
             ) => return Err(final_result),

@@ -32,7 +32,7 @@ use crate::model::task::{FormerNames, NamesOfTasks};
 use crate::model::timer::{SkimmedTimers, TimerSet};
 use crate::model::token::Token;
 use crate::model::trace::TraceContext;
-use crate::primitives::format::{FormatVersion, Gate, Since};
+use crate::primitives::format::{FormatVersion, ReplayGate, Since};
 use crate::primitives::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleUid, SessionId};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -339,7 +339,7 @@ impl MachineSnapshot {
         }
         let mut counted_as_blocked = Vec::new();
         for schedule in self.schedules {
-            if schedule.held > 0 && !self.format_level.has(Gate::ExactBlockedCount) {
+            if schedule.held > 0 && !self.format_level.has(ReplayGate::ExactBlockedCount) {
                 counted_as_blocked.push((schedule.uid, schedule.held));
             }
             let stored = Arc::unwrap_or_clone(schedule);

@@ -10,7 +10,7 @@ use crate::model::definition::{Definition, Overlap};
 use crate::model::event::Event;
 use crate::model::firing::{Firing, FiringId, FiringKind, Phase, RunsFor, UpstreamResult};
 use crate::model::trace::TraceContext;
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::{AttemptNumber, Revision};
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::recovery_window::WorkOrigin;
@@ -114,7 +114,7 @@ pub(super) fn start_as(
     let may_have_run = Since(restore::classify_new(cx, new.id, new.kind, new.origin));
     let NewFiring { id, kind, payload, cause, overtaken_at, delay, worker, timer, runs_for, trace, .. } = new;
     let followers = Since(cx.state.followers_of(&definition));
-    let runs_for = Some(runs_for).filter(|it| *it != RunsFor::default() && cx.has(Gate::LogicalTimes));
+    let runs_for = Some(runs_for).filter(|it| *it != RunsFor::default() && cx.has(ReplayGate::LogicalTimes));
     let now = cx.commit.at;
     assert!(id.scheduled_at <= now, "a firing was created before its scheduled time");
     let phase = match admission {
@@ -124,8 +124,8 @@ pub(super) fn start_as(
         }
         Admission::Start => Phase::Ready,
     };
-    let recorded = Since(payload.clone().filter(|_| cx.has(Gate::PayloadsInLedger)));
-    let is_queued_webhook = definition.target.queued_webhook().is_some() && cx.has(Gate::SharedQueues);
+    let recorded = Since(payload.clone().filter(|_| cx.has(ReplayGate::PayloadsInLedger)));
+    let is_queued_webhook = definition.target.queued_webhook().is_some() && cx.has(ReplayGate::SharedQueues);
     let mut firing = Firing {
         id,
         kind,
@@ -143,7 +143,7 @@ pub(super) fn start_as(
         is_on_hold: Since(false),
         timer: Since(timer.clone()),
         is_slow: Since(false),
-        has_own_wait: Since(cx.has(Gate::OwnWaits) && matches!(phase, Phase::Waiting { .. })),
+        has_own_wait: Since(cx.has(ReplayGate::OwnWaits) && matches!(phase, Phase::Waiting { .. })),
         runs_for: Since(runs_for.map(Box::new)),
         may_have_run,
         followers,

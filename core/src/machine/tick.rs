@@ -15,7 +15,7 @@ use crate::model::firing::{FiringId, FiringKind};
 use crate::model::placement::Alternative;
 use crate::model::reply::{Reply, TickResult};
 use crate::model::schedule::ScheduleState;
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::{AttemptNumber, LogIndex, Revision, ScheduleUid};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -101,7 +101,7 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
     let rules_current = command.rules_at == cx.state.rules_at();
     if command.stalled_for.0 > Span::ZERO {
         lease::extend_all_by(cx, command.stalled_for.0);
-        if cx.has(Gate::StallExtendsStartLimits) {
+        if cx.has(ReplayGate::StallExtendsStartLimits) {
             extend_start_limits(cx, command.stalled_for.0);
         }
     }
@@ -136,7 +136,7 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
     }
     join::begin_checks(cx);
     ticked.timers = Since(timers::fire_due(cx, command.timers.0));
-    if ticked.skipped > 0 && cx.has(Gate::SkipsByReason) {
+    if ticked.skipped > 0 && cx.has(ReplayGate::SkipsByReason) {
         ticked.skipped_by_reason = Since(SkipReason::ALL.map(|reason| skipped_as(cx, reason)));
     }
     Reply::TickResult(ticked)

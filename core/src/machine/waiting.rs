@@ -10,7 +10,7 @@ use super::phase::{self, Wait};
 use super::{ApplyContext, finish};
 use crate::model::definition::CatchUp;
 use crate::model::firing::{Firing, FiringId, Phase};
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::ScheduleUid;
 
 /// What a pause does with the firings that wait.
@@ -72,7 +72,7 @@ pub(super) fn keep_only_latest(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
         idle(cx, uid, |firing| firing.can_be_missed() && firing.ready_at().is_some_and(|at| at < now));
     let since =
         waiting.iter().filter_map(|firing| firing.ready_at()).chain(cx.state.roster.missed_since(uid)).min();
-    if !cx.has(Gate::FailoverKeepsQueuedRun)
+    if !cx.has(ReplayGate::FailoverKeepsQueuedRun)
         || since.is_some_and(|since| now.since(since) > CatchUp::REPLACE_AFTER)
     {
         waiting.iter().for_each(|firing| cancel_missed(cx, firing));
@@ -85,7 +85,7 @@ pub(super) fn keep_position(cx: &mut ApplyContext<'_>, id: FiringId) {
     let Some(since) = cx.state.roster.missed_since(id.uid) else { return };
     let is_ready =
         cx.state.firing(id).is_some_and(|firing| firing.phase == Phase::Ready && firing.can_be_missed());
-    if is_ready && cx.has(Gate::ReplacementKeepsPosition) {
+    if is_ready && cx.has(ReplayGate::ReplacementKeepsPosition) {
         let since = since.min(cx.commit.at);
         cx.state.change_firing(id, |firing| firing.queued_since = Since(Some(Box::new(since))));
     }

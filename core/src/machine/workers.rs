@@ -19,7 +19,7 @@ use crate::model::idempotency::RequestMeta;
 use crate::model::queue::Namespaces;
 use crate::model::reply::{Rejection, Reply};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::ScheduleUid;
 use crate::query;
 use crate::state::notice::MAX_NAMED_WORKERS;
@@ -97,7 +97,7 @@ pub(super) struct Recipients {
 pub(super) fn update(cx: &mut ApplyContext<'_>, command: &UpdateWorkers) -> Reply {
     let group = (command.queue.clone(), command.selection.clone());
     let has_other_names = cx.state.update_live_workers(&group, &command.added, &command.removed);
-    if cx.has(Gate::DepartedWorkers) && has_other_names && !command.removed.is_empty() {
+    if cx.has(ReplayGate::DepartedWorkers) && has_other_names && !command.removed.is_empty() {
         end_firings_of(cx, &group, command.removed.iter().collect());
     }
     Reply::Changed(cx.state.update_live_namespaces(&group, &command.namespaces.0) || has_other_names)
@@ -135,7 +135,7 @@ pub(super) fn check_selections(
         return Ok(());
     };
     let has_handler = definition.worker_selections().any(|(_, selection)| selection.handler.0.is_some());
-    let (max, what) = match (is_of_handlers, has_handler && !cx.has(Gate::HandlerLimit)) {
+    let (max, what) = match (is_of_handlers, has_handler && !cx.has(ReplayGate::HandlerLimit)) {
         (true, _) => (cx.capacities().handlers, "handlers: use another queue"),
         (false, true) => (cx.capacities().worker_selections, "handlers and worker_labels: use another queue"),
         (false, false) => (cx.capacities().worker_selections, "worker_labels: use one of them"),
@@ -267,7 +267,7 @@ fn forget_workers(cx: &mut ApplyContext<'_>, keys: &[WorkerKey]) {
     let mut away = Profiles::new();
     for key in keys {
         let known =
-            cx.state.roster.workers().get(key).filter(|known| known.is_away && cx.has(Gate::Problems));
+            cx.state.roster.workers().get(key).filter(|known| known.is_away && cx.has(ReplayGate::Problems));
         away.extend(known.map(|known| (key.clone(), known.profile.clone())));
         cx.state.roster.forget(key);
     }
@@ -276,7 +276,7 @@ fn forget_workers(cx: &mut ApplyContext<'_>, keys: &[WorkerKey]) {
 
 /// Adds a notice about workers to each schedule that needs one of them.
 fn notify(cx: &mut ApplyContext<'_>, workers: &[(WorkerKey, WorkerProfile)], kind: NoticeKind) {
-    let is_batched = cx.has(Gate::WorkerChangesBatched);
+    let is_batched = cx.has(ReplayGate::WorkerChangesBatched);
     for batch in workers.chunk_by(|((one, _), _), ((next, _), _)| is_batched && one == next) {
         let ((queue, _), _) = &batch[0];
         let mut affected = BTreeMap::<ScheduleUid, Arc<[Arc<str>]>>::new();
@@ -338,7 +338,7 @@ fn record(
 ) {
     let target = format!("{queue}/{name}").into();
     let namespaces =
-        if cx.has(Gate::WorkerProfiles) { profile.namespaces.clone() } else { Namespaces::default() };
+        if cx.has(ReplayGate::WorkerProfiles) { profile.namespaces.clone() } else { Namespaces::default() };
     let namespaces = Since(namespaces);
     cx.emit(Event::ActionRecorded { action: action.into(), target, by: request.by.clone(), namespaces });
 }

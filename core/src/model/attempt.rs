@@ -107,8 +107,8 @@ pub enum AttemptResult {
     },
     /// No response came in time. Another attempt can follow.
     TimedOut,
-    /// The released name of [`Self::FAILED`]. It is not a refusal.
-    Refused,
+    /// The job or the receiver has failed, and another attempt would not help.
+    Failed,
     /// The receiver no longer exists (410). The firing fails, and the schedule is paused.
     Gone,
     /// Nothing has started, so it cannot have had an effect: a request got no connection, or a worker has refused the job.
@@ -118,11 +118,6 @@ pub enum AttemptResult {
     /// The connection broke before a response, so the request may have had an effect. Another attempt can
     /// follow.
     Broken,
-}
-
-impl AttemptResult {
-    /// The job or the receiver has failed, and another attempt would not help.
-    pub const FAILED: Self = Self::Refused;
 }
 
 /// How an attempt ended.

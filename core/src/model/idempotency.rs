@@ -50,9 +50,6 @@ pub struct RequestOrigin {
     pub node: NodeId,
 }
 
-/// The released name of [`RequestOrigin`].
-pub type Origin = RequestOrigin;
-
 /// An idempotency key. The same key with the same fingerprint gets the first reply again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdempotencyKey {

@@ -9,7 +9,7 @@ use crate::model::definition::{After, Definition};
 use crate::model::firing::{FiringId, RunsFor};
 use crate::model::follow_up::{FollowUp, FollowUpAction};
 use crate::model::schedule::{Schedule, ScheduleState};
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::Since;
 use crate::primitives::id::{RerunNumber, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::period::Period;
@@ -60,9 +60,6 @@ impl Planner {
         scheduled_at: Timestamp,
         causes: &[FiringId],
     ) -> RunsFor {
-        if !state.has(Gate::LogicalTimes) {
-            return RunsFor::default();
-        }
         let chain_at = causes.last().map(|first| first.scheduled_at);
         let earlier = causes.iter().filter_map(|cause| Some(&**state.schedule(cause.uid)?));
         let dependent =

@@ -18,7 +18,7 @@ use crate::model::definition::{Action, Delivery, ScheduleName, Target};
 use crate::model::firing::{Firing, MayHaveRun};
 use crate::model::follow_up::FollowUpAction;
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::{Needs, Since};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::query;
@@ -65,9 +65,8 @@ impl Planner {
         now: Timestamp,
         hold: bool,
     ) -> RecordRestore {
-        let analysis =
-            (state.has(Gate::RestoreAnalysis)).then(|| self.gap(state, from, now).analysis.0).flatten();
-        RecordRestore { from, hold, analysis: Since(analysis), needs: Needs }
+        let analysis = self.gap(state, from, now).analysis;
+        RecordRestore { from, hold, analysis, needs: Needs }
     }
 
     /// Returns the recovery window that a restore of this state would have at `now`.

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use super::{FiringOverrides, Planner};
 use crate::machine::command::{
-    BulkApply, Decision, DeleteSchedule, Operation, PauseSchedule, Precondition, PutSchedule, RenameSchedule,
-    RenameTask, RequestMeta, ResumeSchedule, StageSchedules, Trigger, WaitingFirings,
+    BulkApply, Decision, DeleteSchedule, Operation, PauseSchedule, Precondition, PutSchedule, RequestMeta,
+    ResumeSchedule, StageSchedules, Trigger, WaitingFirings,
 };
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::Since;
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::occurrences::SpecError;
@@ -89,27 +89,6 @@ impl Planner {
             rules_at: state.rules_at(),
             request: wanted.request,
         })
-    }
-
-    /// Plans to give a schedule or a task another name, in a cluster whose sets cannot.
-    /// Fails if a spec cannot be evaluated.
-    pub fn rename(
-        &mut self,
-        state: &MachineState,
-        at: Timestamp,
-        (from, to): (ScheduleName, ScheduleName),
-        request: RequestMeta,
-    ) -> Result<Operation, SpecError> {
-        let Some(schedule) =
-            state.named(&from).filter(|it| !it.is_task() && state.has(Gate::ScheduleRenames))
-        else {
-            return Ok(Operation::RenameTask(RenameTask { from, to, request, needs: Needs }));
-        };
-        let wanted = WriteTarget { name: from, condition: Precondition::None, request };
-        let PutSchedule { name: from, seen, before, next_at, rules_at, request, .. } =
-            self.put_schedule(state, at, wanted, schedule.definition.clone())?;
-        let rename = RenameSchedule { from, to, seen, before, next_at, rules_at, request, needs: Needs };
-        Ok(Operation::RenameSchedule(rename))
     }
 
     pub fn delete(&mut self, state: &MachineState, at: Timestamp, wanted: WriteTarget) -> Operation {
@@ -217,9 +196,8 @@ impl Planner {
 
     /// Returns the decision that skips the times of a pause so far, for an edit that would lose them.
     fn paused_times(&mut self, state: &MachineState, schedule: &Schedule, at: Timestamp) -> Option<Decision> {
-        let is_needed = schedule.is_paused() && state.has(Gate::EditRecordsPausedTimes);
         // The time of a fixed delay is not lost, because it follows from the last end.
-        let decision = is_needed.then(|| match schedule.definition.fixed_delay() {
+        let decision = schedule.is_paused().then(|| match schedule.definition.fixed_delay() {
             Some(_) => Decision {
                 mark: at.max(schedule.watermark),
                 ..Decision::nothing_due(schedule, state.rules_at())
@@ -301,14 +279,7 @@ impl Planner {
                 [Spec::At(only)] if only <= at => Some(only),
                 // Ignores the watermark of a stored schedule, which can be deleted or rewound before the set is
                 // applied.
-                _ => {
-                    let since = if state.has(Gate::RecentTimesBesideSpecs) {
-                        self.since(&definition, at)
-                    } else {
-                        at
-                    };
-                    series.next(since).map(|occurrence| occurrence.at)
-                }
+                _ => series.next(self.since(&definition, at)).map(|occurrence| occurrence.at),
             };
             let renamed_from = Since(renamed_from.get(&name).cloned());
             let stored = state.named(renamed_from.0.as_ref().unwrap_or(&name));

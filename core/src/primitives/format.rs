@@ -3,9 +3,10 @@
 //! ```text
 //!   every node reports the versions it reads  ->  SetFormatVersion(highest common one)  ->  written from that entry on
 //! ```
-//! A program reads and writes all versions from [`FormatVersion::OLDEST`] to [`FormatVersion::NEWEST`]. It writes the
-//! version in its replicated state, never a constant. So nodes of two releases can run side by side: they write the
-//! same ledger, and no node receives data that it cannot read.
+//! A cluster runs at [`FormatVersion::NEWEST`], or at [`FormatVersion::PREVIOUS`] until all its nodes are upgraded. A node
+//! writes the version in its replicated state, never a constant. So nodes of two releases can run side by side: they
+//! write the same ledger, and no node receives data that it cannot read. A log of an older version, back to
+//! [`FormatVersion::OLDEST`], is replayed with the rules and the bytes of that version.
 //!
 //! One set of types serves all versions. What a version adds is marked with it:
 //!
@@ -21,6 +22,7 @@
 //! thread-local variable while one value is encoded or decoded. Nothing else reads it.
 
 mod gate;
+mod replay_gate;
 
 use std::cell::Cell;
 use std::fmt;
@@ -28,6 +30,7 @@ use std::fmt;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 pub use gate::Gate;
+pub(crate) use replay_gate::ReplayGate;
 
 thread_local! {
     static VERSION: Cell<Option<FormatVersion>> = const { Cell::new(None) };
@@ -39,10 +42,13 @@ thread_local! {
 pub struct FormatVersion(pub u16);
 
 impl FormatVersion {
-    /// The first released version. It never changes, and every new cluster starts with it.
+    /// The first released version, and the oldest that can be replayed. It never changes, and every log begins with it.
     pub const OLDEST: Self = Self(4);
+    /// The version of the previous release, and the oldest at which a cluster runs. A leader switches to it before it
+    /// proposes anything else.
+    pub const PREVIOUS: Self = Self(10);
     /// The newest version that this program reads and writes.
-    pub const NEWEST: Self = Self(10);
+    pub const NEWEST: Self = Self(11);
 
     /// Returns true if this program reads and writes this version.
     pub fn is_known(self) -> bool {
@@ -50,8 +56,8 @@ impl FormatVersion {
     }
 
     /// Returns true if this version has the change behind a gate.
-    pub const fn has(self, gate: Gate) -> bool {
-        self.0 >= gate.version().0
+    pub fn has(self, gate: impl Into<Self>) -> bool {
+        self >= gate.into()
     }
 }
 

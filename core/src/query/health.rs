@@ -94,9 +94,6 @@ pub struct Condition {
     pub cause: Option<ScheduleName>,
 }
 
-/// The released name of [`Condition`].
-pub type Trouble = Condition;
-
 impl Condition {
     const fn new(reason: Reason, since: Timestamp) -> Self {
         Self { reason, since, firing: None, cause: None }

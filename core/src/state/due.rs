@@ -21,7 +21,7 @@ use crate::model::firing::{ConcurrencyGroup, Firing, FiringId, FiringKind, Phase
 use crate::model::queue::QueueSettings;
 use crate::model::schedule::{Schedule, ScheduleState};
 use crate::model::secret::Secret;
-use crate::primitives::format::{FormatVersion, Gate};
+use crate::primitives::format::{FormatVersion, ReplayGate};
 use crate::primitives::id::{BackfillId, LogIndex, RerunNumber, ScheduleUid};
 use crate::primitives::time::Timestamp;
 use queued::{QueueKey, Requirement};
@@ -63,7 +63,7 @@ pub struct DueIndex {
     queued: QueueIndex,
     /// The numbers of waiting webhooks in queues, by schedule, queue and host.
     queued_webhooks: OrdMap<(ScheduleUid, Arc<str>, SmolStr), WaitingCounts>,
-    /// Whether webhooks count towards the limits of their key and their namespace in a queue ([`Gate::SharedQueues`]).
+    /// Whether webhooks count towards the limits of their key and their namespace in a queue (`ReplayGate::SharedQueues`).
     shares_limits: bool,
     /// Firings that are blocked by earlier ones, in the order of their decision.
     blocked: OrdSet<(ConcurrencyGroup, LogIndex, FiringId)>,
@@ -84,8 +84,8 @@ impl DueIndex {
     }
 
     /// Sets the format of the state. The index must not contain a webhook in a queue.
-    pub(crate) const fn set_format(&mut self, format: FormatVersion) {
-        self.shares_limits = format.has(Gate::SharedQueues);
+    pub(crate) fn set_format(&mut self, format: FormatVersion) {
+        self.shares_limits = format.has(ReplayGate::SharedQueues);
     }
 
     /// Adds a schedule. If it is in the index already, call [`DueIndex::remove`] first.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::MachineState;
 use crate::collections::fair_share::Keyed;
 use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, MayHaveRun, RunsFor};
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::time::Timestamp;
 
@@ -82,7 +82,7 @@ impl MachineState {
     /// and no later attempt has started.
     pub fn continues_until(&self, firing: FiringId, attempt: AttemptNumber) -> Option<Timestamp> {
         let deadline = match self.firing(firing) {
-            _ if !self.has(Gate::LateReports) => None,
+            _ if !self.has(ReplayGate::LateReports) => None,
             _ if self.may_be_orphaned(firing, attempt) => Some(Timestamp::NEVER),
             Some(live) => (live.has_lost(attempt) && live.may_outlive_lease()).then(|| live.deadline()),
             None => self.lost.get((firing, attempt))?.continues_until,

@@ -8,7 +8,7 @@ use imbl::OrdMap;
 use super::MachineState;
 use crate::model::namespace::{Limits, Quota, Recipients, Usage};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::time::{Span, Timestamp};
 
@@ -72,9 +72,9 @@ impl MachineState {
             return quota.has_all_firings();
         }
         let target = &schedule.definition.target;
-        let queue = if self.has(Gate::SharedQueues) { target.limiting_queue() } else { target.queue() };
+        let queue = if self.has(ReplayGate::SharedQueues) { target.limiting_queue() } else { target.queue() };
         let Some(queue) = queue else { return false };
-        self.has(Gate::QueueLimitPerNamespace)
+        self.has(ReplayGate::QueueLimitPerNamespace)
             && schedule.unfinished > 0
             && self.due.queued().waiting_of(queue, schedule.name.namespace()) >= self.capacities.queued
             && self

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::MachineState;
 use crate::model::firing::{Firing, FiringId};
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::time::{Span, Timestamp};
 
@@ -90,7 +90,7 @@ pub fn owner(state: &MachineState, uid: ScheduleUid, request: Request) -> Owner<
     let open = || state.live_firings_of(uid).filter(|firing| firing.definition.target.ping().is_some());
     let started = || open().filter(|firing| firing.lease().is_some());
     let waiting = || open().filter(|firing| firing.lease().is_none());
-    if !state.has(Gate::PingRuns) {
+    if !state.has(ReplayGate::PingRuns) {
         let oldest = started().next().filter(|_| request.is_result);
         return oldest.or_else(|| waiting().next_back()).map_or(Owner::Unexpected, Owner::Firing);
     }
@@ -146,7 +146,7 @@ pub(crate) fn absence(state: &MachineState, firing: &Firing, grace: Span) -> Str
         Some(early) if early <= NEARLY => {
             format!("{error}; one came {early} before the scheduled time, so check the clock of the job")
         }
-        Some(early) if early <= ZONES_APART && was_last && state.has(Gate::EarlyPings) => {
+        Some(early) if early <= ZONES_APART && was_last && state.has(ReplayGate::EarlyPings) => {
             let early = Span::from_secs((early.as_millis() + 30_000) / 60_000 * 60);
             format!("{error}; the last one came {early} before the scheduled time, so check the time zone")
         }

@@ -117,9 +117,6 @@ pub struct MissedWork {
     pub was_late: Since<8, bool>,
 }
 
-/// The released name of [`MissedWork`].
-pub type Arrears = MissedWork;
-
 /// Work that was lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
@@ -145,9 +142,6 @@ pub struct ScheduleProblem {
     /// The log entry that last confirmed it.
     pub confirmed: LogIndex,
 }
-
-/// The released name of [`ScheduleProblem`].
-pub type Problem = ScheduleProblem;
 
 /// A problem of the cluster itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -182,11 +176,6 @@ impl Problems {
     /// Returns the work that a schedule has missed since its last success.
     pub fn missed_work_of(&self, uid: ScheduleUid) -> Option<&MissedWork> {
         self.missed.get(&uid)
-    }
-
-    /// The released name of [`Problems::missed_work_of`].
-    pub fn arrears_of(&self, uid: ScheduleUid) -> Option<&MissedWork> {
-        self.missed_work_of(uid)
     }
 
     /// Returns the reported problem of a schedule.

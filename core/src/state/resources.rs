@@ -16,7 +16,7 @@ use crate::model::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::model::queue::{Queue, QueueSettings};
 use crate::model::schedule::Schedule;
 use crate::model::token::Token;
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::{BackfillId, ScheduleUid};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -126,7 +126,7 @@ impl MachineState {
     /// a schedule would get at most 1,000 a second. It is not possible with `deliver: every_worker` or in a recovery
     /// window, because the firings for the workers and the timers of a restore already use the run numbers.
     pub(crate) fn can_share_time(&self, follow_up: &FollowUp, follower: &Schedule, at: Timestamp) -> bool {
-        self.has(Gate::SharedFollowUpTimes)
+        self.has(ReplayGate::SharedFollowUpTimes)
             && !matches!(follow_up.next, FollowUpAction::Join { .. })
             && !follower.definition.target.is_for_every_worker()
             && self.gap.as_ref().is_none_or(|gap| gap.until < at)
@@ -144,7 +144,7 @@ impl MachineState {
     /// Returns the schedule that a name in `on_success` or `on_failure` stands for. That includes a task that had the
     /// name.
     pub fn follower_named(&self, name: &ScheduleName) -> Option<&Arc<Schedule>> {
-        let follows_renames = self.has(Gate::FollowUpsByUid) && !mutant::is_on(Mutant::FollowUpByName);
+        let follows_renames = self.has(ReplayGate::FollowUpsByUid) && !mutant::is_on(Mutant::FollowUpByName);
         if follows_renames { self.named_now_or_before(name) } else { self.named(name) }
     }
 
@@ -156,8 +156,10 @@ impl MachineState {
 
     /// Returns the schedules that the follow-ups of a definition name now, if there are any.
     pub(crate) fn followers_of(&self, definition: &Definition) -> Option<Box<Followers>> {
-        let names =
-            definition.actions().filter_map(Action::schedule).filter(|_| self.has(Gate::FollowUpsByUid));
+        let names = definition
+            .actions()
+            .filter_map(Action::schedule)
+            .filter(|_| self.has(ReplayGate::FollowUpsByUid));
         let found: Vec<_> =
             names.filter_map(|name| Some((name.clone(), self.follower_named(name)?.uid))).collect();
         (!found.is_empty()).then(|| Box::new(Followers(found)))

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::MachineState;
 use crate::model::event::LedgerDigest;
-use crate::primitives::format::{FormatVersion, Gate};
+use crate::primitives::format::FormatVersion;
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::Timestamp;
 
@@ -50,8 +50,14 @@ impl MachineState {
         self.format_level
     }
 
+    /// Returns the format version at which a leader accepts commands, as far as this state knows. It is ahead of
+    /// [`Self::format_level`] while a node replays the start of its log.
+    pub fn proposal_format(&self) -> FormatVersion {
+        self.format_level.max(FormatVersion::PREVIOUS)
+    }
+
     /// Returns true if the log has reached the format version of this gate.
-    pub const fn has(&self, gate: Gate) -> bool {
+    pub fn has(&self, gate: impl Into<FormatVersion>) -> bool {
         self.format_level.has(gate)
     }
 }

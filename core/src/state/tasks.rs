@@ -11,7 +11,7 @@ use crate::model::firing::Firing;
 use crate::model::follow_up::{FollowUp, FollowUpAction};
 use crate::model::schedule::Schedule;
 use crate::model::task::{Settings, Work, with_handler};
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::ScheduleUid;
 
 impl MachineState {
@@ -31,7 +31,7 @@ impl MachineState {
     /// Returns true if `apply` does not prune a schedule. Before format version 6, it knows only of timers.
     pub(crate) fn is_spared(&self, uid: ScheduleUid) -> bool {
         let work = self.schedule(uid).and_then(|schedule| self.work_of(schedule));
-        work.is_some_and(|work| work == Work::Timers || self.has(Gate::TasksKeptWhileBusy))
+        work.is_some_and(|work| work == Work::Timers || self.has(ReplayGate::TasksKeptWhileBusy))
     }
 
     /// Returns the schedule with this name, or else the one that had it before a rename.
@@ -83,7 +83,7 @@ impl MachineState {
     pub(crate) fn rename(&mut self, uid: ScheduleUid, to: &ScheduleName) {
         let Some(before) = self.schedule(uid).cloned() else { return };
         self.release_incident_name(uid);
-        if self.has(Gate::IncidentNamesKept) && self.has_open_alert(uid) {
+        if self.has(ReplayGate::IncidentNamesKept) && self.has_open_alert(uid) {
             self.problems.incident_names.0.entry(uid).or_insert_with(|| before.name.clone());
         }
         // The due index has the name beside each firing.
@@ -96,7 +96,7 @@ impl MachineState {
         self.callers.remove(uid, &before.name, &before.definition);
         self.callers.insert(uid, to, &before.definition);
         self.former_names.rename(uid, &before.name, to);
-        if self.has(Gate::ScheduleRenames) {
+        if self.has(ReplayGate::ScheduleRenames) {
             self.windows.rename(&before.name, to, self.clock());
         }
         for letter in self.dead_letters.of(uid).cloned().collect::<Vec<_>>() {
@@ -107,7 +107,7 @@ impl MachineState {
 
     /// Lets the results that renamed schedules have had count for the schedules that run after their new names.
     pub(crate) fn rename_upstream_results(&mut self, new_names: &NewNames<'_>) {
-        if new_names.is_empty() || !self.has(Gate::RenamesInSets) {
+        if new_names.is_empty() || !self.has(ReplayGate::RenamesInSets) {
             return;
         }
         self.joins.rename(new_names);

@@ -7,7 +7,7 @@ use imbl::OrdMap;
 use super::MachineState;
 use crate::model::firing::Firing;
 use crate::model::timer::{TimerLimits, TimerSet};
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -57,7 +57,8 @@ impl MachineState {
     /// firings count too, or a queue without a worker would fill the memory of every node.
     pub fn exceeded_byte_quota(&self, namespace: &str, added: u64, limits: TimerLimits) -> Option<String> {
         // Older format levels lack two of these checks, and every node must apply the log as its cluster's level does.
-        let counts_payloads = self.has(Gate::PayloadQuotas) && !mutant::is_on(Mutant::PayloadsNotCounted);
+        let counts_payloads =
+            self.has(ReplayGate::PayloadQuotas) && !mutant::is_on(Mutant::PayloadsNotCounted);
         let payloads = Some(&self.payload_usage).filter(|_| counts_payloads);
         let waiting = payloads.map_or(0, |payloads| payloads.bytes_of(namespace));
         let own = self.timer_usage.bytes_of(namespace) + waiting + added;
@@ -67,7 +68,7 @@ impl MachineState {
         } else if own > limits.namespace {
             let max = limits.namespace >> 10;
             format!("the namespace {namespace} has reached timers.max_namespace_size, {max} KiB")
-        } else if self.has(Gate::FairShares) && limits.crowds_out_others(own, all) {
+        } else if self.has(ReplayGate::FairShares) && limits.crowds_out_others(own, all) {
             format!("the rest of timers.max_size is for namespaces with fewer timers than {namespace}")
         } else {
             return None;

@@ -10,7 +10,7 @@ use super::MachineState;
 use crate::model::definition::{Definition, DeliverTo, WorkerSelection};
 use crate::model::queue::Namespaces;
 use crate::model::schedule::Schedule;
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 
 /// A queue, and the workers that schedules select in it.
 pub type WorkerGroup = (Arc<str>, Arc<WorkerSelection>);
@@ -109,7 +109,7 @@ impl MachineState {
     ) -> (usize, usize) {
         let from_queue = || groups.range((queue.clone(), Arc::default())..).map(|(group, _)| group);
         let all = || from_queue().take_while(|(other, _)| other == queue).map(|(_, selection)| selection);
-        if !self.has(Gate::HandlerLimit) {
+        if !self.has(ReplayGate::HandlerLimit) {
             return (all().count(), 0);
         }
         let mut kinds: Vec<_> = all().map(|selection| (&selection.labels, selection.deliver)).collect();

@@ -8,7 +8,7 @@ use super::{ScheduleRef, Verifier};
 use crate::model::definition::ScheduleName;
 use crate::model::event::{AfterAttempt, Event, EventRow};
 use crate::model::firing::{FiringId, FiringResult};
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::Timestamp;
 use crate::recurrence::period::Period;
@@ -66,7 +66,7 @@ impl Verifier {
             Event::Defined { uid, name, definition, .. }
             | Event::ScheduleCheckpoint { uid, name, definition, .. } => {
                 let follows_renames =
-                    self.checker.format.is_none_or(|format| format.has(Gate::RenamesInSets));
+                    self.checker.format.is_none_or(|format| format.has(ReplayGate::RenamesInSets));
                 if let Some(known) = self.schedules.get(uid).filter(|it| follows_renames && it.name != *name)
                 {
                     self.joins.rename(*uid, &known.name, name);

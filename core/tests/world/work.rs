@@ -184,7 +184,7 @@ impl World {
 fn random_result(rng: &mut Rng) -> AttemptResult {
     match rng.below(8) {
         0 => AttemptResult::Retry { not_before: None },
-        1 => AttemptResult::FAILED,
+        1 => AttemptResult::Failed,
         2 => AttemptResult::TimedOut,
         3 => AttemptResult::Stopped,
         _ => AttemptResult::Succeeded,

@@ -20,7 +20,6 @@ use campanile_api::verify::{ChainBreak, ChainHead, ChainReport, VerifyFailure, V
 use campanile_core::id::LogIndex;
 use campanile_core::time::Timestamp;
 use campanile_core::verify::{Counts, Report, RowPosition, Scope, Verifier, Violation};
-use campanile_raft::prerelease::{self, WRITTEN_BEFORE_RELEASE};
 use campanile_raft::versioned as bytes;
 use campanile_storage::StorageError;
 use campanile_storage::archive::{ArchiveError, ArchiveErrorKind, ArchiveReader, CheckedRow};
@@ -140,18 +139,10 @@ impl VerifyResult {
     }
 }
 
-/// Why a pass has no result.
+/// The caller has cancelled a pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum VerifyAborted {
-    /// The caller has cancelled it.
-    #[error("the verification was interrupted")]
-    Cancelled,
-    /// The rows have a layout from before the first release.
-    #[error(
-        "it {WRITTEN_BEFORE_RELEASE}: verify it with that version; docs/operations/upgrade.md says how to move to this one"
-    )]
-    Prerelease,
-}
+#[error("the verification was interrupted")]
+pub struct VerifyAborted;
 
 /// Verifies everything that a source contains. Calls `on_progress` with the progress from time to time, and aborts if
 /// it returns `false`. Blocks, and uses two threads: the current one and a new one.
@@ -207,9 +198,6 @@ fn check_batches(
                         &decoded,
                     );
                 }
-                Err(_) if chain.is_intact() && prerelease::is_row(&row.body) => {
-                    return Err(VerifyAborted::Prerelease);
-                }
                 Err(error) => chain.add_undecodable_row(row.position, &error.to_string()),
             }
         }
@@ -217,7 +205,7 @@ fn check_batches(
             chain.add_read_error(why);
         }
         if !on_progress(batch.progress) {
-            return Err(VerifyAborted::Cancelled);
+            return Err(VerifyAborted);
         }
     }
     chain.end();

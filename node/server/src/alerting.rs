@@ -48,7 +48,7 @@ use campanile_api::mask::Mask;
 use campanile_api::notify::{Notify, NotifyMessage, NotifyTestResponse, NotifyTestResult, Recipients};
 use campanile_core::command::{IncidentChange, Operation, UpdateIncidents};
 use campanile_core::definition::{Channel, NotifySettings};
-use campanile_core::format::{Gate, Needs};
+use campanile_core::format::Needs;
 use campanile_core::id::ScheduleUid;
 use campanile_core::incident::{ChannelId, IncidentId};
 use campanile_core::machine::Machine;
@@ -293,7 +293,7 @@ impl Notifier {
         let accepted = recipients.iter().zip(&items).filter(|(_, result)| result.error.is_none());
         let changes: Vec<_> =
             accepted.flat_map(|(recipient, _)| refusals::ended(machine, recipient)).collect();
-        (NotifyTestResponse { source: source.map(str::to_owned), items }, commands(machine, &changes))
+        (NotifyTestResponse { source: source.map(str::to_owned), items }, commands(&changes))
     }
 
     /// Sends JSON. A response with one of the `permanent` statuses is not worth another try.
@@ -397,21 +397,13 @@ impl From<String> for SendError {
     }
 }
 
-/// Returns true if the format version of the cluster stores incidents. Until then, nothing flaps or shares a page.
-fn stores_incidents(machine: &Machine) -> bool {
-    machine.has(Gate::Incidents)
-}
-
 /// Returns true if PagerDuty hears of a schedule through pages, and not through its notices.
 fn has_pages(view: &Machine, uid: ScheduleUid) -> bool {
-    stores_incidents(view) && uid != Notice::CLUSTER && !view.problems().incidents().unrecorded.contains(&uid)
+    uid != Notice::CLUSTER && !view.problems().incidents().unrecorded.contains(&uid)
 }
 
 /// Splits changes into log entries.
-fn commands(machine: &Machine, changes: &[IncidentChange]) -> Vec<Operation> {
-    if !stores_incidents(machine) {
-        return Vec::new();
-    }
+fn commands(changes: &[IncidentChange]) -> Vec<Operation> {
     let is_small = |change: &IncidentChange| {
         !matches!(change, IncidentChange::Trigger(..) | IncidentChange::Repeat { .. })
     };

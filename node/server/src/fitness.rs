@@ -7,8 +7,7 @@
 //!                                                              └──────> Fitness <─────┘
 //!                              readiness · leadership · attempts · writes of secrets · cluster status
 //! ```
-//! Each node evaluates itself, so all nodes show the same reason. A node of an earlier release does not, and the others
-//! evaluate it from what they can observe.
+//! Each node evaluates itself, so all nodes show the same reason.
 //!
 //! An unfit node fails its readiness check, but it hands over the leadership and the attempts only to a node that is
 //! **fitter**. So a fault that affects all nodes stops no work that they can still do, and the leadership cannot move
@@ -23,6 +22,7 @@ use std::sync::Arc;
 
 use campanile_api::ledger::hex;
 use campanile_api::time::Rfc3339;
+use campanile_core::format::FormatVersion;
 use campanile_core::id::NodeId;
 use campanile_core::time::{Span, Timestamp};
 use campanile_raft::AwaitedSnapshot;
@@ -87,11 +87,11 @@ pub enum Verdict {
 /// What a node reports about itself when it is polled.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Statement {
-    /// Its own verdict. `None` from a node of an earlier release.
-    pub verdict: Option<Verdict>,
+    /// Its own verdict.
+    pub verdict: Verdict,
     /// The ids of its keys for secrets. The first one encrypts.
     pub secret_keys: Vec<String>,
-    /// Its settings that must be the same on all nodes. Empty from a node of an earlier release.
+    /// Its settings that must be the same on all nodes.
     pub settings: SharedSettings,
     /// The free bytes on its disk, if it watches them.
     pub free_disk: Option<u64>,
@@ -129,6 +129,8 @@ pub struct FitnessSource(Arc<dyn Fn() -> Arc<Fitness> + Send + Sync>);
 pub(crate) struct Facts {
     /// False if it lacks what the leader had committed some seconds ago.
     pub(crate) is_caught_up: bool,
+    /// The format version of its state.
+    pub(crate) format: FormatVersion,
     /// The number of committed entries that it lacks.
     pub(crate) lag: u64,
     /// The snapshot that it waits for.
@@ -393,7 +395,7 @@ fn node_names(nodes: &[NodeId]) -> String {
 fn check_data(node: &NodeFitness, facts: &Facts) -> Option<Unfit> {
     let (cause, state) = match node.is_voter {
         false => (Cause::Learner, "it does not vote yet"),
-        true if !facts.is_caught_up || facts.lag > MAX_LAG => {
+        true if !facts.is_caught_up || facts.format < FormatVersion::PREVIOUS || facts.lag > MAX_LAG => {
             (Cause::Behind, "it has not caught up with a leader")
         }
         true => return None,

@@ -16,7 +16,6 @@ use campanile_core::attempt::AttemptResult;
 use campanile_core::command::{Fire, Tick};
 use campanile_core::event::SkipReason;
 use campanile_core::firing::FiringKind;
-use campanile_core::format::Since;
 use campanile_core::reply::TickResult;
 use campanile_core::time::{Span, Timestamp};
 use prometheus_client::encoding::{EncodeLabelSet, prometheus_text, text};
@@ -234,24 +233,11 @@ impl Metrics {
         self.fired.get_or_create(&ByKind { kind: "scheduled" }).inc_by(fired - caught_up);
         self.fired.get_or_create(&ByKind { kind: "catch_up" }).inc_by(caught_up);
         self.fired.get_or_create(&ByKind { kind: "timer" }).inc_by(ticked.timers.0.into());
-        let skip = |reason: SkipReason, count| {
-            _ = self.skipped.get_or_create(&ByReason { reason: reason.as_str() }).inc_by(count)
-        };
-        if ticked.skipped_by_reason != Since::default() {
-            return SkipReason::ALL
-                .into_iter()
-                .zip(ticked.skipped_by_reason.0)
-                .for_each(|(reason, count)| skip(reason, count));
+        if ticked.skipped > 0 {
+            for (reason, count) in SkipReason::ALL.into_iter().zip(ticked.skipped_by_reason.0) {
+                self.skipped.get_or_create(&ByReason { reason: reason.as_str() }).inc_by(count);
+            }
         }
-        // Before format version 6, the reply names only two reasons.
-        let planned_skips =
-            || decisions().flat_map(|decision| &decision.skips).filter(|_| ticked.skipped > 0);
-        planned_skips().for_each(|planned| skip(planned.reason, planned.count));
-        skip(SkipReason::Backlog, ticked.backlog);
-        skip(SkipReason::NoWorker, ticked.no_worker);
-        let named =
-            planned_skips().map(|planned| planned.count).sum::<u64>() + ticked.backlog + ticked.no_worker;
-        skip(SkipReason::Overlap, ticked.skipped.saturating_sub(named));
     }
 
     /// Counts firings that a user or a backfill requested. `record_tick` counts all others.
@@ -275,7 +261,7 @@ impl Metrics {
             AttemptResult::Succeeded => "succeeded",
             AttemptResult::Retry { .. } => "retry",
             AttemptResult::TimedOut => "timed_out",
-            AttemptResult::FAILED => "refused",
+            AttemptResult::Failed => "refused",
             AttemptResult::Gone => "gone",
             AttemptResult::NotSent => "not_sent",
             AttemptResult::Stopped => "stopped",

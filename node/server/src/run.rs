@@ -106,6 +106,7 @@ impl From<StartError> for ServeError {
             StartError::Configuration(_)
             | StartError::OtherCluster { .. }
             | StartError::Prerelease(_)
+            | StartError::OutdatedPeer(_)
             | StartError::Restore(_)
             | StartError::Removed
             | StartError::Format(_) => Self::Usage(error_chain(&error)),

@@ -305,12 +305,12 @@ impl Service {
         queue.try_run(move || work(&service)).await
     }
 
-    /// Waits until a new cluster has raised its format version, because it starts with the oldest one, which could
-    /// refuse the first write. A cluster with older nodes never raises it, so the wait ends 2 seconds after the
+    /// Waits until a new cluster has raised its format version, because it starts with the previous one, which
+    /// could refuse the first write. A cluster with older nodes never raises it, so the wait ends 2 seconds after the
     /// election.
     pub(crate) async fn wait_for_first_format(&self) {
         const MAX_WAIT: Span = Span::from_secs(2);
-        let is_raised = |machine: &Machine| machine.format_level() > FormatVersion::OLDEST;
+        let is_raised = |machine: &Machine| machine.format_level() == FormatVersion::NEWEST;
         let machine = self.cluster.state();
         if !is_raised(&machine) && machine.schedule_count() == 0 && self.cluster.raises_format() {
             let left = (machine.current_leader().since + MAX_WAIT).since(self.now()).min(MAX_WAIT);

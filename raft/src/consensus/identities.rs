@@ -6,7 +6,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use campanile_core::command::{Operation, RecordIdentities};
-use campanile_core::format::{Gate, Needs};
+use campanile_core::format::Needs;
 use campanile_core::id::NodeId;
 use campanile_core::machine::Machine;
 use openraft::async_runtime::WatchReceiver;
@@ -45,9 +45,6 @@ pub(crate) async fn run(inner: Weak<Inner>, mut stored: DiskIds) {
 
 /// Returns the command that records the ids, if they have changed.
 fn due(inner: &Inner, machine: &Machine) -> Option<Operation> {
-    if !machine.has(Gate::DiskIdentities) {
-        return None;
-    }
     let known = machine.identities();
     let members = inner.raft.server_metrics().borrow_watched().membership_config.clone();
     let disk_of = |node: NodeId| {

@@ -1,5 +1,5 @@
 //! Probes the other members every second. Adapts the timeouts to their round trips, and logs when a member is lost or
-//! returns.
+//! returns. Stops this node beside a member whose release is too old.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -34,6 +34,9 @@ pub(crate) async fn run(inner: Weak<Inner>) {
     for purpose in PURPOSES.into_iter().cycle() {
         let Some(inner) = inner.upgrade() else { return };
         probe_all(&inner, if is_far { purpose } else { Purpose::Forward }, TIMEOUT).await;
+        if inner.context.stop_beside_outdated_peer().is_err() {
+            return;
+        }
         let status = status::collect(&inner);
         is_far = adapt(&inner, &status) > FAR;
         log.update(&status);

@@ -29,19 +29,19 @@ pub const FROM_ADDRESS: HeaderName = HeaderName::from_static("campanile-from-add
 pub const TO: HeaderName = HeaderName::from_static("campanile-to");
 /// The wall clock of the responding node, in milliseconds.
 pub const CLOCK: HeaderName = HeaderName::from_static("campanile-clock");
-/// The version of the responding node's tz data. Omitted if it is unknown, and by older versions.
+/// The version of the responding node's tz data. Omitted if it is unknown.
 pub const TZ: HeaderName = HeaderName::from_static("campanile-tz");
-/// The newest format version that the responding node can read. Like [`TZ`], it may be omitted.
+/// The newest format version that the responding node can read. Every release sends it.
 pub const MAX_FORMAT_VERSION: HeaderName = HeaderName::from_static("campanile-max-format");
 /// The format version that the responding node's machine writes. Omitted until its disk is read.
 pub const FORMAT_VERSION: HeaderName = HeaderName::from_static("campanile-format");
 /// When the certificate of the responding node expires, in milliseconds. Omitted without TLS.
 pub const CERTIFICATE_EXPIRES_AT: HeaderName = HeaderName::from_static("campanile-certificate-expires-at");
-/// The index of the last entry in the log of the responding node. Omitted until it runs, and by the first release.
+/// The index of the last entry in the log of the responding node. Omitted until it runs.
 pub const LOG_END: HeaderName = HeaderName::from_static("campanile-log-end");
 /// The index of an entry that is committed and on its disk. Only in the response to `hello`.
 pub const LOG_KEPT: HeaderName = HeaderName::from_static("campanile-log-kept");
-/// The longest recent write to the log of the responding node, in milliseconds. Omitted by releases up to 0.2.0.
+/// The longest recent write to the log of the responding node, in milliseconds.
 pub const WRITE_LATENCY: HeaderName = HeaderName::from_static("campanile-write-latency");
 /// The id of the responding node, or 0 if it has none.
 pub const NODE: HeaderName = HeaderName::from_static("campanile-node");
@@ -188,7 +188,7 @@ pub enum Mismatch {
 
 /// The random ids that this node knows, which are compared in each request and response. Both sides send the ids of
 /// their cluster and their disk. A request also has the disk id that the log records for its receiver, so it is enough
-/// that one side knows the ids. A node of the first release sends none.
+/// that one side knows the ids.
 #[derive(Debug, Default)]
 pub struct KnownIds {
     disk: OnceLock<RandomId>,

@@ -10,10 +10,9 @@ use bytes::Bytes;
 use campanile_storage::StorageError;
 use campanile_storage::ledger::{Digest, LedgerReader, Position};
 use futures_util::future::BoxFuture;
-use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
-use super::client::{CallError, PeerClient, Target};
+use super::client::{PeerClient, Target};
 use super::{Purpose, message, path};
 use crate::state_hash::StateHash;
 use crate::types::Peer;
@@ -100,17 +99,10 @@ pub(crate) fn fetcher(client: Arc<PeerClient>) -> FetchDigest {
     })
 }
 
-/// Requests the summary of a member. Returns `None` if its release has none.
-pub(crate) async fn fetch_summary(
-    client: &PeerClient,
-    (node, peer): &(u64, Peer),
-) -> Result<Option<ReplicaSummary>, CallError> {
+/// Requests the summary of a member. Returns `None` without a valid response.
+pub(crate) async fn fetch_summary(client: &PeerClient, (node, peer): &(u64, Peer)) -> Option<ReplicaSummary> {
     let target = Target { address: peer.peer_address.clone(), node: *node };
-    match client
-        .request(&target, Purpose::Forward, path::REPLICA_SUMMARY, Bytes::new(), SUMMARY_TIMEOUT)
-        .await
-    {
-        Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(None),
-        response => Ok(message::decode(&response?).ok()),
-    }
+    let request =
+        client.request(&target, Purpose::Forward, path::REPLICA_SUMMARY, Bytes::new(), SUMMARY_TIMEOUT);
+    message::decode(&request.await.ok()?).ok()
 }

@@ -323,19 +323,13 @@ fn head(bytes: &[u8]) -> Result<Head, CodecError> {
 /// Encodes the note in the archive of a snapshot: the vote of the leader, and the head at which its ledger begins. The
 /// rows of the archive may begin later. Without `base` the archive must have all rows, and the note has the layout that
 /// every release reads.
-pub fn snapshot_note_bytes(vote: &Vote, base: Option<Head>) -> Bytes {
-    match base {
-        Some(base) => encode(&SnapshotNote { vote: vote.into(), base: base.to_bytes().to_vec() }),
-        None => encoding::encode_vote(vote),
-    }
+pub fn snapshot_note_bytes(vote: &Vote, base: Head) -> Bytes {
+    encode(&SnapshotNote { vote: vote.into(), base: base.to_bytes().to_vec() })
 }
 
-pub fn snapshot_note(bytes: &[u8]) -> Result<(Vote, Option<Head>), CodecError> {
-    if let Ok(vote) = encoding::decode_vote(bytes) {
-        return Ok((vote, None));
-    }
+pub fn snapshot_note(bytes: &[u8]) -> Result<(Vote, Head), CodecError> {
     let SnapshotNote { vote, base } = decode(bytes)?;
-    Ok((vote.into(), Some(head(&base)?)))
+    Ok((vote.into(), head(&base)?))
 }
 
 pub fn snapshot_response_bytes(response: &SnapshotResponse<TypeConfig>) -> Bytes {

@@ -78,6 +78,18 @@ impl PeerClock {
     }
 }
 
+/// A peer whose release cannot run at [`FormatVersion::PREVIOUS`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "node {node} runs a release with format version {max_format}, and this release runs only beside those with {} or \
+     newer: stop all nodes and start them with this release, or upgrade node by node through each release in between",
+    FormatVersion::PREVIOUS
+)]
+pub struct OutdatedPeer {
+    node: NodeId,
+    max_format: FormatVersion,
+}
+
 /// The latest reports of all peers.
 #[derive(Debug, Default)]
 pub struct Peers(Mutex<Reports>);
@@ -164,6 +176,19 @@ impl Peers {
         })
     }
 
+    /// Fails if a peer has recently reported a release that the switch to [`FormatVersion::PREVIOUS`] would stop.
+    pub fn check_releases(&self, now: Instant) -> Result<(), OutdatedPeer> {
+        for (&node, peer) in &self.lock().peers {
+            if let Some((max_format, received)) = peer.max_format
+                && max_format < FormatVersion::PREVIOUS
+                && now.saturating_duration_since(received) <= FRESH
+            {
+                return Err(OutdatedPeer { node, max_format });
+            }
+        }
+        Ok(())
+    }
+
     fn lock(&self) -> MutexGuard<'_, Reports> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -239,8 +264,7 @@ impl Contact {
         self.round_trips.iter().flatten().min().copied()
     }
 
-    /// Records the report of its log in a response. `kept_before` was known when the request was sent. The first
-    /// release reports nothing.
+    /// Records the report of its log in a response. `kept_before` was known when the request was sent.
     pub(crate) fn reported(
         &mut self,
         node: NodeId,
@@ -410,6 +434,17 @@ mod tests {
             None,
             "the first report is too old"
         );
+    }
+
+    #[test]
+    fn only_a_running_peer_before_the_previous_release_is_refused() {
+        let (peers, start) = (Peers::default(), Instant::now());
+        peers.record_max_format_version(NodeId(3), FormatVersion::PREVIOUS, start);
+        assert_eq!(peers.check_releases(start), Ok(()));
+        let max_format = FormatVersion(FormatVersion::PREVIOUS.0 - 1);
+        peers.record_max_format_version(PEER, max_format, start);
+        assert_eq!(peers.check_releases(start), Err(OutdatedPeer { node: PEER, max_format }));
+        assert_eq!(peers.check_releases(start + FRESH * 2), Ok(()), "it has stopped responding");
     }
 
     #[test]

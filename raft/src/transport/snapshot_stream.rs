@@ -7,8 +7,6 @@
 //!                                          <──    I have these heads: in my ledger, and from an interrupted transfer
 //!     the snapshot, and the rows after the furthest head that is also mine   ──>
 //! ```
-//! A follower of an older release does not know the offer, and a leader of one does not make it. All rows are sent
-//! then.
 //!
 //! Files are read and written on blocking threads, with only a few chunks in flight. So neither side holds
 //! the encoded snapshot in memory. A simulated process has no threads, so there all chunks wait in the channel until
@@ -27,7 +25,6 @@ use campanile_storage::ledger::Row;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt};
 use http_body_util::{BodyExt, StreamBody};
-use hyper::StatusCode;
 use hyper::body::Frame;
 use tokio::sync::{OwnedMutexGuard, mpsc};
 
@@ -66,20 +63,15 @@ pub(super) async fn send(
     let address = || target.address.clone();
     let broken = |why: &dyn std::error::Error| CallError::Broken { address: address(), why: why.to_string() };
     let opened = runtime::blocking(move || snapshot.open()).await.map_err(|error| broken(&error))?;
-    let snapshot = opened.map_err(|error| CallError::Withheld(error.to_string()))?;
+    let mut snapshot = opened.map_err(|error| CallError::Withheld(error.to_string()))?;
     precondition.check().await.map_err(CallError::Withheld)?;
     let offer = message::heads_bytes(&[snapshot.base, snapshot.end()]);
-    let (snapshot, base) =
-        match client.request(target, Purpose::Forward, path::SNAPSHOT_OFFER, offer, OFFER_TIMEOUT).await {
-            Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }) => (snapshot, None),
-            response => {
-                let heads = message::heads(&response?).map_err(|error| broken(&error))?;
-                let (base, mut snapshot) = (snapshot.base, snapshot);
-                let skipped =
-                    runtime::blocking(move || snapshot.skip_shared_rows(&heads).map(|()| snapshot)).await;
-                (skipped.map_err(|error| broken(&error))?.map_err(|error| broken(&error))?, Some(base))
-            }
-        };
+    let response =
+        client.request(target, Purpose::Forward, path::SNAPSHOT_OFFER, offer, OFFER_TIMEOUT).await?;
+    let heads = message::heads(&response).map_err(|error| broken(&error))?;
+    let base = snapshot.base;
+    let skipped = runtime::blocking(move || snapshot.skip_shared_rows(&heads).map(|()| snapshot)).await;
+    let snapshot = skipped.map_err(|error| broken(&error))?.map_err(|error| broken(&error))?;
     transfer.begin(snapshot.size());
     let body = body(message::snapshot_note_bytes(&vote, base), snapshot, Arc::downgrade(transfer));
     let mut response = std::pin::pin!(client.send(target, Purpose::Snapshot, path::SNAPSHOT, body));
@@ -175,7 +167,7 @@ fn read(source: &mut impl Read, snapshots: &SnapshotStore) -> io::Result<(Vote, 
     let (vote, base) = message::snapshot_note(archive.note()).map_err(io::Error::other)?;
     let (header, file) = snapshot.ok_or_else(|| io::Error::other("it contains no snapshot"))??;
     let from = archive.base();
-    let incoming = ReceivedSnapshot::assemble(snapshots, header, file, base.unwrap_or(from), from, || {
+    let incoming = ReceivedSnapshot::assemble(snapshots, header, file, base, from, || {
         page(&mut archive, snapshots.limits.page_bytes)
     })?;
     Ok((vote, incoming))

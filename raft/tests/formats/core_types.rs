@@ -44,6 +44,7 @@ impl Samples {
             8 => (version_8::commands(), version_8::rows()),
             9 => (version_9::commands(), version_9::rows()),
             10 => (version_10::commands(), Vec::new()),
+            11 => (Vec::new(), Vec::new()),
             _ => panic!("version {version} has no samples: add a module for them"),
         };
         Self { commands, rows, machine: None }

@@ -175,14 +175,12 @@ fn snapshot_offers_and_notes_keep_their_format() {
     );
     let offer = format!("0701000100000000000000{encoded}");
     golden(&vec![head], &offer, |heads| message::heads_bytes(heads), |bytes| message::heads(bytes).unwrap());
-    for (base, note) in [(None, VOTE.to_owned()), (Some(head), format!("07{}{encoded}", &VOTE[2..]))] {
-        golden(
-            &(vote(), base),
-            &note,
-            |(vote, base)| message::snapshot_note_bytes(vote, *base),
-            |bytes| message::snapshot_note(bytes).unwrap(),
-        );
-    }
+    golden(
+        &(vote(), head),
+        &format!("07{}{encoded}", &VOTE[2..]),
+        |(vote, base)| message::snapshot_note_bytes(vote, *base),
+        |bytes| message::snapshot_note(bytes).unwrap(),
+    );
 }
 
 #[test]

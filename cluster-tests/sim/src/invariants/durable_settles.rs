@@ -77,7 +77,7 @@ impl Invariant for DurableSettles {
 const fn word(verdict: AttemptResult) -> &'static str {
     match verdict {
         AttemptResult::Succeeded => "succeeded",
-        AttemptResult::FAILED => "failed",
+        AttemptResult::Failed => "failed",
         AttemptResult::Stopped => "cancelled",
         AttemptResult::Retry { .. } => "retry",
         AttemptResult::TimedOut => "timed_out",

@@ -13,7 +13,7 @@ use crate::model::event::{DISMISS_FAILURE, DISMISS_INCIDENT, Event};
 use crate::model::idempotency::RequestMeta;
 use crate::model::reply::{Rejection, Reply};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::ScheduleUid;
 use crate::state::MachineState;
 use crate::state::incident::{IncidentId, Member, MemberStatus, Subject};
@@ -151,7 +151,7 @@ pub(in crate::machine) fn dismiss(
 /// Dismisses the failure of a schedule if the discarded dead letter was its last one.
 pub(in crate::machine) fn dead_letter_discarded(cx: &mut ApplyContext<'_>, uid: ScheduleUid, by: &str) {
     let is_failing = cx.state.schedule(uid).is_some_and(|schedule| schedule.consecutive_failures > 0);
-    if cx.has(Gate::DiscardDismissesFailure) && is_failing && !cx.state.dead_letters.has_schedule(uid) {
+    if cx.has(ReplayGate::DiscardDismissesFailure) && is_failing && !cx.state.dead_letters.has_schedule(uid) {
         forget_failures(cx, uid, by);
     }
 }

@@ -6,7 +6,7 @@ use crate::model::definition::{CatchUp, CatchUpMode};
 use crate::model::event::{DropReason, SkipReason};
 use crate::model::firing::{Firing, FiringId};
 use crate::model::follow_up::{FollowUp, FollowUpAction};
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -65,7 +65,7 @@ pub(super) fn follow_up_dropped(cx: &mut ApplyContext<'_>, follow_up: &FollowUp,
     let Some(uid) = cx.state.follower(follow_up).map(|follower| follower.uid) else {
         // With `after`, the dependent schedule declares the dependency, so deleting it is not a loss for the upstream
         // one.
-        if cx.has(Gate::LostFollowUpAlerts) && matches!(follow_up.next, FollowUpAction::Trigger(_)) {
+        if cx.has(ReplayGate::LostFollowUpAlerts) && matches!(follow_up.next, FollowUpAction::Trigger(_)) {
             record_loss(
                 cx,
                 follow_up.from,
@@ -110,7 +110,7 @@ pub(in crate::machine) fn resumed(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
 
 /// Records that an alert about a late or skipped run is open, so that the next success resolves it.
 pub(super) fn alert_opened(cx: &mut ApplyContext<'_>, uid: ScheduleUid, is_late: bool) {
-    let is_late = is_late && cx.has(Gate::Incidents);
+    let is_late = is_late && cx.has(ReplayGate::Incidents);
     change(cx, uid, |missed| {
         missed.has_lapse = true;
         missed.was_late.0 |= is_late;
@@ -155,7 +155,7 @@ fn record_loss(cx: &mut ApplyContext<'_>, uid: ScheduleUid, new: Loss) {
 }
 
 fn change(cx: &mut ApplyContext<'_>, uid: ScheduleUid, change: impl FnOnce(&mut MissedWork)) {
-    if cx.has(Gate::Problems) && cx.state.schedule(uid).is_some() {
+    if cx.has(ReplayGate::Problems) && cx.state.schedule(uid).is_some() {
         cx.state.problems.change_missed_work(uid, change);
     }
 }

@@ -17,7 +17,7 @@ use crate::model::follow_up::FollowUp;
 use crate::model::maintenance::{Maintenance, MaintenanceKind};
 use crate::model::reply::Reply;
 use crate::model::schedule::{Schedule, ScheduleState};
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::{RerunNumber, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::notice::{About, Notice, ReportedNotice};
@@ -65,10 +65,10 @@ pub(in crate::machine) fn firing_ended(
             let was_missing = is_expected && expect_success(cx, uid);
             // Since version 6, the leader closes the problem when the schedule is healthy.
             if (failures > 0 || was_missing)
-                && !cx.has(Gate::Problems)
+                && !cx.has(ReplayGate::Problems)
                 && let Some(notice) = problem::notice_of(cx, uid, NoticeKind::Recovered)
             {
-                let in_a_row = Since(if !cx.has(Gate::FailureCountsInNotices) {
+                let in_a_row = Since(if !cx.has(ReplayGate::FailureCountsInNotices) {
                     0
                 } else if was_missing {
                     u32::MAX
@@ -108,7 +108,7 @@ pub(in crate::machine) fn output_reported(
 
 /// Reports a pause that no person asked for.
 pub(in crate::machine) fn paused_by_rule(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
-    if cx.has(Gate::Problems) {
+    if cx.has(ReplayGate::Problems) {
         report(cx, (uid, Reason::PausedByRule), None, None, (1, 0));
     }
 }
@@ -140,7 +140,7 @@ pub(in crate::machine) fn schedule_deleted(cx: &mut ApplyContext<'_>, uid: Sched
     caught_up(cx, uid, Span::ZERO);
     missed_work::forget(cx, uid);
     let away = cx.state.schedule(uid).and_then(|schedule| cx.state.roster.away_for(schedule).next().cloned());
-    if away.is_some() && cx.has(Gate::Problems) {
+    if away.is_some() && cx.has(ReplayGate::Problems) {
         add(cx, uid, NoticeKind::CaughtUp(Needs), None, away.as_ref(), 1);
     }
 }
@@ -178,7 +178,7 @@ pub(in crate::machine) fn times_skipped(
     let last = Some(FiringId { uid, scheduled_at: to, run: RerunNumber(0) });
     match reason {
         SkipReason::PausedGap | SkipReason::Coalesced | SkipReason::Superseded | SkipReason::Frozen(_) => {}
-        SkipReason::TooLate if cx.has(Gate::TooLateAlerts) => {
+        SkipReason::TooLate if cx.has(ReplayGate::TooLateAlerts) => {
             report(cx, (uid, Reason::TooLate), last, None, (count, 0))
         }
         SkipReason::Overlap
@@ -206,7 +206,7 @@ pub(in crate::machine) fn schedule_edited(cx: &mut ApplyContext<'_>, before: &Sc
         new.policy.expect_success_within.is_none_or(|within| Some(within) > old.policy.expect_success_within);
     let has_new_times = !new.has_times_of(old) || new.upstream() != old.upstream();
     let stays_missing = cx.state.is_missing(before.uid) && !allows_more_time && !has_new_times;
-    if !(stays_missing && cx.has(Gate::MissingSuccessOutlastsEdits)) {
+    if !(stays_missing && cx.has(ReplayGate::MissingSuccessOutlastsEdits)) {
         expect_success(cx, before.uid);
     }
 }
@@ -239,7 +239,7 @@ pub(in crate::machine) fn report_missing(cx: &mut ApplyContext<'_>) {
             cx.state.set_success_due(uid, resumed_at);
         } else if schedule.is_some_and(|schedule| match schedule.state {
             ScheduleState::Active | ScheduleState::Errored { .. } => true,
-            ScheduleState::Paused { .. } => cx.has(Gate::Problems) && schedule.is_paused_by_rule(),
+            ScheduleState::Paused { .. } => cx.has(ReplayGate::Problems) && schedule.is_paused_by_rule(),
             ScheduleState::Finished => false,
         }) {
             cx.state.set_success_due(uid, Some(Timestamp::NEVER));
@@ -275,7 +275,7 @@ pub(in crate::machine) fn workers_changed(
     names: &[Arc<str>],
 ) {
     let Some(notice) = problem::notice_of(cx, uid, kind) else { return };
-    let workers = Since(if cx.has(Gate::FailuresPerWorker) { names.to_vec() } else { Vec::new() });
+    let workers = Since(if cx.has(ReplayGate::FailuresPerWorker) { names.to_vec() } else { Vec::new() });
     problem::add(cx, Notice { workers, ..notice });
 }
 
@@ -289,9 +289,9 @@ fn report(
     (count, in_a_row): (u64, u32),
 ) {
     let Some(notice) = problem::notice_of(cx, uid, reason.event()) else { return };
-    let in_a_row = Since(if cx.has(Gate::FailureCountsInNotices) { in_a_row } else { 0 });
+    let in_a_row = Since(if cx.has(ReplayGate::FailureCountsInNotices) { in_a_row } else { 0 });
     let notice = Notice { firing, workers: problem::workers(cx, worker), count, in_a_row, ..notice };
-    if cx.has(Gate::Problems) {
+    if cx.has(ReplayGate::Problems) {
         problem::open(cx, notice, reason, cx.commit.at)
     } else {
         problem::add(cx, notice)

@@ -16,7 +16,7 @@ use crate::model::event::Event;
 use crate::model::firing::{FiringId, FiringResult};
 use crate::model::maintenance::MaintenanceKind;
 use crate::model::reply::Reply;
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::incident::{MemberStatus, Subject};
@@ -112,7 +112,7 @@ pub(super) fn add(cx: &mut ApplyContext<'_>, notice: Notice) {
     let is_wanted = match notice.notify.as_deref() {
         // The end of a problem is always kept, because it also resolves incidents. Settings that list no events inherit
         // them, so they cannot be filtered here.
-        Some(own) if cx.has(Gate::Problems) => {
+        Some(own) if cx.has(ReplayGate::Problems) => {
             !own.is_off() && (is_end || own.inherit.0 || !own.names_events() || own.selects(notice.kind))
         }
         own => own.is_none_or(|own| own.includes(notice.kind)),
@@ -220,7 +220,7 @@ fn update_cluster(cx: &mut ApplyContext<'_>, problems: &[ClusterProblem]) {
 pub(in crate::machine) fn outage_ended(cx: &mut ApplyContext<'_>, from: Timestamp) {
     let to = cx.commit.at;
     cx.emit(Event::Outage { from, to });
-    if cx.has(Gate::OutageAlerts) && to.since(from) >= REPORTED_OUTAGE {
+    if cx.has(ReplayGate::OutageAlerts) && to.since(from) >= REPORTED_OUTAGE {
         let length = Span::from_secs(to.since(from).as_millis() / 1_000);
         let text: Box<str> = format!("no jobs ran for {length}, because the cluster had no leader").into();
         let outage = ClusterProblem {
@@ -235,7 +235,7 @@ pub(in crate::machine) fn outage_ended(cx: &mut ApplyContext<'_>, from: Timestam
 }
 
 pub(super) fn add_for_cluster(cx: &mut ApplyContext<'_>, kind: NoticeKind, problem: &ClusterProblem) {
-    let notice = match cx.has(Gate::ProblemsInNotices) {
+    let notice = match cx.has(ReplayGate::ProblemsInNotices) {
         true => Notice::about_problem(kind, problem, cx.commit.index, cx.commit.at),
         false => Notice::about_cluster(kind, &problem.text, cx.commit.index, cx.commit.at),
     };
@@ -245,5 +245,5 @@ pub(super) fn add_for_cluster(cx: &mut ApplyContext<'_>, kind: NoticeKind, probl
 
 /// Returns the names of workers for a notice.
 pub(super) fn workers(cx: &ApplyContext<'_>, worker: Option<&Arc<str>>) -> Since<5, Vec<Arc<str>>> {
-    Since(worker.filter(|_| cx.has(Gate::FailuresPerWorker)).cloned().into_iter().collect())
+    Since(worker.filter(|_| cx.has(ReplayGate::FailuresPerWorker)).cloned().into_iter().collect())
 }

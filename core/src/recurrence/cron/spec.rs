@@ -49,7 +49,7 @@ pub fn open_ended_step(pattern: &str) -> Option<&str> {
     items.find(|item| item.split_once('/').is_some_and(|(start, _)| !start.contains(['*', '-'])))
 }
 
-/// Requires format version 7 for an open-ended step, because a leader of an earlier release could not evaluate it.
+/// Requires format version 7 for an open-ended step, which is the first that has it.
 fn serialize_pattern<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
     if open_ended_step(text).is_some() {
         Needs::<7>::check(&serializer)?;

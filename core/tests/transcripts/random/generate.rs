@@ -301,16 +301,11 @@ impl Generator {
     }
 
     fn start(&mut self, runner: &Runner) -> Option<String> {
-        let versions = FormatVersion::NEWEST.0 - FormatVersion::OLDEST.0;
-        let older = if self.rng.one_in(5) { 1 + self.rng.below(versions.into()) } else { 0 };
+        let version = if self.rng.one_in(5) { FormatVersion::PREVIOUS } else { FormatVersion::NEWEST };
         let start = "tables (1|2|2|3|3|8)[ replies=6]\nsettings grace=(3s|10s) max-catch-up=(2|5) instants-per-tick=(3|30)\n\
             clock 12:00:00\nleader\nrefresh\nput-secret s text=one\ncalendar c dates=2026-01-02\n\
             put a/x <definition>\nput a/y <definition>\nput <name> <definition>";
-        Some(format!(
-            "start-at-version {}\n{}",
-            u64::from(FormatVersion::NEWEST.0) - older,
-            self.expand(start, runner)?
-        ))
+        Some(format!("start-at-version {version}\n{}", self.expand(start, runner)?))
     }
 
     fn line(&mut self, runner: &Runner) -> Option<String> {

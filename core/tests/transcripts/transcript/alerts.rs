@@ -8,7 +8,7 @@ use campanile_core::command::Operation;
 use campanile_core::definition::{CatchUpMode, NoticeKind, QueueTarget};
 use campanile_core::event::{AfterAttempt, BY_EARLY_PING, Event, SkipReason};
 use campanile_core::firing::{FiringKind, Phase};
-use campanile_core::format::{Gate, Needs};
+use campanile_core::format::Needs;
 use campanile_core::health::{self, GRACE_PERIOD, HealthContext, LONG_GRACE_PERIOD, Reason};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
@@ -29,15 +29,13 @@ pub struct Alerts {
 impl Alerts {
     pub fn check(&mut self, entry: &Entry<'_>) {
         self.an_early_run_excuses_one_time(entry);
-        if entry.before.format_level().0 >= 7 {
-            output_is_delivered(entry);
-            a_dismissal_ends_the_failure(entry);
-            a_failure_hides_no_stop(entry);
-            an_ephemeral_worker_leaves_no_work(entry);
-            a_long_outage_is_reported(entry);
-            alerts_name_their_problems(entry);
-            no_time_is_too_late_after_a_freeze_that_runs_once(entry);
-        }
+        output_is_delivered(entry);
+        a_dismissal_ends_the_failure(entry);
+        a_failure_hides_no_stop(entry);
+        an_ephemeral_worker_leaves_no_work(entry);
+        a_long_outage_is_reported(entry);
+        alerts_name_their_problems(entry);
+        no_time_is_too_late_after_a_freeze_that_runs_once(entry);
     }
 
     fn an_early_run_excuses_one_time(&mut self, entry: &Entry<'_>) {
@@ -166,9 +164,6 @@ fn no_time_is_too_late_after_a_freeze_that_runs_once(entry: &Entry<'_>) {
 
 /// An alert about the cluster says which problem has begun or ended, and keeps nothing about texts that it has dropped.
 fn alerts_name_their_problems(entry: &Entry<'_>) {
-    if !entry.before.has(Gate::ProblemsInNotices) {
-        return;
-    }
     let (before, after) = (entry.before.problems().of_cluster(), entry.after.problems().of_cluster());
     let changes = [
         (NoticeKind::ClusterProblem(Needs), after, before),

@@ -223,7 +223,7 @@ impl Audit {
     /// Afterwards nothing shows that one of these was evicted, so they are never counted on.
     fn note_what_may_be_dropped(&mut self, entry: &Entry<'_>) {
         let machine = entry.after;
-        let (keys, capacity) = (machine.requests(), machine.capacities().replies);
+        let capacity = machine.capacities().replies;
         // The keys of a client are those without a short lifetime.
         let count = |machine: &Machine, user: &str| {
             machine
@@ -245,10 +245,7 @@ impl Audit {
                 || added(user) > 0 && count(entry.before, user) + added(user) >= capacity / 2
         };
         for ((user, _), first) in &mut self.accepted {
-            first.may_be_dropped |= match machine.format_level().0 {
-                ..6 => !first.is_of_client || keys.len() >= capacity,
-                6.. => first.is_of_client && has_half(user),
-            };
+            first.may_be_dropped |= first.is_of_client && has_half(user);
         }
     }
 
@@ -267,10 +264,10 @@ impl Audit {
                 }
                 | Event::Skipped {
                     uid, reason: SkipReason::NamespaceLimit(_) | SkipReason::TooLate, ..
-                } if entry.before.format_level().0 >= 6 => {
+                } => {
                     self.have_lost_work.insert(*uid);
                 }
-                Event::Cancelled { firing, by } if entry.before.format_level().0 >= 6 => {
+                Event::Cancelled { firing, by } => {
                     // "campanile" cancels a firing that a newer one replaces (`overlap: replace`), and the catch-up
                     // rule one that has waited too long for a worker. No user has asked for either.
                     let is_by_rule = ["campanile", BY_CATCH_UP].contains(&&**by);
@@ -285,8 +282,7 @@ let is_period = pending.any(|pending| matches!(pending.next, FollowUpAction::Joi
                     }) => {}
                 // A dropped follow-up is lost work, unless a user has paused its schedule or deleted the upstream one.
                 Event::FollowUpDropped { cause, to: Some(to), reason }
-                    if entry.before.format_level().0 >= 7
-                        && *reason != DropReason::Paused
+                    if *reason != DropReason::Paused
                         && machine.schedule(cause.uid).is_some() =>
                 {
                     let downstream = entry.before.named(to).filter(|_| *reason != DropReason::NoSchedule);
@@ -332,14 +328,9 @@ let is_period = pending.any(|pending| matches!(pending.next, FollowUpAction::Joi
     }
 
     fn tables_have_their_sizes(&mut self, entry: &Entry<'_>) {
-        // A table can exceed its `capacity` by the reserved shares of namespaces, but never its hard limit `most`. Only
-        // in versions 4 and 5, the cached replies to idempotency keys are not trimmed until the next command.
-        let is_old = entry.before.format_level().0 < 6;
+        // A table can exceed its `capacity` by the reserved shares of namespaces, but never its hard limit `most`.
         for fill in entry.after.fills() {
-            assert!(
-                fill.len <= fill.most || is_old && fill.table == "replies",
-                "a table is too large: {fill:?}"
-            );
+            assert!(fill.len <= fill.most, "a table is too large: {fill:?}");
             if fill.len >= fill.capacity {
                 self.cases.insert(("full table", fill.table));
             }

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use campanile_core::command::{OpenProblem, Operation, UpdateProblems};
-use campanile_core::format::{Gate, Since};
+use campanile_core::format::Since;
 use campanile_core::health::{self, Condition, GRACE_PERIOD, HealthContext, State};
 use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::problem::ClusterProblem;
@@ -67,12 +67,11 @@ pub fn update(runner: &Runner, words: &Words) -> Operation {
             }
         }
     }
-    let has_summaries = runner.machine.has(Gate::ProblemsInNotices);
     let problem = |key: &str| ClusterProblem {
         key: key.into(),
         since: now,
         text: key.into(),
-        summary: Since(if has_summaries { key } else { "" }.into()),
+        summary: Since(key.into()),
     };
     update.cluster = words.value("cluster").map(|keys| keys.split_terminator(',').map(problem).collect());
     update.outage_from = words.value("outage").map(instant);

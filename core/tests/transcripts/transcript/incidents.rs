@@ -213,7 +213,7 @@ fn a_repetition_replaces_no_trigger(entry: &Entry<'_>, changes: &[IncidentChange
 /// "An edit does not resolve the alert, unless it lengthens or removes the period, or changes the times."
 fn an_unrelated_edit_leaves_a_success_missing(entry: &Entry<'_>) {
     let is_only_edit = entry.rows.iter().all(|row| matches!(row.event, Event::Defined { .. }));
-    if entry.before.format_level().0 < 9 || !is_only_edit || entry.rows.len() != 1 {
+    if !is_only_edit || entry.rows.len() != 1 {
         return;
     }
     for before in entry.before.schedules_after(None).filter(|it| entry.before.is_missing(it.uid)) {

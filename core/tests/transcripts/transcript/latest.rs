@@ -30,9 +30,7 @@ impl Latest {
                 Event::AttemptStarted { firing, .. } => self.unserved.retain(|id| {
                     id != firing && (id.uid != firing.uid || entry.before.firing(*id).is_some())
                 }),
-                Event::Cancelled { firing, by }
-                    if &**by == BY_CATCH_UP && entry.before.format_level().0 >= 8 =>
-                {
+                Event::Cancelled { firing, by } if &**by == BY_CATCH_UP => {
                     let window =
                         entry.before.firing(*firing).and_then(|it| it.definition.policy.catch_up.window);
                     let limit = window.unwrap_or(FAILOVER).min(FAILOVER);

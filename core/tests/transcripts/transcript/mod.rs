@@ -31,17 +31,16 @@ use std::collections::BTreeMap;
 use campanile_core::capacity::Capacities;
 use campanile_core::command::{Command, LeaderEpoch, Operation};
 use campanile_core::cron::{parse_timestamp, timestamp_text};
-use campanile_core::event::{AfterAttempt, Event, EventRow};
+use campanile_core::event::{Event, EventRow};
 use campanile_core::format::FormatVersion;
 use campanile_core::format::NeedsUpgrade;
 use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::MaintenanceKind;
 use campanile_core::plan::Prepared;
 use campanile_core::plan::{Planner, PlannerOptions};
 use campanile_core::recreate::{Recreated, recreate};
 use campanile_core::time::{Span, Timestamp};
-use campanile_core::verify::{RowPosition, Scope, Verifier, Violation, ViolationKind};
+use campanile_core::verify::{RowPosition, Scope, Verifier};
 use campanile_storage::Kind;
 
 /// A leader and the epoch in which it proposes.
@@ -316,32 +315,8 @@ impl Runner {
         });
         verifier.begins_in(first_change.unwrap_or(self.machine.format_level()));
         self.rows.iter().for_each(|(position, row)| verifier.push(*position, row));
-        let mut offenders = verifier.finish().violations;
-        offenders.retain(|violation| !self.is_early_retry_of_version_5(violation));
+        let offenders = verifier.finish().violations;
         assert!(offenders.is_empty(), "the verifier found violations: {offenders:#?}");
-    }
-
-    /// Version 5 does not record why a firing waits. So the early end of a freeze also starts a retry that waits for exactly
-    /// its planned end. The verifier is right to report that, and a released version cannot change.
-    fn is_early_retry_of_version_5(&self, violation: &Violation) -> bool {
-        let events = || self.rows.iter().map(|(_, row)| &row.event);
-        let is_upgrade =
-            |event: &Event| matches!(event, Event::FormatVersionSet { level, .. } if level.0 >= 6);
-        let ends_a_freeze = |at| {
-            events().any(|event| {
-                matches!(event, Event::MaintenancePut { window, .. } if window.kind == MaintenanceKind::Freeze && window.until == at)
-            })
-        };
-        let is_its_retry = |event: &Event| {
-            let Event::AttemptEnded { firing, outcome: AfterAttempt::Retry { at }, .. } = event else {
-                return false;
-            };
-            (Some(firing.uid), Some(firing.scheduled_at)) == (violation.uid, violation.scheduled_at)
-                && ends_a_freeze(*at)
-        };
-        violation.kind == ViolationKind::Early
-            && (self.machine.format_level().0 < 6 || events().any(is_upgrade))
-            && events().take_while(|event| !is_upgrade(event)).any(is_its_retry)
     }
 
     /// Asserts that a machine that is loaded from its encoded snapshot is equal.

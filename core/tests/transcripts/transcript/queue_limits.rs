@@ -40,13 +40,7 @@ fn receiver_of(entry: &Entry<'_>, firing: &Firing) -> Option<(Arc<str>, String, 
 
 impl QueueLimits {
     fn follow_edits(&mut self, entry: &Entry<'_>) {
-        // Until format 10, "a new rate starts with a full token bucket".
-        let outlasts_edits = entry.before.format_level().0 >= 10;
-        self.rates.retain(|name, _| {
-            let [before, after] =
-                [entry.before, entry.after].map(|machine| machine.queue_settings(name).rate);
-            after.is_some() && (outlasts_edits || before == after)
-        });
+        self.rates.retain(|name, _| entry.after.queue_settings(name).rate.is_some());
         for (name, queue) in entry.after.queues() {
             let Some(rate) = queue.settings.rate else { continue };
             let limit =
@@ -68,10 +62,8 @@ impl QueueLimits {
                 .firing(item.firing)
                 .filter(|it| it.lease().is_some_and(|it| it.attempt == item.attempt));
             let Some(receiver) = running.and_then(|firing| receiver_of(entry, firing)) else { continue };
-            if entry.before.format_level().0 >= 10 {
-                let known = self.waits.entry(receiver).or_insert(Timestamp::EPOCH);
-                *known = until.min(entry.after.clock() + Span::from_secs(3_600)).max(*known);
-            }
+            let known = self.waits.entry(receiver).or_insert(Timestamp::EPOCH);
+            *known = until.min(entry.after.clock() + Span::from_secs(3_600)).max(*known);
         }
         // A report or a heartbeat after a restore can record an attempt that the lost cluster has started.
         let taken = result.taken.iter().flatten().flatten().map(|leased| &leased.lease);
@@ -109,19 +101,17 @@ impl QueueLimits {
     }
 
     fn started(&mut self, entry: &Entry<'_>, name: &Arc<str>, firing: &Firing) {
-        if entry.before.format_level().0 >= 10 {
-            let settings = entry.after.queue_settings(name);
-            let is_listed = |it: &Arc<Schedule>| settings.namespaces.0.includes(it.name.namespace());
-            assert!(
-                entry.after.schedule(firing.id.uid).is_none_or(is_listed),
-                "a queue has served another namespace"
-            );
-            let key = &firing.definition.concurrency_key;
-            let shares_key = |it: &&Arc<Firing>| key.is_some() && it.definition.concurrency_key == *key;
-            let of_key = entry.after.live_firings().filter(shares_key);
-            let running = of_key.filter(|it| it.lease().is_some() && queue_of(it) == Some(name)).count();
-            assert!(running <= settings.max_in_flight_per_key as usize, "a key has exceeded its limit");
-        }
+        let settings = entry.after.queue_settings(name);
+        let is_listed = |it: &Arc<Schedule>| settings.namespaces.0.includes(it.name.namespace());
+        assert!(
+            entry.after.schedule(firing.id.uid).is_none_or(is_listed),
+            "a queue has served another namespace"
+        );
+        let key = &firing.definition.concurrency_key;
+        let shares_key = |it: &&Arc<Firing>| key.is_some() && it.definition.concurrency_key == *key;
+        let of_key = entry.after.live_firings().filter(shares_key);
+        let running = of_key.filter(|it| it.lease().is_some() && queue_of(it) == Some(name)).count();
+        assert!(running <= settings.max_in_flight_per_key as usize, "a key has exceeded its limit");
         let Some(queue) = entry.after.queue(name) else { return };
         assert!(queue.paused.is_none(), "a paused queue has granted a lease");
         let running =

@@ -47,17 +47,13 @@ impl Rules {
 
     pub fn check(&mut self, entry: &Entry<'_>) {
         self.fixed_delays.check(entry.rows, entry.after).unwrap();
-        if entry.before.format_level().0 >= 6 {
-            nothing_starts_in_a_hold(entry);
-            self.a_period_starts_after_its_upstream(entry);
-            a_firing_has_its_period(entry);
-            super::tasks::check(entry);
-            self.a_ping_belongs_to_its_run(entry);
-        }
-        if entry.before.format_level().0 >= 7 {
-            self.a_time_in_a_freeze_stays_skipped(entry);
-            a_stall_ends_no_waiting_firing(entry);
-        }
+        nothing_starts_in_a_hold(entry);
+        self.a_period_starts_after_its_upstream(entry);
+        a_firing_has_its_period(entry);
+        super::tasks::check(entry);
+        self.a_ping_belongs_to_its_run(entry);
+        self.a_time_in_a_freeze_stays_skipped(entry);
+        a_stall_ends_no_waiting_firing(entry);
     }
 
     /// No period starts whose last result of an upstream schedule, or of one of its machines, is a failure.

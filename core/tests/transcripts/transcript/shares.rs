@@ -10,18 +10,14 @@ use campanile_core::reply::{Rejection, Reply};
 use super::audit::Entry;
 
 pub fn check(entry: &Entry<'_>) {
-    if entry.before.format_level().0 >= 6 {
-        only_a_large_holder_is_refused(entry);
-        only_a_large_holder_loses_dead_letters(entry);
-        only_a_large_holder_loses_notices(entry);
-        only_a_large_holder_loses_permanent_workers(entry);
-        only_a_namespace_that_fills_a_queue_is_skipped(entry);
-        timers_leave_room(entry);
-        only_its_own_kind_fills_a_namespace(entry);
-    }
-    if entry.before.format_level().0 >= 7 {
-        waiting_payloads_count_in_the_quota(entry);
-    }
+    only_a_large_holder_is_refused(entry);
+    only_a_large_holder_loses_dead_letters(entry);
+    only_a_large_holder_loses_notices(entry);
+    only_a_large_holder_loses_permanent_workers(entry);
+    only_a_namespace_that_fills_a_queue_is_skipped(entry);
+    timers_leave_room(entry);
+    only_its_own_kind_fills_a_namespace(entry);
+    waiting_payloads_count_in_the_quota(entry);
 }
 
 fn prefix(name: &str) -> &str {
@@ -55,9 +51,9 @@ fn only_a_large_holder_is_refused(entry: &Entry<'_>) {
         }
         Operation::PutQueue(put) => (&put.name, machine.queues().map(|it| &**it.0).collect(), sizes.queues),
         Operation::PutMaintenance(put) => {
-            // Since format version 9, silences and freezes have separate quotas.
-            let competes = |kind| kind == put.kind || machine.format_level().0 < 9;
-            let open = machine.windows().iter().filter(|it| it.until > machine.clock() && competes(it.kind));
+            // Silences and freezes have separate quotas.
+            let open =
+                machine.windows().iter().filter(|it| it.until > machine.clock() && it.kind == put.kind);
             (&put.name, open.map(|it| &*it.name).collect(), sizes.windows)
         }
         _ => return,
@@ -77,7 +73,7 @@ fn only_its_own_kind_fills_a_namespace(entry: &Entry<'_>) {
     else {
         return;
     };
-    if entry.before.format_level().0 >= 9 && why.starts_with("the namespace has") {
+    if why.starts_with("the namespace has") {
         let same = entry
             .before
             .windows()

@@ -6,13 +6,15 @@ use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptEnd, Holder};
 use campanile_core::command::Operation;
+use campanile_core::command::{Precondition, PutSchedule, RenameSchedule, RenameTask};
 use campanile_core::definition::ScheduleName;
 use campanile_core::event::{DropReason, Event};
 use campanile_core::firing::{Firing, FiringId};
+use campanile_core::format::Needs;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::maintenance::MaintenanceKind;
-use campanile_core::plan::BulkWrite;
+use campanile_core::plan::{BulkWrite, WriteTarget};
 use campanile_core::reply::Reply;
 
 use super::audit::Entry;
@@ -22,12 +24,21 @@ use super::{Runner, Words};
 /// Plans the operation of a line. Returns nothing if the verb is not one of this file.
 pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
     match words.verb() {
-        // `rename FROM TO`
+        // `rename FROM TO`: the commands with which a cluster below format 10 has renamed.
         "rename" => {
-            let (at, names) = (runner.now(), (words.name(1), words.name(2)));
-            let planned = runner.planner.rename(&runner.machine, at, names, request(words));
+            let (from, to, request) = (words.name(1), words.name(2), request(words));
+            let Some(schedule) = runner.machine.named(&from).filter(|it| !it.is_task()) else {
+                return Some(Operation::RenameTask(RenameTask { from, to, request, needs: Needs }));
+            };
+            let target = WriteTarget { name: from, condition: Precondition::None, request };
+            let put = runner.planner.put(&runner.machine, runner.now(), target, schedule.definition.clone());
             // A schedule can have a spec that cannot be evaluated.
-            Some(planned.unwrap_or_else(|_| Operation::Tick(Default::default())))
+            let Ok(Operation::PutSchedule(put)) = put else {
+                return Some(Operation::Tick(Default::default()));
+            };
+            let PutSchedule { name: from, seen, before, next_at, rules_at, request, .. } = put;
+            let rename = RenameSchedule { from, to, seen, before, next_at, rules_at, request, needs: Needs };
+            Some(Operation::RenameSchedule(rename))
         }
         // `update-callers`: what the leader does after a task has changed.
         "update-callers" => {
@@ -58,7 +69,7 @@ pub struct FollowUpTargets(BTreeMap<FiringId, Vec<(ScheduleName, ScheduleUid)>>)
 impl FollowUpTargets {
     /// A follow-up reaches such a schedule for as long as it exists, whatever its name has become.
     pub fn check(&mut self, entry: &Entry<'_>) {
-        for row in entry.rows.iter().filter(|_| entry.before.format_level().0 >= 7) {
+        for row in entry.rows {
             match &row.event {
                 Event::Fired { firing, .. } => {
                     let live = entry.after.firing(*firing);
@@ -206,7 +217,7 @@ fn an_open_problem_keeps_its_incident(entry: &Entry<'_>) {
         let present = machine.schedule(uid).map(|it| it.name.clone());
         machine.problems().incident_name(uid).cloned().or(present)
     };
-    for uid in entry.before.problems().schedules().filter(|_| entry.before.format_level().0 >= 7) {
+    for uid in entry.before.problems().schedules() {
         let is_open =
             entry.after.problems().of(uid).is_some() || entry.after.notices().iter().any(|it| it.uid == uid);
         let (before, after) = (name(entry.before, uid), name(entry.after, uid));

@@ -60,7 +60,7 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
         }
         // `ping NAME start|ok|fail [rid=N]`
         "ping" => {
-            let result = if words.flag("ok") { AttemptResult::Succeeded } else { AttemptResult::FAILED };
+            let result = if words.flag("ok") { AttemptResult::Succeeded } else { AttemptResult::Failed };
             let report = AttemptReport {
                 result,
                 sent_at: runner.now(),

@@ -282,7 +282,7 @@ fn settle(runner: &Runner, words: &Words) -> Operation {
         ("ok", AttemptResult::Succeeded),
         ("retry", AttemptResult::Retry { not_before: words.value("not-before").map(instant) }),
         ("timeout", AttemptResult::TimedOut),
-        ("refused", AttemptResult::FAILED),
+        ("refused", AttemptResult::Failed),
         ("gone", AttemptResult::Gone),
         ("not-sent", AttemptResult::NotSent),
         ("requeue", AttemptResult::NotSent),

@@ -314,7 +314,7 @@ pub const fn outcome_name(end: AttemptEnd) -> &'static str {
             AttemptResult::Succeeded => "succeeded",
             AttemptResult::Retry { .. } => "failed",
             AttemptResult::TimedOut => "timed_out",
-            AttemptResult::FAILED => "refused",
+            AttemptResult::Failed => "refused",
             AttemptResult::Gone => "gone",
             AttemptResult::NotSent => "not_sent",
             AttemptResult::Stopped => "cancelled",

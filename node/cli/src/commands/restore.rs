@@ -154,9 +154,7 @@ fn explain_error(file: &Path, error: RestoreError) -> CliError {
             let hint = "use another directory, or move its contents away";
             CliError::Input { exit: ExitStatus::Conflict, detail: error.to_string(), hint: hint.into() }
         }
-        RestoreError::Future { .. } | RestoreError::Prerelease => {
-            CliError::failed(format!("{}: {error}", file.display()), "")
-        }
+        RestoreError::Future { .. } => CliError::failed(format!("{}: {error}", file.display()), ""),
         RestoreError::Unreadable { .. } => CliError::usage(error.to_string(), ""),
         RestoreError::Storage(cause) => {
             // Print the whole error chain: only the cause names the full disk or missing directory.

@@ -50,7 +50,7 @@ fn a_cancelled_verification_ends() {
     let dir = tempfile::tempdir().unwrap();
     let ledger = ledger_of(&sample.rows, dir.path());
     let ended = verify(LedgerSource::now(&ledger.reader()), Scope::default(), |_| false);
-    assert_eq!(ended, Err(VerifyAborted::Cancelled));
+    assert_eq!(ended, Err(VerifyAborted));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use campanile_api::cluster as api;
 use campanile_core::command::{Operation, UpdateProblems};
-use campanile_core::format::{Gate, Since};
+use campanile_core::format::Since;
 use campanile_core::problem::ClusterProblem;
 use campanile_core::query;
 use campanile_core::time::{Span, Timestamp};
@@ -67,7 +67,7 @@ impl<O: LeaderHandle> ClusterProblemTask<O> {
             // A clock that is ahead makes everything look overdue.
             let due = query::next_due(&state).filter(|_| self.leader_handle.clock_is_trusted(now));
             let outage_from = self.stalls.sample(due, state.clock(), now);
-            if outage_from.is_some() && state.has(Gate::Problems) {
+            if outage_from.is_some() {
                 let body =
                     Operation::UpdateProblems(UpdateProblems { outage_from, ..UpdateProblems::default() });
                 if let Err(why) = self.leader_handle.propose(now, move |_, _| Some(body)).await {
@@ -84,14 +84,8 @@ impl<O: LeaderHandle> LeaderTask for ClusterProblemTask<O> {
             Instant::now() + Duration::from_millis(self.grace_period.as_millis() / CHECKS),
         )
         .await;
-        if !self.leader_handle.state().has(Gate::Problems) {
-            return;
-        }
-        let mut found = (self.finder.0)().await;
+        let found = (self.finder.0)().await;
         let (state, now) = (self.leader_handle.state(), self.clock.now());
-        if !state.has(Gate::ProblemsInNotices) {
-            found.iter_mut().for_each(|problem| problem.summary.clear());
-        }
         // The problem may be this very clock, so use the log's time unless the clock is trusted.
         let at =
             if self.leader_handle.clock_is_trusted(now) { now.max(state.clock()) } else { state.clock() };

@@ -37,7 +37,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::audience::{self, Interest};
 use super::message::{self, UnsentNotice, is_end};
 use super::pace::CHECKS;
-use super::{Notifier, Recipient, SendError, Sender, commands, paging, refusals, stores_incidents};
+use super::{Notifier, Recipient, SendError, Sender, commands, paging, refusals};
 use crate::clock::Clock;
 use crate::cluster::leadership::{LeaderHandle, LeaderTask};
 use crate::dispatch::response_verdict::not_before;
@@ -139,12 +139,12 @@ impl<O: LeaderHandle> LeaderTask for NotificationTask<O> {
             let is_sent = result.is_ok();
             let changes = self.record(&message, result, self.clock.now().max(view.clock()));
             let mut is_recorded = true;
-            for body in commands(&view, &changes) {
+            for body in commands(&changes) {
                 is_recorded &=
                     self.leader_handle.propose(self.clock.now(), move |_, _| Some(body)).await.is_ok();
             }
             // The commit has shown that there is a leader, so a node that has paged for the lack of one is only cut off.
-            if is_sent && is_recorded && stores_incidents(&view) && pages_for_lost_node(&view, &message) {
+            if is_sent && is_recorded && pages_for_lost_node(&view, &message) {
                 let (sender, service) = (self.sender.clone(), message.route.recipient.clone());
                 runtime::spawn(async move { sender.resolve_no_leader(&service).await });
             }
@@ -221,8 +221,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
             && notice.workers.0.iter().any(|name| is_flapping(view, name) || is_away(view, notice, name));
         // The next check adds a new problem to its incident, unless a wrong clock has stopped the checks.
         let two_checks = 2 * self.notifier.pace.grace_period.as_millis() / CHECKS;
-        let is_ungrouped = stores_incidents(view)
-            && notice.about.0.reason.is_some()
+        let is_ungrouped = notice.about.0.reason.is_some()
             && view.problems().of(notice.uid).is_some()
             && message::member(view, notice).is_none_or(|member| member.status == MemberStatus::Resolved)
             && now.since(notice.first_at.min(self.clock.now())).as_millis() < two_checks;

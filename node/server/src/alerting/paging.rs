@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use campanile_core::command::IncidentChange;
 use campanile_core::definition::{NoticeKind, NotifySettings};
-use campanile_core::format::{Gate, Needs, Since};
+use campanile_core::format::{Needs, Since};
 use campanile_core::incident::{MemberStatus, Page, PageKey, PageStatus, Subject};
 use campanile_core::machine::Machine;
 use campanile_core::notice::{About, MAX_NAMED_WORKERS, Notice};
@@ -119,7 +119,7 @@ pub(super) fn plan(observer: Observer<'_>, notifier: &Notifier) -> Vec<IncidentC
             });
         }
     }
-    for (&key, wanted) in wanted.iter().filter(|_| repeats_pages(observer.machine)) {
+    for (&key, wanted) in &wanted {
         let Some(Page { status: PageStatus::Open, triggered_at: Since(sent_at), .. }) =
             stored.pages.get(&key)
         else {
@@ -139,10 +139,6 @@ pub(super) fn plan(observer: Observer<'_>, notifier: &Notifier) -> Vec<IncidentC
     changes
 }
 
-fn repeats_pages(machine: &Machine) -> bool {
-    machine.has(Gate::RepeatedPages)
-}
-
 /// Returns the change that sends the trigger of a new page under the key of an open one.
 fn repeat(key: PageKey, new: Page) -> Option<IncidentChange> {
     let PageStatus::Triggering(payload) = new.status else { return None };
@@ -158,7 +154,7 @@ fn of_cluster<'a>(
     let machine = observer.machine;
     let mut pages = BTreeMap::new();
     let all = notifier.settings(machine, None, None).into_iter().flat_map(|(_, all)| all);
-    let selected = all.filter(|it| repeats_pages(machine) && it.selects(NoticeKind::ClusterProblem(Needs)));
+    let selected = all.filter(|it| it.selects(NoticeKind::ClusterProblem(Needs)));
     for settings in selected.filter_map(|it| audience::pager(&it)) {
         let Some(channel) = notifier.recipients(machine, [&settings]).first().map(Recipient::id) else {
             continue;
@@ -286,11 +282,7 @@ fn new_page(
         settings: Arc::new(settings),
         schedule: notices[0].notice.uid,
         status: PageStatus::Triggering(payload.to_string().into()),
-        triggered_at: Since(if repeats_pages(observer.machine) {
-            observer.now
-        } else {
-            Timestamp::default()
-        }),
+        triggered_at: Since(observer.now),
     }
 }
 

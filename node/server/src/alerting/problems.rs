@@ -6,13 +6,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use campanile_core::command::{IncidentChange, OpenProblem, Operation, UpdateProblems, UpdateRoster};
+use campanile_core::command::{IncidentChange, OpenProblem, Operation, UpdateProblems};
 use campanile_core::definition::NoticeKind;
-use campanile_core::format::{Gate, Needs};
 use campanile_core::health::{Condition, HealthContext, Reason};
 use campanile_core::id::ScheduleUid;
 use campanile_core::incident::{Member, MemberStatus, Subject};
-use campanile_core::machine::Machine;
 use campanile_core::problem::ScheduleProblem;
 use campanile_core::schedule::Schedule;
 use campanile_core::time::Span;
@@ -55,7 +53,7 @@ impl<O: LeaderHandle> LeaderTask for ProblemTask<O> {
         self.commit(|task, observer| {
             let mut changes = paging::plan(observer, &task.sender.notifier);
             changes.extend(refusals::unset(&task.sender.notifier, observer.machine));
-            super::commands(observer.machine, &changes)
+            super::commands(&changes)
         })
         .await;
     }
@@ -94,7 +92,7 @@ impl<O: LeaderHandle> ProblemTask<O> {
                 changes.push(IncidentChange::Member { subject: seen.subject, from, to });
             }
         }
-        [commands(observer.machine, update), super::commands(observer.machine, &changes)].concat()
+        [commands(update), super::commands(&changes)].concat()
     }
 
     fn plan_problem(
@@ -199,31 +197,15 @@ fn is_due(context: HealthContext<'_>, condition: &Condition) -> bool {
     is_certain || has_settled && context.now.since(condition.since + extra) >= context.grace_period
 }
 
-/// Splits an update into log entries. Format version 5 can report only the wait for a worker, and version 4 nothing.
-fn commands(state: &Machine, update: UpdateProblems) -> Vec<Operation> {
+/// Splits an update into log entries.
+fn commands(update: UpdateProblems) -> Vec<Operation> {
     let UpdateProblems { opened, closed, muted, .. } = update;
-    let opened = opened.chunks(MAX_OPENED_PER_ENTRY);
-    match (state.has(Gate::Roster), state.has(Gate::Problems)) {
-        (false, _) => Vec::new(),
-        (true, false) => {
-            let waits = |problem: &&OpenProblem| problem.reason.event() == NoticeKind::Waiting(Needs);
-            let waiting =
-                opened.map(|part| part.iter().filter(waits).map(|problem| problem.uid).collect::<Vec<_>>());
-            let updates = waiting
-                .filter(|part| !part.is_empty())
-                .map(|waiting| UpdateRoster { waiting, ..UpdateRoster::default() });
-            updates.map(Operation::UpdateRoster).collect()
-        }
-        (true, true) => {
-            let none = UpdateProblems::default;
-            let opened = opened.map(|part| UpdateProblems { opened: part.to_vec(), ..none() });
-            let closed = closed
-                .chunks(MAX_CLOSED_PER_ENTRY)
-                .map(|part| UpdateProblems { closed: part.to_vec(), ..none() });
-            let muted = muted
-                .chunks(MAX_CLOSED_PER_ENTRY)
-                .map(|part| UpdateProblems { muted: part.to_vec(), ..none() });
-            closed.chain(opened).chain(muted).map(Operation::UpdateProblems).collect()
-        }
-    }
+    let none = UpdateProblems::default;
+    let opened =
+        opened.chunks(MAX_OPENED_PER_ENTRY).map(|part| UpdateProblems { opened: part.to_vec(), ..none() });
+    let closed =
+        closed.chunks(MAX_CLOSED_PER_ENTRY).map(|part| UpdateProblems { closed: part.to_vec(), ..none() });
+    let muted =
+        muted.chunks(MAX_CLOSED_PER_ENTRY).map(|part| UpdateProblems { muted: part.to_vec(), ..none() });
+    closed.chain(opened).chain(muted).map(Operation::UpdateProblems).collect()
 }

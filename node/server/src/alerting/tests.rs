@@ -140,18 +140,6 @@ async fn a_team_sees_only_its_part_of_an_incident_and_its_own_refusing_channel()
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_incidents_of_format_7_are_resolved_after_the_upgrade() {
-    let mut site = Site::new(1, FormatVersion(7));
-    site.faults = [FAILS, Fault::DeadWorker].map(|fault| (fault, MINUTE..10 * MINUTE)).into();
-    site.faults.push((Fault::DeadWorker, 15 * MINUTE..20 * MINUTE));
-    assert_eq!(site.pages_at(5).await, (12, 12));
-    site.commit(Operation::SetFormatVersion(FormatVersion::NEWEST));
-    assert_eq!(site.pages_at(9).await, (12, 12));
-    assert_eq!(site.pages_at(11).await, (12, 0));
-    assert_eq!(site.pages_at(19).await, (13, 1));
-}
-
-#[tokio::test(start_paused = true)]
 async fn an_old_failure_does_not_hide_the_next_outage() {
     let mut site = site(&[(Fault::Crashes("batch/job-14"), 0, 200), (Fault::Crashes("db/export"), 130, 200)]);
     site.run_until(MINUTE).await;

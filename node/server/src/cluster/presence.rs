@@ -231,7 +231,7 @@ mod tests {
         view.advance();
         for &(name, asked, seen) in workers {
             let said = Announcement { has_left: name == "left", ..Announcement::default() };
-            let (idle_ms, asked_ms) = (seen * 1000, Some(asked * 1000));
+            let (idle_ms, asked_ms) = (seen * 1000, asked * 1000);
             view.record(
                 SeenWorker {
                     queue: "q".into(),

@@ -18,7 +18,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use campanile_core::firing::Firing;
-use campanile_core::format::Gate;
 use campanile_core::machine::Machine;
 use campanile_core::model::placement::Alternative;
 use campanile_core::query;
@@ -152,9 +151,8 @@ impl WorkerDirectory {
     }
 
     fn look_up_for(self: &Arc<Self>, firing: &Firing) -> Option<Lookup<QueueWorkers>> {
-        let is_placed =
-            self.cluster.state().has(Gate::WorkerPlacement) && firing.replaceable_worker().is_some();
-        Some(self.look_up(firing.definition.target.queue().filter(|_| is_placed)?))
+        firing.replaceable_worker()?;
+        Some(self.look_up(firing.definition.target.queue()?))
     }
 
     fn best_alternative(&self, firing: &Firing, workers: &QueueWorkers, is_refusal: bool) -> Alternative {
@@ -202,9 +200,6 @@ impl WorkerDirectory {
     /// Keeps the numbers of idle workers on other nodes current. Requests call it while they wait, so that the numbers
     /// are there when work arrives.
     pub(crate) fn idle_elsewhere(self: &Arc<Self>) -> Arc<Vec<IdleWorkers>> {
-        if !self.cluster.state().has(Gate::WorkerPlacement) {
-            return Arc::default();
-        }
         let ask = || {
             let directory = Arc::clone(self);
             let request = peer::request::encode(FrameType::IdleWorkers, &());
@@ -233,10 +228,8 @@ impl WorkerDirectory {
         let here = self.idle_here(Some(queue), enough, &mut matches);
         let elsewhere = self.idle_elsewhere();
         let alike = elsewhere.iter().filter(|group| {
-            group
-                .sample
-                .as_ref()
-                .is_some_and(|(other, said)| other == queue && matches(group.selection, said))
+            let (other, said) = &group.sample;
+            other == queue && matches(group.selection, said)
         });
         here.iter()
             .chain(alike)
@@ -377,31 +370,31 @@ mod tests {
         let labels = WorkerLabels::from([("gpu".into(), "yes".into())]);
         let query = WorkerQuery {
             queue: Some("q".into()),
-            labels,
+            labels: WorkerLabels::new(),
             after: Some(("q".into(), "w".into())),
             limit: 7,
-            function: None,
             is_relayed: false,
             with_functions: false,
         };
         let request = encode_request(&query);
-        let head = br#"{"queue":"q","labels":{"gpu":"yes"},"after":["q","w"],"limit":7}"#;
+        let head = br#"{"queue":"q","labels":{},"after":["q","w"],"limit":7}"#;
         assert_eq!(request, [&[0x52, 1, 0, 0, 0, head.len() as u8][..], &head[..]].concat());
         assert_eq!(decode_request(&request), Some(query.clone()));
 
-        let (queue, name, labels) = ("q".into(), "w".into(), query.labels);
+        let (queue, name) = ("q".into(), "w".into());
         let said = Announcement { labels, ..Announcement::default() };
         let workers = vec![SeenWorker {
             queue,
             name,
             said,
             idle_ms: 9,
-            asked_ms: None,
+            asked_ms: 9,
             is_polling: false,
             processes: Vec::new(),
         }];
         let response = forward_frame::encode(&workers, &Bytes::new());
-        let head = br#"[{"queue":"q","name":"w","labels":{"gpu":"yes"},"client":null,"idle_ms":9}]"#;
+        let head =
+            br#"[{"queue":"q","name":"w","labels":{"gpu":"yes"},"client":null,"idle_ms":9,"asked_ms":9}]"#;
         assert_eq!(response, [&[1, 0, 0, 0, head.len() as u8][..], &head[..]].concat());
         assert_eq!((decode_response(&response), decode_request(&response)), (Some(workers), None));
     }

@@ -12,7 +12,7 @@ use campanile_core::collections::fair_share::tenant_of;
 use campanile_core::definition::WorkerLabels;
 use campanile_core::format::Since;
 use campanile_core::queue::Namespaces;
-use campanile_core::roster::{WorkerKey, WorkerProfile, function_hash};
+use campanile_core::roster::{WorkerKey, WorkerProfile};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -164,9 +164,8 @@ pub(crate) struct IdleWorkers {
     /// How many of them ask again before they get a lease.
     #[serde(default)]
     pub(crate) asking_again: usize,
-    /// Their queue, and what one of them has said. Nodes before format version 10 leave it out.
-    #[serde(default)]
-    pub(crate) sample: Option<(Arc<str>, Announcement)>,
+    /// Their queue, and what one of them has said.
+    pub(crate) sample: (Arc<str>, Announcement),
 }
 
 /// What a worker said about itself in its last request.
@@ -184,7 +183,7 @@ pub(crate) struct Announcement {
     /// See [`WorkerProfile::owned_in`].
     #[serde(default, skip_serializing_if = "Namespaces::is_all")]
     pub(crate) owned_in: Namespaces,
-    /// See [`WorkerProfile::functions`]. Nodes before format version 10 leave them out.
+    /// See [`WorkerProfile::functions`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) functions: Vec<u32>,
     /// It repeats a request when it is told that there is work. Only its own node knows this.
@@ -224,16 +223,14 @@ impl Announcement {
 pub(crate) struct WorkerQuery {
     /// Only workers of this queue.
     pub(crate) queue: Option<Arc<str>>,
-    /// Only workers with all of these labels. Leaders of format versions 4 and 5 use this.
+    /// Always empty. A node of 0.4.0 rejects a query without this field, so it goes with the next release.
+    #[serde(default)]
     pub(crate) labels: WorkerLabels,
-    /// Only workers that take the firings of this handler or schedule. Nodes of format version 9 use this.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) function: Option<Box<str>>,
     /// Only workers after this queue and name.
     pub(crate) after: Option<WorkerKey>,
     /// The maximum number of workers.
     pub(crate) limit: usize,
-    /// Asks the node for the workers of all nodes that it reaches. Nodes before format version 10 return only their own.
+    /// Asks the node for the workers of all nodes that it reaches.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub(crate) is_relayed: bool,
     /// Asks for the functions of the workers too, which can be many.
@@ -250,10 +247,8 @@ pub(crate) struct SeenWorker {
     pub(crate) said: Announcement,
     /// The time since its last request, in milliseconds. The clocks of the nodes can differ.
     pub(crate) idle_ms: u64,
-    /// Like `idle_ms`, but ignoring heartbeats, which a supervisor sends even when its worker is gone. Older nodes
-    /// leave it out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) asked_ms: Option<u64>,
+    /// Like `idle_ms`, but ignoring heartbeats, which a supervisor sends even when its worker is gone.
+    pub(crate) asked_ms: u64,
     /// It waits for work, or is about to ask again.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub(crate) is_polling: bool,
@@ -345,7 +340,7 @@ impl WorkerRegistry {
                 labels: said.labels.clone(),
                 count: 0,
                 asking_again: 0,
-                sample: Some((queue.clone(), said.clone())),
+                sample: (queue.clone(), said.clone()),
             });
             group.count += 1;
             group.asking_again += usize::from(said.asks_again);
@@ -375,20 +370,12 @@ impl WorkerRegistry {
             (None, Some(queue)) => Bound::Included((queue.clone(), Arc::from(""))),
             (None, None) => Bound::Unbounded,
         };
-        // A sign-off has no labels, and must reach every list that has the worker.
-        let has_labels = |entry: &Entry| {
-            entry.said.has_left
-                || query.labels.iter().all(|(key, value)| entry.said.labels.get(key) == Some(value))
-        };
-        let function = query.function.as_deref().map(function_hash);
-        let has_function = |own: &[u32]| own.is_empty() || function.is_none_or(|it| own.contains(&it));
         let workers = self.workers();
         workers
             .entries
             .range((start, Bound::Unbounded))
             .take_while(|((queue, _), _)| query.queue.as_ref().is_none_or(|wanted| wanted == queue))
-            .filter(|(_, entry)| entry.seen_at.elapsed() <= LISTED_FOR && has_labels(entry))
-            .filter(|(_, entry)| has_function(&entry.said.functions))
+            .filter(|(_, entry)| entry.seen_at.elapsed() <= LISTED_FOR)
             .take(query.limit)
             .map(|((queue, name), entry)| SeenWorker {
                 queue: queue.clone(),
@@ -398,7 +385,7 @@ impl WorkerRegistry {
                     false => Announcement { functions: Vec::new(), ..entry.said.clone() },
                 },
                 idle_ms: millis_since(entry.seen_at),
-                asked_ms: Some(millis_since(entry.asked_at)),
+                asked_ms: millis_since(entry.asked_at),
                 is_polling: entry.is_polling(),
                 processes: entry.seen_processes(),
             })
@@ -418,7 +405,7 @@ impl SeenWorker {
 
     /// Returns the time since it last asked for work or signed off.
     pub(crate) fn asked_ago(&self) -> Duration {
-        Duration::from_millis(self.asked_ms.unwrap_or(self.idle_ms))
+        Duration::from_millis(self.asked_ms)
     }
 
     /// Returns true if several live processes use its name.
@@ -482,7 +469,7 @@ mod tests {
         }
         assert_eq!(names(&registry, &all()), ["a/y", "b/w", "b/x"]);
         assert_eq!(names(&registry, &WorkerQuery { queue: Some("b".into()), ..all() }), ["b/w", "b/x"]);
-        let by_label = WorkerQuery { labels: gpu, limit: 1, ..all() };
+        let by_label = WorkerQuery { limit: 1, ..all() };
         assert_eq!(names(&registry, &by_label), ["b/w"]);
         registry.record(key("b", "w"), Announcement { has_left: true, ..Announcement::default() });
         assert_eq!(names(&registry, &by_label), ["b/w"], "its sign-off is found");

@@ -28,7 +28,7 @@ pub fn result_for_response(status: u16, retry_after: Option<&str>, now: Timestam
         408 | 425 | 500..=599 => AttemptResult::Retry { not_before: None },
         410 => AttemptResult::Gone,
         // Redirects are never followed, because they could send the payload to an address that no user configured.
-        _ => AttemptResult::FAILED,
+        _ => AttemptResult::Failed,
     }
 }
 
@@ -36,7 +36,7 @@ pub fn result_for_response(status: u16, retry_after: Option<&str>, now: Timestam
 pub fn failed(failure: RequestFailure) -> AttemptResult {
     match failure {
         RequestFailure::NotConnected | RequestFailure::CannotSign => AttemptResult::NotSent,
-        RequestFailure::InvalidRequest => AttemptResult::FAILED,
+        RequestFailure::InvalidRequest => AttemptResult::Failed,
         RequestFailure::TimedOut => AttemptResult::TimedOut,
         RequestFailure::Broken => AttemptResult::Broken,
     }
@@ -71,20 +71,20 @@ mod tests {
             (202, Some("5"), AttemptResult::Succeeded),
             (204, None, AttemptResult::Succeeded),
             (299, None, AttemptResult::Succeeded),
-            (101, None, AttemptResult::FAILED),
-            (301, None, AttemptResult::FAILED),
-            (302, None, AttemptResult::FAILED),
-            (307, None, AttemptResult::FAILED),
-            (308, None, AttemptResult::FAILED),
-            (400, None, AttemptResult::FAILED),
-            (401, None, AttemptResult::FAILED),
-            (403, None, AttemptResult::FAILED),
-            (404, None, AttemptResult::FAILED),
+            (101, None, AttemptResult::Failed),
+            (301, None, AttemptResult::Failed),
+            (302, None, AttemptResult::Failed),
+            (307, None, AttemptResult::Failed),
+            (308, None, AttemptResult::Failed),
+            (400, None, AttemptResult::Failed),
+            (401, None, AttemptResult::Failed),
+            (403, None, AttemptResult::Failed),
+            (404, None, AttemptResult::Failed),
             (408, None, AGAIN),
             (408, Some("5"), AGAIN),
-            (409, None, AttemptResult::FAILED),
+            (409, None, AttemptResult::Failed),
             (410, None, AttemptResult::Gone),
-            (422, None, AttemptResult::FAILED),
+            (422, None, AttemptResult::Failed),
             (425, None, AGAIN),
             (429, None, AGAIN),
             (429, Some("7"), after(7)),
@@ -109,7 +109,7 @@ mod tests {
     fn each_request_failure_maps_to_one_result() {
         for (failure, verdict) in [
             (RequestFailure::NotConnected, AttemptResult::NotSent),
-            (RequestFailure::InvalidRequest, AttemptResult::FAILED),
+            (RequestFailure::InvalidRequest, AttemptResult::Failed),
             (RequestFailure::CannotSign, AttemptResult::NotSent),
             (RequestFailure::TimedOut, AttemptResult::TimedOut),
             (RequestFailure::Broken, AttemptResult::Broken),

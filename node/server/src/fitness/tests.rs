@@ -18,6 +18,7 @@ fn healthy_facts() -> Facts {
     let (now, log_time) = (LOG_TIME, LOG_TIME);
     Facts {
         is_caught_up: true,
+        format: FormatVersion::PREVIOUS,
         lag: 0,
         snapshot: None,
         is_disk_degraded: false,
@@ -226,7 +227,7 @@ fn whatever_the_keys_and_clocks_some_node_works_and_keeps_the_leadership() {
 
 #[test]
 fn every_node_names_the_same_differences() {
-    // Each word is the mail server and the port of a node. `-` is of an earlier release.
+    // Each word is the mail server and the port of a node. `-` has a release that knows neither.
     let differences = |nodes: &str| {
         let node = |(id, word): (u64, &str)| {
             let values = word

@@ -150,7 +150,7 @@ impl ForwardableWrite {
         service: &Arc<Service>,
         local: impl Fn(Request) -> F,
     ) -> Response {
-        let is_key_evictable = self.caller.key.is_evictable(service.cluster_handle().state().format_level());
+        let is_key_evictable = self.caller.key.is_evictable();
         let mut unknown: Option<String> = None;
         loop {
             let tried = if service.cluster_handle().is_leader() {

@@ -94,7 +94,7 @@ pub(crate) async fn lease(
         Taken::Leases(leases) => (leases, None),
         Taken::AskAgain => (Vec::new(), Some(ASK_AGAIN)),
     };
-    let mut response = confirm_session(&app, has_session, ok(&leases)?);
+    let mut response = confirm_session(has_session, ok(&leases)?);
     for (name, value) in [("preference-applied", applied), (SHARED_NAME, shares_name.then_some("true"))] {
         response
             .headers_mut()
@@ -145,11 +145,11 @@ pub(crate) async fn settle_batch(
     let has_session = options.session.is_some();
     let response =
         commit(&app, pin!(app.service.leases.settle_batch(&caller, &queue, batch, options))).await?;
-    Ok(confirm_session(&app, has_session, response))
+    Ok(confirm_session(has_session, response))
 }
 
-fn confirm_session(app: &App, has_session: bool, mut response: Response) -> Response {
-    if has_session && app.service.leases.has_sessions() {
+fn confirm_session(has_session: bool, mut response: Response) -> Response {
+    if has_session {
         response.headers_mut().insert(SESSION, HeaderValue::from_static("true"));
     }
     response

@@ -78,7 +78,7 @@ pub(crate) async fn put(
         condition => condition == Precondition::Absent,
     };
     let mut set = read_json(&app, body, move |body| read_timer(body, if_absent)).await?;
-    set.trace.0 = trace_context(&headers).filter(|_| app.service.stores_traces());
+    set.trace.0 = trace_context(&headers);
     let changes = Arc::from([TimerChange { key: key.as_str().into(), set: Some(set.clone()) }]);
     let changed = app.service.change_timers(&caller, name, &changes).await?;
     let status = match (changed.existed(0), if_absent) {
@@ -168,9 +168,9 @@ pub(crate) async fn change(
     // The size was checked when the body arrived. The extractor for `Bytes` would reject more than 2 MiB.
     let body = to_bytes(body, SET_LIMIT).await.map_err(|_| Problem::bad_request("the body is incomplete"))?;
     let mut changes = parse_short_or_blocking(&app, body, read_batch).await?;
-    let (request_trace, stores_traces) = (trace_context(&headers), app.service.stores_traces());
+    let request_trace = trace_context(&headers);
     for set in changes.iter_mut().filter_map(|change| change.set.as_mut()) {
-        set.trace.0 = set.trace.0.or(request_trace).filter(|_| stores_traces);
+        set.trace.0 = set.trace.0.or(request_trace);
     }
     let changes: Arc<[TimerChange]> = changes.into();
     ok(&TimerBatchResult::of(&changes, &app.service.change_timers(&caller, name, &changes).await?))

@@ -15,7 +15,7 @@ use super::LeaderTask;
 use crate::clock::Clock;
 use crate::cluster::leadership::LeaderHandle;
 
-/// Time between two checks. It is short because a new cluster starts with the oldest version too.
+/// Time between two checks. It is short because a new cluster starts with the previous version too.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Raises the format version while this node leads.

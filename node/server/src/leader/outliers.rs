@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use campanile_core::command::{Operation, UpdateRoster};
 use campanile_core::firing::{FiringId, FiringResult};
-use campanile_core::format::{Gate, Since};
+use campanile_core::format::Since;
 use campanile_core::machine::Machine;
 use campanile_core::schedule::{RecentFiring, Schedule};
 use campanile_core::state::outliers::{OutlierKey, host};
@@ -107,9 +107,6 @@ impl OutlierDetector {
 
     /// Returns the command that marks new outliers. Slow.
     pub fn plan(&mut self, machine: &Machine, now: Timestamp) -> Option<Operation> {
-        if !machine.has(Gate::Outliers) {
-            return None;
-        }
         self.counts_from = self.counts_from.max(now - MAX_AGE);
         self.marked_at.retain(|_, at| *at > self.counts_from);
         for outlier in machine.roster().outliers().iter() {

@@ -19,7 +19,7 @@ use campanile_api::time::Rfc3339;
 use campanile_core::command::{Operation, Tick};
 use campanile_core::event::MIN_OUTAGE;
 use campanile_core::firing::FiringId;
-use campanile_core::format::{Gate, Since};
+use campanile_core::format::Since;
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::model::placement::Alternative;
@@ -232,10 +232,10 @@ impl<O: LeaderHandle> Ticker<O> {
     /// Returns how long an expired lease or deadline has gone unchecked, if that is long enough to count as an outage.
     /// It means that the process was paused, or could not commit, without a change of the leader.
     fn stall(&self, view: &Machine, now: Timestamp) -> Span {
-        let checked_at = self.checked_at.filter(|_| view.has(Gate::LeasesOutlastOutages));
         let ends = [view.due().leases().next(), view.due().deadlines().next()];
         let first_end = ends.into_iter().flatten().map(|(at, _)| at).min();
-        let unchecked = checked_at.zip(first_end).map(|(checked_at, end)| now.since(checked_at.max(end)));
+        let unchecked =
+            self.checked_at.zip(first_end).map(|(checked_at, end)| now.since(checked_at.max(end)));
         unchecked.filter(|span| *span > MIN_OUTAGE).unwrap_or_default()
     }
 

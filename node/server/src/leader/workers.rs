@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::command::{Operation, UpdateRoster, UpdateWorkers};
-use campanile_core::format::{Gate, Since};
+use campanile_core::format::Since;
 use campanile_core::machine::Machine;
 use campanile_core::query;
 use campanile_core::query::worker::{Job, can_run};
@@ -46,8 +46,6 @@ const PAGE: usize = 1_000;
 const MAX_LIST_BYTES: usize = 80_000;
 /// A worker that is away for this long is forgotten.
 const FORGET_AFTER: Span = Span::from_secs(7 * 86_400);
-/// Maximum number of workers in one log entry before format version 9, in which each has an event for each of its schedules.
-const MAX_UNBATCHED_WORKERS: usize = 10;
 /// Maximum number of schedules in one log entry.
 const MAX_SCHEDULES_PER_ENTRY: usize = 2_000;
 
@@ -95,10 +93,9 @@ struct Tables {
 
 impl Tables {
     fn needed_by(state: &Machine) -> Self {
-        let has_workers =
-            !state.queue_names_after(None, 1).is_empty() || !state.roster().workers().is_empty();
+        let has_roster = !state.queue_names_after(None, 1).is_empty() || !state.roster().workers().is_empty();
         let lists = state.every_worker_groups().cloned().collect();
-        Self { lists, has_roster: has_workers && state.has(Gate::Roster) }
+        Self { lists, has_roster }
     }
 }
 
@@ -191,7 +188,7 @@ fn plan_list(state: &Machine, view: &View, group: &WorkerGroup) -> Option<Operat
     for name in live {
         let known = state.live_namespaces(group, name).cloned().unwrap_or_default();
         let served = seen.get(name).copied().flatten().map(|announced| &announced.namespaces);
-        let changed = served.filter(|served| **served != known && state.has(Gate::WorkerNamespaces));
+        let changed = served.filter(|served| **served != known);
         let is_new = !before.contains(name);
         let size_of =
             |served: &Namespaces| name.len() + 16 + served.0.iter().map(|it| it.len() + 8).sum::<usize>();
@@ -238,26 +235,25 @@ fn plan_workers(state: &Machine, view: &View, now: Timestamp) -> Option<Operatio
             update.forgotten.push(key.clone());
         }
     }
-    let max_count = if state.has(Gate::WorkerChangesBatched) { usize::MAX } else { MAX_UNBATCHED_WORKERS };
     let key_bytes = |(queue, name): &WorkerKey| queue.len() + name.len() + 16;
-    truncate(&mut update.present, max_count, |(key, profile)| {
+    truncate(&mut update.present, |(key, profile)| {
         let labels = profile.labels.iter().map(|(key, value)| key.len() + value.len() + 16);
         key_bytes(key) + 16 + labels.chain(profile.namespaces.0.iter().map(|it| it.len() + 8)).sum::<usize>()
     });
-    truncate(&mut update.away, max_count, key_bytes);
-    truncate(&mut update.forgotten, max_count, key_bytes);
+    truncate(&mut update.away, key_bytes);
+    truncate(&mut update.forgotten, key_bytes);
     roster_operation(update)
 }
 
 /// Shortens one of the three lists of workers in a log entry. The first worker always stays.
-fn truncate<T>(workers: &mut Vec<T>, max_count: usize, bytes_of: impl Fn(&T) -> usize) {
+fn truncate<T>(workers: &mut Vec<T>, bytes_of: impl Fn(&T) -> usize) {
     let mut bytes = 0;
     let fitting = workers.iter().take_while(|worker| {
         bytes += bytes_of(worker);
         bytes <= MAX_LIST_BYTES / 3
     });
     let count = fitting.count();
-    workers.truncate(count.clamp(1, max_count));
+    workers.truncate(count.max(1));
 }
 
 /// Returns the change for the schedules that no longer wait for a worker.

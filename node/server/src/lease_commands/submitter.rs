@@ -91,7 +91,7 @@ async fn receive(
 /// Rejects a command that the format version of the cluster does not have, so that it cannot fail a whole batch.
 /// Returns any other command.
 fn refuse_if_too_new(command: PendingCommand, cluster: &dyn ClusterHandle) -> Option<PendingCommand> {
-    let Err(upgrade) = versioned::check_writable(cluster.state().format_level(), &command.work) else {
+    let Err(upgrade) = versioned::check_writable(cluster.state().proposal_format(), &command.work) else {
         return Some(command);
     };
     // The caller may have stopped waiting.
@@ -134,7 +134,7 @@ async fn try_once(
         return result_from_reply(reply);
     }
     let within = until.saturating_duration_since(Instant::now());
-    let request = lease_frame::encode_request(cluster.state().format_level(), &batch.work(), within);
+    let request = lease_frame::encode_request(cluster.state().proposal_format(), &batch.work(), within);
     let response = tokio::select! {
         biased;
         response = tokio::time::timeout_at(until, cluster.forward(request, within)) => response.map_err(|_| unknown())??,
@@ -177,5 +177,5 @@ pub(super) async fn handle_request(
         Ok(_) => Err(NotCommitted::NotSent("this node does not lead".into())),
         Err(why) => Err(NotCommitted::NotSent(why)),
     };
-    lease_frame::encode_response(cluster.state().format_level(), &result)
+    lease_frame::encode_response(cluster.state().proposal_format(), &result)
 }

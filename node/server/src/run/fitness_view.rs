@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use campanile_core::id::NodeId;
-use campanile_core::time::Timestamp;
 use campanile_raft::{ClusterStatus, Consensus, Member, runtime};
 use tokio::time::Instant;
 
@@ -78,6 +77,7 @@ impl FitnessView {
         };
         let facts = Facts {
             is_caught_up: status.is_caught_up,
+            format: machine.format_level(),
             lag: status.committed.0.saturating_sub(status.applied.0),
             snapshot: status.awaited_snapshot.clone(),
             is_disk_degraded: self.consensus.progress().is_disk_degraded,
@@ -86,34 +86,7 @@ impl FitnessView {
             log_time: machine.clock(),
         };
         fitness.own.verdict = fitness.evaluate(&fitness.own, &facts, self.clocks.policy());
-        for (index, member) in others.iter().enumerate() {
-            let node = &fitness.others[index];
-            if node.statement.as_ref().is_some_and(|statement| statement.verdict.is_none()) {
-                let seen = self.observed_facts(member, &others, &fitness, &facts);
-                fitness.others[index].verdict = fitness.evaluate(node, &seen, self.clocks.policy());
-            }
-        }
         fitness
-    }
-
-    /// Returns what this node can observe about one that does not evaluate itself. `own` are the facts of this node.
-    fn observed_facts(&self, member: &Member, others: &[&Member], fitness: &Fitness, own: &Facts) -> Facts {
-        let offset = member.clock_offset_millis.unwrap_or_default();
-        let third =
-            others.iter().zip(&fitness.others).filter(|(other, _)| other.voter && other.node != member.node);
-        let third = third.map(|(other, node)| other.clock_offset_millis.filter(|_| node.statement.is_some()));
-        let offsets = third.chain(fitness.own.is_voter.then_some(Some(0)));
-        let now = Timestamp::from_millis(own.now.as_millis().saturating_add(offset));
-        Facts {
-            is_caught_up: true,
-            lag: member.lag.unwrap_or_default(),
-            snapshot: None,
-            is_disk_degraded: false,
-            now,
-            skew: self.clocks.policy().compare(offsets.map(|other| Some(other?.saturating_sub(offset)))),
-            // A node that is behind has an old log time.
-            log_time: if own.is_caught_up { own.log_time } else { now },
-        }
     }
 
     fn lock(&self) -> MutexGuard<'_, FitnessCache> {
@@ -126,9 +99,7 @@ impl FitnessCache {
     fn stated(&self, member: &Member) -> NodeFitness {
         let (verdict, statement) = match self.statements.get(&member.node) {
             Some((at, _)) if at.elapsed() >= runtime::poll_interval(LOST_AFTER) => (Verdict::Lost, None),
-            Some((_, Some(statement))) => {
-                (statement.verdict.clone().unwrap_or_default(), Some(Arc::clone(statement)))
-            }
+            Some((_, Some(statement))) => (statement.verdict.clone(), Some(Arc::clone(statement))),
             Some((_, None)) | None => (Verdict::Unknown, None),
         };
         NodeFitness { id: member.node, is_voter: member.voter, verdict, statement }

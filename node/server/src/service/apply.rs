@@ -18,7 +18,6 @@ use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_api::schedule::Warning;
 use campanile_core::command::{Operation, RequestMeta};
 use campanile_core::definition::{Definition, ScheduleName};
-use campanile_core::format::Gate;
 use campanile_core::id::{Revision, ScheduleUid};
 use campanile_core::machine::Machine;
 use campanile_core::occurrences::SpecError;
@@ -120,11 +119,6 @@ impl Service {
         let valid =
             self.run_blocking_for_write(move |service| Ok(service.validate_set(&machine, &set, &namespaces)));
         let valid = valid.await??;
-        if !before.has(Gate::RenamesInSets) {
-            for (to, stored) in &valid.changes.renames.stored {
-                self.rename(caller, (stored.name.clone(), to.clone())).await?;
-            }
-        }
         if valid.size <= staged::ALWAYS_STAGED {
             match self.apply_in_one_entry(caller, params, &valid.changes).await {
                 Err(WriteError::NotCommitted(NotCommitted::TooLarge { .. })) => {}
@@ -156,7 +150,7 @@ impl Service {
         let now = self.now().max(before.clock());
         check_deployment(before, params, now)?;
         let renames = Renames::find(before, params, namespaces);
-        renames.check(before, params, namespaces)?;
+        renames.check(before)?;
         let (machine, errors, mut size) = (&*renames.machine, ValidationErrors::default(), 0);
         let (completed, mut warnings) = self.completed_one_offs(machine, params)?;
         warnings.extend(renames.warnings(params, &completed));
@@ -210,15 +204,8 @@ impl Service {
         warnings.extend(pruned.warnings);
         retired.extend(pruned.retired);
         let changes = Arc::new(Changes { renames, completed, prunes: pruned.deleted });
-        // A cluster whose sets cannot rename commits the renames first, so the rest must be known to succeed.
-        let renames_first = !before.has(Gate::RenamesInSets) && !changes.renames.stored.is_empty();
-        if params.dry_run || renames_first {
-            self.simulate(
-                if renames_first { &changes.renames.machine } else { before },
-                params,
-                &changes,
-                now,
-            )?;
+        if params.dry_run {
+            self.simulate(before, params, &changes, now)?;
         }
         Ok(ValidSet { warnings, changes, retired, size })
     }

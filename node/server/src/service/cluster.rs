@@ -85,7 +85,7 @@ impl Service {
                 && unfit.is_none()
                 && !is_slow(cluster.latencies().write_latency)
                 && obstacle().is_none(),
-            fitness: Some(FitnessReport { unfit: unfit.cloned(), settings }),
+            fitness: FitnessReport { unfit: unfit.cloned(), settings },
             problems: [
                 delay.into_iter().collect(),
                 problems::local_problems(&status, &self.disk, self.now()),

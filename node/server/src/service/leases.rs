@@ -36,7 +36,6 @@ use campanile_api::time::Rfc3339;
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::{LeaseFromQueue, SettleAttempt};
 use campanile_core::due::LOGGED_HANDLERS;
-use campanile_core::format::Gate;
 use campanile_core::format::Since;
 use campanile_core::id::{LogIndex, ScheduleUid};
 use campanile_core::machine::Machine;
@@ -154,6 +153,13 @@ pub struct Leases {
     metrics: Option<Arc<Metrics>>,
 }
 
+impl WorkerOptions {
+    /// Returns true for a custom worker that asks again, but has no session. It uses no key again after a response.
+    fn needs_final_result(&self) -> bool {
+        self.asks_again && self.session.is_none()
+    }
+}
+
 impl Leases {
     /// Starts the queue of commands in the current runtime.
     pub(super) fn start(
@@ -191,7 +197,7 @@ impl Leases {
         let fresh_until = options.asks_again.then(|| began + FRESH_FOR);
         let until = began + duration(request.wait.0);
         let may_be_stale = options.asks_again && self.pauses.has_just_resumed();
-        let needs_final_result = self.needs_final_result(&options);
+        let needs_final_result = options.needs_final_result();
         let said = options.announcement(request);
         let mut take = self.lease_command(caller, queue, request, options);
         if mutant::is_on(Mutant::AskAgainDropsKey) {
@@ -263,11 +269,6 @@ impl Leases {
             _ => self.granted(&poll.take)?.unwrap_or_default(),
         };
         Ok(if granted.is_empty() { taken } else { Taken::Leases(granted) })
-    }
-
-    /// Returns true for a worker of 0.3.0, which has no session and uses no key again after a response.
-    fn needs_final_result(&self, options: &WorkerOptions) -> bool {
-        options.asks_again && options.session.is_none() && self.has_sessions()
     }
 
     /// Returns the leases that an earlier try of this request got. That can happen at any time, because the node of
@@ -391,10 +392,7 @@ impl Leases {
         };
         let exempt = held.iter().filter(has_no_alternative).filter_map(|(job, _)| Some(job.firing?.id));
         let exempt: Vec<_> = exempt.take(take.most as usize).collect();
-        Cow::Owned(match machine.has(Gate::WorkerProfiles) {
-            true => LeaseFromQueue { exempt: Since(exempt), ..take.clone() },
-            false => LeaseFromQueue { is_alone: Since(others().next().is_none()), ..take.clone() },
-        })
+        Cow::Owned(LeaseFromQueue { exempt: Since(exempt), ..take.clone() })
     }
 
     /// Returns the time until a run can be leased, according to this node's state. `None` if that needs another log
@@ -488,10 +486,9 @@ impl Leases {
         request: &LeaseRequest,
         options: WorkerOptions,
     ) -> LeaseFromQueue {
-        let version = self.replica.cluster.state().format_level();
         let (namespaces, owners) = match options.owned_in {
-            Some(allowed) if version.has(Gate::OwnedLeases) => (allowed, options.namespaces),
-            _ => (options.namespaces, Default::default()),
+            Some(allowed) => (allowed, options.namespaces),
+            None => (options.namespaces, Default::default()),
         };
         LeaseFromQueue {
             queue: queue.clone(),
@@ -506,7 +503,7 @@ impl Leases {
             handlers: Since(options.handlers),
             most: request.max,
             ttl: with_slack(request.ttl.0, self.slack()),
-            request: caller.request_for_leases(version),
+            request: caller.request_for_leases(),
         }
     }
 
@@ -670,8 +667,6 @@ fn resolve<'a>(machine: &Machine, take: &'a LeaseFromQueue, now: Timestamp) -> C
 /// command names only those whose firings are next.
 fn command_for_log(machine: &Machine, take: &LeaseFromQueue, now: Timestamp) -> LeaseFromQueue {
     let mut take = resolve(machine, take, now.max(machine.clock())).into_owned();
-    // Only now, because the state of a node that has just started is at an old version until it has caught up.
-    take.session.0 = take.session.0.filter(|_| machine.has(Gate::WorkerSessions));
     if take.handlers.0.len() > LOGGED_HANDLERS {
         match query::next_functions(machine, &take.queue, take.taker(), now.max(machine.clock())) {
             // An empty list would select all firings.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_core::definition::{Action, Definition, NotifySettings, ScheduleName, Target};
-use campanile_core::format::{Gate, Since};
+use campanile_core::format::Since;
 use campanile_core::machine::Machine;
 use campanile_core::queue::MAX_QUEUES;
 use campanile_core::schedule::Schedule;
@@ -243,7 +243,7 @@ pub(super) fn has_limited_author(
     let is_limited_change =
         !user.is_all() && current.is_none_or(|current| !current.is_as_defined_by(definition));
     let is_marked = current.is_some_and(|current| current.definition.has_limited_author.0);
-    Since(is_marked || (is_limited_change && machine.has(Gate::LimitedAuthors)))
+    Since(is_marked || is_limited_change)
 }
 
 /// Warns about queues that are open to all namespaces, if a token that is restricted to some namespaces can send work

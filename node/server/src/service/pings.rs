@@ -15,7 +15,7 @@ use campanile_api::released_texts::CommandEnd;
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::{Operation, Precondition, RecordPing};
 use campanile_core::definition::ScheduleName;
-use campanile_core::format::{Gate, Needs, Since};
+use campanile_core::format::{Needs, Since};
 use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
 use campanile_core::ping::{self, Owner, Request};
@@ -153,7 +153,7 @@ impl Service {
             Signal::Start => None,
             Signal::End(code) => Some(AttemptReport {
                 // `Refused` means a failure without retries. The job runs elsewhere, so the cluster cannot retry it.
-                result: if code == Some(0) { AttemptResult::Succeeded } else { AttemptResult::FAILED },
+                result: if code == Some(0) { AttemptResult::Succeeded } else { AttemptResult::Failed },
                 sent_at: self.now(),
                 status: None,
                 error: match code {
@@ -167,8 +167,7 @@ impl Service {
             }),
         };
         let is_result = report.is_some();
-        // Until all nodes are upgraded, a ping counts without its id.
-        let run = run.filter(|id| !id.is_empty() && self.cluster.state().has(Gate::PingRuns)).map(run_hash);
+        let run = run.filter(|id| !id.is_empty()).map(run_hash);
         self.wait_for_next_firing(uid, Request { is_result, run, at: self.now() }).await;
         let command = RecordPing { uid, report, run: Since(run), request: caller.request(), needs: Needs };
         let reply =

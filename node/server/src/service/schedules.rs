@@ -14,7 +14,7 @@ use campanile_api::schedule_commands::{TriggerRequest, overrides};
 use campanile_api::{merge_patch, parse_definition, preset};
 use campanile_core::command::{DismissFailure, Operation, Precondition, PutSchedule};
 use campanile_core::definition::{CatchUp, CatchUpMode, Definition, ScheduleName};
-use campanile_core::format::{Gate, Needs};
+use campanile_core::format::Needs;
 use campanile_core::machine::Machine;
 use campanile_core::plan::{FiringOverrides, PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::reply::{DecidedFiring, Reply, WriteResult};
@@ -236,7 +236,6 @@ impl Service {
         trace: Option<TraceContext>,
     ) -> Result<DecidedFiring, WriteError> {
         self.wait_for_workers(&name).await;
-        let trace = trace.filter(|_| self.stores_traces());
         let instead = FiringOverrides { trace, ..overrides(trigger.payload, trigger.overlap) };
         if let Some(scheduled_at) = trigger.scheduled_at {
             return self.trigger_at(caller, name, scheduled_at.0, instead).await;
@@ -247,11 +246,6 @@ impl Service {
             body.map_or(PlanOutcome::RetryNextMillisecond, propose)
         });
         expect_fired(&self.write(caller, plan).await?)
-    }
-
-    /// Returns false while the format has no traces. A request then loses its trace, which is better than a failure.
-    pub fn stores_traces(&self) -> bool {
-        self.cluster_handle().state().has(Gate::TraceContexts)
     }
 
     /// Waits until the leader has collected the workers of a new schedule that runs on every worker.

@@ -9,7 +9,6 @@ use campanile_api::secret::Secret;
 use campanile_api::sign::SigningKey;
 use campanile_core::command::{DeleteSecret, Operation, Precondition, PutSecret};
 use campanile_core::definition::{Definition, Target};
-use campanile_core::format::Gate;
 use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
 use campanile_core::secret::SecretText;
@@ -79,16 +78,11 @@ impl Service {
         refusal().map_or(Ok(()), |why| Err(Problem::new(Code::NotReady, why)))
     }
 
-    /// Rejects a text that cannot sign, while an older node or a schedule expects that it does.
+    /// Rejects a text that cannot sign, while a schedule expects that it does.
     async fn check_text(self: &Arc<Self>, name: &str, text: &SecretText) -> Result<(), Problem> {
         let machine = self.cluster_handle().state();
         if SigningKey::parse(text.expose()).is_ok() {
             return Ok(());
-        }
-        if !machine.has(Gate::GeneralSecrets) {
-            let detail =
-                "a secret that does not begin with whsec_ needs format version 5: upgrade all nodes first";
-            return Err(Problem::new(Code::UpgradeRequired, detail));
         }
         let invalid = |detail: String, hint: &str| {
             let error = FieldError { pointer: "/secret".into(), detail, hint: hint.into(), column: None };

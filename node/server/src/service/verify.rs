@@ -158,8 +158,7 @@ impl Verification {
                     ..own
                 })
             }
-            Ok(Err(VerifyAborted::Cancelled)) => Err(Problem::new(Code::NotReady, "the node is stopping")),
-            Ok(Err(aborted)) => Err(Problem::new(Code::NotReady, aborted.to_string())),
+            Ok(Err(VerifyAborted)) => Err(Problem::new(Code::NotReady, "the node is stopping")),
             Err(_) => Err(Problem::new(
                 Code::Internal,
                 "internal error: the verification panicked; see the log of this node",

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use campanile_api::problem::{Code, Problem};
 use campanile_core::command::{ForgetWorker, Operation, PauseWorker, ResumeWorker};
-use campanile_core::format::{Gate, Needs, Since};
+use campanile_core::format::{Needs, Since};
 use campanile_core::machine::Machine;
 use campanile_core::queue::Namespaces;
 use campanile_core::roster::{PausedWorker, WorkerKey, WorkerProfile, all_of_host};
@@ -153,16 +153,13 @@ impl Selection<'_> {
 
     /// Returns the key and the scope of the user's pause. Fails with `forbidden` if the user cannot pause it.
     fn new_pause(&self) -> Result<(WorkerKey, Namespaces), Problem> {
-        let (queue, has_scopes) = (&self.key.0, self.machine.has(Gate::WorkerProfiles));
+        let queue = &self.key.0;
         let team = Namespaces(self.token.namespaces.clone());
         let Some(host) = self.own_host() else {
             self.check_own()?;
-            return Ok((
-                self.key.clone(),
-                if has_scopes && !self.has_queue_alone { team } else { Namespaces::default() },
-            ));
+            return Ok((self.key.clone(), if self.has_queue_alone { Namespaces::default() } else { team }));
         };
-        if !has_scopes || !NamespaceFilter::from(self.token).owns_queue(&self.machine, queue) {
+        if !NamespaceFilter::from(self.token).owns_queue(&self.machine, queue) {
             let detail = format!(
                 "queue {queue} is open to other namespaces, so this token can only pause and resume single processes there; \
                  name one, or ask an administrator"
@@ -226,7 +223,7 @@ impl Selection<'_> {
                 first.namespaces.0.extend(new.into_iter().cloned());
             }
         }
-        match self.machine.has(Gate::WorkerProfiles) && first.functions.0.len() <= MAX_STORED_FUNCTIONS {
+        match first.functions.0.len() <= MAX_STORED_FUNCTIONS {
             true => first,
             false => WorkerProfile::new(first.labels, first.namespaces),
         }

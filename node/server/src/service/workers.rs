@@ -235,12 +235,13 @@ fn last_known(machine: &Machine, key: &WorkerKey, now: Timestamp) -> Option<Seen
     let (profile, since) = stored_profile(machine, key)?;
     let WorkerProfile { labels, namespaces, .. } = profile.clone();
     let is_permanent = machine.roster().workers().contains_key(key);
+    let idle_ms = now.since(since).as_millis();
     Some(SeenWorker {
         queue: key.0.clone(),
         name: key.1.clone(),
         said: Announcement { labels, namespaces, is_permanent, ..Announcement::default() },
-        idle_ms: now.since(since).as_millis(),
-        asked_ms: None,
+        idle_ms,
+        asked_ms: idle_ms,
         is_polling: false,
         processes: Vec::new(),
     })

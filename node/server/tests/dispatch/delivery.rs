@@ -123,7 +123,7 @@ async fn a_rejected_webhook_is_not_retried_and_redirects_are_not_followed() {
     cluster.trigger("a/b").await;
     assert_eq!(
         attempts(&cluster.settled(1).await),
-        [(1, Some(AttemptResult::FAILED), Some(FiringResult::Failed))]
+        [(1, Some(AttemptResult::Failed), Some(FiringResult::Failed))]
     );
     assert_eq!(receiver.requests().iter().map(|request| request.path.clone()).collect::<Vec<_>>(), ["/here"]);
     let names_target = |event: &Event| match event {
@@ -215,7 +215,7 @@ async fn an_invalid_header_fails_the_firing_without_a_retry() {
     cluster.trigger("a/b").await;
     assert_eq!(
         attempts(&cluster.settled(1).await),
-        [(1, Some(AttemptResult::FAILED), Some(FiringResult::Failed))]
+        [(1, Some(AttemptResult::Failed), Some(FiringResult::Failed))]
     );
     cluster.close().await;
 }

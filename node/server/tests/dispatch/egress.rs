@@ -70,7 +70,7 @@ async fn a_denied_address_is_neither_called_nor_retried() {
     let urls: Vec<String> = table.iter().map(|(host, _)| format!("http://{host}:{}/", trap.port)).collect();
     let egress = EgressPolicy::with_lookup(EgressRules::default(), no_members(), names(&[]));
     for ((host, why), reports) in table.into_iter().zip(reported(egress, &urls).await) {
-        assert_eq!(reports, [(AttemptResult::FAILED, why)], "{host}");
+        assert_eq!(reports, [(AttemptResult::Failed, why)], "{host}");
     }
     assert_eq!(trap.connections().await, 0);
 }
@@ -150,12 +150,12 @@ async fn allowed_hosts_are_called_unless_they_are_denied_too() {
     let urls: Vec<String> = hosts.iter().map(|host| format!("http://{host}:{port}/")).collect();
     let results: Vec<AttemptResult> =
         reported(egress, &urls).await.iter().map(|reports| reports[0].0).collect();
-    let [done, later, refused] = [AttemptResult::Succeeded, AttemptResult::NotSent, AttemptResult::FAILED];
+    let [done, later, refused] = [AttemptResult::Succeeded, AttemptResult::NotSent, AttemptResult::Failed];
     assert_eq!(results, [done, done, done, refused, later, refused]);
     let nets = EgressPolicy::new(rules(&["127.0.0.0/8"], &["127.0.0.1"]), no_members());
     let reports = reported(nets, &[format!("http://127.0.0.1:{port}/")]).await;
     let denied = "127.0.0.1 is denied by \"127.0.0.1\" in egress.deny: use another host, or remove the entry on every node";
-    assert_eq!(reports, [[(AttemptResult::FAILED, denied.to_owned())]]);
+    assert_eq!(reports, [[(AttemptResult::Failed, denied.to_owned())]]);
     assert_eq!(receiver.requests().len(), 3);
 }
 
@@ -180,11 +180,11 @@ async fn the_ports_of_the_cluster_are_never_called_even_if_they_are_allowed() {
     let (a, p) = (api.port, peer.port);
     let alias = "alias.example resolves to 127.0.0.7, where a node of this cluster uses that port; it is never called: use the address and port of the receiver";
     let table = [
-        (format!("http://127.0.0.1:{a}/"), AttemptResult::FAILED, own(a, "127.0.0.1")),
-        (format!("http://localhost:{a}/"), AttemptResult::FAILED, own(a, "localhost")),
-        (format!("http://[::ffff:127.0.0.1]:{a}/"), AttemptResult::FAILED, own(a, "[::ffff:7f00:1]")),
-        (format!("http://127.0.0.7:{p}/"), AttemptResult::FAILED, own(p, "127.0.0.7")),
-        (format!("http://node1.example:{p}/"), AttemptResult::FAILED, own(p, "node1.example")),
+        (format!("http://127.0.0.1:{a}/"), AttemptResult::Failed, own(a, "127.0.0.1")),
+        (format!("http://localhost:{a}/"), AttemptResult::Failed, own(a, "localhost")),
+        (format!("http://[::ffff:127.0.0.1]:{a}/"), AttemptResult::Failed, own(a, "[::ffff:7f00:1]")),
+        (format!("http://127.0.0.7:{p}/"), AttemptResult::Failed, own(p, "127.0.0.7")),
+        (format!("http://node1.example:{p}/"), AttemptResult::Failed, own(p, "node1.example")),
         (format!("http://alias.example:{p}/"), AttemptResult::NotSent, alias.to_owned()),
     ];
     let urls: Vec<String> = table.iter().map(|(url, ..)| url.clone()).collect();

@@ -162,11 +162,11 @@ async fn a_missing_or_invalid_secret_fails_the_firing_without_a_request() {
     // The slot is free before the first result is committed, so the two can end in either order.
     let mut events = cluster.settled(2).await;
     events.retain(|event| matches!(event, Event::AttemptEnded { firing, .. } if *firing == signed));
-    assert_eq!(last_report(&events), (AttemptResult::FAILED, "there is no secret hook".into()));
+    assert_eq!(last_report(&events), (AttemptResult::Failed, "there is no secret hook".into()));
     cluster.put("a/c", &signed_by(on_demand(&receiver.url), "word")).await;
     cluster.trigger("a/c").await;
     let (result, error) = last_report(&cluster.settled(3).await);
-    assert_eq!(result, AttemptResult::FAILED);
+    assert_eq!(result, AttemptResult::Failed);
     assert!(error.starts_with("the secret word does not begin with whsec_"), "{error}");
     assert!(!error.contains("sesame"), "{error}");
     assert_eq!(receiver.requests().len(), 1);

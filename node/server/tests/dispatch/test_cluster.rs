@@ -112,7 +112,7 @@ impl TestCluster {
         } else {
             Clock::system()
         };
-        let mut log = Log::new(FormatVersion::OLDEST, Timestamp::EPOCH, None);
+        let mut log = Log::new(FormatVersion::NEWEST, Timestamp::EPOCH, None);
         log.yields = true;
         log.elect(1);
         let log = Arc::new(log);

@@ -14,7 +14,7 @@ async fn busy() -> (Api, Value) {
     api.put("/v1/schedules/a/b", &body).await;
     for _ in 0..2 {
         api.next_minute();
-        api.log.work(AttemptResult::FAILED);
+        api.log.work(AttemptResult::Failed);
     }
     api.next_minute();
     let waiting = api.get("/v1/firings?state=queued").await.body["items"][0].clone();

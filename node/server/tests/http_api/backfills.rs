@@ -67,7 +67,7 @@ async fn a_backfill_runs_missed_times_and_reports_its_progress() {
         api.log.work(AttemptResult::Succeeded);
         api.until(&path, |backfill| backfill["fired"] == fired).await;
     }
-    api.log.work(AttemptResult::FAILED);
+    api.log.work(AttemptResult::Failed);
     let ended =
         api.until(&path, |backfill| backfill["state"] == "completed" && backfill["in_flight"] == 0).await;
     for (field, value) in [

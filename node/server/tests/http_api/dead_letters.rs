@@ -17,7 +17,7 @@ async fn cluster(count: u64) -> Api {
 fn fail(api: &Api, count: u64) {
     for _ in 0..count {
         api.next_minute();
-        api.log.work(AttemptResult::FAILED);
+        api.log.work(AttemptResult::Failed);
     }
 }
 
@@ -121,7 +121,7 @@ async fn a_discard_larger_than_a_log_entry_uses_one_idempotency_key() {
     api.put("/v1/schedules/a/b", &body).await;
     for _ in 0..90 {
         api.advance(Span::from_secs(25));
-        api.log.work(AttemptResult::FAILED);
+        api.log.work(AttemptResult::Failed);
     }
     let all = json!({"all": true}).to_string();
     let key = [("idempotency-key", "clean")];
@@ -155,7 +155,7 @@ async fn reruns_start_with_the_oldest_dead_letters_and_remove_them_from_the_list
         (&json!(1), &json!("rerun"), &before[4]["scheduled_at"])
     );
     // A firing that fails again is a dead letter again. One rerun of a scheduled time covers all its runs.
-    leader.log.work(AttemptResult::FAILED);
+    leader.log.work(AttemptResult::Failed);
     let again = leader.post("/v1/dead_letters/rerun", &json!({"all": true})).await;
     assert_eq!(
         (again.body["rerun"].as_array().unwrap().len(), &again.body["remaining"]),
@@ -191,10 +191,10 @@ async fn failed_notifications_do_not_block_the_rerun_of_failed_firings() {
         api.next_minute();
         api.log.work(AttemptResult::Succeeded);
         api.advance(Span::from_secs(1));
-        api.log.work(AttemptResult::FAILED);
+        api.log.work(AttemptResult::Failed);
     }
     api.next_minute();
-    api.log.work(AttemptResult::FAILED);
+    api.log.work(AttemptResult::Failed);
     assert_eq!(letters(&api, "").await.len(), 4);
     let done = api.post("/v1/dead_letters/rerun", &json!({"all": true, "max": 1})).await.body;
     assert_eq!(done["rerun"].as_array().unwrap().len(), 1, "{done:#}");

@@ -142,13 +142,6 @@ async fn a_deployment_must_be_in_a_namespace_of_the_token() {
     }
 }
 
-#[tokio::test]
-async fn format_version_4_refuses_claims_but_applies_the_set() {
-    let api = Api::at_version(4);
-    assert_eq!(api.put(&format!("{DEPLOYMENTS}/1"), &json!({})).await.problem(), (409, "upgrade_required"));
-    assert_eq!(apply(&api, "a/shop/1", &declared("shop", &["report"])).await.status, 200);
-}
-
 async fn claim_as_process(api: &Api, id: &str) {
     assert_eq!(api.put(&format!("{DEPLOYMENTS}/{id}"), &json!({"process": "p"})).await.status, 200);
 }

@@ -97,14 +97,6 @@ async fn each_environment_gets_its_own_callers_in_their_order() {
 }
 
 #[tokio::test]
-async fn an_older_format_ignores_the_preference() {
-    let api = Api::at_version(7);
-    start(&api, "production/own", json!({})).await;
-    start(&api, "c/ada", json!({"campanile.owner": "production"})).await;
-    assert_eq!(lease(&api, "production", "include-owned", 9).await, json!(["production/own"]));
-}
-
-#[tokio::test]
 async fn a_team_cannot_give_work_to_the_application_of_another() {
     let api = Api::with_authenticator(authenticator());
     api.send_as("admin", "PUT", "/v1/schedules/production/report", &caller(&json!({}))).await;

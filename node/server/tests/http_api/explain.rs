@@ -102,7 +102,7 @@ async fn retries_and_their_delays_are_reported() {
     ];
     explain(&api, "a/b", &minute(1), "fired", &sentences).await;
     api.advance(Span::from_secs(50));
-    api.log.work(AttemptResult::FAILED);
+    api.log.work(AttemptResult::Failed);
     explain(
         &api,
         "a/b",

@@ -73,10 +73,6 @@ async fn what_has_no_meaning_with_a_fixed_delay_is_refused() {
     ] {
         assert_eq!(api.put(PATH, &poller(&fields)).await.error_pointers(), json!([pointer]));
     }
-    let old = Api::at_version(9);
-    for definition in [poller(&json!({})), poller(&json!({"specs": [], "retry": {"jitter": false}}))] {
-        assert_eq!(old.put(PATH, &definition).await.problem(), (409, "upgrade_required"));
-    }
 }
 
 #[tokio::test]

@@ -119,10 +119,10 @@ async fn a_create_whose_reply_and_key_were_lost_returns_unknown_outcome() {
 async fn a_rejected_retry_is_final_only_if_its_key_cannot_be_evicted() {
     let (path, body) = (format!("{TIMERS}/k"), r#"{"delay": "1m"}"#);
     let (key, no_key) = (&[("idempotency-key", "once")][..], &[][..]);
-    for (version, headers, status) in [(6, no_key, 404), (6, key, 504), (5, no_key, 504)] {
-        let api = Api::at_version(version);
+    for (headers, status) in [(no_key, 404), (key, 504)] {
+        let api = Api::leader();
         api.log.faults.inject(Fault::ProposalLost, 1);
-        assert_eq!(api.send("PUT", &path, headers, body).await.status, status, "{version} {headers:?}");
+        assert_eq!(api.send("PUT", &path, headers, body).await.status, status, "{headers:?}");
         assert!(api.log.faults.is_empty());
         assert_eq!(api.send("PUT", &path, headers, body).await.status, 404, "the client repeats the request");
     }

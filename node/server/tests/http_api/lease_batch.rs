@@ -159,8 +159,8 @@ async fn a_worker_gets_only_the_handlers_and_schedules_that_it_names() {
 }
 
 #[tokio::test]
-async fn handlers_are_names_and_at_most_100_in_a_query_or_at_version_5() {
-    let api = Api::at_version(5);
+async fn handlers_are_names_and_at_most_100_in_a_query() {
+    let api = Api::leader();
     let with_handler = |handler: &str| {
         let mut body = task();
         body["target"]["queue"]["handler"] = handler.into();
@@ -173,10 +173,6 @@ async fn handlers_are_names_and_at_most_100_in_a_query_or_at_version_5() {
             "{handler}: {}",
             refused.text
         );
-    }
-    for n in 0..=100 {
-        let put = api.put(&format!("{SCHEDULE}{n}"), &with_handler(&format!("h{n}"))).await;
-        assert_eq!(put.status.as_u16(), if n < 100 { 201 } else { 429 }, "{n}: {}", put.text);
     }
     assert_eq!(api.put(SCHEDULE, &with_handler("h0")).await.status, 201);
 
@@ -205,18 +201,4 @@ async fn a_batch_settles_only_leases_that_the_token_can_settle_alone() {
         assert_eq!(refused.problem(), (403, "forbidden"), "{user} in {queue}");
     }
     assert_eq!(send("worker:batch@a", "POST", SETTLE, body).await.body["settled"][0]["state"], "succeeded");
-}
-
-#[tokio::test]
-async fn format_version_4_settles_batches_but_refuses_to_select_handlers() {
-    let api = Api::at_version(4);
-    let mut body = minutely();
-    body["target"] = json!({"queue": {"name": "batch"}});
-    api.put(SCHEDULE, &body).await;
-    api.next_minute();
-    let refused = api.post("/v1/queues/batch/lease?handler=a/b", &json!({"worker": "w"})).await;
-    assert_eq!(refused.problem(), (409, "upgrade_required"));
-    let taken = api.post(SETTLE, &json!({"lease": {"worker": "w"}})).await.body;
-    let done = api.post(SETTLE, &json!({"reports": [report(&taken["leases"][0], "succeeded")]})).await;
-    assert_eq!(done.body["settled"][0]["state"], "succeeded", "{}", done.text);
 }

@@ -577,14 +577,6 @@ async fn an_unknown_result_names_the_worker_and_is_corrected_everywhere() {
     assert_eq!(views().await, json!([0, 1, "succeeded", 0, 0]));
 }
 
-#[tokio::test]
-async fn format_version_4_accepts_no_result_after_the_lease() {
-    let (api, leased) = lost(Api::at_version(4), json!({})).await;
-    for (action, body) in [("heartbeat", json!({})), ("settle", json!({"outcome": "succeeded"}))] {
-        assert_eq!(send(&api, &leased, action, body).await.problem(), (409, "lease_lost"));
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_watch_ends_when_the_firing_is_cancelled() {
     let api = cluster().await;
@@ -644,15 +636,13 @@ async fn retry_after_checkpoints(api: &Api, held: &Value, numbers: &[u32]) -> Va
 
 #[tokio::test]
 async fn a_delayed_checkpoint_does_not_replace_a_newer_one() {
-    for (version, expected) in [(7, 2), (8, 3)] {
-        let api = with_schedule(Api::at_version(version)).await;
-        api.next_minute();
-        let first = single(&lease(&api, json!({})).await);
-        let second = retry_after_checkpoints(&api, &first, &[1, 2, 3, 2]).await;
-        assert_eq!(second["checkpoint"], expected, "format {version}");
-        let third = retry_after_checkpoints(&api, &second, &[1]).await;
-        assert_eq!(third["checkpoint"], 1, "each attempt has its own numbers");
-    }
+    let api = with_schedule(Api::leader()).await;
+    api.next_minute();
+    let first = single(&lease(&api, json!({})).await);
+    let second = retry_after_checkpoints(&api, &first, &[1, 2, 3, 2]).await;
+    assert_eq!(second["checkpoint"], 3);
+    let third = retry_after_checkpoints(&api, &second, &[1]).await;
+    assert_eq!(third["checkpoint"], 1, "each attempt has its own numbers");
 }
 
 #[tokio::test]
@@ -667,18 +657,6 @@ async fn a_checkpoint_has_at_most_2048_bytes() {
         (422, &json!("/checkpoint"))
     );
     assert_eq!(single(&retry(&api, &held).await)["checkpoint"], "x".repeat(2046));
-}
-
-#[tokio::test]
-async fn a_checkpoint_needs_format_7() {
-    let api = with_schedule(Api::at_version(6)).await;
-    api.next_minute();
-    let held = single(&lease(&api, json!({})).await);
-    assert_eq!(
-        send(&api, &held, "heartbeat", json!({"checkpoint": 1})).await.problem(),
-        (409, "upgrade_required")
-    );
-    assert_eq!(send(&api, &held, "heartbeat", json!({})).await.status, 200);
 }
 
 // Attempts continue the trace of the request that has caused their firing.
@@ -744,12 +722,10 @@ async fn each_timer_of_a_batch_can_have_its_own_trace_and_keeps_its_payload() {
 }
 
 #[tokio::test]
-async fn an_invalid_context_or_an_older_format_fails_no_request() {
-    for (api, traceparent) in [(cluster().await, "00-no"), (with_schedule(Api::at_version(6)).await, SAMPLED)]
-    {
-        for request in requests() {
-            assert_generated(&leases_after(&api, request, traceparent).await[0]);
-        }
+async fn an_invalid_context_fails_no_request() {
+    let api = cluster().await;
+    for request in requests() {
+        assert_generated(&leases_after(&api, request, "00-no").await[0]);
     }
 }
 

@@ -28,7 +28,7 @@ async fn the_last_success_of_a_schedule_and_the_results_of_a_namespace_are_metri
     assert_eq!((value(&api, last_success), value(&api, succeeded)), (None, Some(0.0)));
     assert_eq!(api.get("/v1/schedules/a/b").await.body["status"]["last_success_at"], json!(null));
 
-    for result in [AttemptResult::Succeeded, AttemptResult::FAILED, AttemptResult::FAILED] {
+    for result in [AttemptResult::Succeeded, AttemptResult::Failed, AttemptResult::Failed] {
         api.next_minute();
         api.log.work(result);
     }

@@ -82,7 +82,7 @@ async fn cluster() -> Api {
         // The second round sends the notifications about the failures of the first one.
         for _ in 0..2 {
             api.log.tick();
-            api.log.work(AttemptResult::FAILED);
+            api.log.work(AttemptResult::Failed);
         }
     }
     for word in [OWN, FOREIGN] {

@@ -53,10 +53,3 @@ async fn a_failed_one_off_is_deleted_with_its_dead_letter() {
         assert_eq!(api.get(SCHEDULE).await.status, 404, "by filter: {by_filter}");
     }
 }
-
-#[tokio::test]
-async fn format_version_4_deletes_a_failed_one_off_at_once() {
-    let api = Api::at_version(4);
-    fail(&api).await;
-    assert_eq!(api.get(SCHEDULE).await.status, 404);
-}

@@ -22,7 +22,7 @@ async fn all_statuses() -> Api {
     api.post("/v1/schedules/a/paused/pause", &json!({})).await;
     api.advance(Span::from_secs(50));
     let attempts = api.log.begin();
-    for (uid, result) in [(&uids[0], AttemptResult::Succeeded), (&uids[2], AttemptResult::FAILED)] {
+    for (uid, result) in [(&uids[0], AttemptResult::Succeeded), (&uids[2], AttemptResult::Failed)] {
         let own: Vec<_> = attempts.iter().filter(|it| it.firing.uid.to_string() == *uid).copied().collect();
         assert_eq!(own.len(), 1);
         api.log.settle(&own, result);

@@ -206,8 +206,4 @@ async fn a_queue_keeps_its_order_until_a_request_names_another() {
     ] {
         assert_eq!(api.put("/v1/queues/q", &body).await.error_pointers(), json!([pointer]));
     }
-    assert_eq!(
-        Api::at_version(9).put("/v1/queues/q", &json!({"order": "fair"})).await.problem().1,
-        "upgrade_required"
-    );
 }

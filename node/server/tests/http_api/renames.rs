@@ -290,16 +290,15 @@ async fn a_schedule_cannot_run_after_its_own_former_name() {
 }
 
 #[tokio::test]
-async fn a_set_that_exceeds_a_limit_renames_nothing_also_in_an_older_cluster() {
-    for api in [Api::leader(), Api::at_version(9)] {
-        apply(&api, &[job("old", &json!({}))], false).await;
-        api.put("/v1/namespaces/a/limits", &json!({"schedules": 1})).await;
-        let set = [job("new", &json!({"formerly": ["old"]})), job("more", &json!({}))];
-        for dry_run in [true, false] {
-            assert_eq!(apply(&api, &set, dry_run).await.problem(), (429, "rate_limited"));
-        }
-        assert_eq!(api.get("/v1/schedules/a/old").await.status, 200);
+async fn a_set_that_exceeds_a_limit_renames_nothing() {
+    let api = Api::leader();
+    apply(&api, &[job("old", &json!({}))], false).await;
+    api.put("/v1/namespaces/a/limits", &json!({"schedules": 1})).await;
+    let set = [job("new", &json!({"formerly": ["old"]})), job("more", &json!({}))];
+    for dry_run in [true, false] {
+        assert_eq!(apply(&api, &set, dry_run).await.problem(), (429, "rate_limited"));
     }
+    assert_eq!(api.get("/v1/schedules/a/old").await.status, 200);
 }
 
 #[tokio::test]

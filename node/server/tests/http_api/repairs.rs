@@ -16,7 +16,7 @@ async fn broken_chain() -> Api {
         api.put(&format!("/v1/schedules/a/{name}"), &body).await;
     }
     api.log.pass(Span::from_secs(2 * 3_600));
-    work(&api, AttemptResult::FAILED);
+    work(&api, AttemptResult::Failed);
     api.log.pass(Span::from_secs(23 * 3_600));
     api
 }

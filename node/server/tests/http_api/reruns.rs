@@ -30,7 +30,7 @@ async fn trigger(api: &Api, body: Value) -> Response {
 #[tokio::test]
 async fn a_rerun_is_another_run_of_the_same_scheduled_time() {
     let (api, first) = one_fired("allow").await;
-    api.log.work(AttemptResult::FAILED);
+    api.log.work(AttemptResult::Failed);
     let body = json!({"payload": {"kind": "repair"}});
     let second = api.post(&path(&first, "/rerun"), &body).await;
     assert_eq!(second.status, 202, "{}", second.text);
@@ -59,7 +59,7 @@ async fn a_rerun_keeps_the_payload_of_its_trigger_unless_it_gives_another() {
     api.log.pass(Span::from_millis(1));
     let first =
         api.send("POST", "/v1/schedules/a/b/trigger", &[], &format!(r#"{{"payload": {exact}}}"#)).await.body;
-    api.log.work(AttemptResult::FAILED);
+    api.log.work(AttemptResult::Failed);
     let shown = api.get(&path(&first, "")).await;
     assert_eq!(shown.body["state"], "failed");
     assert!(shown.text.contains(&format!(r#""payload":{exact}"#)), "{}", shown.text);
@@ -67,7 +67,7 @@ async fn a_rerun_keeps_the_payload_of_its_trigger_unless_it_gives_another() {
     let second = api.post(&path(&first, "/rerun"), &json!({})).await.body;
     assert_eq!(sent_payload(&api, &second), exact);
     let third = api.post(&path(&second, "/rerun"), &json!({"payload": 7})).await.body;
-    api.log.work(AttemptResult::FAILED);
+    api.log.work(AttemptResult::Failed);
     for (firing, payload) in [(&second, exact), (&third, "7")] {
         assert_eq!(sent_payload(&api, &api.post(&path(firing, "/rerun"), &json!({})).await.body), payload);
     }
@@ -80,7 +80,7 @@ async fn a_rerun_of_a_dead_letter_keeps_the_payload_of_its_trigger() {
     let api = Api::leader();
     api.put("/v1/schedules/a/b", &minutely()).await;
     trigger(&api, json!({"payload": {"customer": 42}})).await;
-    api.log.work(AttemptResult::FAILED);
+    api.log.work(AttemptResult::Failed);
     let rerun = api.post("/v1/dead_letters/rerun", &json!({"schedule": "a/b"})).await;
     assert_eq!(rerun.status, 200, "{}", rerun.text);
     let again = api.get("/v1/firings").await.body["items"][0].clone();
@@ -88,16 +88,6 @@ async fn a_rerun_of_a_dead_letter_keeps_the_payload_of_its_trigger() {
         (&again["kind"], sent_payload(&api, &again).as_str()),
         (&json!("rerun"), r#"{"customer":42}"#)
     );
-}
-
-#[tokio::test]
-async fn version_4_sends_the_payload_of_a_trigger_and_does_not_record_it() {
-    let api = Api::at_version(4);
-    api.put("/v1/schedules/a/b", &minutely()).await;
-    let firing = trigger(&api, json!({"payload": 42})).await.body;
-    assert_eq!(sent_payload(&api, &firing), "42");
-    api.log.work(AttemptResult::FAILED);
-    assert_eq!(api.get(&path(&firing, "")).await.body.get("payload"), None);
 }
 
 #[tokio::test]

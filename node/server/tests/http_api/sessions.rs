@@ -102,14 +102,12 @@ async fn a_firing_whose_lease_has_expired_unstarted_runs_again_once_unless_its_s
 }
 
 #[tokio::test]
-async fn only_a_cluster_at_format_10_confirms_a_session() {
-    for (api, is_recorded) in [(Api::at_version(9), false), (Api::leader(), true)] {
-        let api = with_firing(api, &json!({})).await;
-        let response = ask(&api, &[("campanile-session", "one")], "0s").await;
-        assert_eq!(response.header("campanile-session") == "true", is_recorded);
-        let requeued = send(&api, &response.body[0], "requeue", &[]).await;
-        assert_eq!(requeued.status == 200, is_recorded, "{}", requeued.text);
-    }
+async fn a_response_confirms_a_session() {
+    let api = with_firing(Api::leader(), &json!({})).await;
+    let response = ask(&api, &[("campanile-session", "one")], "0s").await;
+    assert_eq!(response.header("campanile-session"), "true");
+    let requeued = send(&api, &response.body[0], "requeue", &[]).await;
+    assert_eq!(requeued.status, 200, "{}", requeued.text);
 }
 
 #[tokio::test(start_paused = true)]

@@ -219,7 +219,7 @@ async fn a_follow_up_names_its_cause_and_a_missing_follow_up_its_reason() {
     let rare = json!({"specs": [{"cron": "0 0 1 1 *"}], "target": batch()});
     api.put("/v1/schedules/a/clean", &rare).await;
     api.next_minute();
-    api.settle(&api.take("w"), AttemptResult::FAILED);
+    api.settle(&api.take("w"), AttemptResult::Failed);
     api.advance(Span::from_millis(1));
     let failed = &api.firings("a/b").await[0];
     let chained = &api.firings("a/clean").await[0];
@@ -229,7 +229,7 @@ async fn a_follow_up_names_its_cause_and_a_missing_follow_up_its_reason() {
     api.settle(&api.take("w"), AttemptResult::Succeeded);
     api.send("DELETE", "/v1/schedules/a/clean", &[], "").await;
     api.next_minute();
-    api.settle(&api.take("w"), AttemptResult::FAILED);
+    api.settle(&api.take("w"), AttemptResult::Failed);
     api.advance(Span::from_millis(1));
     let failed = &api.firings("a/b").await[0];
     assert_eq!(failed["not_followed"], json!({"schedule": "a/clean", "reason": "no_schedule"}), "{failed}");

@@ -171,20 +171,8 @@ async fn a_rename_that_cannot_keep_everything_is_refused_or_reported() {
     ] {
         assert_eq!(try_apply(&api, "", &set).await.problem(), (422, "invalid_schedule"));
     }
-    let mut triggers = caller("other");
-    triggers["on_failure"] = json!({"schedule": "a/remind"});
-    let api = Api::at_version(9);
-    apply(&api, "", &[task("remind")]).await;
-    api.put("/v1/schedules/a/ada", &triggers).await;
-    assert_eq!(try_apply(&api, "", &new).await.problem(), (409, "conflict"));
     apply(&api, "", &[task("trial_end")]).await;
     assert_eq!(warnings(&apply(&api, "", &new).await), ["not_renamed"]);
-
-    let old = Api::at_version(5);
-    apply(&old, "", &[task("remind")]).await;
-    assert_eq!(try_apply(&old, "", &new).await.problem(), (409, "upgrade_required"));
-    assert_eq!(claim(&old, "1").await["current"], true);
-    stop(&old, "1").await;
 }
 
 #[tokio::test]
@@ -270,8 +258,4 @@ async fn a_renamed_schedule_keeps_its_history_its_pause_and_its_silence() {
     assert_eq!(api.get("/v1/verify").await.body["violations"], json!([]));
 
     assert_eq!(warnings(&apply(&api, &[job("other", &["misspelt"])]).await.body), ["not_renamed"]);
-
-    let old = Api::at_version(8);
-    apply(&old, &[job("old", &[])]).await;
-    assert_eq!(apply(&old, &new).await.problem(), (409, "upgrade_required"));
 }

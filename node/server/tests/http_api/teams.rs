@@ -335,7 +335,7 @@ async fn a_patch_changes_only_its_fields_and_the_status_has_recent_and_missing_r
     api.put("/v1/schedules/a/other", &minutely_with(&json!({"specs": []}))).await;
     for _ in 0..2 {
         api.next_minute();
-        api.log.work(AttemptResult::FAILED);
+        api.log.work(AttemptResult::Failed);
     }
     let listed = api.get("/v1/schedules?status=missing&recent=true").await;
     let status = &listed.body["items"][0]["status"];
@@ -417,7 +417,7 @@ async fn only_its_team_sees_the_dismissal_of_an_incident_in_the_audit_log() {
     let api = audited(Api::with_authenticator(authenticator()));
     send(&api, "write@a", "PUT /v1/schedules/a/b", &minutely()).await;
     api.next_minute();
-    api.log.work(AttemptResult::FAILED);
+    api.log.work(AttemptResult::Failed);
     let incidents = send(&api, "read@a", "GET /v1/incidents", &Value::Null).await.body;
     let dismiss = format!("POST /v1/incidents/{}/dismiss", incidents["items"][0]["id"].as_str().unwrap());
     assert_eq!(send(&api, "operate@a", &dismiss, &Value::Null).await.status, 200);
@@ -435,7 +435,7 @@ async fn a_team_opens_and_repairs_only_its_part_of_one_incident() {
     }
     for _ in 0..2 {
         api.next_minute();
-        api.log.work(AttemptResult::FAILED);
+        api.log.work(AttemptResult::Failed);
     }
     let get = async |user, path: String| send(&api, user, &format!("GET /v1/{path}"), &Value::Null).await;
     let incidents = get("admin", "incidents".into()).await.body;

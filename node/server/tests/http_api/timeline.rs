@@ -20,7 +20,7 @@ pub(crate) async fn twenty_minutes_of(api: Api) -> Api {
     for minute in 1..=10 {
         api.next_minute();
         api.log.work(if minute > 6 && minute % 2 == 0 {
-            AttemptResult::FAILED
+            AttemptResult::Failed
         } else {
             AttemptResult::Succeeded
         });

@@ -271,27 +271,6 @@ async fn timers_are_listed_in_pages_by_time_or_by_key() {
 }
 
 #[tokio::test]
-async fn format_version_4_refuses_timers_and_handlers() {
-    let leader = Api::at_version(4);
-    assert_eq!(leader.put(SCHEDULE, &task()).await.problem(), (409, "upgrade_required"));
-    assert_eq!(leader.put(SCHEDULE, &crate::fake_api::minutely()).await.status, 201);
-    let committed = leader.log.committed();
-    let large = |key| json!({"key": key, "delay": "1m", "payload": "x".repeat(60_000)});
-    for api in [&leader, &Api::follower_of(&leader)] {
-        for refused in [
-            api.put(&path("k"), &json!({"delay": "1m"})).await,
-            delete(api, &path("k")).await,
-            api.post(TIMERS, &json!({"cancel": ["k"]})).await,
-            api.post(TIMERS, &json!({"set": [large("a"), large("b")]})).await,
-        ] {
-            assert_eq!(refused.problem(), (409, "upgrade_required"), "{}", refused.text);
-        }
-        assert!(items(api, TIMERS).await.is_empty());
-    }
-    assert_eq!(leader.log.committed(), committed);
-}
-
-#[tokio::test]
 async fn a_former_leader_leaves_the_retry_of_a_timer_to_the_node_that_received_it() {
     for (query, set, read) in [("", 201, 200), ("?forward=false", 421, 404)] {
         let leader = cluster().await;

@@ -15,7 +15,17 @@ use super::values::{UID, at, calendar, end, name, plain, report};
 /// Returns a machine with a schedule, a waiting firing, and a failed firing with a pending follow-up and a dead letter.
 /// It also has a calendar, a paused queue, a replaced secret, a replaced token, a tzdb version and a cached reply.
 pub(crate) fn machine(version: FormatVersion) -> Machine {
-    if version.0 >= 10 {
+    if version.0 >= 11 {
+        let mut machine = machine(FormatVersion(10));
+        let switch = Command {
+            at: machine.clock(),
+            epoch: machine.epoch(),
+            body: Operation::SetFormatVersion(version),
+        };
+        machine.apply(LogIndex(machine.applied().0 + 1), &switch);
+        return machine;
+    }
+    if version.0 == 10 {
         return super::version_10::upgrade(machine(FormatVersion(9)));
     }
     if version.0 == 9 {
@@ -42,7 +52,7 @@ pub(crate) fn machine(version: FormatVersion) -> Machine {
     let create = PutSchedule { condition: Precondition::None, rules_at: LogIndex(0), ..put(None, None) };
     let failed = FiringId { uid: ScheduleUid(UID), scheduled_at: at(10), run: RerunNumber(0) };
     let item = BeginAttempt { firing: failed, attempt: AttemptNumber(1), ttl: Span::from_secs(60) };
-    let refused = AttemptReport { result: AttemptResult::FAILED, ..report() };
+    let refused = AttemptReport { result: AttemptResult::Failed, ..report() };
     let bodies = [
         put_calendar,
         Operation::SetTzdbVersion(SetTzdbVersion { version: "2026b".into() }),

@@ -562,7 +562,7 @@ impl Site {
 
     /// Returns the end, the result and the output of a run.
     fn play(&mut self, name: &ScheduleName, worker: &str, second: u64) -> (u64, AttemptResult, String) {
-        let fails = |output: &str| (second + STEP, AttemptResult::FAILED, output.to_owned());
+        let fails = |output: &str| (second + STEP, AttemptResult::Failed, output.to_owned());
         let succeeds_at = |end| (end, AttemptResult::Succeeded, String::new());
         self.failing.remove(name.as_str());
         for (fault, time) in self.faults.iter().filter(|(_, time)| time.contains(&second)) {

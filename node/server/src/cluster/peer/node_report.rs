@@ -27,19 +27,18 @@ pub(crate) struct NodeReport {
     /// The leader that it has contact with.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) leader: Option<u64>,
-    /// What it knows as the leader. `None` from other nodes, and from the first release.
+    /// What it knows as the leader. `None` from other nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) lead: Option<LeaderReport>,
     /// True if it is the preferred leader, and able to lead.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) wants_to_lead: bool,
-    /// Whether it is fit. `None` from the releases with the format versions 4 and 5.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) fitness: Option<FitnessReport>,
+    /// Whether it is fit.
+    pub(crate) fitness: FitnessReport,
     /// What is wrong with its disk, its ledger, its snapshots, its certificates and the notifications that it sends.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) problems: Vec<ClusterProblem>,
-    /// The release that it runs. `None` up to 0.1.0.
+    /// The release that it runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) version: Option<String>,
 }
@@ -56,11 +55,10 @@ pub(crate) struct FitnessReport {
 
 impl NodeReport {
     fn statement(&self) -> Statement {
-        let fitness = self.fitness.as_ref();
         Statement {
-            verdict: fitness.map(|report| report.unfit.clone().map_or(Verdict::Fit, Verdict::Unfit)),
+            verdict: self.fitness.unfit.clone().map_or(Verdict::Fit, Verdict::Unfit),
             secret_keys: self.secret_keys.clone(),
-            settings: fitness.map(|report| report.settings.clone()).unwrap_or_default(),
+            settings: self.fitness.settings.clone(),
             free_disk: self.free_disk,
         }
     }
@@ -113,7 +111,7 @@ mod tests {
         let report =
             NodeReport { free_disk: Some(7), secret_keys: vec!["0a0b0c0d".into()], ..NodeReport::default() };
         let response = forward_frame::encode(&report, &Bytes::new());
-        let head = br#"{"free_disk":7,"secret_keys":["0a0b0c0d"]}"#;
+        let head = br#"{"free_disk":7,"secret_keys":["0a0b0c0d"],"fitness":{"unfit":null,"settings":{}}}"#;
         assert_eq!(response, [&[1, 0, 0, 0, head.len() as u8][..], &head[..]].concat());
         assert_eq!(decode_response(&response), Some(report));
         let later = forward_frame::encode(&serde_json::json!({"other": 1}), &Bytes::new());
@@ -124,7 +122,7 @@ mod tests {
     fn the_encoding_of_the_fitness_is_stable_and_open_to_new_causes() {
         let unfit = Unfit { cause: Cause::SecretsKey, unreadable_secrets: 2, detail: "why".into() };
         let settings = SharedSettings::new([("smtp.port", serde_json::json!(25))]);
-        let fitness = Some(FitnessReport { unfit: Some(unfit), settings });
+        let fitness = FitnessReport { unfit: Some(unfit), settings };
         let head =
             serde_json::to_string(&NodeReport { fitness, ..NodeReport::default() }).expect("it is JSON");
         assert_eq!(
@@ -134,8 +132,7 @@ mod tests {
         let verdict =
             |head: &str| serde_json::from_str::<NodeReport>(head).expect("a report").statement().verdict;
         let later = verdict(&head.replace("secrets_key", "gremlins"));
-        assert!(matches!(later, Some(Verdict::Unfit(Unfit { cause: Cause::Other, .. }))), "{later:?}");
-        assert_eq!(verdict(r#"{"fitness":{}}"#), Some(Verdict::Fit));
-        assert_eq!(verdict(r#"{"free_disk":7,"secret_keys":[]}"#), None, "a released node");
+        assert!(matches!(later, Verdict::Unfit(Unfit { cause: Cause::Other, .. })), "{later:?}");
+        assert_eq!(verdict(r#"{"fitness":{}}"#), Verdict::Fit);
     }
 }

@@ -13,7 +13,7 @@ use campanile_api::schedule::Warning;
 use campanile_core::command::{ClaimDeployment, Operation};
 use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::deployment::DeploymentId;
-use campanile_core::format::{Gate, Needs, Since};
+use campanile_core::format::{Needs, Since};
 use campanile_core::machine::Machine;
 use campanile_core::reply::{Change, Reply};
 use campanile_core::task::is_task;
@@ -40,7 +40,7 @@ impl Service {
     ) -> Result<DeploymentStatus, WriteError> {
         let command = ClaimDeployment {
             force: claim.force,
-            ttl: Since(if self.cluster.state().has(Gate::ClaimTtl) { ttl } else { None }),
+            ttl: Since(ttl),
             ..self.new_claim(caller, &deployment, claim.process.as_deref())
         };
         let current = self.commit_claim(caller, command).await?;
@@ -93,14 +93,13 @@ impl Service {
         Ok(())
     }
 
-    /// Builds a claim. Before format version 6 it is for the whole deployment, not for one process.
+    /// Builds a claim.
     fn new_claim(
         &self,
         caller: &Caller,
         deployment: &DeploymentId,
         process: Option<&str>,
     ) -> ClaimDeployment {
-        let process = process.filter(|_| self.cluster.state().has(Gate::ProcessClaims));
         ClaimDeployment {
             deployment: deployment.clone(),
             force: false,

@@ -4,27 +4,21 @@
 //! be running.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::Arc;
 
 use campanile_api::apply::ApplyParams;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::schedule::Warning;
 use campanile_core::definition::{Definition, ScheduleName};
-use campanile_core::format::{Gate, NeedsUpgrade};
 use campanile_core::machine::Machine;
 use campanile_core::query::running_backfill;
-use campanile_core::reply::Rejection;
 use campanile_core::schedule::Schedule;
 use campanile_core::task::{APPLICATION, is_task};
 
 use super::prune::PruneScope;
 use crate::history::NamespaceFilter;
-use crate::service::Service;
 use crate::service::former_names::check_former_name;
 use crate::service::lint::warning;
-use crate::service::schedules::propose;
-use crate::service::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
 
 /// The renames that a set needs.
 #[derive(Default)]
@@ -44,7 +38,7 @@ impl Renames {
         let listed = params.formerly.iter().filter_map(|(old, to)| Some((before.named(old)?, to)));
         let earlier = wanted.keys().map(|to| (*to, *to)).chain(&params.formerly).filter_map(|(old, to)| {
             let stored = before.named_now_or_before(old)?;
-            // Since format 6, a task needs no prune for this.
+            // A task needs no prune for this.
             let is_the_task = stored.is_task() && wanted.get(to).is_some_and(|it| is_task(to, it));
             (stored.name != *old && (is_the_task || scope.includes(stored))).then_some((stored, to))
         });
@@ -67,60 +61,14 @@ impl Renames {
     }
 
     /// Refuses renames that the cluster cannot make now.
-    pub(super) fn check(
-        &self,
-        before: &Machine,
-        params: &ApplyParams,
-        namespaces: &NamespaceFilter,
-    ) -> Result<(), Problem> {
+    pub(super) fn check(&self, before: &Machine) -> Result<(), Problem> {
         for (to, schedule) in &self.stored {
-            let gate = if schedule.is_task() { Gate::TaskRenames } else { Gate::ScheduleRenames };
-            let (needed, current) = (gate.version(), before.format_level());
-            if current < needed {
-                return Err(Problem::new(
-                    Code::UpgradeRequired,
-                    NeedsUpgrade { needed, current }.to_string(),
-                ));
-            }
             if running_backfill(before, schedule.uid).is_some() {
                 let why = "a backfill of it runs; wait for its end, or cancel it";
                 return Err(Problem::new(
                     Code::InvalidSchedule,
                     format!("{} cannot become {to}: {why}", schedule.name),
                 ));
-            }
-        }
-        if self.stored.is_empty() || before.has(Gate::RenamesInSets) {
-            return Ok(());
-        }
-        self.check_unreferenced(before, params, namespaces)
-    }
-
-    /// Refuses a rename while another schedule runs after the old name, or one outside of the set triggers it.
-    fn check_unreferenced(
-        &self,
-        before: &Machine,
-        params: &ApplyParams,
-        namespaces: &NamespaceFilter,
-    ) -> Result<(), Problem> {
-        let old_names: BTreeSet<_> = self.stored.values().map(|it| &it.name).collect();
-        let wanted: BTreeSet<_> =
-            params.schedules.iter().map(|(name, _)| name).chain(old_names.clone()).collect();
-        for other in before.by_name(Bound::Unbounded) {
-            let is_obstacle =
-                |name| !wanted.contains(&other.name) || other.definition.upstream().contains(name);
-            if let Some(name) =
-                other.definition.references().find(|it| old_names.contains(it) && is_obstacle(it))
-            {
-                let other = match namespaces.includes(&other.name) {
-                    true => other.name.as_str(),
-                    false => "a schedule of another namespace",
-                };
-                let detail = format!(
-                    "{name} is not renamed, because {other} triggers it or runs after it; upgrade all nodes to 0.4.0, where \
-                     such references follow a rename, or have the reference removed until then"
-                );
-                return Err(Problem::new(Code::Conflict, detail));
             }
         }
         Ok(())
@@ -164,33 +112,4 @@ impl Renames {
 
 fn owner(definition: &Definition) -> Option<&str> {
     definition.about.labels.get(APPLICATION).map(|name| &**name)
-}
-
-impl Service {
-    /// Commits one rename in a cluster whose sets cannot rename. It is no error if another replica of an application has
-    /// already made it.
-    pub(super) async fn rename(
-        self: &Arc<Self>,
-        caller: &Caller,
-        names: (ScheduleName, ScheduleName),
-    ) -> Result<(), WriteError> {
-        // The idempotency key of the request is for the write of the whole set, so the rename does not use it.
-        let request = caller.request_without_key();
-        let plan: PlanWrite = Arc::new(move |planner, at, machine| {
-            let planned = planner.rename(machine, at, names.clone(), request.clone());
-            let refuse = |error| {
-                let detail = format!("{} is not renamed: {error}; correct its times first", names.0);
-                PlanOutcome::Refuse(Problem::new(Code::Conflict, detail))
-            };
-            planned.map_or_else(refuse, propose)
-        });
-        let refused = |why| match why {
-            Rejection::NotFound | Rejection::AlreadyExists => Problem::new(Code::AlreadyExists, "").into(),
-            why => rejection_error(why),
-        };
-        match self.write_or(caller, plan, refused).await {
-            Err(WriteError::Problem(problem)) if problem.code == Code::AlreadyExists => Ok(()),
-            result => result.map(drop),
-        }
-    }
 }

@@ -12,12 +12,12 @@ use std::sync::Arc;
 
 use campanile_api::lease::{SessionLease, SessionLeases, SettleResponse};
 use campanile_api::lease_id::LeaseId;
-use campanile_api::problem::{Code, Problem};
+use campanile_api::problem::Problem;
 use campanile_core::attempt::{AttemptReport, AttemptResult};
 use campanile_core::command::SettleAttempt;
 use campanile_core::definition::Overlap;
 use campanile_core::firing::FiringResult;
-use campanile_core::format::{Gate, Since};
+use campanile_core::format::Since;
 use campanile_core::id::{FencingToken, MAX_LEASES_PER_ENTRY, SessionId};
 use campanile_core::plan::FiringOverrides;
 use campanile_core::reply::SettleResult;
@@ -30,11 +30,6 @@ use crate::service::write::{Caller, WriteError};
 use crate::service::{Consistency, Service};
 
 impl Leases {
-    /// Returns true if the cluster records the sessions of workers.
-    pub fn has_sessions(&self) -> bool {
-        self.replica.cluster.state().has(Gate::WorkerSessions)
-    }
-
     /// Returns the leases of a session that have no report, from the state of this node.
     ///
     /// Fails with `no_quorum` if this node is cut off, so that the worker asks another one.
@@ -64,10 +59,6 @@ impl Service {
         caller: &Caller,
         lease: LeaseId,
     ) -> Result<SettleResponse, WriteError> {
-        if !self.leases.has_sessions() {
-            let detail = "a requeue needs format version 10: upgrade all nodes first";
-            return Err(Problem::new(Code::UpgradeRequired, detail).into());
-        }
         let (result, sent_at) = (AttemptResult::NotSent, self.now());
         let error = "the job did not start, because its lease did not reach the worker in time";
         let report =

@@ -20,7 +20,7 @@ use campanile_core::command::{ExtendLease, SettleAttempt};
 use campanile_core::definition::Delivery;
 use campanile_core::event::AfterAttempt;
 use campanile_core::firing::{Firing, FiringResult};
-use campanile_core::format::{Gate, Since};
+use campanile_core::format::Since;
 use campanile_core::machine::Machine;
 use campanile_core::model::placement::Alternative;
 use campanile_core::mutant::{self, Mutant};
@@ -75,8 +75,6 @@ impl Leases {
             Some(ttl) => ttl,
             None => self.original_ttl(lease).await?,
         };
-        // Workers always send the number, so it must not make a checkpoint fail during an upgrade.
-        let sequence = sequence.filter(|_| self.replica.cluster.state().has(Gate::NumberedCheckpoints));
         let slack = self.slack();
         let may_respond_early = slack.is_some() && checkpoint.is_none();
         let extend = ExtendLease {
@@ -85,7 +83,7 @@ impl Leases {
             ttl: with_slack(ttl, slack),
             checkpoint: Since(checkpoint),
             sequence: Since(sequence.unwrap_or(0)),
-            is_starting: Since(is_starting && self.has_sessions()),
+            is_starting: Since(is_starting),
         };
         let deadline = self.replica.write_deadline();
         let commands = self.commands.clone();
@@ -185,7 +183,6 @@ impl Leases {
         };
         let result =
             if is_refused && alternative != Alternative::None { AttemptResult::NotSent } else { outcome };
-        let duration = duration.filter(|_| self.replica.cluster.state().has(Gate::CommandDurations));
         let duration =
             Since(duration.map(|it| leased_at.map_or(it.0, |leased_at| it.0.min(now.since(leased_at)))));
         let report = AttemptReport { output, duration, ..AttemptReport::new(result, sent_at, error) };
@@ -275,7 +272,7 @@ impl Leases {
         // The reports count also on a node that grants no leases.
         let grants_leases = self.replica.refuse_without_key().is_ok();
         let may_be_stale = options.asks_again && self.pauses.has_just_resumed();
-        let is_final = self.needs_final_result(&options);
+        let is_final = options.needs_final_result();
         let take = batch.lease.as_ref().filter(|request| request.max > 0 && grants_leases).map(|request| {
             let mut take = self.lease_command(caller, queue, request, options);
             let keep = Span::from_millis(take.ttl.as_millis() + KEPT_BEYOND_TTL.as_millis());
@@ -383,7 +380,7 @@ impl Leases {
 fn attempt_result(request: &SettleRequest, now: Timestamp) -> AttemptResult {
     match request.outcome {
         SettleOutcome::Succeeded => AttemptResult::Succeeded,
-        SettleOutcome::Failed => AttemptResult::FAILED,
+        SettleOutcome::Failed => AttemptResult::Failed,
         SettleOutcome::Cancelled => AttemptResult::Stopped,
         SettleOutcome::TimedOut => AttemptResult::TimedOut,
         SettleOutcome::Unknown => AttemptResult::Broken,

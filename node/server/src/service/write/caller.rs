@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use campanile_api::problem::Problem;
 use campanile_core::command::{IdempotencyKey, RequestMeta, RequestOrigin};
-use campanile_core::format::{FormatVersion, Gate};
 use campanile_core::idempotency::SHORT_KEEP;
 use campanile_core::reply::Fingerprint;
 use campanile_core::time::{Span, Timestamp};
@@ -70,10 +69,9 @@ impl RequestKey {
         }
     }
 
-    /// Returns true if a full table can evict this key before it expires. Since format version 6, generated keys have
-    /// a pool that evicts none.
-    pub const fn is_evictable(&self, version: FormatVersion) -> bool {
-        matches!(self, Self::Client(_)) || !version.has(Gate::ShortKeyTable)
+    /// Returns true if a full table can evict this key before it expires. Generated keys have a pool that evicts none.
+    pub const fn is_evictable(&self) -> bool {
+        matches!(self, Self::Client(_))
     }
 
     /// Generates a key from the time and 80 random bits, so that two keys never collide. The time comes first: keys
@@ -104,11 +102,10 @@ impl Caller {
         RequestMeta { key: Some(key), ..self.request_without_key() }
     }
 
-    /// Like [`Caller::request`], for a request for leases. Its reply is kept only briefly. That needs format version 6,
-    /// because before it a full table would drop such a key first.
-    pub fn request_for_leases(&self, version: FormatVersion) -> RequestMeta {
+    /// Like [`Caller::request`], for a request for leases. Its reply is kept only briefly.
+    pub fn request_for_leases(&self) -> RequestMeta {
         let mut request = self.request();
-        if let Some(key) = request.key.as_mut().filter(|_| version.has(Gate::FairShares)) {
+        if let Some(key) = &mut request.key {
             key.keep = key.keep.min(LEASE_KEY_KEPT);
         }
         request
