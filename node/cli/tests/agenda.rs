@@ -23,6 +23,7 @@ fn node() -> Node {
             json!({"name": "holidays", "description": "", "time_zone": null, "dates": ["2026-12-02"], "spans": [],
                 "users": 1, "updated_at": "2026-11-01T00:00:00Z", "updated_by": "admin"}),
         ),
+        ("/v1/freezes", _) => json_response(200, json!({"items": []})),
         ("/v1/schedules", false) => {
             let closed = json!({"exclude": [{"calendar": "holidays"}]});
             let paused = json!({"paused": true, "status": {"state": "paused"}});

@@ -58,7 +58,7 @@ fn trigger_waits_for_every_worker() {
         let node = Node::start(move |request| match request.path.as_str() {
             "/v1/schedules/shop/x/firings" => {
                 let (mut away, mut unrelated) = (on("c", "timed_out"), on("d", "failed"));
-                away["reason"] = json!("worker c was away");
+                away["worker_was_away"] = json!(true);
                 unrelated["decided"]["index"] = json!(8);
                 json_response(
                     200,
@@ -246,7 +246,7 @@ fn cluster_status_shows_the_view_of_the_leader() {
             "Cluster",
             json!({"name": "prod", "node": node, "version": "0.1.0", "leader": leader, "term": 3, "applied": 90, "last_log": 91,
             "nodes": [{"id": 1, "role": "leader", "api_address": "http://n1", "peer_address": "n1:1", "reachable": true, "lag": 0},
-                      {"id": 2, "role": "follower", "api_address": "http://n2", "peer_address": "n2:1", "reachable": reachable, "lag": 7, "clock_offset_ms": -3, "free_disk_bytes": 5_120_000_000_u64, "tzdb_version": "2025b", "max_format_version": 4}],
+                      {"id": 2, "role": "follower", "api_address": "http://n2", "peer_address": "n2:1", "reachable": reachable, "lag": 7, "clock_offset_ms": -3, "free_disk_bytes": 5_120_000_000_u64, "tzdb_version": "2025b", "version": "0.4.0", "max_format_version": 10}],
             "warnings": ["the nodes have different tz data"]}),
         )
     };
@@ -258,7 +258,7 @@ fn cluster_status_shows_the_view_of_the_leader() {
     let cells: Vec<&str> = row.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect();
     assert_eq!(
         cells,
-        ["2", "follower", "down", "7", "-", "-3 ms", "5.1 GB", "0.0.4", "2025b", "4", "http://n2", "n2:1"]
+        ["2", "follower", "down", "7", "-", "-3 ms", "5.1 GB", "0.4.0", "2025b", "10", "http://n2", "n2:1"]
     );
     assert!(ran.out.contains("90 of 91"), "{}", ran.out);
     assert!(ran.out.ends_with("\nwarning: the nodes have different tz data\n"), "{}", ran.out);

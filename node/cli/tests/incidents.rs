@@ -16,8 +16,8 @@ fn outage(state: &str) -> Value {
     })
 }
 
-/// Starts a node as a team sees it. Without `incident`, it is of a release that has no incidents.
-fn start(incident: Option<Value>, failing: &'static [&'static str]) -> Node {
+/// Starts a node as a team sees it.
+fn start(incident: Value, failing: &'static [&'static str]) -> Node {
     let schedule = |name: &&str| {
         let health =
             json!({"state": "unhealthy", "reason": "failed", "detail": "it failed", "error": "refused"});
@@ -25,27 +25,27 @@ fn start(incident: Option<Value>, failing: &'static [&'static str]) -> Node {
         json!({"namespace": "a", "name": name, "uid": "7", "revision": 1, "target": {}, "status": status})
     };
     let schedules: Vec<Value> = failing.iter().map(schedule).collect();
-    Node::start(move |request| match (request.path.as_str(), &incident) {
-        ("/v1/cluster", _) => problem(403, "forbidden", "only some namespaces"),
-        ("/v1/overview", _) => json_response(200, complete("Overview", json!({}))),
-        ("/v1/schedules", _) => json_response(200, json!({"items": schedules})),
-        ("/v1/incidents", Some(incident)) => json_response(200, json!({"items": [incident], "more": 0})),
-        _ => problem(404, "not_found", "no such route"),
+    Node::start(move |request| match request.path.as_str() {
+        "/v1/cluster" => problem(403, "forbidden", "only some namespaces"),
+        "/v1/overview" => json_response(200, complete("Overview", json!({}))),
+        "/v1/schedules" => json_response(200, json!({"items": schedules})),
+        "/v1/incidents" => json_response(200, json!({"items": [incident], "more": 0})),
+        _ => json_response(200, json!({"items": []})),
     })
 }
 
 #[test]
 fn an_incident_needs_attention_only_for_an_unhealthy_schedule_or_a_refusing_channel() {
-    assert_eq!(start(Some(outage("alerting")), &[]).cli(&["status"]).exit, ExitStatus::Done);
-    assert_eq!(start(Some(outage("alerting")), &["b"]).cli(&["status"]).exit, ExitStatus::NeedsAttention);
+    assert_eq!(start(outage("alerting"), &[]).cli(&["status"]).exit, ExitStatus::Done);
+    assert_eq!(start(outage("alerting"), &["b"]).cli(&["status"]).exit, ExitStatus::NeedsAttention);
     let mut refusal = outage("pending");
     refusal["kind"] = json!("channel");
-    assert_eq!(start(Some(refusal), &[]).cli(&["status"]).exit, ExitStatus::NeedsAttention);
+    assert_eq!(start(refusal, &[]).cli(&["status"]).exit, ExitStatus::NeedsAttention);
 }
 
 #[test]
 fn a_flapping_incident_is_shown_and_does_not_change_the_exit_code() {
-    let ran = start(Some(outage("flapping")), &[]).cli(&["status", "-n", "a"]);
+    let ran = start(outage("flapping"), &[]).cli(&["status", "-n", "a"]);
     assert_eq!(ran.exit, ExitStatus::Done, "{ran:?}");
     assert_eq!(
         ran.out.lines().skip(3).collect::<Vec<_>>(),
@@ -63,7 +63,7 @@ fn a_flapping_incident_is_shown_and_does_not_change_the_exit_code() {
 
 #[test]
 fn a_dismissed_incident_is_shown_and_does_not_change_the_exit_code() {
-    let ran = start(Some(outage("dismissed")), &[]).cli(&["status"]);
+    let ran = start(outage("dismissed"), &[]).cli(&["status"]);
     assert_eq!(ran.exit, ExitStatus::Done, "{ran:?}");
     assert!(ran.out.contains("120 schedules, dismissed"), "{ran:?}");
     assert!(!ran.out.contains("incident dismiss") && !ran.out.contains("Nothing needs"), "{ran:?}");
@@ -71,20 +71,12 @@ fn a_dismissed_incident_is_shown_and_does_not_change_the_exit_code() {
 
 #[test]
 fn scripts_get_each_schedule_beside_the_incidents() {
-    let node = start(Some(outage("alerting")), &["b", "c"]);
+    let node = start(outage("alerting"), &["b", "c"]);
     assert_eq!(node.cli(&["status", "-o", "name"]).out, "a/b\na/c\n");
     let status: Value = serde_json::from_str(&node.cli(&["status", "-o", "json"]).out).unwrap();
     assert_eq!(status["attention"][1]["subject"], "a/c");
     assert_eq!(status["incidents"][0]["id"], "1f");
     assert_eq!(node.cli(&["incident", "ls", "-o", "name"]).out, "1f\n");
-}
-
-#[test]
-fn the_problems_of_an_older_node_are_printed_one_by_one() {
-    let ran = start(None, &["b", "c"]).cli(&["status"]);
-    assert_eq!(ran.exit, ExitStatus::NeedsAttention, "{ran:?}");
-    assert_eq!(ran.out.matches("it failed: refused").count(), 2, "{ran:?}");
-    assert!(!ran.out.contains("incident"), "{ran:?}");
 }
 
 #[test]

@@ -138,8 +138,7 @@ fn the_source_of_unreachable_endpoints_is_named() {
 #[test]
 fn invalid_input_changes_nothing() {
     let (home, dead) = (Home::new(), dead_url());
-    let (old, plain) =
-        (Node::start(|_| ended()), Node::start(|_| problem(409, "conflict", "has no sign-in")));
+    let plain = Node::start(|_| problem(409, "conflict", "has no sign-in"));
     home.expect(&format!("context put one --endpoint {dead} --token-file a"), 0, "created");
     let before = fs::read_to_string(home.file("contexts.toml")).unwrap();
     for (line, code, text) in [
@@ -152,9 +151,8 @@ fn invalid_input_changes_nothing() {
         ("whoami --context other".into(), 3, "there is no context other"),
         ("logout".into(), 2, "no context is selected"),
         ("login --context one".into(), 2, "uses a token file"),
-        (format!("login --context one --endpoint {}", old.url()), 2, "not an endpoint of the context one"),
+        (format!("login --context one --endpoint {}", plain.url()), 2, "not an endpoint of the context one"),
         (format!("login --context new --endpoint {dead}"), 6, "no node could be reached"),
-        (format!("login --endpoint {}", old.url()), 1, "too old"),
         (format!("login --endpoint {}", plain.url()), 4, "has no sign-in"),
     ] {
         home.expect(&line, code, text);

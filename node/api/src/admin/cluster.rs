@@ -251,16 +251,6 @@ impl Node {
         self.reachable == Some(true) && self.problem.is_none()
     }
 
-    /// Returns the version of a release before 0.2.0. They all call themselves 0.1.0, but each has its own format.
-    #[must_use]
-    pub fn early_release(&self) -> Option<String> {
-        match self.max_format_version? {
-            format @ 4..=6 => Some(format!("0.0.{format}")),
-            7 => Some("0.1.0".into()),
-            _ => None,
-        }
-    }
-
     /// Returns true if the node has this kind of problem.
     #[must_use]
     pub fn is(&self, kind: &str) -> bool {

@@ -44,12 +44,6 @@ pub fn is_unknown_route(problem: &Problem) -> bool {
     is_path || problem.code == Code::MethodNotAllowed
 }
 
-/// Returns true for the `reason` that nodes before 0.4.0 give in place of `worker_was_away`.
-#[must_use]
-pub fn says_worker_was_away(reason: &str) -> bool {
-    reason.ends_with(" was away")
-}
-
 /// Returns the kind and the summary of a problem of the cluster from before format version 10. The kind is known only if
 /// it decides the order of alerts. The summary ends at the first colon outside of parentheses.
 #[must_use]

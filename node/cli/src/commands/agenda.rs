@@ -151,9 +151,8 @@ pub(super) async fn run(mut args: AgendaArgs, io: &mut Io<'_>) -> Result<(), Cli
     args.resolve_from()?;
     let client = connect(&args.connect)?;
     let mut agenda = Agenda::new(&client, io.now, args.range(io.now)?);
-    // Files need no cluster, and an older one has no freezes.
     if args.files.is_empty() {
-        agenda.freezes = maintenance::read_all(&client, "/v1/freezes").await.unwrap_or_default();
+        agenda.freezes = maintenance::read_all(&client, "/v1/freezes").await?;
         agenda.add_cluster(args.namespace.as_deref(), &args.label, io).await?;
     } else {
         agenda.add_files(&args, io).await?;

@@ -41,7 +41,6 @@ pub(super) struct BackupArgs {
 }
 
 const PATH: &str = "/v1/backup";
-const OLD_NODE: &str = "the node runs an older release, which cannot confirm that its data is current";
 const NEWER_NODE: &str = "the cluster runs a newer release: the checksums of the backup are correct, but only that release can restore it";
 const MIB: f64 = 1_048_576.0;
 
@@ -91,18 +90,14 @@ async fn open(
         Ok(download) => return Ok((download, None)),
         Err(error) => error,
     };
-    // Nodes before format version 7 do not know the parameter.
-    let is_old_node = has_code(&error, Code::BadRequest);
     let lacks_quorum = has_code(&error, Code::NoQuorum) || matches!(error, Error::TimedOut { .. });
-    if require_current && is_old_node {
-        return Err(CliError::failed(OLD_NODE, "upgrade the node, or leave out --require-current"));
-    } else if require_current && lacks_quorum {
+    if require_current && lacks_quorum {
         let detail = format!(
             "no backup was written, because no quorum has confirmed that the data is current: {error}"
         );
         let hint = "to save what this node has, leave out --require-current and name a new file".into();
         return Err(CliError::Input { exit: ExitStatus::Unreachable, detail, hint });
-    } else if require_current || !is_old_node && !error.is_retryable() {
+    } else if require_current || !error.is_retryable() {
         return Err(error.into());
     }
     let download = client.download(&ApiRequest::get(PATH)).await?;
@@ -115,7 +110,7 @@ async fn open(
              keep your older backups, and use --require-current in scripts"
         )
     });
-    Ok((download, warning.or_else(|| is_old_node.then(|| OLD_NODE.to_owned()))))
+    Ok((download, warning))
 }
 
 async fn fetch(download: Download, unfinished: &PartialFile, io: &mut Io<'_>) -> Result<u64, CliError> {

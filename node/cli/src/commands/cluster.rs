@@ -69,7 +69,7 @@ static NODES: TableSpec<Node> = TableSpec {
         Column::new("CLOCK", |node: &Node| optional(node.clock_offset_ms.map(|it| format!("{it:+} ms"))))
             .minor(6),
         Column::new("FREE DISK", free_disk).minor(5),
-        Column::new("VERSION", |node: &Node| optional(version(node))),
+        Column::new("VERSION", |node: &Node| optional(node.version.as_ref())),
         Column::new("TZDB", |node: &Node| optional(node.tzdb_version.as_ref())).minor(3),
         Column::new("MAX FORMAT", |node: &Node| optional(node.max_format_version.as_ref())).minor(2),
         Column::new("API", |node: &Node| shown(&node.api_address)),
@@ -237,7 +237,6 @@ async fn from_leader(client: &Client, cluster: &Cluster) -> Option<Value> {
 }
 
 fn summary(cluster: &Cluster, now: Timestamp) -> Vec<(&'static str, String)> {
-    let own_version = cluster.nodes.iter().find(|node| node.id == cluster.node).and_then(version);
     let rows = [
         ("Cluster", shown(&cluster.name)),
         ("Id", optional(cluster.id.as_ref())),
@@ -251,14 +250,7 @@ fn summary(cluster: &Cluster, now: Timestamp) -> Vec<(&'static str, String)> {
         ("Schedules", shown(&cluster.schedules)),
         ("Unfinished firings", shown(&cluster.live_firings)),
         ("Certificates", expiring_certificates(cluster, now)),
-        (
-            "Answered by",
-            format!(
-                "node {}, version {}",
-                cluster.node,
-                shown(own_version.as_ref().unwrap_or(&cluster.version))
-            ),
-        ),
+        ("Answered by", format!("node {}, version {}", cluster.node, shown(&cluster.version))),
     ];
     let known = |text: &str| !text.is_empty() && !text.starts_with(format::NOTHING);
     rows.into_iter().filter(|(_, text)| known(text)).collect()
@@ -311,23 +303,16 @@ fn state(node: &Node) -> String {
     }
 }
 
-/// Returns the release of a node, also from the response of a release that does not report it.
-fn version(node: &Node) -> Option<String> {
-    node.version.clone().or_else(|| node.early_release())
-}
-
-/// Returns how the state of each other node compares with that of the responding one. Nodes before format version 8
-/// compare nothing.
+/// Returns how the state of each other node compares with that of the responding one.
 fn state_checks(cluster: &Cluster) -> String {
     let others = cluster.nodes.iter().filter(|node| node.id != cluster.node);
-    let lines = others.filter_map(|node| {
+    let lines = others.map(|node| {
         let result = match node.state_check {
             Some(check) if check.equal => format!("are equal at entry {}", check.index),
             Some(check) => format!("DIFFER at entry {}", check.index),
-            None if cluster.format_version >= 8 => "are not compared yet".into(),
-            None => return None,
+            None => "are not compared yet".into(),
         };
-        Some(format!("nodes {} and {} {result}", cluster.node, node.id))
+        format!("nodes {} and {} {result}", cluster.node, node.id)
     });
     lines.collect::<Vec<_>>().join("\n")
 }

@@ -233,7 +233,7 @@ fn warn_of_recovered(letters: &[DeadLetter], is_confirmed: bool, io: &mut Io<'_>
     Ok(())
 }
 
-/// Builds the request body. Older nodes do not know `failing`, and `all` is set only if the user gave `--all`.
+/// Builds the request body. `all` and `failing` are set only if the user gave their flags.
 fn body_of(chosen: &DeadLetterSelection) -> Value {
     let mut body = Value::from_iter(fields(&chosen.filter));
     body["all"] = chosen.all.then_some(true).into();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use campanile_api::firing::{Attempt, DecisionInfo, Firing, LeaseHolder, RerunPlan};
 use campanile_api::output::is_cut;
 use campanile_api::problem::Code;
-use campanile_api::released_texts::{CommandEnd, says_worker_was_away};
+use campanile_api::released_texts::CommandEnd;
 use campanile_api::time::Rfc3339;
 use campanile_client::{ApiRequest, Client, Error};
 use campanile_core::cron::timestamp_text;
@@ -225,7 +225,7 @@ async fn rerun(client: &Client, args: RerunArgs, format: Format, io: &mut Io<'_>
     if args.ignore_upstream {
         body["ignore_upstream"] = true.into();
     }
-    // Older nodes have no plan, and the request itself reports every other error.
+    // The request itself reports every error.
     if let Some(plan) = client.send(&ApiRequest::get(&path)).await.ok().and_then(|it| read_as(&it.body).ok())
     {
         rerun_effect(&plan, args.ignore_upstream).iter().for_each(|text| io.message(&escape_control(text)));
@@ -319,7 +319,7 @@ pub(super) async fn fire(
     };
     if all.len() > 1 {
         for firing in &all {
-            let result = if was_away(firing) { "away".to_owned() } else { shown(&firing.state) };
+            let result = if firing.worker_was_away { "away".to_owned() } else { shown(&firing.state) };
             io.message(&format!("{}: {result} ({})", optional(firing.worker.as_ref()), shown(&firing.id)));
         }
     }
@@ -353,7 +353,7 @@ async fn wait_for_all(client: &Client, body: &mut Value) -> Result<Vec<Firing>, 
         all.push(read_as(body)?);
         *next = body.take();
     }
-    let failed = all.iter().position(|firing| firing.state != "succeeded" && !was_away(firing));
+    let failed = all.iter().position(|firing| firing.state != "succeeded" && !firing.worker_was_away);
     *body = bodies.swap_remove(failed.unwrap_or(0));
     Ok(all)
 }
@@ -377,12 +377,6 @@ async fn firings_of_other_workers(client: &Client, first: &Firing) -> Result<Vec
     // The list has the newest first.
     others.reverse();
     Ok(others)
-}
-
-/// Returns true if the firing only records that its worker was away, which the cluster does not count as a failure.
-fn was_away(firing: &Firing) -> bool {
-    firing.worker_was_away
-        || firing.attempts.is_empty() && firing.reason.as_deref().is_some_and(says_worker_was_away)
 }
 
 /// Returns the id of a new firing. Reads nothing else, because the firing exists even if this release cannot parse the
@@ -456,7 +450,7 @@ async fn firings_to_cancel(client: &Client, args: &CancelArgs) -> Result<Vec<Str
             let firings: Vec<Firing> = read_as(&firings.into())?;
             for firing in firings.iter().filter(|firing| UNFINISHED.contains(&firing.state.as_str())) {
                 left = left.saturating_sub(1);
-                ids.extend(args.selects(firing, &schedule).then(|| shown(&firing.id)));
+                ids.extend(args.selects(firing).then(|| shown(&firing.id)));
             }
         }
     }
@@ -482,10 +476,9 @@ async fn schedules_with_unfinished(client: &Client, args: &CancelArgs) -> Result
 }
 
 impl CancelArgs {
-    fn selects(&self, firing: &Firing, schedule: &Summary) -> bool {
-        // A firing stays in its queue when its schedule moves. An older node does not name that queue.
-        let queue = firing.queue.as_deref().or(schedule.target.limiting_queue());
-        if self.schedule.is_some() && self.queue.as_deref().is_some_and(|it| queue != Some(it)) {
+    fn selects(&self, firing: &Firing) -> bool {
+        // A firing stays in its queue when its schedule moves.
+        if self.schedule.is_some() && self.queue.is_some() && firing.queue != self.queue {
             return false;
         }
         let has_state = match self.state.as_slice() {
@@ -680,8 +673,8 @@ fn attempt_line(attempt: &Attempt) -> String {
     format!("{text}, {}", attempt_result(attempt))
 }
 
-/// Returns why a firing has not succeeded. Falls back to the HTTP status or the reason, because older nodes report no
-/// error line, and the response of a webhook may have nothing but a status.
+/// Returns why a firing has not succeeded. Falls back to the HTTP status or the reason, because the
+/// response of a webhook may have nothing but a status.
 fn reason(firing: &Firing) -> String {
     match firing.attempts.last().and_then(|last| last.status) {
         _ if firing.error.is_some() && !matches!(&*firing.state, "queued" | "waiting" | "running") => {
@@ -707,7 +700,7 @@ fn kind(firing: &Firing) -> String {
     escape_control(&format!("{}{key}{worker}", firing.kind))
 }
 
-/// Returns the time until the first attempt. Without an attempt, and from older nodes, it is the time until the decision.
+/// Returns the time until the first attempt. Without an attempt, it is the time until the decision.
 fn late_by(firing: &Firing) -> u64 {
     firing.start_delay_ms.unwrap_or(firing.lateness_ms)
 }

@@ -59,8 +59,7 @@ pub(super) async fn login(LoginArgs { connect: args }: LoginArgs, io: &mut Io<'_
     let directory = Directory::locate()?;
     let (name, context) = context_to_sign_in(&directory, &args)?;
     let client = Context::from_flags(&context.complete(&args)).client(None, duration(args.timeout))?;
-    let started: DeviceAuthorization =
-        post(&client, "/v1/session/device", json!({})).await.map_err(too_old)?;
+    let started: DeviceAuthorization = post(&client, "/v1/session/device", json!({})).await?;
     let page = started.verification_uri_complete.as_ref().unwrap_or(&started.verification_uri);
     io.message(&format!("open this page in a browser: {}", escape_control(page)));
     io.message(&format!("enter or compare this code: {}", escape_control(&started.user_code)));
@@ -177,15 +176,4 @@ async fn post<T: DeserializeOwned>(client: &Client, path: &str, body: Value) -> 
     let endpoint = client.endpoints()[0].to_string();
     serde_json::from_value(response.body)
         .map_err(|_| Error::UnexpectedResponse { endpoint, status: response.status })
-}
-
-/// Explains the response of a node that is too old to know the route: 404, or 401 if the node requires a token, which
-/// it checks first.
-fn too_old(error: Error) -> CliError {
-    match &error {
-        Error::Problem(problem) if matches!(problem.status, 401 | 404) => {
-            CliError::failed("the node is too old for `campanile login`", "upgrade it, or use --token-file")
-        }
-        _ => error.into(),
-    }
 }

@@ -177,11 +177,8 @@ async fn read(client: &Client, namespace: Option<&str>, io: &mut Io<'_>) -> Resu
     } else {
         active_freezes(client, get("/v1/freezes"), namespace).await?
     };
-    let open: Incidents = match client.send(&get("/v1/incidents").query_if("namespace", namespace)).await {
-        // A node of an older release has no incidents.
-        Err(error) if has_code(&error, Code::NotFound) => Incidents::default(),
-        response => read_as(&response?.body)?,
-    };
+    let open: Incidents =
+        read_as(&client.send(&get("/v1/incidents").query_if("namespace", namespace)).await?.body)?;
     let (paused_workers, failing_workers, shared_worker_names) = if is_impaired {
         Default::default()
     } else {
@@ -206,7 +203,7 @@ async fn read(client: &Client, namespace: Option<&str>, io: &mut Io<'_>) -> Resu
     })
 }
 
-/// Returns the names of the workers that have a flag of the list. It ignores errors, such as that of an older release.
+/// Returns the names of the workers that have a flag of the list. It ignores errors, because they only add a detail.
 async fn workers_with(client: &Client, flag: &'static str) -> Vec<String> {
     let list = || ApiRequest::get("/v1/workers").query(flag, &true).query("limit", &MAX_READ);
     let mut names = BTreeSet::new();
@@ -226,11 +223,8 @@ async fn active_freezes(
     list: ApiRequest,
     namespace: Option<&str>,
 ) -> Result<Vec<Maintenance>, CliError> {
-    let mut freezes = match client.send(&list.query("limit", "1000")).await {
-        // A node of an older release has no freezes.
-        Err(error) if has_code(&error, Code::NotFound) => Vec::new(),
-        response => read_as::<Page<Maintenance>>(&response?.body)?.items,
-    };
+    let response = client.send(&list.query("limit", "1000")).await?;
+    let mut freezes = read_as::<Page<Maintenance>>(&response.body)?.items;
     freezes.retain(|freeze| freeze.state == "active" && freeze.updated_by != BY_RESTORE);
     if let Some(namespace) = namespace {
         freezes.retain(|freeze| freeze.window.namespace.as_deref().is_none_or(|own| own == namespace));

@@ -144,8 +144,8 @@ pub(super) async fn run(args: VerifyArgs, io: &mut Io<'_>) -> Result<(), CliErro
     check_heads(&reports)?;
     if !are_compared && args.heads.is_empty() && reports.iter().flatten().all(|report| report.clean) {
         io.warn(
-            "the ledgers were not compared with each other, because the nodes do not reach each other or run a release \
-             before 0.2.0; to compare them, pass the Ledger line of `campanile cluster status` to --head",
+            "the ledgers were not compared with each other, because the nodes do not reach each other; to compare \
+             them, pass the Ledger line of `campanile cluster status` to --head",
         );
     }
     exit_status(&reports, args.wait)

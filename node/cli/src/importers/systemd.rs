@@ -180,8 +180,7 @@ impl Job<'_> {
         }
         let [intervals, delays] = ["OnUnitActiveSec", "OnUnitInactiveSec"].map(|key| timer.all("Timer", key));
         // A fixed delay must be the only spec.
-        let is_delay =
-            specs.is_empty() && intervals.is_empty() && delays.len() == 1 && !self.units.lacks_fixed_delay;
+        let is_delay = specs.is_empty() && intervals.is_empty() && delays.len() == 1;
         for interval in [intervals, delays].concat() {
             let every = syntax::span(&timer.resolve(&interval)?).map_err(|why| interval.error(&why))?;
             if every < Span::from_secs(1) {

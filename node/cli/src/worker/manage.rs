@@ -113,8 +113,7 @@ async fn pause(client: &Client, selection: &Selection, io: &mut Io<'_>) -> Resul
         if let Entry::Vacant(line) = lines.entry((queue.clone(), name.clone())) {
             let response =
                 client.send(&request(queue, &name, "pause").prefer("return=representation")).await?;
-            // Nodes of older releases send no body.
-            let of_queue: PauseImpact = read_as(&response.body).unwrap_or_default();
+            let of_queue: PauseImpact = read_as(&response.body)?;
             impact.at_risk.extend(of_queue.at_risk);
             impact.more += of_queue.more;
             let earlier = paused.as_ref().map(|pause| format!(" (already paused by {})", pause.by));

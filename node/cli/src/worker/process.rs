@@ -343,7 +343,7 @@ fn stopped(cause: StopCause, left: usize, retry_on: Option<&RetryOnCodes>) -> Ou
 }
 
 /// Returns the outcome of a command that failed with an exit code. The rule of the schedule decides about a
-/// retry. Older nodes send none.
+/// retry.
 fn failure(code: i32, why: String, retry_on: Option<&RetryOnCodes>) -> Outcome {
     let code = u8::try_from(code).unwrap_or(u8::MAX);
     let is_retried = retry_on.map_or(code == RetryOn::TEMPORARY_FAILURE, |codes| codes.includes(code));

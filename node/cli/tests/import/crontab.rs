@@ -416,22 +416,6 @@ fn a_second_import_does_not_add_the_inherited_channels() {
     assert!(import_without_inherit(&node).contains("still alerts only MAILTO"));
 }
 
-#[test]
-fn mailto_is_imported_into_a_cluster_that_cannot_inherit() {
-    let unknown = json!([{"pointer": "/schedules/0/notify/inherit", "detail": "unknown field", "hint": ""}]);
-    for (status, code, errors) in
-        [(409_u16, "upgrade_required", json!([])), (422, "invalid_schedule", unknown)]
-    {
-        let problem =
-            json!({"type": "", "title": "", "status": status, "code": code, "detail": "", "errors": errors});
-        let node = Node::start(move |request| match request.body.pointer("/schedules/0/notify/inherit") {
-            Some(_) => json_response(status, problem.clone()),
-            None => json_response(200, complete("ApplyResponse", json!({"items": []}))),
-        });
-        assert!(import_without_inherit(&node).contains("too old to add MAILTO"), "{code}");
-    }
-}
-
 // The frequency of a line decides its catch-up policy, and the concurrency of the suggested worker.
 
 /// Returns the schedule of a crontab with one job.

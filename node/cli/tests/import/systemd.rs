@@ -4,12 +4,11 @@ mod against_systemd;
 mod files;
 mod generate;
 
-use campanile_cli::ExitStatus;
 use campanile_cli::importers::{Import, systemd};
 use serde_json::{Value, json};
 
-use super::{applied, check_table, for_workers};
-use crate::cli_support::{Node, cli_reading, complete, json_response};
+use super::{check_table, for_workers};
+use crate::cli_support::cli_reading;
 
 fn units(timer: &str, service: &str) -> String {
     format!("# /lib/a@b.timer\n[Timer]\n{timer}\n\n# /lib/a@.service\n[Service]\n{service}\n")
@@ -165,35 +164,5 @@ fn the_suggested_worker_allows_root_only_if_a_job_needs_it() {
         let text = units("OnCalendar=daily", &format!("User=man\nExecStart=x\n{lines}"));
         let err = cli_reading(&["import", "systemd", "-"], &text).err;
         assert!(err.contains("--allow-user man") && err.contains("--allow-user root") == needs_root, "{err}");
-    }
-}
-
-#[test]
-fn a_cluster_of_format_5_gets_only_the_services_that_are_plain_commands() {
-    let node = Node::start(|request| match request.path.as_str() {
-        "/v1/cluster" => json_response(200, complete("Cluster", json!({"format_version": 5}))),
-        _ => json_response(200, complete("ApplyResponse", json!({"items": []}))),
-    });
-    let import = |lines: &str| {
-        let args = ["import", "systemd", "-", "--apply", "--strict", "--endpoint", &node.url()];
-        cli_reading(&args, &units("OnCalendar=daily", lines))
-    };
-    assert_eq!(import("ExecStart=/opt/x \"it's\" 1%%").exit, ExitStatus::Done);
-    let plain =
-        json!({"run": r"'/opt/x' 'it'\''s' '1%'", "shell": false, "working_dir": "/", "queue": "default"});
-    assert_eq!(applied(&node)[0]["target"]["command"], plain);
-    for lines in [
-        "ExecStart=x $A",
-        "ExecStart=-x",
-        "ExecStart=x\nEnvironmentFile=/a",
-        "ExecStart=x\nSuccessExitStatus=1",
-    ] {
-        let ran = import(lines);
-        assert_eq!(ran.exit, ExitStatus::Failed, "{lines}");
-        assert!(
-            ran.err.contains("not carried over: a@b.timer: a@b.service needs format version 6"),
-            "{}",
-            ran.err
-        );
     }
 }

@@ -239,8 +239,7 @@ fn add_reports(status: &mut ClusterStatus, reports: &BTreeMap<u64, NodeReport>) 
     let lead = status.leader.and_then(|leader| reports.get(&leader.0)?.lead.as_ref());
     for node in &mut status.nodes {
         node.free_disk_bytes = reports.get(&node.id).and_then(|report| report.free_disk);
-        node.version =
-            reports.get(&node.id).and_then(|report| report.version.clone().or_else(|| node.early_release()));
+        node.version = reports.get(&node.id).and_then(|report| report.version.clone());
         let has_moved = node.id == status.node.0 && status.address_change.is_some();
         if has_moved || node.is_up() && lead.is_some_and(|lead| !lead.followers.contains(&node.id)) {
             node.problem = Some(detached());

@@ -4,10 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use campanile_api::apply::ApplyResponse;
-use campanile_api::cluster::Cluster;
 use campanile_api::diff::FieldChange;
-use campanile_api::problem::Code;
-use campanile_client::ProblemResponse;
 use campanile_client::{ApiRequest, Client, Error};
 use serde_json::{Value, json};
 
@@ -26,9 +23,6 @@ use crate::terminal::io::Io;
 const MAX_NAMED: usize = 3;
 /// Each schedule extends the time limit of a dry run by this.
 const TIME_PER_SCHEDULE: Duration = Duration::from_millis(5);
-/// What an import into a cluster below format version 8 leaves out.
-const NO_INHERIT: &str = "the cluster is too old to add MAILTO to its own notification channels, so only MAILTO gets \
-    the alerts of these jobs: upgrade all nodes, and set `notify.inherit` in the schedules";
 
 /// Returns the schedules that match a query parameter, by `namespace/name`.
 pub(super) async fn list(
@@ -169,35 +163,12 @@ impl Stored {
                 false => drop(body.as_object_mut().map(|fields| fields.shift_remove("paused"))),
             }
         }
-        lines.extend(downgrade_for_old_cluster(client, &mut documents).await);
-        let mut result = self.apply(client, documents.clone(), prune.clone(), io).await;
-        // Only the refusal shows that the cluster is too old, because a token of a team cannot read its format version.
-        if matches!(&result, Err(CliError::Api(Error::Problem(problem))) if refuses_inherit(problem)) {
-            let mut was_used = false;
-            for document in &mut documents {
-                was_used |= remove_inherit(&mut document.body);
-            }
-            if was_used {
-                lines.push(NO_INHERIT.to_owned());
-                result = self.apply(client, documents, prune, io).await;
-            }
+        if !self.0.is_empty() {
+            lines.extend(changes(client, &documents).await?);
         }
-        lines.extend(result?);
+        apply_all(client, documents, prune, io).await?;
         lines.iter().for_each(|line| io.message(&escape_control(line)));
         Ok(())
-    }
-
-    /// Stores the documents as they are. Returns a line for each changed field.
-    async fn apply(
-        &self,
-        client: &Client,
-        documents: Vec<ScheduleManifest>,
-        prune: Option<(String, String)>,
-        io: &mut Io<'_>,
-    ) -> Result<Vec<String>, CliError> {
-        let lines = if self.0.is_empty() { Vec::new() } else { changes(client, &documents).await? };
-        apply_all(client, documents, prune, io).await?;
-        Ok(lines)
     }
 }
 
@@ -205,42 +176,6 @@ impl Stored {
 fn remove_inherit(body: &mut Value) -> bool {
     let notify = body.get_mut("notify").and_then(Value::as_object_mut);
     notify.and_then(|fields| fields.shift_remove("inherit")).is_some()
-}
-
-/// Returns true if the cause can be that a node does not know `notify.inherit`, or cannot store it yet.
-fn refuses_inherit(problem: &ProblemResponse) -> bool {
-    problem.code == Code::UpgradeRequired.as_str()
-        || problem.errors.iter().any(|error| error.pointer.contains("notify/inherit"))
-}
-
-/// Leaves out the fields of format version 7 if the cluster would refuse them. Returns a line that says so.
-async fn downgrade_for_old_cluster(client: &Client, documents: &mut [ScheduleManifest]) -> Option<String> {
-    let without = |body: &Value| {
-        let mut body = body.clone();
-        if let Some(events) = body.pointer_mut("/notify/on").and_then(Value::as_array_mut) {
-            events.retain(|event| event != "output");
-        }
-        if let Some(command) = body.pointer_mut("/target/command").and_then(Value::as_object_mut) {
-            command.shift_remove("success_codes");
-        }
-        body
-    };
-    let count = documents.iter().filter(|document| without(&document.body) != document.body).count();
-    if count == 0 || format_version(client).await? >= 7 {
-        return None;
-    }
-    documents.iter_mut().for_each(|document| document.body = without(&document.body));
-    Some(format!(
-        "the cluster is too old to mail output and to accept success_codes, which {count} schedules need: upgrade all \
-         nodes, and import again"
-    ))
-}
-
-/// Returns `None` if the request fails, as it does with a token that is limited to namespaces. The schedules are then
-/// sent unchanged, and an old cluster rejects the whole import.
-pub(super) async fn format_version(client: &Client) -> Option<u16> {
-    let cluster = client.send(&ApiRequest::get("/v1/cluster")).await.ok()?;
-    Some(read_as::<Cluster>(&cluster.body).ok()?.format_version)
 }
 
 /// Returns a line for each field that the documents change in a schedule that exists.

@@ -10,10 +10,8 @@ use campanile_api::command::DEFAULT_QUEUE;
 use campanile_core::text;
 use clap::Args;
 
-use super::stored::format_version;
 use super::worker_options::WorkerOptions;
 use super::{Format, ImportFrom, unreadable};
-use crate::connection::connect;
 use crate::importers::systemd::files::{Location, UnitFile, Units, split};
 use crate::importers::systemd::name::Owner;
 use crate::importers::{Import, systemd};
@@ -61,11 +59,6 @@ pub(super) async fn run(
     super::check(shared)?;
     let mut units = load_units(io, &args.from.file, args.user.as_deref())?;
     units.instances.clone_from(&args.instance);
-    if shared.apply {
-        let version = format_version(&connect(connection)?).await;
-        [units.is_for_old_cluster, units.lacks_fixed_delay] =
-            [6, 10].map(|needed| version.is_some_and(|it| it < needed));
-    }
     let import = systemd::convert(&units, &super::options(shared, &args.queue, None, io));
     let next_step = if units.owner.is_some() { next_step_of_user } else { next_step };
     super::print_or_apply(connection, &args.from, (&Format { item: "timer", next_step }, None), import, io)

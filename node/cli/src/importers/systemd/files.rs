@@ -32,10 +32,6 @@ pub(crate) struct Units {
     pub(crate) instances: Vec<String>,
     /// `None` for the units of the system.
     pub(crate) owner: Option<Owner>,
-    /// True if the cluster cannot store commands with `systemd` or `env_file`.
-    pub(crate) is_for_old_cluster: bool,
-    /// Whether the cluster is too old for a fixed delay.
-    pub(crate) lacks_fixed_delay: bool,
 }
 
 /// Splits the output of `systemctl cat` into its files. A text without the names of files is a timer.

@@ -59,11 +59,7 @@ pub(super) fn convert(timer: &mut Unit, unit: &mut Unit, job: &mut Job<'_>) -> R
         (service.start_limit, service.run_limit) = (None, None);
     }
     command.run = service.to_string();
-    if job.units.is_for_old_cluster {
-        without_service(command, &service, unit, &mut job.notes)
-    } else {
-        Ok(Command { max_memory: max_memory(unit, &mut job.notes), ..command })
-    }
+    Ok(Command { max_memory: max_memory(unit, &mut job.notes), ..command })
 }
 
 /// Returns the limit of `MemoryMax=`. A value that `max_memory` cannot express, such as `50%`, stays in the unit, and
@@ -160,31 +156,4 @@ fn user(unit: &mut Unit, service: &mut Service, notes: &mut Import) -> Result<Op
     let detail = format!("{} does not get the variables of a session, such as DISPLAY", unit.name);
     notes.report(NOWHERE, Severity::Info, detail, "");
     Ok(owner.name.clone())
-}
-
-/// Returns an ordinary command for a service that has only a program and fixed arguments.
-fn without_service(
-    command: Command,
-    service: &Service,
-    unit: &Unit,
-    notes: &mut Import,
-) -> Result<Command, String> {
-    let plain =
-        Service { is_oneshot: service.is_oneshot, lines: service.lines.clone(), ..Service::default() };
-    match service.lines.as_slice() {
-        [(_, line)]
-            if *service == plain
-                && command.env_file.is_empty()
-                && !(line.may_fail || line.is_privileged || line.words[0] != line.program)
-                && !line.words.iter().any(|word| word.contains('$')) =>
-        {
-            let detail =
-                format!("{} runs as an ordinary command, with the variables of its worker", unit.name);
-            notes.report(NOWHERE, Severity::Info, detail, "import again after the upgrade of the cluster");
-            let words: Vec<String> =
-                line.words.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
-            Ok(Command { run: words.join(" "), shell: false, systemd: false, ..command })
-        }
-        _ => Err(format!("{} needs format version 6; upgrade all nodes of the cluster first", unit.name)),
-    }
 }
