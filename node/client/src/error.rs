@@ -142,9 +142,6 @@ pub struct ProblemResponse {
     pub errors: Vec<FieldError>,
 }
 
-/// The released name of [`ProblemResponse`].
-pub type Problem = ProblemResponse;
-
 /// An error in one field of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(default)]

@@ -79,13 +79,7 @@ impl Client {
             "application/json",
         );
         call.prefer = Some(format!("sequence={sequence}"));
-        match self.send_with_retry(&call.raw().attempt_timeout(self.rpc_timeout()), until).await {
-            Err(Error::Problem(mut problem)) if problem.code == "unknown_field" => {
-                problem.detail += "; checkpoints need nodes that know them: upgrade the cluster";
-                Err(Error::Problem(problem))
-            }
-            response => response.map(drop),
-        }
+        self.send_with_retry(&call.raw().attempt_timeout(self.rpc_timeout()), until).await.map(drop)
     }
 
     /// Reports the outcome of a job. Repeating the call returns the same response.

@@ -43,7 +43,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 pub use endpoint::{Endpoint, NewToken, Token, TokenSource};
-pub use error::{Error, FieldError, Problem, ProblemResponse, TryOutcome};
+pub use error::{Error, FieldError, ProblemResponse, TryOutcome};
 pub use ledger_stream::{LedgerFilter, LedgerStream, StreamEvent};
 pub use output::{AttemptOutput, OutputRange};
 pub use pages::Pages;

@@ -21,7 +21,7 @@ pub struct ApiRequest {
     pub(super) is_raw: bool,
     pub(super) accept: Option<&'static str>,
     pub(super) last_event: Option<String>,
-    /// The header `Prefer`, for options that older nodes must ignore.
+    /// The header `Prefer`.
     pub(super) prefer: Option<String>,
     /// The session of a worker.
     pub(super) session: Option<String>,
@@ -148,7 +148,7 @@ impl ApiRequest {
         self
     }
 
-    /// Sets the header `Prefer`, for an option that older nodes ignore.
+    /// Sets the header `Prefer`.
     #[must_use]
     pub fn prefer(mut self, preference: &str) -> Self {
         self.prefer = Some(preference.to_owned());

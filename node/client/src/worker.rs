@@ -224,7 +224,7 @@ impl Worker {
 
     /// Takes only firings with these handlers. `namespace/name` stands for a schedule without a handler.
     ///
-    /// The worker takes all firings if the list is empty or has more than 5,000 names, or if the nodes are too old.
+    /// The worker takes all firings if the list is empty or has more than 5,000 names, or if it is too large for a proxy.
     #[must_use]
     pub fn with_handlers(mut self, handlers: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.poller.handlers = handlers.into_iter().map(Into::into).collect();

@@ -179,7 +179,7 @@ fn a_worker_exits_if_its_token_queue_or_options_are_rejected() {
 }
 
 #[test]
-fn the_start_of_a_command_is_reported_and_an_older_node_still_gets_the_output() {
+fn the_start_of_a_command_and_its_duration_are_reported() {
     let queue = Queue::with([Value::Null]);
     let node = Node::start(&queue);
     let _process = Process::shell(&[&node], &[], "date +%s%3N");
@@ -190,12 +190,4 @@ fn the_start_of_a_command_is_reported_and_an_older_node_still_gets_the_output() 
     assert!((0..60_000).contains(&(printed - started.as_millis())), "{report}");
 
     assert!(report["duration"].as_str().unwrap().ends_with("ms"), "{report}");
-
-    node.set(Verb::Settle, Behavior::RejectField("started_at"));
-    queue.push(Value::Null);
-    assert!(!queue.settled(2)[1].output().is_empty());
-
-    node.set(Verb::Settle, Behavior::RejectField("duration"));
-    queue.push(Value::Null);
-    assert!(queue.settled(3)[2].settled.as_ref().unwrap()["started_at"].is_string());
 }

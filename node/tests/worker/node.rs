@@ -38,10 +38,6 @@ pub(crate) enum Behavior {
     DelayResponse(Duration),
     /// Responds with this problem, and does not execute the request.
     Problem(u16, &'static str),
-    /// Rejects query parameters, as a node of the first release does.
-    RejectQuery,
-    /// Rejects a body with this field, as a node of an older release does.
-    RejectField(&'static str),
 }
 
 /// The uploaded outputs of a node, by lease.
@@ -137,20 +133,7 @@ async fn handle(
             );
         }
         Behavior::DelayRequest(wait) => tokio::time::sleep(wait).await,
-        Behavior::RejectQuery if parts.uri.query().is_some() => {
-            return respond(
-                400,
-                &json!({"code": "bad_request", "status": 400, "detail": "unknown parameter"}),
-            );
-        }
-        Behavior::RejectField(name) if body.get(name).is_some() => {
-            return respond(422, &json!({"code": "unknown_field", "status": 422, "detail": name}));
-        }
-        Behavior::Normal
-        | Behavior::RejectQuery
-        | Behavior::RejectField(_)
-        | Behavior::LoseResponse
-        | Behavior::DelayResponse(_) => {}
+        Behavior::Normal | Behavior::LoseResponse | Behavior::DelayResponse(_) => {}
     }
     let (status, body) = match verb {
         Verb::Lease => queue.lease(id, &body, &key).await,

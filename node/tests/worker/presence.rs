@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::fake::Queue;
 use super::library;
-use super::node::{Behavior, Node, Verb};
+use super::node::Node;
 use super::process::{Held, Process, is_root, run_one, worker};
 
 const LEASE: &str = "/v1/queues/batch/lease";
@@ -35,18 +35,6 @@ fn a_worker_sends_its_namespaces_and_its_permanence_and_signs_off() {
         let sign_off = "DELETE /v1/queues/batch/workers/host-1%2F7".to_owned();
         assert_eq!(requests(&queue), [format!("POST {LEASE}{query}"), sign_off]);
     }
-}
-
-#[test]
-fn an_old_node_gets_no_permanence_and_never_a_request_without_the_namespaces() {
-    let queue = Queue::with([Value::Null]);
-    let node = Node::start(&queue);
-    node.set(Verb::Lease, Behavior::RejectQuery);
-    let ended = Process::start(worker(&[&node], &["--namespace", "a"], &["true"])).ended();
-    assert!(ended.code == Some(2) && ended.err.contains("upgrade the nodes"), "{ended:?}");
-    assert!(queue.change(|state| state.polls.is_empty()));
-    let _process = Process::start(worker(&[&node], &[], &["true"]));
-    assert_eq!(queue.settled(1)[0].result().0, "succeeded");
 }
 
 #[test]

@@ -24,8 +24,6 @@ const CLAIM_INTERVAL: Duration = Duration::from_secs(10);
 const SUPERSEDED_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between two comparisons of its schedules with those of a newer deployment that keeps running.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(600);
-/// Time without a claim after which an older deployment may have applied, on nodes that have no generations.
-const MAX_SILENCE: Duration = Duration::from_secs(100);
 /// How long a stop waits for a claim in flight, and then for the request that gives it up.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -39,11 +37,11 @@ pub(super) struct Deployment {
     id: String,
     names: Vec<ScheduleName>,
     body: Value,
-    /// `None` before the first claim. With `Current` and `Unsupported`, the schedules were applied.
+    /// `None` before the first claim. With `Current`, the schedules were applied.
     state: Option<ClaimState>,
     /// True if it must apply again although it was current.
     is_outdated: bool,
-    /// True if another deployment ran at the last claim. It may have kept schedules from being deleted, or created some.
+    /// True if another deployment ran at the last claim.
     had_other_deployment: bool,
     /// The generation of the application at the last claim.
     generation: Option<u64>,
@@ -51,8 +49,8 @@ pub(super) struct Deployment {
     compared_at: Option<Instant>,
     /// The random name of this process in its claims.
     process: String,
-    /// When a node has last accepted a claim of this process.
-    claimed_at: Option<Instant>,
+    /// True once a node has accepted a claim of this process.
+    has_claimed: bool,
     /// The claim in flight. It outlives a stop, so that it cannot arrive after the release.
     claiming: Option<AbortOnDropHandle<Result<ApiResponse, Error>>>,
 }
@@ -62,8 +60,6 @@ pub(super) struct Deployment {
 enum ClaimState {
     Current,
     Superseded,
-    /// The cluster is too old for deployments.
-    Unsupported,
 }
 
 impl Deployment {
@@ -94,7 +90,7 @@ impl Deployment {
             generation: None,
             compared_at: None,
             process: random_key()?,
-            claimed_at: None,
+            has_claimed: false,
             claiming: None,
         })
     }
@@ -102,26 +98,21 @@ impl Deployment {
     /// Makes the deployment current, and applies it.
     pub(super) async fn force(&self, client: &Client) -> Result<ApplyResponse, Error> {
         let until = Instant::now() + client.timeout();
-        let (state, _) =
-            read_claim(client.send_until(&self.claim_call(json!({ "force": true })), until).await)?;
-        self.conclude(client.send_until(&self.apply_call(state), until).await)
+        client.send_until(&self.claim_call(json!({ "force": true })), until).await?;
+        self.conclude(client.send_until(&self.apply_call(), until).await)
     }
 
     /// Claims that the deployment runs, and applies it if it has become current. Tries each node once.
     ///
     /// After its first success, the tasks exist.
     pub(super) async fn renew(&mut self, client: &Arc<Client>) -> Result<(), Error> {
-        let claimed_before = self.claimed_at;
-        let (mut state, status) = self.claim(client).await?;
-        if let Some(status) = status {
-            self.note_changes(&status, claimed_before);
-        }
+        let status = self.claim(client).await?;
+        self.note_changes(&status);
+        let mut state = if status.current { ClaimState::Current } else { ClaimState::Superseded };
         match (self.state, state) {
-            // A node that is too old for deployments must not override what a newer node has responded.
-            (known, ClaimState::Unsupported) if known.is_some() || claimed_before.is_some() => return Ok(()),
             (Some(ClaimState::Current), ClaimState::Current) if !self.is_outdated => {}
             (_, ClaimState::Superseded) => {}
-            _ => match self.conclude(client.try_once(&self.apply_call(state)).await) {
+            _ => match self.conclude(client.try_once(&self.apply_call()).await) {
                 Ok(_) => (self.is_outdated, self.compared_at) = (false, None),
                 Err(error) if error.has_code("version_conflict") => state = ClaimState::Superseded,
                 Err(error) => return Err(error),
@@ -151,15 +142,8 @@ impl Deployment {
     }
 
     /// Marks the stored schedules as outdated if another deployment may have changed or kept some since the last claim.
-    fn note_changes(&mut self, status: &DeploymentStatus, claimed_before: Option<Instant>) {
-        let has_changed = match status.generation {
-            Some(_) => status.generation != self.generation,
-            None => {
-                status.alone && self.had_other_deployment
-                    || claimed_before.is_some_and(|at| at.elapsed() > MAX_SILENCE)
-            }
-        };
-        if has_changed {
+    fn note_changes(&mut self, status: &DeploymentStatus) {
+        if status.generation != self.generation {
             self.is_outdated = true;
             self.compared_at = None;
         }
@@ -169,12 +153,8 @@ impl Deployment {
 
     /// Applies only `part` of the set, which is all that a superseded deployment may store.
     async fn apply_only(&self, part: &str, client: &Client) -> Result<(), Error> {
-        let call = self.apply_call(ClaimState::Superseded).query("only", part);
-        match self.conclude(client.try_once(&call).await) {
-            // Older nodes do not know the parameter.
-            Err(error) if error.status() == Some(400) => Ok(()),
-            applied => applied.map(drop),
-        }
+        let call = self.apply_call().query("only", part);
+        self.conclude(client.try_once(&call).await).map(drop)
     }
 
     /// Returns the time until the next claim.
@@ -192,30 +172,23 @@ impl Deployment {
             Some(claiming) => matches!(timeout(RELEASE_TIMEOUT, claiming).await, Ok(Ok(Ok(_)))),
             None => false,
         };
-        if has_claimed_late || self.claimed_at.is_some() {
+        if has_claimed_late || self.has_claimed {
             let call = ApiRequest::delete(self.path()).query("process", &self.process);
             let _ = client.with_timeout(RELEASE_TIMEOUT).try_once(&call).await;
         }
     }
 
-    /// Claims for this process, or without its name if the node is too old. See [`read_claim`].
-    async fn claim(&mut self, client: &Arc<Client>) -> Result<(ClaimState, Option<DeploymentStatus>), Error> {
+    /// Claims that this process runs the deployment.
+    async fn claim(&mut self, client: &Arc<Client>) -> Result<DeploymentStatus, Error> {
         let (own, call) =
             (client.clone(), self.claim_call(json!({ "force": false, "process": self.process })));
         let claiming = AbortOnDropHandle::new(tokio::spawn(async move { own.try_once(&call).await }));
         let response = self.claiming.insert(claiming).await;
         self.claiming = None;
         let response =
-            match response.unwrap_or(Err(Error::TimedOut { may_have_acted: true, tried: Vec::new() })) {
-                Err(error) if error.has_code("unknown_field") => {
-                    client.try_once(&self.claim_call(json!({ "force": false }))).await
-                }
-                response => response,
-            };
-        if response.is_ok() {
-            self.claimed_at = Some(Instant::now());
-        }
-        read_claim(response)
+            response.unwrap_or(Err(Error::TimedOut { may_have_acted: true, tried: Vec::new() }))?;
+        self.has_claimed = true;
+        read(&response)
     }
 
     fn path(&self) -> String {
@@ -226,10 +199,9 @@ impl Deployment {
         ApiRequest { prefer: Some(CLAIM_TTL.to_owned()), ..ApiRequest::put(self.path(), body).raw() }
     }
 
-    fn apply_call(&self, state: ClaimState) -> ApiRequest {
-        let deployment =
-            (state != ClaimState::Unsupported).then(|| format!("{}/{}", self.application, self.id));
-        let call = ApiRequest::post("/v1/apply", self.body.clone()).query_if("deployment", deployment).raw();
+    fn apply_call(&self) -> ApiRequest {
+        let deployment = format!("{}/{}", self.application, self.id);
+        let call = ApiRequest::post("/v1/apply", self.body.clone()).query("deployment", &deployment).raw();
         ApiRequest { prefer: Some(format!("environment={}", self.environment)), ..call }
     }
 
@@ -257,15 +229,6 @@ impl Deployment {
             Err(Error::Problem(mut problem)) => {
                 problem.detail = self.with_name(&problem.detail);
                 problem.errors.iter_mut().for_each(|error| error.pointer = self.with_name(&error.pointer));
-                let is_unknown = |field: &str| {
-                    problem.code == "unknown_field"
-                        && problem.errors.iter().any(|error| error.pointer.ends_with(field))
-                };
-                if is_unknown("/queue/handler") {
-                    problem.detail += "; tasks need nodes that know handlers: upgrade the nodes";
-                } else if is_unknown("/formerly") {
-                    problem.detail += "; former names need nodes that know them: upgrade the nodes";
-                }
                 Err(Error::Problem(problem))
             }
             Err(error) => Err(error),
@@ -280,18 +243,5 @@ impl Deployment {
             Some(format!("{}{rest}", self.names.get(index.parse::<usize>().ok()?)?))
         });
         named.unwrap_or_else(|| text.to_owned())
-    }
-}
-
-/// Returns the state of the claim, and the response of a node that knows deployments.
-fn read_claim(response: Result<ApiResponse, Error>) -> Result<(ClaimState, Option<DeploymentStatus>), Error> {
-    match response.and_then(|response| read::<DeploymentStatus>(&response)) {
-        Ok(status) => {
-            Ok((if status.current { ClaimState::Current } else { ClaimState::Superseded }, Some(status)))
-        }
-        Err(error) if matches!(error.status(), Some(404 | 405)) || error.has_code("upgrade_required") => {
-            Ok((ClaimState::Unsupported, None))
-        }
-        Err(error) => Err(error),
     }
 }

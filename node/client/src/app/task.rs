@@ -251,7 +251,7 @@ impl SetTimer {
         self
     }
 
-    /// Lets the attempts continue a trace: they get this W3C `traceparent`. Older nodes ignore it.
+    /// Lets the attempts continue a trace: they get this W3C `traceparent`.
     pub fn with_traceparent(mut self, traceparent: impl Into<String>) -> Self {
         self.traceparent = Some(traceparent.into());
         self

@@ -157,28 +157,14 @@ impl TimerQueue {
         }
     }
 
-    /// Sends the changes of the calls. Older nodes get them without their traces.
+    /// Sends the changes of the calls. If the task does not exist, creates it and sends them again.
     async fn request(&self, calls: &[Call]) -> Result<TimerBatchResult, Error> {
         let mut batch = TimerBatch::default();
         batch.set = calls.iter().flat_map(|call| call.change.timers()).cloned().collect();
         batch.cancel = calls.iter().filter_map(|call| call.change.cancelled()).cloned().collect();
         let until = calls.iter().map(|call| call.until).max().unwrap_or_else(Instant::now);
-        match self.send_batch(&batch, until).await {
-            Err(error)
-                if (error.has_code("unknown_field") || error.has_code("upgrade_required"))
-                    && batch.set.iter().any(|timer| timer.traceparent.is_some()) =>
-            {
-                batch.set.iter_mut().for_each(|timer| timer.traceparent = None);
-                self.send_batch(&batch, until).await
-            }
-            result => result,
-        }
-    }
-
-    /// If the task does not exist, creates it and sends the batch again.
-    async fn send_batch(&self, batch: &TimerBatch, until: Instant) -> Result<TimerBatchResult, Error> {
         // As text, so that the numbers in payloads keep all digits.
-        let body = serde_json::to_string(batch).expect("strings and JSON texts serialize");
+        let body = serde_json::to_string(&batch).expect("strings and JSON texts serialize");
         let call = ApiRequest::post_text(self.path(), body, "application/json").raw();
         let (client, sent) = (self.link.client()?, Instant::now());
         let mut missing = match client.send_until(&call, until.into_std()).await {

@@ -170,7 +170,7 @@ async fn keep_checking(link: &Link, client: &Client) -> Infallible {
         }
         match client.try_once(&ApiRequest::get("/readyz").query("for", "clients")).await {
             Err(error) if error.is_retryable() => sleep(CHECK_INTERVAL).await,
-            // Older nodes and proxies can reject the request, but they respond.
+            // A proxy can reject the request, but it responds.
             _ => contact.record(None),
         }
     }

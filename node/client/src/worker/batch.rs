@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::attempts::Entry;
 use super::holder::Holder;
 use super::lease_timer::Grant;
-use super::poll::{NewFeature, Poller};
+use super::poll::{OptionalFeature, Poller};
 use super::report::{Attempt, JobResult, MAX_ROUND, conclude};
 use super::suspension::SuspensionWatch;
 use super::{MAX_CONCURRENCY, Outcome};
@@ -68,7 +68,7 @@ impl Reporter {
     pub(super) fn start(poller: &Arc<Poller>, ending: &CancellationToken) -> (Self, JoinSet<()>) {
         let (reporter, waiting) = mpsc::channel(MAX_CONCURRENCY);
         let senders = MIN_SENDERS.max(poller.options.concurrency / MAX_LEASES as usize);
-        let (poller, ending, batches) = (poller.clone(), ending.clone(), NewFeature::default());
+        let (poller, ending, batches) = (poller.clone(), ending.clone(), OptionalFeature::default());
         let sender = Arc::new(Sender { poller, ending, batches, waiting: Mutex::new(waiting) });
         (Self(reporter), (0..senders).map(|_| sender.clone().run()).collect())
     }
@@ -106,7 +106,7 @@ impl Reporter {
 struct Sender {
     poller: Arc<Poller>,
     ending: CancellationToken,
-    batches: NewFeature,
+    batches: OptionalFeature,
     waiting: Mutex<mpsc::Receiver<Waiting>>,
 }
 

@@ -139,7 +139,7 @@ impl Job {
     /// Records the progress of the job for its later attempts. Returns when the cluster has replicated it.
     ///
     /// # Errors
-    /// Fails if the value is `null` or has more than 2,048 bytes as JSON, if the lease is lost, if the nodes are too old, and
+    /// Fails if the value is `null` or has more than 2,048 bytes as JSON, if the lease is lost, and
     /// if none responds within the time limit of the client.
     pub async fn save_checkpoint(&self, value: &(impl Serialize + Sync)) -> Result<(), Error> {
         let invalid = |why: String| Error::InvalidConfig(format!("the checkpoint {why}"));

@@ -38,7 +38,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(15);
 const OVERDUE_REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a worker waits for a new token in its file, after the cluster has accepted the old one before.
 const NEW_TOKEN_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a worker leaves out a part of the API after a node of an older release has rejected it.
+/// How long a worker leaves out a part of the API after a node or a proxy has rejected it.
 const FEATURE_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Maximum time for each of the last requests: the repeat of an abandoned lease request, the last list of the session, and
 /// the sign-off.
@@ -55,8 +55,7 @@ pub(super) struct Poller {
     pub(super) attempts: Attempts,
     pub(super) session: Arc<Session>,
     pub(super) namespaces: Vec<String>,
-    /// Lists of further namespaces to ask for, unless the nodes are too old for that. Requests use the first list,
-    /// which is dropped if the token does not allow it.
+    /// Lists of further namespaces to ask for. Requests use the first list, which is dropped if the token does not allow it.
     pub(super) own_namespaces: Mutex<Vec<Vec<String>>>,
     pub(super) handlers: Vec<String>,
     pub(super) contact: Contact,
@@ -70,16 +69,15 @@ pub(super) struct Poller {
     shares_name: AtomicBool,
     /// True once a proxy has refused the URL with the handlers. They are then sent in the body.
     has_long_url: AtomicBool,
-    permanence: NewFeature,
-    handler_filter: NewFeature,
-    namespace_filter: NewFeature,
+    handler_filter: OptionalFeature,
 }
 
-/// A part of the API that older nodes reject. Holds the time of the last rejection.
+/// A part of the API that a worker can do without, if it makes requests too large for a proxy.
+/// Holds the time of the last rejection.
 #[derive(Debug, Default)]
-pub(super) struct NewFeature(Mutex<Option<Instant>>);
+pub(super) struct OptionalFeature(Mutex<Option<Instant>>);
 
-impl NewFeature {
+impl OptionalFeature {
     pub(super) fn is_usable(&self) -> bool {
         self.0
             .lock()
@@ -129,9 +127,7 @@ impl Poller {
             user_agent: None,
             was_accepted: AtomicBool::new(false),
             has_long_url: AtomicBool::new(false),
-            permanence: NewFeature::default(),
-            handler_filter: NewFeature::default(),
-            namespace_filter: NewFeature::default(),
+            handler_filter: OptionalFeature::default(),
         }
     }
 
@@ -185,8 +181,9 @@ impl Poller {
                 continue;
             }
             self.contact.record(Some(&error));
-            if !error.is_retryable() && !self.awaits_token(&error, &mut rejected_at) {
-                return Err(self.explain(error));
+            let can_pass = error.is_retryable() || error.has_code("upgrade_required");
+            if !can_pass && !self.awaits_token(&error, &mut rejected_at) {
+                return Err(error);
             }
             let first_failure = (!backoff.has_waited()).then(|| describe(&error));
             unanswered = Some(request);
@@ -243,7 +240,7 @@ impl Poller {
         }
     }
 
-    /// Sends a request for no leases. Returns true if a node responds; those of older releases reject it.
+    /// Sends a request for no leases. Returns true if a node responds.
     async fn send_keep_alive(&self) -> bool {
         let Ok(request) = self.request(0, Duration::ZERO) else { return true };
         match self.client.send_to_each(&request.call, (Instant::now() + MAX_ROUND).into_std()).await {
@@ -318,7 +315,7 @@ impl Poller {
     /// Adds the user agent, the session, the permanence, and the filters for namespaces and handlers to a request.
     pub(super) fn with_selection(&self, mut call: ApiRequest) -> ApiRequest {
         call.user_agent = self.user_agent;
-        let own = self.own_namespaces().first().filter(|_| self.namespace_filter.is_usable()).cloned();
+        let own = self.own_namespaces().first().cloned();
         let owned = if own.is_some() { "include-owned, " } else { "" };
         call.prefer = Some(format!("{owned}{ASK_AGAIN}, process={}", self.process_id));
         call.session = Some(self.session.id()).filter(|id| !id.is_empty());
@@ -333,26 +330,18 @@ impl Poller {
                 _ => call = self.handlers.iter().fold(call, |call, handler| call.query("handler", handler)),
             }
         }
-        call.query_if("permanent", (self.is_permanent && self.permanence.is_usable()).then_some(true))
+        call.query_if("permanent", self.is_permanent.then_some(true))
     }
 
-    /// If `error` can mean that the node has rejected a parameter, leaves it out of the next requests and returns true.
+    /// If a size limit or the token does not allow a parameter, changes the next requests and returns true.
     pub(super) fn drop_rejected_parameter(&self, call: &ApiRequest, error: &Error) -> bool {
         let has = |parameter: &str| call.query.iter().any(|(name, _)| name == parameter);
         let in_body = matches!(&call.body, Some(RequestBody::Json(body)) if body.get("handlers").is_some());
-        let is_unknown = error.status() == Some(400);
         let has_own = has("namespace") && self.namespaces.is_empty();
-        let is_bad_body = in_body && (error.has_code("unknown_field") || error.size_limit() == Some(413));
         if has("handler") && matches!(error.size_limit(), Some(414 | 431)) {
             self.has_long_url.store(true, Ordering::Relaxed);
-        } else if is_bad_body
-            || ((has("handler") || in_body) && (is_unknown || error.has_code("upgrade_required")))
-        {
+        } else if in_body && error.size_limit() == Some(413) {
             self.handler_filter.set_rejected();
-        } else if has("permanent") && is_unknown {
-            self.permanence.set_rejected();
-        } else if has_own && (is_unknown || error.has_code("upgrade_required")) {
-            self.namespace_filter.set_rejected();
         } else if has_own && error.status() == Some(403) {
             let named = call.query.iter().filter(|(name, _)| name == "namespace").count();
             self.own_namespaces().retain(|choice| choice.len() < named);
@@ -381,16 +370,6 @@ impl Poller {
         let has_file = self.client.options.token.as_ref().is_some_and(|token| token.file().is_some());
         let may_change = error.status() == Some(401) && has_file && self.was_accepted.load(Ordering::Relaxed);
         may_change && rejected_at.get_or_insert_with(Instant::now).elapsed() < NEW_TOKEN_TIMEOUT
-    }
-
-    /// Adds the remedy to the error of a node that does not know namespaces of workers.
-    fn explain(&self, error: Error) -> Error {
-        if error.status() != Some(400) || self.namespaces.is_empty() {
-            return error;
-        }
-        Error::InvalidConfig(format!(
-            "{error}; a worker with namespaces needs nodes that know them: upgrade the nodes"
-        ))
     }
 
     async fn grants(

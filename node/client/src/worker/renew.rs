@@ -22,7 +22,7 @@ use campanile_api::time::DurationText;
 const WATCH_DELAY: Duration = Duration::from_millis(400);
 /// How long a node holds such a request.
 const WATCH_WAIT: Duration = Duration::from_secs(30);
-/// Time until the next such request after a node has rejected one. Nodes of older releases do not know it.
+/// Time until the next such request after a node or a proxy has rejected one.
 const WATCH_PAUSE: Duration = Duration::from_secs(60);
 /// How soon a suspension of the machine is noticed after its end.
 const SUSPENSION_CHECK: Duration = Duration::from_millis(500);

@@ -74,33 +74,23 @@ pub async fn deliver(client: &Client, attempt: &Attempt, outcome: &Outcome) -> J
     details.extend(outcome.started_at.map(|at| ("started_at".to_owned(), at.to_string().into())));
     details.extend(outcome.is_refused.then(|| ("refused".to_owned(), true.into())));
     details.extend(outcome.duration_ms.map(|millis| ("duration".to_owned(), format!("{millis}ms").into())));
-    let mut result = settle(client, attempt, outcome.request(), details.clone()).await;
-    // Nodes of older releases do not know these fields. The newest goes first.
-    for field in ["duration", "refused", "started_at"] {
-        if details.contains_key(field) && result.as_ref().is_err_and(|error| error.has_code("unknown_field"))
-        {
-            details.remove(field);
-            result = settle(client, attempt, outcome.request(), details.clone()).await;
-        }
-    }
+    let mut result = settle(client, attempt, outcome.request(), details).await;
     if let Err(error) = &result
         && !error.is_lease_lost()
     {
-        // The node may not understand the full report. Send at least the outcome.
+        // The full report can be too large for a proxy. Send at least the outcome.
         tracing::error!(firing, error = describe(error), "report rejected, sending only the outcome");
         result = settle(client, attempt, &outcome.without_output(), Map::new()).await;
     }
     conclude(attempt, outcome, result.map_err(|why| describe(&why)))
 }
 
-/// Gives back a lease whose job has not started, and retries until a node responds. With nodes that do not know the request,
-/// the lease expires.
+/// Gives back a lease whose job has not started, and retries until a node responds.
 pub(super) async fn requeue(client: &Client, lease: &str) {
     let Ok(call) = client.requeue_call(lease) else { return };
     let mut backoff = Backoff::default();
     while let Err(error) = client.send_to_each(&call, now() + MAX_ROUND).await
         && error.is_retryable()
-        && !error.has_code("upgrade_required")
     {
         sleep(backoff.next()).await;
     }

@@ -32,7 +32,7 @@ const REJECTED_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_ROUND: Duration = Duration::from_secs(30);
 /// Maximum number of requeues at the same time.
 const CONCURRENT_REQUEUES: usize = 16;
-/// With more received leases than this, a new session begins. Only lists remove them, and older nodes have none.
+/// With more received leases than this, a new session begins. Only lists remove them, and a proxy can prevent lists.
 const MAX_RECEIVED: usize = 100_000;
 
 /// The session of a worker in one queue.

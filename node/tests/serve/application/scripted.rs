@@ -1,4 +1,4 @@
-//! Tests the requests of applications against a scripted node: batches, their failures, and older releases.
+//! Tests the requests of applications against a scripted node: batches, claims and their failures.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -139,47 +139,23 @@ async fn reports_share_requests_that_lease_no_more_than_their_places() {
 }
 
 #[tokio::test]
-async fn an_application_works_with_old_nodes_and_during_their_upgrade() {
-    let refusals = [[(404, "not_found"), (400, "bad_request")], [(409, "upgrade_required"); 2]];
-    for [(route_status, route_code), (query_status, query_code)] in refusals {
-        let leased = AtomicUsize::new(0);
-        let node =
-            Node::start(move |request| match request.path.split('/').skip(2).collect::<Vec<_>>()[..] {
-                ["apply"] | ["queues", _, "lease"] if !request.query.is_empty() => {
-                    problem(query_status, query_code, "")
-                }
-                ["apply"] => json_response(
-                    200,
-                    json!({ "created": [], "changed": [], "unchanged": [], "pruned": [], "warnings": [] }),
-                ),
-                ["queues", _, "lease"] => {
-                    let number = leased.fetch_add(1, Ordering::SeqCst);
-                    json_response(200, if number < 3 { json!([lease(number)]) } else { json!([]) })
-                }
-                ["leases", id, "settle"] => json_response(200, settled(id)),
-                _ => problem(route_status, route_code, ""),
-            });
-        let app = with_jobs("shop", client(&node.url()), &["job"])
-            .with_concurrency(1)
-            .with_ttl(Duration::from_secs(600));
-        let stop = CancellationToken::new();
-        let running = tokio::spawn(app.run(stop.clone()));
-        let count = |part: &str| node.lines().iter().filter(|line| line.contains(part)).count();
-        until(|| count("_1/settle") == 3).await;
-        assert!(app.health().ok);
-        stop.cancel();
-        in_time(running).await.unwrap().unwrap();
-        assert_eq!(
-            ["/deployments/", "/v1/apply", "/lease?namespace=default&handler", "/shop/settle"].map(count),
-            [1; 4]
-        );
-        assert!(
-            node.requests()
-                .iter()
-                .filter(|request| request.path.ends_with("_1/settle"))
-                .all(|request| request.body["outcome"] == "succeeded")
-        );
-    }
+async fn nothing_is_applied_after_a_claim_was_not_found() {
+    let node = Node::start(|_| problem(404, "not_found", ""));
+    let app = with_jobs("shop", client(&node.url()), &["job"]);
+    assert!(app.apply().await.unwrap_err().has_code("not_found"));
+    assert!(in_time(app.run(CancellationToken::new())).await.unwrap_err().has_code("not_found"));
+    assert!(node.requests().iter().all(|request| request.method == "PUT"), "{:?}", node.lines());
+}
+
+#[tokio::test]
+async fn a_worker_keeps_its_handlers_while_it_waits_for_an_upgrade() {
+    let node = Node::start(|_| problem(409, "upgrade_required", ""));
+    let worker = Worker::new(client(&node.url()), Options::new("shop", "test")).unwrap().with_handlers(["a"]);
+    let stop = CancellationToken::new();
+    let running = tokio::spawn(worker.run(|_job| async { Outcome::succeeded() }, stop.clone()));
+    until(|| node.lines().iter().filter(|line| line.ends_with("/lease?handler=a")).count() >= 2).await;
+    stop.cancel();
+    in_time(running).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -239,40 +215,6 @@ async fn a_stop_gives_up_a_claim_that_was_in_flight() {
     let requests = node.requests();
     let release = format!("DELETE {}?process={}", requests[0].path, process.get().unwrap());
     assert_eq!(requests.last().unwrap().line(), release);
-}
-
-#[tokio::test]
-async fn a_superseded_application_with_many_tasks_works_with_nodes_of_format_5() {
-    let node = Node::start(|request| match (request.method.as_str(), request.path.as_str()) {
-        _ if request.body.get("process").or(request.body.get("handlers")).is_some() => {
-            problem(422, "unknown_field", "")
-        }
-        ("PUT", _) => json_response(200, json!({ "current": false })),
-        ("POST", "/v1/apply") => problem(400, "bad_request", "unknown parameter"),
-        ("POST", "/v1/queues/shop/lease") => json_response(200, json!([])),
-        _ => problem(404, "not_found", "no such schedule"),
-    });
-    let (mut app, stop) = (App::new("shop", client(&node.url())), CancellationToken::new());
-    let declare =
-        |number| app.task(&format!("task-{number}"), Definition::new(), async |_job, (): ()| Ok(())).unwrap();
-    let tasks: Vec<_> = (0..101).map(declare).collect();
-    let running = tokio::spawn(app.run(stop.clone()));
-    let sent_to =
-        |path: &str| node.requests().into_iter().filter(|request| request.path == path).collect::<Vec<_>>();
-    until(|| sent_to("/v1/queues/shop/lease").len() >= 2).await;
-    assert!(app.health().ok);
-    let leases = sent_to("/v1/queues/shop/lease");
-    assert_eq!(leases[0].body["handlers"].as_array().unwrap().len(), 101);
-    assert_eq!((leases[1].body.get("handlers"), leases[1].query.as_str()), (None, "namespace=default"));
-
-    let error = tasks[0].later(HOUR, &()).await.unwrap_err();
-    assert!(error.has_code("not_found") && error.to_string().contains("`apply` or `run` first"), "{error}");
-    stop.cancel();
-    in_time(running).await.unwrap().unwrap();
-    let applies = sent_to("/v1/apply");
-    assert!(
-        applies.len() == 2 && applies.iter().all(|request| request.query.ends_with("only=missing_tasks"))
-    );
 }
 
 #[tokio::test]
