@@ -215,7 +215,7 @@ fn cluster_status_shows_the_progress_of_a_snapshot() {
     let transfer = json!({"sent_bytes": 412_300_000, "total_bytes": 2_150_000_000_u64, "bytes_per_second": 11_800_000, "remaining_seconds": 147});
     let nodes =
         json!([{"id": 1, "role": "leader"}, {"id": 4, "role": "learner", "snapshot_transfer": transfer}]);
-    let cluster = complete("Cluster", json!({"node": 1, "leader": 1, "nodes": nodes}));
+    let cluster = complete("Cluster", json!({"node": 1, "leader": 1, "committing": true, "nodes": nodes}));
     let leader = Node::start(move |_| json_response(200, cluster.clone()));
     let ran = leader.cli(&["cluster", "status"]);
     let expected =
@@ -244,7 +244,7 @@ fn cluster_status_shows_the_view_of_the_leader() {
     let cluster = |node: u64, leader: Value, reachable: Value| {
         complete(
             "Cluster",
-            json!({"name": "prod", "node": node, "version": "0.1.0", "leader": leader, "term": 3, "applied": 90, "last_log": 91,
+            json!({"name": "prod", "node": node, "version": "0.1.0", "committing": !leader.is_null(), "leader": leader, "term": 3, "applied": 90, "last_log": 91,
             "nodes": [{"id": 1, "role": "leader", "api_address": "http://n1", "peer_address": "n1:1", "reachable": true, "lag": 0},
                       {"id": 2, "role": "follower", "api_address": "http://n2", "peer_address": "n2:1", "reachable": reachable, "lag": 7, "clock_offset_ms": -3, "free_disk_bytes": 5_120_000_000_u64, "tzdb_version": "2025b", "version": "0.4.0", "max_format_version": 10}],
             "warnings": ["the nodes have different tz data"]}),

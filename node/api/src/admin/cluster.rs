@@ -11,12 +11,11 @@ use crate::wire::time::Rfc3339;
 pub struct Cluster {
     /// The name of the cluster.
     pub name: String,
-    /// The random id of the cluster. A restore gives it a new one. `null` until all nodes support it.
+    /// The random id of the cluster. A restore gives it a new one. `null` until the cluster has committed it.
     #[serde(default)]
     pub id: Option<String>,
-    /// Whether firings are being committed now. If not, `summary` says why. `null` from a node of the first release.
-    #[serde(default)]
-    pub committing: Option<bool>,
+    /// Whether firings are being committed now. If not, `summary` says why.
+    pub committing: bool,
     /// Whether the cluster can lose another node, in one sentence.
     #[schema(examples("3 of 3 nodes are up: the cluster survives the failure of 1 node."))]
     pub summary: String,
@@ -59,7 +58,6 @@ pub struct Cluster {
     /// Problems that an operator should look at. Empty if there are none.
     pub warnings: Vec<String>,
     /// What is wrong with the cluster itself, the most severe first. Problems that persist send an alert.
-    #[serde(default)]
     pub problems: Vec<ClusterProblem>,
 }
 
@@ -77,8 +75,7 @@ pub struct ClusterProblem {
     pub id: Option<String>,
     /// The reason and the remedy, for people.
     pub detail: String,
-    /// The start of `detail` that says what is wrong. Releases before 0.4.0 leave it out.
-    #[serde(default)]
+    /// The start of `detail` that says what is wrong.
     pub summary: String,
 }
 
@@ -166,7 +163,6 @@ pub struct Node {
     #[serde(default)]
     pub unfit: Option<UnfitNode>,
     /// The keys of the configuration that must be the same on all nodes, and in which this one differs from most others.
-    #[serde(default)]
     pub differing_settings: Vec<String>,
     /// The progress of the snapshot that the node is receiving. `null` if there is none. Only the leader knows it.
     #[serde(default)]
@@ -174,8 +170,8 @@ pub struct Node {
     /// The release that the node runs. `null` if it does not respond.
     #[serde(default)]
     pub version: Option<String>,
-    /// The last comparison of its state with that of the responding node. `null` for that node itself, for a release
-    /// before 0.2.0, and until the first comparison.
+    /// The last comparison of its state with that of the responding node. `null` for that node itself, and
+    /// until the first comparison.
     #[serde(default)]
     pub state_check: Option<StateCheck>,
 }

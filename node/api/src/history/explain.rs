@@ -22,7 +22,7 @@ pub struct Explanation {
     pub verdict: String,
     /// The explanation in plain English.
     pub text: String,
-    /// The same without the leader, the revision and the steps. Releases before 0.4.0 leave it out.
+    /// The same without the leader, the revision and the steps.
     #[serde(default)]
     pub summary: Option<String>,
     /// The schedules that it runs after.

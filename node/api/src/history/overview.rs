@@ -38,19 +38,14 @@ pub struct ScheduleCounts {
     /// Schedules with an active attempt.
     pub running: u64,
     /// Schedules with a firing that has waited for a worker for more than 5 seconds, or with a worker that is away.
-    #[serde(default)]
     pub waiting: u64,
     /// Schedules that have not succeeded within their `expect_success_within`.
-    #[serde(default)]
     pub missing: u64,
     /// Schedules whose work was due and has not succeeded since: those with the health `unhealthy`.
-    #[serde(default)]
     pub unhealthy: u64,
     /// Schedules that do no work because a person asked for that: those with the health `held`.
-    #[serde(default)]
     pub held: u64,
     /// Those of `held` that a freeze selects.
-    #[serde(default)]
     pub frozen: u64,
 }
 

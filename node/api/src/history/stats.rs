@@ -25,7 +25,6 @@ pub struct Stats {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_delay: Option<Lateness>,
     /// The schedules that have waited longest for a worker, at most 10. They are those of now, not of the range.
-    #[serde(default)]
     pub waiting: Vec<WaitingSchedule>,
     /// Whether the whole range was evaluated. If false, the numbers are incomplete.
     pub complete: bool,

@@ -30,7 +30,6 @@ pub struct DeploymentStatus {
     /// False while a newer deployment runs. This one must not apply its schedules then.
     pub current: bool,
     /// True if no other deployment of the application runs. An apply then deletes the retired tasks that have no work.
-    #[serde(default)]
     pub alone: bool,
     /// Changes whenever a deployment of the application ends or becomes the newest one. A process applies again if this
     /// differs from the value before its last apply. Only for a claim with a `process`.

@@ -46,7 +46,7 @@ pub struct ScheduleStatus {
     /// `active`, `paused`, `errored` or `finished`.
     #[schema(pattern = "^(active|paused|errored|finished)$")]
     pub state: String,
-    /// Whether its work gets done. A node of a release before format version 6 does not send it.
+    /// Whether its work gets done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<Box<Health>>,
     /// The reason for the pause or the error.

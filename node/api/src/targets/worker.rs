@@ -27,13 +27,10 @@ pub struct Worker {
     /// When the worker last asked for work or extended a lease.
     pub last_seen_at: Rfc3339,
     /// `ready`, `busy` (full or draining), `paused`, or `away` (a permanent worker that has stopped asking for work).
-    #[serde(default)]
     pub state: String,
     /// Whether the worker is expected to stay, so that its absence is reported.
-    #[serde(default)]
     pub permanent: bool,
     /// The namespaces that the worker serves. Empty for all.
-    #[serde(default)]
     pub namespaces: Vec<String>,
     /// Who has paused the worker, and when. Left out unless it is paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]

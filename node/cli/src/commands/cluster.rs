@@ -183,22 +183,16 @@ async fn status(client: &Client, format: Format, io: &mut Io<'_>) -> Result<(), 
         Format::Jsonl | Format::Name => NODES.print(io, format, list_in(&body, "nodes"))?,
         Format::Json | Format::Yaml => print_one(io, format, &body, "", |_, _| Ok(()))?,
     }
-    if cluster.committing.unwrap_or(cluster.leader.is_some()) {
-        Ok(())
-    } else {
-        Err(not_committing(&cluster))
-    }
+    if cluster.committing { Ok(()) } else { Err(not_committing(&cluster)) }
 }
 
 /// Returns the sentence before the summary of the nodes, if there is one.
 fn verdict(cluster: &Cluster) -> &'static str {
     if cluster.problems.iter().any(|problem| problem.kind == ClusterProblem::RESTORE_HELD) {
         "No jobs start, because the cluster is held after a restore: see `campanile cluster release`. "
-    } else if cluster.committing == Some(true)
-        && cluster.problems.iter().any(|it| it.kind == ClusterProblem::JOBS_LATE)
-    {
+    } else if cluster.committing && cluster.problems.iter().any(|it| it.kind == ClusterProblem::JOBS_LATE) {
         "Firings are being committed, but late. "
-    } else if cluster.committing == Some(true) {
+    } else if cluster.committing {
         "Firings are being committed. "
     } else {
         ""

@@ -143,11 +143,11 @@ async fn read(client: &Client, namespace: Option<&str>, io: &mut Io<'_>) -> Resu
             (None, "This user cannot see the nodes.".into(), Vec::new())
         }
         response => {
-            let Cluster { committing, leader, summary, problems, nodes, .. } = read_as(&response?)?;
+            let Cluster { committing, summary, problems, nodes, .. } = read_as(&response?)?;
             if nodes.iter().any(|node| node.state_check.is_some_and(|check| !check.equal)) {
                 io.warn("the nodes have different data; see `campanile cluster status`");
             }
-            (committing.or(Some(leader.is_some())), summary, problems)
+            (Some(committing), summary, problems)
         }
     };
     // Without a quorum only stale reads succeed, and with slow commits only they are quick. Otherwise read current data, so

@@ -106,7 +106,7 @@ fn workers() -> Node {
     let worker = |name: &str, labels: Value, client: Value| {
         json!({
             "name": name, "queue": "hosts", "labels": labels, "client": client, "running": 3,
-            "last_seen_at": AT,
+            "last_seen_at": AT, "state": "up", "permanent": false, "namespaces": [],
         })
     };
     let items = [

@@ -138,7 +138,7 @@ impl Service {
         Cluster {
             name: status.name,
             id: status.id,
-            committing: Some(summary::is_committing(&status.nodes, &leadership)),
+            committing: summary::is_committing(&status.nodes, &leadership),
             summary,
             tolerates_failures,
             node: status.node.0,

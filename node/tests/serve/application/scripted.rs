@@ -209,7 +209,7 @@ async fn a_stop_gives_up_a_claim_that_was_in_flight() {
             claimed.set(process.to_owned()).unwrap();
             stopping.cancel();
         }
-        json_response(200, json!({ "current": true }))
+        json_response(200, json!({ "current": true, "alone": true }))
     });
     in_time(with_jobs("shop", client(&node.url()), &["job"]).run(stop)).await.unwrap();
     let requests = node.requests();
