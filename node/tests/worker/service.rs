@@ -195,18 +195,12 @@ fn a_line_has_no_rights_that_the_worker_would_refuse_to_a_command() {
 }
 
 #[test]
-fn a_worker_that_ignores_the_new_fields_runs_nothing_and_fails() {
-    let queue = Queue::default();
-    let with_file = json!({"run": "echo 'ran' #", "env_file": ["-/missing"], "env": {"SHELL": "/bin/echo"}});
+fn a_worker_accepts_both_forms_of_a_leased_command() {
+    let with_file = json!({"run": "echo 'ran' #", "env_file": ["-/missing"]});
     for command in [oneshot("ExecStart=echo ran"), with_file] {
-        let mut fields = leased(&command);
-        fields["command"].as_object_mut().unwrap().retain(|name, _| name != "systemd" && name != "env_file");
-        queue.push_fields(fields);
-    }
-    let node = Node::start(&queue);
-    let _process = Process::start(worker(&[&node], &[], &[]));
-    for lease in queue.settled(2) {
-        assert_eq!(lease.result(), ("failed".to_owned(), "exit code 127".to_owned()));
-        assert_eq!(lease.output(), "this worker is too old for env_file and systemd: upgrade it\n");
+        for fields in [leased(&command), json!({"command": command})] {
+            let (queue, _node, _process) = run_one(&[], fields);
+            assert_eq!(own_output(&queue.settled(1)[0]), "ran\n");
+        }
     }
 }

@@ -20,8 +20,8 @@ use service::{Service, syntax};
 pub const DEFAULT_QUEUE: &str = "default";
 /// The most paths in `env_file`.
 const MAX_ENV_FILES: usize = 16;
-/// Starts `run` in the lease of a command that older workers would run wrongly. They run this instead, and ignore the
-/// two words that follow: the real `shell` and `run`.
+/// Starts `run` in the lease of a command with `env_file` or `systemd`, before the real `shell` and `run`. Workers of 0.4.0
+/// accept only this form. It goes when 0.4.0 is no longer the previous release.
 const REFUSAL: &str =
     "/bin/sh -c 'echo \"this worker is too old for env_file and systemd: upgrade it\" >&2; exit 127'";
 
@@ -120,30 +120,28 @@ impl Command {
     /// Returns the command as a lease has it.
     #[must_use]
     pub fn into_leased(self) -> Self {
-        if !self.needs_version_6() {
+        if !self.follows_systemd() {
             return self;
         }
         let run = format!("{REFUSAL} {} '{}'", self.shell, self.run.replace('\'', r"'\''"));
         Self { run, shell: false, ..self }
     }
 
-    /// Returns the command of a schedule from its form in a lease.
+    /// Returns the command of a schedule from a lease, which has it as it is or after `REFUSAL`.
     ///
     /// # Errors
     /// Fails if the form is unknown.
     pub fn from_leased(leased: &Self) -> Result<Self, &'static str> {
-        if !leased.needs_version_6() {
-            return Ok(leased.clone());
-        }
-        match leased.run.strip_prefix(REFUSAL).and_then(shlex::split).as_deref() {
+        let Some(words) = leased.run.strip_prefix(REFUSAL) else { return Ok(leased.clone()) };
+        match shlex::split(words).as_deref() {
             Some([shell, run]) => Ok(Self { run: run.clone(), shell: shell == "true", ..leased.clone() }),
             _ => Err("this worker does not know the form of the command: upgrade it"),
         }
     }
 
-    /// Returns true if the command has a field that format version 5 and its workers lack.
+    /// Returns true if the command is a service, or has files with variables.
     #[must_use]
-    pub fn needs_version_6(&self) -> bool {
+    pub fn follows_systemd(&self) -> bool {
         self.systemd || !self.env_file.is_empty()
     }
 }

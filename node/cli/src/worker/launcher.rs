@@ -67,7 +67,7 @@ impl Launch {
     /// Returns true if a command needs a launcher. Without one, its program is started directly, or is the default shell.
     pub(super) fn is_needed(given: &ScheduledCommand) -> bool {
         let names_program = !given.shell || given.env.contains_key("SHELL");
-        given.needs_version_6() || given.working_dir.is_some() || given.user.is_some() && names_program
+        given.follows_systemd() || given.working_dir.is_some() || given.user.is_some() && names_program
     }
 
     /// Decides about the rights of a command whose user is allowed.
