@@ -6,6 +6,7 @@ use serde_json::value::RawValue;
 
 use super::link::Link;
 use crate::lease::read;
+use crate::pages::PageCursor;
 use crate::{ApiRequest, Error};
 use campanile_api::page::{MAX_LIMIT, Page};
 
@@ -15,9 +16,7 @@ use campanile_api::page::{MAX_LIMIT, Page};
 #[must_use]
 pub struct Listing<T> {
     link: Arc<Link>,
-    /// `None` after the last page.
-    call: Option<ApiRequest>,
-    token: Option<String>,
+    cursor: PageCursor,
     page: std::vec::IntoIter<Box<RawValue>>,
     parse: fn(&str) -> Result<T, Error>,
 }
@@ -30,7 +29,7 @@ impl<T> Listing<T> {
         call: Option<ApiRequest>,
         parse: fn(&str) -> Result<T, Error>,
     ) -> Self {
-        Self { link, call, token: None, page: first.into_iter(), parse }
+        Self { link, cursor: PageCursor::new(call), page: first.into_iter(), parse }
     }
 
     /// Returns the next item, or `None` after the last one.
@@ -42,15 +41,10 @@ impl<T> Listing<T> {
             if let Some(item) = self.page.next() {
                 return (self.parse)(item.get()).map(Some);
             }
-            let Some(call) = self.call.clone() else { return Ok(None) };
-            let call = call.query("limit", &MAX_LIMIT).query_if("page_token", self.token.as_ref());
+            let Some(call) = self.cursor.request(MAX_LIMIT) else { return Ok(None) };
             let Page { items, next_page_token } = read(&self.link.send(call).await?)?;
-            if next_page_token.is_none() {
-                self.call = None;
-            } else if next_page_token == self.token {
-                return Err(Error::InvalidConfig("the node's list repeats a page token".into()));
-            }
-            (self.page, self.token) = (items.into_iter(), next_page_token);
+            self.cursor.advance(next_page_token)?;
+            self.page = items.into_iter();
         }
     }
 
