@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::ops::{Add, Sub};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -78,6 +79,19 @@ impl Span {
 
     pub const fn as_millis(self) -> u64 {
         self.0
+    }
+}
+
+impl From<Duration> for Span {
+    /// Rounds down to milliseconds; saturates.
+    fn from(duration: Duration) -> Self {
+        Self(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+    }
+}
+
+impl From<Span> for Duration {
+    fn from(span: Span) -> Self {
+        Self::from_millis(span.0)
     }
 }
 

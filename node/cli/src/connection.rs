@@ -5,11 +5,8 @@ pub(crate) mod renewal;
 pub(crate) mod response;
 pub(crate) mod suggest;
 
-use std::time::Duration;
-
 use campanile_client::{ApiRequest, Client, Token};
 use campanile_core::definition::ScheduleName;
-use campanile_core::time::Span;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -28,7 +25,7 @@ pub(crate) fn connect(args: &Connect) -> Result<Client, CliError> {
     let sign_in = if args.token_file.is_none() { selected.sign_in()? } else { None };
     let Some(sign_in) = sign_in else { return with_token_file(&args) };
     let token = renewal::token(selected, &sign_in, with_token_file(&args)?)?;
-    Context::from_flags(&args).client(Some(token), duration(args.timeout))
+    Context::from_flags(&args).client(Some(token), args.timeout.into())
 }
 
 /// Creates the client of a worker. It ignores the current context, because a switch of contexts could make it run the
@@ -44,15 +41,7 @@ pub(crate) fn with_context(args: &Connect) -> Result<Connect, CliError> {
 
 fn with_token_file(args: &Connect) -> Result<Client, CliError> {
     let token = args.token_file.as_deref().map(Token::from_file).transpose()?;
-    Context::from_flags(args).client(token, duration(args.timeout))
-}
-
-pub(crate) fn duration(span: Span) -> Duration {
-    Duration::from_millis(span.as_millis())
-}
-
-pub(crate) fn span(duration: Duration) -> Span {
-    Span::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+    Context::from_flags(args).client(token, args.timeout.into())
 }
 
 /// Returns the URL path of a schedule. The name is validated, so it needs no escaping.

@@ -49,7 +49,7 @@ use campanile_process::telemetry::{self, Log, LogFormat};
 use clap::Args;
 use rustix::process::geteuid;
 
-use crate::connection::{connect_worker, duration};
+use crate::connection::connect_worker;
 use crate::input::args::{self, Connect};
 use crate::terminal::error::{self, CliError};
 use crate::terminal::io::Io;
@@ -215,7 +215,7 @@ fn run(args: &WorkerArgs) -> Result<(), CliError> {
         Program::OfSchedule(_) => PARALLEL_COMMANDS,
     });
     let name = args.name.clone().unwrap_or_else(host_name);
-    let ttl = duration(if let Ttl::Fixed(ttl) = args.ttl { ttl } else { DEFAULT_TTL });
+    let ttl = Duration::from(if let Ttl::Fixed(ttl) = args.ttl { ttl } else { DEFAULT_TTL });
     let labels: BTreeMap<String, String> = args.labels.iter().cloned().collect();
     let options = |queue| Options { concurrency, ttl, labels: labels.clone(), ..Options::new(queue, &name) };
     let plan = Plan {
@@ -225,11 +225,11 @@ fn run(args: &WorkerArgs) -> Result<(), CliError> {
         is_permanent: !args.ephemeral,
         has_auto_ttl: args.ttl == Ttl::Auto,
         detaches: args.detach,
-        drain_within: args.drain_within.map(duration),
+        drain_within: args.drain_within.map(Duration::from),
         settings: Settings {
             worker: name.clone(),
             program,
-            grace: duration(args.grace),
+            grace: args.grace.into(),
             prints: !args.quiet,
             archive: args.output_archive.clone(),
             spool: Some(args.spool.clone().unwrap_or_else(spool::default_directory)),
@@ -270,6 +270,6 @@ fn program(args: &WorkerArgs) -> Result<Program, CliError> {
 }
 
 /// Returns the name of this machine. It stays the same when the worker is started again.
-fn host_name() -> String {
+pub(crate) fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }

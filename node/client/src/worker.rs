@@ -161,7 +161,7 @@ impl Options {
                 self.concurrency
             ));
         }
-        let (ttl, wait) = (span(self.ttl), span(self.wait));
+        let (ttl, wait) = (Span::from(self.ttl), Span::from(self.wait));
         if !(MIN_TTL..=MAX_TTL).contains(&ttl) {
             return Err(format!("ttl is {ttl}, but must be from {MIN_TTL} to {MAX_TTL}"));
         }
@@ -401,9 +401,4 @@ where
     };
     let totals = poller.keep_alive_during(drained).await;
     failure.map_or(Ok(totals), Err)
-}
-
-/// Converts a duration to the type of the API.
-pub(crate) fn span(duration: Duration) -> Span {
-    Span::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use campanile_core::time::Span;
 use tokio::sync::watch;
 
 use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Error, Options};
@@ -57,9 +56,4 @@ fn leader_info(cluster: &serde_json::Value, index: usize) -> Option<LeaderInfo> 
     let number = |name: &str| cluster.get(name)?.as_u64();
     let (node, leader, epoch) = (number("node")?, number("leader")?, number("epoch")?);
     (node == leader && epoch > 0).then_some(LeaderInfo { node, index, epoch })
-}
-
-/// Converts a duration, to print it in the usual format.
-pub(super) fn to_span(since: Duration) -> Span {
-    Span::from_millis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }

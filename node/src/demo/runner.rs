@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Interval, MissedTickBehavior, interval_at, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::leader_watch::{LeaderInfo, to_span};
+use super::leader_watch::LeaderInfo;
 use super::node_process::Node;
 use super::output;
 use super::scoreboard::{Delivery, Scoreboard};
@@ -140,7 +140,7 @@ impl DemoRunner {
             let failover = self
                 .leaderless_since
                 .take()
-                .map(|since| format!(", after a failover of {}", to_span(since.elapsed())));
+                .map(|since| format!(", after a failover of {}", Span::from(since.elapsed())));
             output::headline(&format!(
                 "node {} (pid {pid}) is the leader{}\nto test a failover: kill -9 {pid}",
                 leader.node,

@@ -12,7 +12,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::connection::response::read_as;
-use crate::connection::{connect, print_list, span, without_nulls};
+use crate::connection::{connect, print_list, without_nulls};
 use crate::input::args::{self, RemoteArgs};
 use crate::input::time_args::{self, TimeText};
 use crate::terminal::error::{CliError, ExitStatus};
@@ -220,7 +220,8 @@ async fn wait_for_end(
         if left.is_zero() {
             bar.clear(io);
             let (id, done) = (escape_control(id), percent(&backfill));
-            let detail = format!("{id} has not ended after {}: {done} of the range, {words}", span(limit));
+            let detail =
+                format!("{id} has not ended after {}: {done} of the range, {words}", Span::from(limit));
             let hint =
                 format!("it continues: see `campanile backfill get {id}`, or wait longer with --timeout 24h");
             return Err(CliError::Input { exit: ExitStatus::TimedOut, detail, hint });

@@ -15,8 +15,8 @@ use campanile_storage::files;
 use clap::Args;
 
 use super::restore::{FILE, print, reading};
+use crate::connection::connect;
 use crate::connection::response::has_code;
-use crate::connection::{connect, span};
 use crate::input::args::{Connect, Output};
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::io::Io;
@@ -102,8 +102,8 @@ async fn open(
     }
     let download = client.download(&ApiRequest::get(PATH)).await?;
     let warning = download.header(STALE_SINCE).map(|since| {
-        let age =
-            time::parse(since).map(|since| (now + span(started.elapsed())).since(since).as_millis() / 1_000);
+        let age = time::parse(since)
+            .map(|since| (now + Span::from(started.elapsed())).since(since).as_millis() / 1_000);
         let age = age.map(|seconds| format!(", {} ago", Span::from_secs(seconds))).unwrap_or_default();
         format!(
             "THIS BACKUP MAY BE STALE: no quorum confirms the data of the node, which is from {since}{age}; \

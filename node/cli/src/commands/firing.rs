@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::connection::response::{Summary, Verdict, has_code, list_in, read_as};
-use crate::connection::{connect, path_of, print_list, span};
+use crate::connection::{connect, path_of, print_list};
 use crate::input::args::{self, RemoteArgs, Stale};
 use crate::input::files::payload;
 use crate::input::time_args;
@@ -308,7 +308,7 @@ pub(super) async fn fire(
             let detail = format!(
                 "{} has not ended after {}: {}",
                 optional(firing.schedule.as_ref()),
-                span(limit),
+                Span::from(limit),
                 describe_progress(&firing)
             );
             let id = shown(&firing.id);

@@ -8,7 +8,7 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::connection::{connect, duration};
+use crate::connection::connect;
 use crate::input::args::{self, Connect, Output};
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format::{optional, shown};
@@ -58,7 +58,7 @@ static NODES: TableSpec<Checked> = TableSpec {
 pub(super) async fn run(args: HealthArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     let client = connect(&args.connect)?;
     let client = client.with_timeout(client.timeout().min(MAX_RESPONSE));
-    let deadline = args.wait.map(|wait| Instant::now() + duration(wait));
+    let deadline = args.wait.map(|wait| Instant::now() + Duration::from(wait));
     let nodes = loop {
         let nodes = check_nodes(&client, args.live).await;
         if nodes.iter().all(is_healthy)

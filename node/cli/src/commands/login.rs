@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::connection::context::{Context, Directory, Selected, SignIn, endpoint_mismatch};
 use crate::connection::response::read_as;
-use crate::connection::{connect, duration, renewal};
+use crate::connection::{connect, renewal};
 use crate::input::args::{Connect, Output};
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format::{NOTHING, escape_control, joined, shown};
@@ -58,7 +58,7 @@ pub(super) struct WhoamiArgs {
 pub(super) async fn login(LoginArgs { connect: args }: LoginArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     let directory = Directory::locate()?;
     let (name, context) = context_to_sign_in(&directory, &args)?;
-    let client = Context::from_flags(&context.complete(&args)).client(None, duration(args.timeout))?;
+    let client = Context::from_flags(&context.complete(&args)).client(None, args.timeout.into())?;
     let started: DeviceAuthorization = post(&client, "/v1/session/device", json!({})).await?;
     let page = started.verification_uri_complete.as_ref().unwrap_or(&started.verification_uri);
     io.message(&format!("open this page in a browser: {}", escape_control(page)));
@@ -91,7 +91,7 @@ pub(super) async fn logout(
     let Selected { directory, name, context } = Selected::from_flags(&args)?
         .ok_or_else(|| CliError::usage("no context is selected", "name one with --context"))?;
     let context = Context::from_flags(&context.complete(&args));
-    Ok(match renewal::end(&directory, (&name, &context), duration(args.timeout), io).await? {
+    Ok(match renewal::end(&directory, (&name, &context), args.timeout.into(), io).await? {
         true => writeln!(io.out, "signed out of {name}"),
         false => writeln!(io.out, "not signed in to {name}"),
     }?)

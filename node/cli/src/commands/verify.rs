@@ -18,8 +18,8 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::cluster::stale_status;
+use crate::connection::connect;
 use crate::connection::response::read_as;
-use crate::connection::{connect, duration};
 use crate::input::args::{self, Connect, Output};
 use crate::input::time_args::{self, TimeText};
 use crate::terminal::error::{CliError, ExitStatus};
@@ -280,7 +280,7 @@ async fn verify_node(client: &Client, args: &VerifyArgs, at: &str, io: &mut Io<'
         .query_if("until", args.until.as_ref().map(|until| timestamp_text(until.last())))
         .query_if("head", (!heads.is_empty()).then_some(heads))
         .query_if("wait", args.wait.then(|| args.connect.timeout.min(MAX_WAIT)))
-        .attempt_timeout(duration(args.connect.timeout) + WAIT_MARGIN);
+        .attempt_timeout(Duration::from(args.connect.timeout) + WAIT_MARGIN);
     let mut bar = Progress::default();
     let report = client
         .stream_events(&call, |event, data| match event {

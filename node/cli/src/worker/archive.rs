@@ -26,7 +26,6 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::connection::duration;
 use crate::terminal::error::CliError;
 
 /// Maximum number of chunks that wait for the disk. Then the command waits.
@@ -108,7 +107,7 @@ impl OutputArchive {
                 None
             })
         });
-        let time_limit = duration(leased.deadline.0.since(leased.started_at.0));
+        let time_limit = leased.deadline.0.since(leased.started_at.0).into();
         ArchivedOutput { chunks, writer, started: Instant::now(), time_limit }
     }
 

@@ -10,7 +10,6 @@ use tokio::time::{Instant, sleep};
 
 use super::cgroup::Cgroup;
 use super::procfs::{self, Process};
-use crate::connection::duration;
 
 /// Minimum and maximum time between two samples.
 const INTERVAL: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
@@ -92,6 +91,8 @@ impl<'a> Limits<'a> {
         let in_cgroup =
             self.cgroup.and_then(Cgroup::cpu_time).unwrap_or_default().saturating_sub(self.cpu_before);
         let used = in_cgroup.max(ended + all.iter().map(|one| one.cpu + one.children_cpu).sum::<Duration>());
-        memory.map(Limit::Memory).or(self.cpu_time.filter(|time| used > duration(*time)).map(Limit::CpuTime))
+        memory
+            .map(Limit::Memory)
+            .or(self.cpu_time.filter(|time| used > Duration::from(*time)).map(Limit::CpuTime))
     }
 }

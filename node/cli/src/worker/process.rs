@@ -33,7 +33,6 @@ use super::shutdown::StopOrders;
 use super::tree::{MARK, Reaper, Tree, still_running, with_unstopped};
 use super::users::Account;
 use super::{launcher, os_limits, platform};
-use crate::connection::duration;
 use crate::terminal::io::wall_clock;
 
 /// The exit code of a shell for a command that it cannot start.
@@ -219,7 +218,7 @@ impl Runner {
         let timed_out = async {
             match holder.job().leased().command.as_ref().and_then(|command| command.timeout) {
                 Some(limit) => {
-                    sleep(duration(limit.0)).await;
+                    sleep(limit.0.into()).await;
                     StopCause::Timeout(limit.0)
                 }
                 None => std::future::pending().await,

@@ -4,12 +4,12 @@ use std::time::{Duration, SystemTime};
 
 use campanile_core::definition::{Overlap, ScheduleName};
 use campanile_core::task::{APPLICATION, FOLLOWS, KEPT_FORMER_NAMES};
+use campanile_core::time::Span;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::link::time_text;
 use crate::Error;
-use crate::worker::span;
 use campanile_api::merge_patch::merge;
 
 /// The fields that the cluster copies from a task to the schedules that follow it.
@@ -52,12 +52,12 @@ impl Definition {
 
     /// Runs at an interval of at least one second.
     pub fn every(interval: Duration) -> Self {
-        Self::new().with_fields(json!({ "specs": [{ "every": span(interval).to_string() }] }))
+        Self::new().with_fields(json!({ "specs": [{ "every": Span::from(interval).to_string() }] }))
     }
 
     /// Runs at once, and then this long after the end of each run. The delay is at least one second.
     pub fn fixed_delay(delay: Duration) -> Self {
-        Self::new().with_fields(json!({ "specs": [{ "fixed_delay": span(delay).to_string() }] }))
+        Self::new().with_fields(json!({ "specs": [{ "fixed_delay": Span::from(delay).to_string() }] }))
     }
 
     /// Runs once.
@@ -108,7 +108,7 @@ impl Definition {
 
     /// Limits the time of a firing with all its attempts.
     pub fn with_deadline(self, deadline: Duration) -> Self {
-        self.with_fields(json!({ "deadline": span(deadline).to_string() }))
+        self.with_fields(json!({ "deadline": Span::from(deadline).to_string() }))
     }
 
     /// Sets the queue. The default is the name of the application.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use campanile_core::definition::ScheduleName;
+use campanile_core::time::Span;
 use campanile_core::timer::MAX_CHANGES;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -18,7 +19,6 @@ use super::link::{Backend, Link, encode_payload, system_time, time_text};
 use super::listing::Listing;
 use super::timer_queue::{Change, TimerQueue};
 use crate::lease::{parse, read};
-use crate::worker::span;
 use crate::{ApiRequest, Error, random_key};
 use campanile_api::page::Page;
 use campanile_api::time::DurationText;
@@ -106,7 +106,7 @@ impl<P: Serialize> Task<P> {
     /// Runs the task after `delay`, at most 100 years. A payload that is `null` in JSON means that of the task.
     pub fn later(&self, delay: Duration, payload: &P) -> SetTimer {
         let mut request = TimerRequest::default();
-        request.delay = Some(DurationText(span(delay)));
+        request.delay = Some(DurationText(Span::from(delay)));
         let too_long = || Error::InvalidConfig("the delay is longer than 100 years: shorten it".into());
         self.timer((delay <= MAX_DELAY).then_some(request).ok_or_else(too_long), payload)
     }

@@ -31,6 +31,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use campanile_core::definition::ScheduleName;
+use campanile_core::time::Span;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -40,7 +41,7 @@ use super::memory::Memory;
 use super::task::Task;
 use crate::Error;
 use crate::lease::parse;
-use crate::worker::{Job, span};
+use crate::worker::Job;
 use campanile_api::lease::{LeasedFiring, SettleOutcome, SettleRequest};
 use campanile_api::merge_patch::merge;
 use campanile_api::parse_definition;
@@ -118,7 +119,7 @@ impl TestApp {
     /// # Errors
     /// Fails if a task has no function, or after 100,000 firings.
     pub async fn advance(&self, by: Duration) -> Result<Vec<Run>, Error> {
-        let (until, mut runs) = (self.memory().now() + span(by), Vec::new());
+        let (until, mut runs) = (self.memory().now() + Span::from(by), Vec::new());
         while let Some((schedule, timer)) = self.memory().take_due(until) {
             if runs.len() == MAX_RUNS {
                 return Err(Error::InvalidConfig(format!(
@@ -163,7 +164,7 @@ impl TestApp {
             found.ok_or_else(|| Error::InvalidConfig(format!("{name} has no function: declare one")))?;
         let (number, now) = (self.firings.fetch_add(1, Ordering::Relaxed) + 1, self.memory().now());
         let (now, end, queue) =
-            (Rfc3339(now), Rfc3339(now + span(self.app.worker.ttl)), &schedule["target"]["queue"]);
+            (Rfc3339(now), Rfc3339(now + Span::from(self.app.worker.ttl)), &schedule["target"]["queue"]);
         let labels = schedule.get("labels").cloned().unwrap_or_else(|| json!({}));
         let lease = json!({
             "lease": format!("lse_{number:032}_1"), "firing": format!("frg_{number:032}"), "schedule": name.as_str(),

@@ -12,10 +12,11 @@ use campanile_api::lease::{
 use campanile_api::output::last_lines;
 use campanile_api::payload::Payload;
 use campanile_api::time::{DurationText, Rfc3339};
+use campanile_core::time::Span;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{JobOutput, span};
+use super::JobOutput;
 use crate::runtime::now;
 use crate::watched::Watched;
 use crate::{Client, Error};
@@ -301,7 +302,7 @@ impl Outcome {
     #[must_use]
     pub fn retry_after(mut self, wait: Duration) -> Self {
         if self.report.outcome == SettleOutcome::Retry {
-            self.report.retry_after = Some(DurationText(span(wait).min(MAX_RETRY_AFTER)));
+            self.report.retry_after = Some(DurationText(Span::from(wait).min(MAX_RETRY_AFTER)));
         }
         self
     }

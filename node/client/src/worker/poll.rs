@@ -6,15 +6,16 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use campanile_core::state;
+use campanile_core::time::Span;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::Options;
 use super::attempts::Attempts;
 use super::contact::Contact;
 use super::lease_timer::{AUTO_TTL, Grant};
 use super::session::{OpenRequest, Session};
 use super::suspension::SuspensionWatch;
-use super::{Options, span};
 use crate::error::describe;
 use crate::lease::{read, sign_off_call};
 use crate::request::RequestBody;
@@ -291,7 +292,7 @@ impl Poller {
     /// Returns the body of a request for `free` leases.
     pub(super) fn lease_request(&self, free: usize, wait: Duration) -> LeaseRequest {
         let max = u32::try_from(free).unwrap_or(MAX_LEASES).min(MAX_LEASES);
-        let (ttl, wait) = (DurationText(span(self.ttl())), DurationText(span(wait)));
+        let (ttl, wait) = (DurationText(Span::from(self.ttl())), DurationText(Span::from(wait)));
         let (worker, labels) = (self.options.name.clone(), self.options.labels.clone());
         LeaseRequest { worker, max, ttl, wait, labels }
     }

@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use campanile_core::time::Span;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::StopReason;
 use super::lease_timer::{Grant, LeaseTimer};
 use super::suspension::SuspensionWatch;
-use super::{StopReason, span};
 use crate::error::describe;
 use crate::lease::{heartbeat_call, read, watch_call};
 use crate::retry::Backoff;
@@ -155,7 +156,7 @@ impl LeaseRenewer {
 
     async fn send_heartbeat(&self, now: Instant, failed_rounds: u32) -> Result<HeartbeatResponse, Error> {
         let timer = self.timer();
-        let request = HeartbeatRequest { ttl: Some(DurationText(span(timer.ttl_at(now)))) };
+        let request = HeartbeatRequest { ttl: Some(DurationText(Span::from(timer.ttl_at(now)))) };
         let mut call = heartbeat_call(&self.leased.lease, &request)?
             .attempt_timeout(timer.attempt_timeout(failed_rounds).min(self.client.timeout()));
         call.prefer = (!self.has_started.load(Ordering::Relaxed)).then(|| STARTING.to_owned());

@@ -3,11 +3,12 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use campanile_core::time::Span;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 
-use super::{Outcome, span};
+use super::Outcome;
 use crate::error::describe;
 use crate::lease::read;
 use crate::request::RequestBody;
@@ -29,7 +30,7 @@ pub(crate) struct CommitTime(AtomicU64);
 
 impl CommitTime {
     pub(super) fn set(&self, time: Duration) {
-        self.0.store(span(time).as_millis(), Ordering::Relaxed);
+        self.0.store(Span::from(time).as_millis(), Ordering::Relaxed);
     }
 
     /// Returns the time for a node to respond to the first try of a report.

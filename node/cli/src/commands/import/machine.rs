@@ -25,6 +25,7 @@ use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::io::Io;
 use crate::terminal::local_time::zone_below;
 use crate::terminal::shell::quote;
+use crate::worker::host_name;
 use files::Crontabs;
 
 pub(super) const HELP: &str = "\
@@ -172,8 +173,7 @@ fn check_readable(crontabs: &Crontabs) -> Result<(), CliError> {
 
 impl Machine {
     fn identify(args: &ImportMachineArgs, root: &Path) -> Result<Self, CliError> {
-        let own =
-            || args.root.is_none().then(|| rustix::system::uname().nodename().to_string_lossy().into_owned());
+        let own = || args.root.is_none().then(host_name);
         let name = args.name.clone().or_else(|| first_line(root, "/etc/hostname")).or_else(own);
         let hint = "name the machine with --name";
         let name =

@@ -9,6 +9,7 @@ use std::path::{Path, absolute};
 use serde_json::Value;
 
 use crate::importers::{SOURCE_LABEL, fnv1a};
+use crate::worker::host_name;
 
 /// No stated name can begin with this.
 const HASH_PREFIX: &str = "file:";
@@ -36,8 +37,7 @@ impl ImportSource {
         user: Option<&str>,
         is_forced: bool,
     ) -> Self {
-        let (host, is_piped) =
-            (rustix::system::uname().nodename().to_string_lossy().into_owned(), file == Path::new("-"));
+        let (host, is_piped) = (host_name(), file == Path::new("-"));
         let path = absolute(file).unwrap_or_else(|_| file.to_owned());
         let place = if is_piped { String::from_utf8_lossy(text) } else { path.to_string_lossy() };
         let hash = fnv1a(&format!("{host}\n{place}\n{}", user.unwrap_or_default()));

@@ -12,7 +12,6 @@ use rustix::fs::{Mode, RawMode};
 use rustix::process::umask;
 
 use super::{Exit, Launch, NOT_STARTED, conditions, is_for_launcher, log_to_output, own_variables};
-use crate::connection::duration;
 use crate::worker::env::SERVICE_PATH;
 use crate::worker::platform;
 use crate::worker::program::is_program;
@@ -254,7 +253,7 @@ impl Run<'_> {
 
 async fn within<T>(limit: Option<Span>, work: impl Future<Output = T>) -> Option<T> {
     match limit {
-        Some(limit) => tokio::time::timeout(duration(limit), work).await.ok(),
+        Some(limit) => tokio::time::timeout(limit.into(), work).await.ok(),
         None => Some(work.await),
     }
 }
