@@ -23,159 +23,109 @@ use crate::service::write::Caller;
 /// The parts of a write.
 type Write = (Extension<Caller>, Extension<Principal>, Path<String>, NoParams, HeaderMap);
 
-pub(super) mod freezes {
-    use super::*;
+/// Declares the handlers of one kind. It is a macro because utoipa reads each path and description from an attribute.
+macro_rules! handlers {
+    (
+        mod $module:ident for $kind:ident at $list_path:tt, $path:tt;
+        $(#[doc = $list_doc:tt])* list $list:tt => $listed:tt;
+        $(#[doc = $put_doc:tt])* put $put:tt;
+        $(#[doc = $delete_doc:tt])* delete $delete:tt => $deleted:tt;
+    ) => { pub(super) mod $module {
+        use super::*;
 
+        const KIND: MaintenanceKind = MaintenanceKind::$kind;
+
+        $(#[doc = $list_doc])*
+        ///
+        /// Includes planned ones and some that have ended.
+        #[utoipa::path(
+            get, path = $list_path, operation_id = $list, tag = "maintenance",
+            params(
+                PageParams,
+                ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
+            ),
+            responses((status = 200, description = $listed, body = Page<Maintenance>)),
+        )]
+        pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
+            let (PageParams { limit, page_token }, visible) = (params.page()?, params.visible_namespaces());
+            let machine = app.service.replica.read(params.finish_read()?).await?;
+            ok(&app.service.windows(&machine, KIND, &visible, limit, page_token.as_deref())?)
+        }
+
+        $(#[doc = $put_doc])*
+        #[utoipa::path(
+            put, path = $path, operation_id = $put, tag = "maintenance",
+            params(
+                ("name" = String, Path),
+                ("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`."),
+                ("If-None-Match" = Option<String>, Header, description = "`*`: succeeds only if the resource does not exist."),
+            ),
+            request_body = MaintenanceRequest,
+            responses(
+                (status = 200, description = "Replaced or unchanged.", body = Maintenance),
+                (status = 201, description = "Created.", body = Maintenance),
+            ),
+        )]
+        pub(crate) async fn put(
+            State(app): State<App>,
+            (Extension(caller), Extension(principal), Path(name), _, headers): Write,
+            body: Bytes,
+        ) -> ApiResult {
+            check_name(KIND.as_str(), &name)?;
+            let request: MaintenanceRequest = read_json(&app, body, read).await?;
+            check_namespace(&principal, KIND, request.namespace.as_deref())?;
+            check_current(&app, &principal, KIND, &name)?;
+            let written = app.service.put_window(&caller, (KIND, &name), precondition(&headers)?, &request).await?;
+            Ok(response::written(&name, &written))
+        }
+
+        $(#[doc = $delete_doc])*
+        #[utoipa::path(
+            delete, path = $path, operation_id = $delete, tag = "maintenance",
+            params(
+                ("name" = String, Path),
+                ("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`."),
+            ),
+            responses((status = 204, description = $deleted)),
+        )]
+        pub(crate) async fn delete(
+            State(app): State<App>,
+            (Extension(caller), Extension(principal), Path(name), _, headers): Write,
+        ) -> ApiResult {
+            check_current(&app, &principal, KIND, &name)?;
+            app.service.delete_window(&caller, (KIND, &name), precondition(&headers)?).await?;
+            Ok(StatusCode::NO_CONTENT.into_response())
+        }
+    }};
+}
+
+handlers! {
+    mod freezes for Freeze at "/v1/freezes", "/v1/freezes/{name}";
     /// List freezes.
-    ///
-    /// Includes planned ones and some that have ended.
-    #[utoipa::path(
-        get, path = "/v1/freezes", operation_id = "list_freezes", tag = "maintenance",
-        params(
-            PageParams,
-            ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
-        ),
-        responses((status = 200, description = "A page of the freezes that can select a schedule of the user.", body = Page<Maintenance>)),
-    )]
-    pub(crate) async fn list(State(app): State<App>, params: QueryParams) -> ApiResult {
-        list_windows(&app, MaintenanceKind::Freeze, params).await
-    }
-
+    list "list_freezes" => "A page of the freezes that can select a schedule of the user.";
     /// Create or replace a freeze.
     ///
     /// The scheduled times inside it are skipped as `frozen`. All other firings wait for its end, and running attempts
     /// continue. Pauses stay as they are.
-    #[utoipa::path(
-        put, path = "/v1/freezes/{name}", operation_id = "put_freeze", tag = "maintenance",
-        params(
-            ("name" = String, Path),
-            ("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`."),
-            ("If-None-Match" = Option<String>, Header, description = "`*`: succeeds only if the resource does not exist."),
-        ),
-        request_body = MaintenanceRequest,
-        responses(
-            (status = 200, description = "Replaced or unchanged.", body = Maintenance),
-            (status = 201, description = "Created.", body = Maintenance),
-        ),
-    )]
-    pub(crate) async fn put(
-        State(app): State<App>,
-        (Extension(caller), Extension(principal), Path(name), _, headers): Write,
-        body: Bytes,
-    ) -> ApiResult {
-        put_window(&app, (MaintenanceKind::Freeze, &name), (&caller, &principal), &headers, body).await
-    }
-
+    put "put_freeze";
     /// Delete a freeze, which ends it.
     ///
     /// Firings that waited for its end can start. Succeeds if it does not exist.
-    #[utoipa::path(
-        delete, path = "/v1/freezes/{name}", operation_id = "delete_freeze", tag = "maintenance",
-        params(
-            ("name" = String, Path),
-            ("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`."),
-        ),
-        responses((status = 204, description = "The freeze does not exist.")),
-    )]
-    pub(crate) async fn delete(
-        State(app): State<App>,
-        (Extension(caller), Extension(principal), Path(name), _, headers): Write,
-    ) -> ApiResult {
-        delete_window(&app, (MaintenanceKind::Freeze, &name), (&caller, &principal), &headers).await
-    }
+    delete "delete_freeze" => "The freeze does not exist.";
 }
 
-pub(super) mod silences {
-    use super::*;
-
+handlers! {
+    mod silences for Silence at "/v1/silences", "/v1/silences/{name}";
     /// List silences.
-    ///
-    /// Includes planned ones and some that have ended.
-    #[utoipa::path(
-        get, path = "/v1/silences", operation_id = "list_silences", tag = "maintenance",
-        params(
-            PageParams,
-            ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
-        ),
-        responses((status = 200, description = "A page of the silences that can select a schedule of the user.", body = Page<Maintenance>)),
-    )]
-    pub(crate) async fn list(State(app): State<App>, params: QueryParams) -> ApiResult {
-        list_windows(&app, MaintenanceKind::Silence, params).await
-    }
-
+    list "list_silences" => "A page of the silences that can select a schedule of the user.";
     /// Create or replace a silence.
     ///
     /// No message about its schedules is sent inside it. At its end, the problems that remain are reported.
-    #[utoipa::path(
-        put, path = "/v1/silences/{name}", operation_id = "put_silence", tag = "maintenance",
-        params(
-            ("name" = String, Path),
-            ("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`."),
-            ("If-None-Match" = Option<String>, Header, description = "`*`: succeeds only if the resource does not exist."),
-        ),
-        request_body = MaintenanceRequest,
-        responses(
-            (status = 200, description = "Replaced or unchanged.", body = Maintenance),
-            (status = 201, description = "Created.", body = Maintenance),
-        ),
-    )]
-    pub(crate) async fn put(
-        State(app): State<App>,
-        (Extension(caller), Extension(principal), Path(name), _, headers): Write,
-        body: Bytes,
-    ) -> ApiResult {
-        put_window(&app, (MaintenanceKind::Silence, &name), (&caller, &principal), &headers, body).await
-    }
-
+    put "put_silence";
     /// Delete a silence, which ends it.
     ///
     /// The problems that remain are reported. Succeeds if it does not exist.
-    #[utoipa::path(
-        delete, path = "/v1/silences/{name}", operation_id = "delete_silence", tag = "maintenance",
-        params(
-            ("name" = String, Path),
-            ("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`."),
-        ),
-        responses((status = 204, description = "The silence does not exist.")),
-    )]
-    pub(crate) async fn delete(
-        State(app): State<App>,
-        (Extension(caller), Extension(principal), Path(name), _, headers): Write,
-    ) -> ApiResult {
-        delete_window(&app, (MaintenanceKind::Silence, &name), (&caller, &principal), &headers).await
-    }
-}
-
-async fn list_windows(app: &App, kind: MaintenanceKind, mut params: QueryParams) -> ApiResult {
-    let (PageParams { limit, page_token }, visible) = (params.page()?, params.visible_namespaces());
-    let machine = app.service.replica.read(params.finish_read()?).await?;
-    ok(&app.service.windows(&machine, kind, &visible, limit, page_token.as_deref())?)
-}
-
-async fn put_window(
-    app: &App,
-    (kind, name): (MaintenanceKind, &str),
-    (caller, principal): (&Caller, &Principal),
-    headers: &HeaderMap,
-    body: Bytes,
-) -> ApiResult {
-    check_name(kind.as_str(), name)?;
-    let request: MaintenanceRequest = read_json(app, body, read).await?;
-    check_namespace(principal, kind, request.namespace.as_deref())?;
-    check_current(app, principal, kind, name)?;
-    let written = app.service.put_window(caller, (kind, name), precondition(headers)?, &request).await?;
-    Ok(response::written(name, &written))
-}
-
-async fn delete_window(
-    app: &App,
-    (kind, name): (MaintenanceKind, &str),
-    (caller, principal): (&Caller, &Principal),
-    headers: &HeaderMap,
-) -> ApiResult {
-    check_current(app, principal, kind, name)?;
-    app.service.delete_window(caller, (kind, name), precondition(headers)?).await?;
-    Ok(StatusCode::NO_CONTENT.into_response())
+    delete "delete_silence" => "The silence does not exist.";
 }
 
 /// Fails if the window with this name selects schedules that the user cannot see.
