@@ -185,6 +185,11 @@ pub fn describe_certificate(error: &(dyn StdError + 'static), trusted_file: &str
     Some(format!("the certificate {text}"))
 }
 
+/// Returns an error and its causes in one line.
+pub fn error_chain(error: &(dyn StdError + 'static)) -> String {
+    anyhow::Chain::new(error).map(ToString::to_string).collect::<Vec<_>>().join(": ").replace('\n', "; ")
+}
+
 /// Says where a response redirects to. Returns `None` if it is not a redirect with a target.
 ///
 /// The query, the fragment and the credentials of the target are left out, because they can contain secrets.

@@ -19,10 +19,9 @@ use tokio::fs::File;
 use tokio::io::AsyncReadExt;
 use url::form_urlencoded;
 
-use super::outgoing::{TrustStore, describe_certificate, describe_redirect};
+use super::outgoing::{TrustStore, describe_certificate, describe_redirect, error_chain};
 use super::retry::Backoff;
 use super::tls::read_bundle;
-use super::transport::error_chain;
 use super::{Error, client_error, http_client};
 
 /// How long a signed request can be started. The clocks of this machine and of the service may differ.
@@ -141,7 +140,7 @@ impl S3Bucket {
                 action.query_mut().insert("continuation-token", token);
             }
             let page = self.send(self.http.get(action.sign(SIGNED_FOR))).await?.text().await;
-            let page = page.map_err(|error| io::Error::other(error_chain(error.without_url())))?;
+            let page = page.map_err(|error| io::Error::other(error_chain(&error.without_url())))?;
             keys.extend(
                 page.split("<Contents>").skip(1).filter_map(|item| element(item, "Key")).map(str::to_owned),
             );
@@ -214,7 +213,7 @@ fn client_builder(is_encrypted: bool) -> ClientBuilder {
 
 /// Says why a request has no response.
 fn describe(error: reqwest::Error) -> String {
-    describe_certificate(&error, "the file in SSL_CERT_FILE").unwrap_or_else(|| error_chain(error))
+    describe_certificate(&error, "the file in SSL_CERT_FILE").unwrap_or_else(|| error_chain(&error))
 }
 
 /// Describes a redirect of Amazon to another region, which has no `Location`.
@@ -344,7 +343,7 @@ async fn assume_web_identity(endpoint: &str, role: &str, token_file: &str) -> Re
             ("WebIdentityToken", &read_token(token_file)?),
         ])
         .finish();
-    let http = client_builder(endpoint.starts_with("https:")).build().map_err(error_chain)?;
+    let http = client_builder(endpoint.starts_with("https:")).build().map_err(|error| error_chain(&error))?;
     let xml =
         fetch_text(http.post(endpoint).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(form))
             .await?;
@@ -377,7 +376,7 @@ async fn fetch_from_instance(endpoint: &str) -> Result<Credentials, String> {
 
 /// Returns a client for a service on this machine, which no proxy can reach.
 fn client_without_proxy(url: &str) -> Result<Client, String> {
-    client_builder(url.starts_with("https:")).no_proxy().build().map_err(error_chain)
+    client_builder(url.starts_with("https:")).no_proxy().build().map_err(|error| error_chain(&error))
 }
 
 fn read_token(file: &str) -> Result<String, String> {
@@ -403,7 +402,7 @@ async fn fetch_text(request: RequestBuilder) -> Result<String, String> {
     if let Some(redirect) = describe_redirect(status, response.headers()) {
         return Err(format!("{url} {redirect}"));
     }
-    let text = response.text().await.map_err(error_chain)?;
+    let text = response.text().await.map_err(|error| error_chain(&error))?;
     match status.is_success() {
         true => Ok(text),
         false => Err(format!("{url} responded {status} {}", element(&text, "Code").unwrap_or_default())),

@@ -8,8 +8,9 @@ use bytes::Bytes;
 use reqwest::Response;
 use serde_json::Value;
 
+use super::outgoing::error_chain;
 use super::sse::Parser;
-use super::transport::{self, error_chain};
+use super::transport;
 use super::{ApiRequest, Client, Error, FailureLog, ProblemResponse, TryOutcome};
 
 /// Maximum silence on a stream. Nodes send a keep-alive every 15 seconds, and downloads do not pause.
@@ -78,7 +79,7 @@ impl Client {
         loop {
             let chunk = tokio::time::timeout(EVENT_IDLE_TIMEOUT, response.chunk()).await;
             let chunk = chunk.map_err(|_| broken("the node sent no data for 30 s".into()))?;
-            let chunk = chunk.map_err(|error| broken(error_chain(error)))?;
+            let chunk = chunk.map_err(|error| broken(error_chain(&error)))?;
             let chunk = chunk.ok_or_else(|| broken("the response ended early".into()))?;
             parser.feed(&chunk, &mut messages).map_err(|why| broken(why.into()))?;
             for message in messages.drain(..) {

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::error::is_size_limit;
 use super::json::parse;
-use super::outgoing::describe_redirect;
+use super::outgoing::{describe_redirect, error_chain};
 use super::request::RequestBody;
 use super::runtime::SimulatedHost;
 use super::{ApiRequest, Client, Endpoint, Error, Precondition, ProblemResponse, tls};
@@ -185,7 +185,7 @@ fn renewal_error(error: Error) -> TryError {
 /// Classifies an error without a response.
 fn transport_error(error: reqwest::Error, limit: Duration) -> TryError {
     if error.is_builder() {
-        TryError::Final(Error::InvalidConfig(error_chain(error)))
+        TryError::Final(Error::InvalidConfig(error_chain(&error)))
     } else if error.is_connect() {
         TryError::NotSent(connect_error(&error))
     } else if let Some(why) = tls::client_rejected(&error) {
@@ -286,7 +286,7 @@ fn api_response(status: StatusCode, headers: &HeaderMap, body: Value) -> ApiResp
 async fn whole_body(endpoint: &Endpoint, mut response: Response) -> Result<Vec<u8>, TryError> {
     let (status, mut bytes) = (response.status(), Vec::new());
     while let Some(chunk) =
-        response.chunk().await.map_err(|error| TryError::NoResponse(error_chain(error)))?
+        response.chunk().await.map_err(|error| TryError::NoResponse(error_chain(&error)))?
     {
         if bytes.len() + chunk.len() > MAX_RESPONSE {
             return Err(unexpected_response(endpoint, status));
@@ -325,9 +325,4 @@ pub(super) fn innermost(error: &reqwest::Error) -> String {
         error = source;
     }
     error.to_string()
-}
-
-/// Formats an error with all its causes.
-pub(super) fn error_chain(error: reqwest::Error) -> String {
-    format!("{:#}", anyhow::Error::new(error))
 }

@@ -25,6 +25,7 @@ mod tzdata;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use campanile_client::outgoing::error_chain;
 use campanile_process::telemetry;
 use campanile_raft::StartError;
 use campanile_storage::StorageError;
@@ -119,19 +120,4 @@ impl From<StorageError> for ServeError {
     fn from(error: StorageError) -> Self {
         Self::Usage(error_chain(&error))
     }
-}
-
-/// Returns the error and its causes in one line.
-fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut line = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let text = error.to_string();
-        // A transparent error has the same text as its cause.
-        if !line.ends_with(&text) {
-            line = format!("{line} ({text})");
-        }
-        cause = error.source();
-    }
-    line.replace('\n', "; ")
 }

@@ -12,7 +12,7 @@ use anyhow::Chain;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use campanile_client::outgoing::describe_redirect;
+use campanile_client::outgoing::{describe_redirect, error_chain};
 use futures_util::future::BoxFuture;
 use futures_util::stream::try_unfold;
 use futures_util::{FutureExt, StreamExt};
@@ -221,9 +221,4 @@ fn transport_error(error: &legacy::Error) -> TransportError {
     } else {
         TransportError::new(RequestFailure::Broken, why)
     }
-}
-
-/// Formats an error with its causes in one line.
-fn error_chain(error: &(dyn Error + 'static)) -> String {
-    Chain::new(error).map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
