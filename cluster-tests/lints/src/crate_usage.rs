@@ -103,6 +103,10 @@ const RESTRICTED_CRATES: &[CrateUsage] = &[
     },
     CrateUsage { krate: "rusty_s3", inside: &["node/client/src/s3"] },
     CrateUsage { krate: "json_patch", inside: &["node/api/src/wire/merge_patch.rs"] },
+    CrateUsage {
+        krate: "procfs_core",
+        inside: &["node/cli/src/worker/procfs.rs", "node/server/src/metrics/process.rs"],
+    },
     CrateUsage { krate: "ipnet", inside: &["node/server/src/egress"] },
     CrateUsage { krate: "lettre", inside: &["node/server/src/alerting/email.rs"] },
     CrateUsage { krate: "mimalloc", inside: &["node/src/allocator.rs"] },

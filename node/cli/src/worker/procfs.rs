@@ -5,6 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use serde::{Deserialize, Serialize};
 
@@ -36,24 +38,15 @@ pub(super) struct Process {
 
 impl Process {
     pub(super) fn read(pid: i32) -> Option<Self> {
-        Self::parse(pid, &String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
-    }
-
-    fn parse(pid: i32, stat: &str) -> Option<Self> {
-        // The name before the fields can contain anything. The numbers are those of proc(5).
-        let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
-        let number = |nth: usize| fields.get(nth - 3)?.parse::<u64>().ok();
-        let id = |nth: usize| i32::try_from(number(nth)?).ok();
-        let time =
-            |nth: usize| Some(TICK * u32::try_from(number(nth)? + number(nth + 1)?).unwrap_or(u32::MAX));
+        let stat = Stat::from_file(format!("/proc/{pid}/stat")).ok()?;
         Some(Self {
-            id: ProcessId { pid, started: number(22)? },
-            parent: id(4)?,
-            group: id(5)?,
-            session: id(6)?,
-            has_ended: matches!(fields[0], "Z" | "X") && number(20)? <= 1,
-            cpu: time(14)?,
-            children_cpu: time(16)?,
+            id: ProcessId { pid, started: stat.starttime },
+            parent: stat.ppid,
+            group: stat.pgrp,
+            session: stat.session,
+            has_ended: matches!(stat.state, 'Z' | 'X') && stat.num_threads <= 1,
+            cpu: TICK * u32::try_from(stat.utime + stat.stime).unwrap_or(u32::MAX),
+            children_cpu: TICK * u32::try_from(stat.cutime + stat.cstime).unwrap_or(u32::MAX),
         })
     }
 
@@ -112,19 +105,4 @@ pub(super) fn trees(all: &[Process], is_root: impl Fn(&Process) -> bool) -> Vec<
         }
     }
     all.iter().filter(|one| found.contains(&one.id.pid)).copied().collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_name_of_a_process_cannot_change_its_fields() {
-        let stat = "7 (a) Z 1 (b) S 3 4 5 0 -1 4194304 1 0 0 0 10 20 100 200 20 0 1 0 999 5 6";
-        let (cpu, children_cpu) = (Duration::from_millis(300), Duration::from_secs(3));
-        let id = ProcessId { pid: 7, started: 999 };
-        let expected = Process { id, parent: 3, group: 4, session: 5, has_ended: false, cpu, children_cpu };
-        assert_eq!(Process::parse(7, stat), Some(expected));
-        assert_eq!(Process::parse(7, "7 (a) S 3"), None);
-    }
 }

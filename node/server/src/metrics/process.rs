@@ -4,6 +4,8 @@
 use std::fs;
 use std::sync::OnceLock;
 
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
@@ -47,14 +49,12 @@ fn resident_bytes() -> Option<u64> {
 fn times() -> Option<(f64, f64)> {
     /// Computed once, so that it does not move with the clock.
     static START: OnceLock<f64> = OnceLock::new();
-    let own = fs::read_to_string("/proc/self/stat").ok()?;
-    // The name of the program is in parentheses and can contain spaces. The third field follows it.
-    let fields: Vec<&str> = own.rsplit_once(") ")?.1.split(' ').collect();
-    let seconds = |field: usize| Some(fields.get(field - 3)?.parse::<f64>().ok()? / USER_HZ);
+    let stat = Stat::from_file("/proc/self/stat").ok()?;
+    let seconds = |ticks: u64| ticks as f64 / USER_HZ;
     // The systemd unit hides `/proc/stat`, which has the time of the boot.
-    let start =
-        (Clock::system().now().as_millis() / 1000 - clock_gettime(BOOT_CLOCK).tv_sec) as f64 + seconds(22)?;
-    Some((seconds(14)? + seconds(15)?, *START.get_or_init(|| start)))
+    let start = (Clock::system().now().as_millis() / 1000 - clock_gettime(BOOT_CLOCK).tv_sec) as f64
+        + seconds(stat.starttime);
+    Some((seconds(stat.utime + stat.stime), *START.get_or_init(|| start)))
 }
 
 #[cfg(all(test, target_os = "linux"))]
