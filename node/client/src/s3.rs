@@ -9,15 +9,19 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
 use campanile_api::text_file;
 use md5::{Digest, Md5};
-use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
+use reqsign_aws_core::{
+    AssumeRoleWithWebIdentityCredentialProvider, Credential, ECSCredentialProvider, IMDSv2CredentialProvider,
+};
+use reqsign_core::{Context, FileRead, HttpSend, ProvideCredentialDyn};
+use reqwest::header::CONTENT_LENGTH;
 use reqwest::{Client, ClientBuilder, RequestBuilder, Response, StatusCode, Url};
 use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
-use serde_json::Value;
+use serde::Deserialize;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
-use url::form_urlencoded;
 
 use super::outgoing::{TrustStore, describe_certificate, describe_redirect, error_chain};
 use super::retry::Backoff;
@@ -132,7 +136,7 @@ impl S3Bucket {
         let (mut keys, mut next) = (Vec::new(), None);
         loop {
             let credentials = self.credentials.get().await?;
-            // `list_objects_v2` would need an XML library.
+            // `list_objects_v2` would need a second XML library.
             let mut action = self.bucket.get_object(Some(&credentials), "");
             action.query_mut().insert("list-type", "2");
             action.query_mut().insert("prefix", prefix);
@@ -141,11 +145,9 @@ impl S3Bucket {
             }
             let page = self.send(self.http.get(action.sign(SIGNED_FOR))).await?.text().await;
             let page = page.map_err(|error| io::Error::other(error_chain(&error.without_url())))?;
-            keys.extend(
-                page.split("<Contents>").skip(1).filter_map(|item| element(item, "Key")).map(str::to_owned),
-            );
-            next =
-                element(&page, "NextContinuationToken").filter(|token| !token.is_empty()).map(str::to_owned);
+            let page: Xml = quick_xml::de::from_str(&page).map_err(io::Error::other)?;
+            keys.extend(page.contents.into_iter().map(|object| object.key));
+            next = page.next_continuation_token.filter(|token| !token.is_empty());
             if next.is_none() {
                 return Ok(keys);
             }
@@ -256,34 +258,26 @@ async fn md5(file: &Path) -> io::Result<String> {
     }
 }
 
-/// Returns the text of the first XML element with this name.
-fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.trim())
+/// The elements that are read from a list or an error, and from the elements in them.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Xml {
+    contents: Vec<Self>,
+    key: String,
+    next_continuation_token: Option<String>,
+    code: String,
 }
 
 /// Returns the code in the XML of an error, such as `AccessDenied`, or an empty text.
-async fn error_code(mut response: Response) -> String {
-    let start = response.chunk().await.ok().flatten().unwrap_or_default();
-    element(&String::from_utf8_lossy(&start), "Code").unwrap_or_default().to_owned()
+async fn error_code(response: Response) -> String {
+    quick_xml::de::from_str::<Xml>(&response.text().await.unwrap_or_default()).unwrap_or_default().code
 }
 
 #[derive(Debug)]
 enum CredentialSource {
     Keys(Credentials),
-    /// A role for a service account of Kubernetes (IRSA).
-    WebIdentity {
-        endpoint: String,
-        role: String,
-        token_file: String,
-    },
-    /// The role of an ECS task, or EKS Pod Identity.
-    Container {
-        url: String,
-    },
-    /// The role of an EC2 instance.
-    Instance {
-        endpoint: String,
-    },
+    /// A service that gives out temporary credentials.
+    Role(Box<dyn ProvideCredentialDyn<Credential = Credential>>, Host),
 }
 
 impl CredentialSource {
@@ -302,109 +296,82 @@ impl CredentialSource {
             let endpoint = variable("ENDPOINT_URL_STS").or_else(|| prefixed("AWS_", "ENDPOINT_URL"));
             let endpoint = endpoint.unwrap_or_else(|| amazon_endpoint("sts", region));
             let (role, token_file) = (variable("ROLE_ARN")?, variable("WEB_IDENTITY_TOKEN_FILE")?);
-            Some(Self::WebIdentity { endpoint, role, token_file })
+            let provider = AssumeRoleWithWebIdentityCredentialProvider::with_config(role, token_file.into())
+                .with_sts_endpoint(endpoint)
+                .with_role_session_name(
+                    variable("ROLE_SESSION_NAME").unwrap_or_else(|| "campanile".to_owned()),
+                );
+            Some(Self::Role(Box::new(provider), Host::Remote))
         };
         let container = || {
             let relative =
                 variable("CONTAINER_CREDENTIALS_RELATIVE_URI").map(|path| format!("{CONTAINER}{path}"));
-            Some(Self::Container { url: relative.or_else(|| variable("CONTAINER_CREDENTIALS_FULL_URI"))? })
+            let url = relative.or_else(|| variable("CONTAINER_CREDENTIALS_FULL_URI"))?;
+            let mut provider = ECSCredentialProvider::new().with_endpoint(url);
+            if let Some(file) = variable("CONTAINER_AUTHORIZATION_TOKEN_FILE") {
+                provider = provider.with_auth_token_file(file);
+            } else if let Some(token) = variable("CONTAINER_AUTHORIZATION_TOKEN") {
+                provider = provider.with_auth_token(token);
+            }
+            Some(Self::Role(Box::new(provider), Host::Local))
         };
         let instance = || {
             let endpoint = variable("EC2_METADATA_SERVICE_ENDPOINT").unwrap_or_else(|| INSTANCE.to_owned());
-            (variable("INSTANCE_ROLE")? == "true").then_some(Self::Instance { endpoint })
+            let provider = IMDSv2CredentialProvider::new().with_endpoint(endpoint.trim_end_matches('/'));
+            (variable("INSTANCE_ROLE")? == "true").then(|| Self::Role(Box::new(provider), Host::Local))
         };
         keys.or_else(web_identity).or_else(container).or_else(instance)
     }
 
     /// Returns credentials that are valid now.
     async fn get(&self) -> Result<Credentials, RequestFailure> {
-        let found = match self {
-            Self::Keys(keys) => Ok(keys.clone()),
-            Self::WebIdentity { endpoint, role, token_file } => {
-                assume_web_identity(endpoint, role, token_file).await
-            }
-            Self::Container { url } => fetch_from_container(url).await,
-            Self::Instance { endpoint } => fetch_from_instance(endpoint.trim_end_matches('/')).await,
+        let (provider, host) = match self {
+            Self::Keys(keys) => return Ok(keys.clone()),
+            Self::Role(provider, host) => (provider, *host),
         };
-        found.map_err(|why| RequestFailure {
-            why: format!("no credentials for the bucket: {why}"),
-            is_retryable: true,
-        })
+        let context = Context::new().with_http_send(host).with_file_read(TokenFile);
+        let why = match provider.provide_credential_dyn(&context).await {
+            Ok(Some(Credential { access_key_id, secret_access_key, session_token: Some(token), .. })) => {
+                return Ok(Credentials::new_with_token(access_key_id, secret_access_key, token));
+            }
+            Ok(_) => "the response has no keys".to_owned(),
+            Err(error) => error_chain(&error),
+        };
+        Err(RequestFailure { why: format!("no credentials for the bucket: {why}"), is_retryable: true })
     }
 }
 
-async fn assume_web_identity(endpoint: &str, role: &str, token_file: &str) -> Result<Credentials, String> {
-    let session = variable("ROLE_SESSION_NAME").unwrap_or_else(|| "campanile".to_owned());
-    let form = form_urlencoded::Serializer::new(String::new())
-        .extend_pairs([("Action", "AssumeRoleWithWebIdentity"), ("Version", "2011-06-15")])
-        .extend_pairs([
-            ("RoleArn", role),
-            ("RoleSessionName", &session),
-            ("WebIdentityToken", &read_token(token_file)?),
-        ])
-        .finish();
-    let http = client_builder(endpoint.starts_with("https:")).build().map_err(|error| error_chain(&error))?;
-    let xml =
-        fetch_text(http.post(endpoint).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(form))
-            .await?;
-    temporary_credentials(["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|name| element(&xml, name)))
+/// Where a service for credentials runs. No proxy can reach a local one.
+#[derive(Debug, Clone, Copy)]
+enum Host {
+    Local,
+    Remote,
 }
 
-async fn fetch_from_container(url: &str) -> Result<Credentials, String> {
-    let from_file =
-        variable("CONTAINER_AUTHORIZATION_TOKEN_FILE").map(|file| read_token(&file)).transpose()?;
-    let request = client_without_proxy(url)?.get(url);
-    fetch_json_credentials(match from_file.or_else(|| variable("CONTAINER_AUTHORIZATION_TOKEN")) {
-        Some(token) => request.header(AUTHORIZATION, token),
-        None => request,
-    })
-    .await
-}
-
-/// Asks the metadata service, in its version 2.
-async fn fetch_from_instance(endpoint: &str) -> Result<Credentials, String> {
-    let http = client_without_proxy(endpoint)?;
-    let request = http.put(format!("{endpoint}/latest/api/token")).body("");
-    let token = fetch_text(request.header("x-aws-ec2-metadata-token-ttl-seconds", "60")).await?;
-    let get = |role: &str| {
-        let url = format!("{endpoint}/latest/meta-data/iam/security-credentials/{role}");
-        http.get(url).header("x-aws-ec2-metadata-token", &token)
-    };
-    let role = fetch_text(get("")).await?;
-    fetch_json_credentials(get(role.trim())).await
-}
-
-/// Returns a client for a service on this machine, which no proxy can reach.
-fn client_without_proxy(url: &str) -> Result<Client, String> {
-    client_builder(url.starts_with("https:")).no_proxy().build().map_err(|error| error_chain(&error))
-}
-
-fn read_token(file: &str) -> Result<String, String> {
-    let text = text_file::read(Path::new(file)).map_err(|error| format!("cannot read {file}: {error}"))?;
-    Ok(text.trim().to_owned())
-}
-
-async fn fetch_json_credentials(request: RequestBuilder) -> Result<Credentials, String> {
-    let json: Value = serde_json::from_str(&fetch_text(request).await?).unwrap_or_default();
-    temporary_credentials(["AccessKeyId", "SecretAccessKey", "Token"].map(|name| json[name].as_str()))
-}
-
-fn temporary_credentials(parts: [Option<&str>; 3]) -> Result<Credentials, String> {
-    let [Some(key), Some(secret), Some(token)] = parts else {
-        return Err("the response has no keys".to_owned());
-    };
-    Ok(Credentials::new_with_token(key, secret, token))
-}
-
-async fn fetch_text(request: RequestBuilder) -> Result<String, String> {
-    let response = request.timeout(CREDENTIALS_TIMEOUT).send().await.map_err(describe)?;
-    let (url, status) = (response.url().clone(), response.status());
-    if let Some(redirect) = describe_redirect(status, response.headers()) {
-        return Err(format!("{url} {redirect}"));
+impl HttpSend for Host {
+    async fn http_send(&self, request: http::Request<Bytes>) -> reqsign_core::Result<http::Response<Bytes>> {
+        let failed = |error| reqsign_core::Error::unexpected(describe(error));
+        let mut request = reqwest::Request::try_from(request).map_err(failed)?;
+        *request.timeout_mut() = Some(CREDENTIALS_TIMEOUT);
+        let builder = client_builder(request.url().scheme() == "https");
+        let builder = if matches!(self, Self::Local) { builder.no_proxy() } else { builder };
+        let response = builder.build().map_err(failed)?.execute(request).await.map_err(failed)?;
+        if let Some(redirect) = describe_redirect(response.status(), response.headers()) {
+            return Err(reqsign_core::Error::unexpected(format!("{} {redirect}", response.url())));
+        }
+        Ok(http::Response::builder()
+            .status(response.status())
+            .body(response.bytes().await.map_err(failed)?)?)
     }
-    let text = response.text().await.map_err(|error| error_chain(&error))?;
-    match status.is_success() {
-        true => Ok(text),
-        false => Err(format!("{url} responded {status} {}", element(&text, "Code").unwrap_or_default())),
+}
+
+/// Reads a token, also from a file with a byte order mark.
+#[derive(Debug)]
+struct TokenFile;
+
+impl FileRead for TokenFile {
+    async fn file_read(&self, path: &str) -> reqsign_core::Result<Vec<u8>> {
+        let text = text_file::read(Path::new(path));
+        Ok(text.map_err(|error| reqsign_core::Error::config_invalid(format!("{path}: {error}")))?.into())
     }
 }

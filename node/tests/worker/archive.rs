@@ -76,19 +76,33 @@ fn a_bucket_without_credentials_is_an_error_before_work_is_leased() {
 /// Starts a bucket that answers its first upload with a timeout, and the services for temporary credentials. `deploy/tests`
 /// has a real bucket.
 fn amazon() -> Service {
+    const END: &str = "2100-01-01T00:00:00Z";
     let is_first = AtomicBool::new(true);
     Service::start(move |request| {
         let has = |name: &str, value: &str| request.header(name).as_deref() == Some(value);
-        let keys = |key: &str| json!({"AccessKeyId": key, "SecretAccessKey": "s", "Token": "t"}).to_string();
+        let keys = |key: &str| {
+            json!({"AccessKeyId": key, "SecretAccessKey": "s", "Token": "t", "Expiration": END, "Code": "Success"}).to_string()
+        };
         let (status, body) = match request.path.as_str() {
-            "/sts" if request.text.ends_with("WebIdentityToken=from-file") => {
-                (200, "<AccessKeyId>web</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>".into())
-            }
+            "/sts/" if request.text.contains("&WebIdentityToken=from-file&") => (
+                200,
+                format!(
+                    "<Response><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>web</AccessKeyId>\
+                 <SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>{END}</Expiration>\
+                 </Credentials></AssumeRoleWithWebIdentityResult></Response>"
+                ),
+            ),
             "/pod" if has("authorization", "from-file") => (200, keys("pod")),
             "/latest/api/token" => (200, "session".into()),
             "/latest/meta-data/iam/security-credentials/" => (200, "role".into()),
-            "/latest/meta-data/iam/security-credentials/role" if has("x-aws-ec2-metadata-token", "session") => (200, keys("ec2")),
-            _ if is_first.swap(false, Ordering::Relaxed) => (400, "<Error><Code>RequestTimeout</Code></Error>".into()),
+            "/latest/meta-data/iam/security-credentials/role"
+                if has("x-aws-ec2-metadata-token", "session") =>
+            {
+                (200, keys("ec2"))
+            }
+            _ if is_first.swap(false, Ordering::Relaxed) => {
+                (400, "<Error><Code>RequestTimeout</Code></Error>".into())
+            }
             _ => (200, String::new()),
         };
         ScriptedResponse { status, headers: Vec::new(), body }
@@ -164,6 +178,6 @@ fn the_endpoint_of_a_service_wins_over_the_general_one() {
         let mut paths: Vec<_> = amazon.requests().into_iter().map(|request| request.path).collect();
         paths.sort();
         paths.dedup();
-        assert_eq!(paths, [format!("/s3/logs/{FIRST}"), "/sts".to_owned()], "{endpoints}");
+        assert_eq!(paths, [format!("/s3/logs/{FIRST}"), "/sts/".to_owned()], "{endpoints}");
     }
 }
