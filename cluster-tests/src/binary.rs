@@ -8,6 +8,8 @@ use std::process::{Command, Output};
 use std::sync::OnceLock;
 use std::time::SystemTime;
 
+use crate::process::clean_command;
+
 /// The environment variable that selects another binary to test.
 const CHOSEN: &str = "CAMPANILE_BINARY";
 
@@ -42,11 +44,7 @@ pub fn campanile(arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Comm
 
 /// Returns the same command for another binary.
 pub fn command(binary: &Path, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
-    let mut command = Command::new(binary);
-    let ours = std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CAMPANILE_"));
-    ours.for_each(|(name, _)| {
-        command.env_remove(name);
-    });
+    let mut command = clean_command(binary);
     command.args(arguments);
     command
 }

@@ -19,11 +19,11 @@ pub mod frozen_program;
 pub mod history_checker;
 pub mod ledger_reader;
 pub mod nemesis;
-pub mod process;
 pub mod receiver;
 pub mod schedule_fixtures;
 pub mod slow_disk;
 pub mod stream_readers;
 pub mod verify_command;
-pub mod wait;
 pub mod workers;
+
+pub use campanile_testkit::{process, wait};

@@ -2,8 +2,7 @@
 //! leader is killed.
 
 use std::fs;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use campanile_api::cluster::Cluster;
 use campanile_cli::ExitStatus;
@@ -11,13 +10,16 @@ use campanile_core::cron::parse_timestamp;
 use campanile_core::time::{Span, Timestamp};
 use campanile_server::clock::Clock;
 use campanile_testkit::ports::free_address;
+use campanile_testkit::process::Process;
+use campanile_testkit::wait::blocking::wait_for;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::cli::real_node::Process;
+use crate::cli::real_node::start_in;
 use crate::cli_support::{cli, cli_reading};
 
 const SECOND: Span = Span::from_secs(1);
+const WITHIN: Duration = Duration::from_secs(180);
 
 struct Node {
     url: String,
@@ -47,20 +49,9 @@ fn start_nodes(folder: &TempDir) -> Vec<Node> {
             "data_dir = 'node-{number}'\napi.listen = '{api}'\npeer.listen = '{peer}'\ncluster.peers = {peers:?}\n"
         );
         fs::write(folder.path().join(&file), settings).unwrap();
-        Node { url: format!("http://{api}"), _process: Process::start(["serve", "--config", &file], folder) }
+        Node { url: format!("http://{api}"), _process: start_in(["serve", "--config", &file], folder) }
     };
     peers.iter().enumerate().map(start).collect()
-}
-
-fn wait_for<T>(what: &str, check: impl Fn() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(found) = check() {
-            return found;
-        }
-        assert!(started.elapsed() < Duration::from_secs(180), "still waiting for {what}");
-        sleep(Duration::from_millis(100));
-    }
 }
 
 #[test]
@@ -74,7 +65,7 @@ fn each_scheduled_time_runs_once_although_the_leader_is_killed() {
         ran.out
     };
     run(&["health", "--wait", "2m"], "");
-    let _worker = Process::start(["worker", "--endpoint", &endpoints], &folder);
+    let _worker = start_in(["worker", "--endpoint", &endpoints], &folder);
 
     // The job itself records its runs, so the test does not rely on what the cluster reports about them.
     let record = folder.path().join("runs");
@@ -87,15 +78,15 @@ fn each_scheduled_time_runs_once_although_the_leader_is_killed() {
         "target": {"command": {"run": format!("echo $CAMPANILE_SCHEDULED_AT >> '{}'", record.display())}},
     });
     run(&["schedule", "put", "-f", "-"], &schedule.to_string());
-    wait_for("runs before the kill", || (runs().len() >= 2).then_some(()));
+    wait_for("runs before the kill", WITHIN, || (runs().len() >= 2).then_some(()));
 
-    let leader = wait_for("a leader", || nodes.iter().position(Node::is_leader));
+    let leader = wait_for("a leader", WITHIN, || nodes.iter().position(Node::is_leader));
     drop(nodes.remove(leader));
     let killed_at = Clock::system().now();
-    wait_for("runs after the kill", || runs().into_iter().filter(|at| *at > killed_at).nth(2));
+    wait_for("runs after the kill", WITHIN, || runs().into_iter().filter(|at| *at > killed_at).nth(2));
 
     run(&["schedule", "pause", "job"], "");
-    wait_for("the end of all runs", || nodes.iter().all(Node::is_idle).then_some(()));
+    wait_for("the end of all runs", WITHIN, || nodes.iter().all(Node::is_idle).then_some(()));
     let stored: Value = serde_json::from_str(&run(&["schedule", "get", "job", "-o", "json"], "")).unwrap();
     let created_at = parse_timestamp(stored["created_at"].as_str().unwrap()).unwrap();
     let mut runs = runs();

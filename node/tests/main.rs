@@ -8,7 +8,6 @@ mod failover;
 mod reference;
 
 // Shared by the suites.
-mod family;
 #[allow(dead_code, reason = "processes.rs uses other parts")]
 mod serve_support;
 

@@ -9,6 +9,5 @@ mod worker;
 #[allow(dead_code)]
 #[path = "../cli/tests/cli_support/mod.rs"]
 mod cli_support;
-mod family;
 #[allow(dead_code)]
 mod serve_support;

@@ -1,12 +1,16 @@
-//! Helpers for the tests of several crates. They use no crate of the product, so an edit of it never rebuilds them.
+//! Helpers for the tests of several crates. Of the product they use only `core`, so other edits never rebuild them.
 
 #![allow(clippy::unwrap_used)]
 
 pub mod files;
 pub mod fixed_delay;
 pub mod ports;
+#[cfg(feature = "io")]
+pub mod process;
 pub mod rate;
 pub mod seed;
 pub mod stopwatch;
 #[cfg(feature = "tls")]
 pub mod tls;
+#[cfg(feature = "io")]
+pub mod wait;

@@ -1,11 +1,10 @@
 //! Tests imported lines with a real node, and with the worker that the import suggests.
 
-use std::time::{Duration, Instant};
-
 use campanile_cli::ExitStatus;
+use campanile_testkit::wait::blocking::until;
 use serde_json::{Value, json};
 
-use crate::cli::real_node::{Process, RealNode};
+use crate::cli::real_node::{RealNode, start_in};
 use crate::cli_support::cli_reading;
 
 #[test]
@@ -16,12 +15,8 @@ fn with_the_suggested_worker_a_hanging_line_does_not_block_the_others() {
                    # campanile: seconds\n* * * * * * [ $(cat hung | wc -l) -lt 3 ] || touch ran\n";
     let imported = cli_reading(&["import", "crontab", "-", "--apply", "--endpoint", &node.url], crontab);
     let suggested = imported.err.lines().last().unwrap().strip_prefix("  campanile ").unwrap();
-    let _worker = Process::start(suggested.split(' ').chain(["--endpoint", &node.url]), &node.folder);
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !node.folder.path().join("ran").exists() {
-        assert!(Instant::now() < deadline, "the second line did not run");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let _worker = start_in(suggested.split(' ').chain(["--endpoint", &node.url]), &node.folder);
+    until(|| node.folder.path().join("ran").exists());
 }
 
 #[test]
@@ -153,7 +148,7 @@ fn an_imported_service_runs_with_the_values_and_arguments_of_systemd() {
         format!("# /lib/a@b.timer\n[Timer]\nOnCalendar=yearly\n\n# /lib/a@.service\n[Service]\n{service}\n");
     let imported = cli_reading(&args, &units);
     assert_eq!(imported.out, "created default/a-b\n", "{}", imported.err);
-    let _worker = Process::start(["worker", "--endpoint", &node.url], &node.folder);
+    let _worker = start_in(["worker", "--endpoint", &node.url], &node.folder);
     node.run(&["schedule", "trigger", "a-b", "--wait"]);
     assert_eq!(node.run(&["logs", "a-b"]).out, "[pa$word7&`id`][--exclude][a b][host*]pruned\n");
 }

@@ -1,33 +1,20 @@
 //! Runs the real binary as a node or a worker.
 
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use campanile_cli::ExitStatus;
 use campanile_testkit::ports::free_address;
+use campanile_testkit::process::Process;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cli_support::{CommandOutput, cli};
-use crate::family;
 
-/// A process of `campanile` that is killed with its descendants when it is dropped.
-pub(crate) struct Process(Child, TempDir);
-
-impl Process {
-    pub(crate) fn start<'a>(args: impl IntoIterator<Item = &'a str>, home: &TempDir) -> Self {
-        let (mut command, state) = (Command::new(env!("CARGO_BIN_EXE_campanile")), TempDir::new().unwrap());
-        command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", home.path()).current_dir(home.path());
-        command.env(family::STATE, state.path()).args(args);
-        Self(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap(), state)
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        family::kill(self.1.path());
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Starts `campanile` in the folder `home`, without the environment of the test.
+pub(crate) fn start_in<'a>(args: impl IntoIterator<Item = &'a str>, home: &TempDir) -> Process {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_campanile"));
+    command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", home.path()).current_dir(home.path());
+    Process::silent(command.args(args))
 }
 
 /// A node without tokens. It ends when it is dropped.
@@ -40,7 +27,7 @@ pub(crate) struct RealNode {
 impl RealNode {
     pub(crate) fn start() -> Self {
         let (folder, address) = (tempfile::tempdir().unwrap(), free_address().to_string());
-        let process = Process::start(["serve", "--dev", "--listen", &address, "--data-dir", "data"], &folder);
+        let process = start_in(["serve", "--dev", "--listen", &address, "--data-dir", "data"], &folder);
         let node = Self { url: format!("http://{address}"), _process: process, folder };
         node.run(&["health", "--wait", "60s"]);
         node

@@ -3,14 +3,16 @@
 
 use std::fs;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use campanile_cli::ExitStatus;
 use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Options};
+use campanile_testkit::process::Process;
 use campanile_testkit::seed::Seed;
+use campanile_testkit::wait::blocking::wait_for;
 use serde_json::{Value, json};
 
-use crate::cli::real_node::{Process, RealNode};
+use crate::cli::real_node::{RealNode, start_in};
 use crate::cli_support::{Node, cli_reading, json_response};
 
 const WITHIN: Duration = Duration::from_secs(120);
@@ -25,19 +27,8 @@ fn send(node: &RealNode, request: &ApiRequest) -> Value {
     })
 }
 
-fn wait_for<T>(what: &str, found: impl Fn() -> Option<T>) -> T {
-    let deadline = Instant::now() + WITHIN;
-    loop {
-        if let Some(found) = found() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "waited too long for {what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
-}
-
 fn worker(node: &RealNode) -> Process {
-    Process::start(["worker", "--endpoint", &node.url], &node.folder)
+    start_in(["worker", "--endpoint", &node.url], &node.folder)
 }
 
 /// Stores a secret with the command line, and returns its messages.
@@ -56,7 +47,7 @@ fn trigger(node: &RealNode, name: &str, mut definition: Value) {
 
 /// Waits for the end of the triggered firing of a schedule. Returns its output and its error.
 fn result(node: &RealNode, name: &str) -> (String, String) {
-    let (id, attempt) = wait_for(name, || {
+    let (id, attempt) = wait_for(name, WITHIN, || {
         let firings = send(node, &ApiRequest::get(format!("/v1/schedules/default/{name}/firings")));
         let id =
             firings["items"].as_array()?.iter().find(|firing| firing["kind"] == "manual")?["id"].as_str()?;
@@ -225,8 +216,9 @@ fn generated_secrets_are_not_readable_in_logs_messages_or_the_ledger() {
     trigger(&node, "split", split);
     assert_eq!(result(&node, "split"), (masked, "exit code 1".to_owned()));
 
-    let requests =
-        wait_for("two follow-ups and a message", || Some(inbox.requests()).filter(|all| all.len() >= 3));
+    let requests = wait_for("two follow-ups and a message", WITHIN, || {
+        Some(inbox.requests()).filter(|all| all.len() >= 3)
+    });
     let messages: String = requests.iter().map(|request| texts(&request.body)).collect();
     let ledger = texts(&send(&node, &ApiRequest::get("/v1/ledger").query("limit", &1_000)));
     for text in [messages, ledger] {

@@ -1,11 +1,10 @@
 //! Tests that commands answer the question first, and leave internal details to `-o wide`.
 
-use std::time::{Duration, Instant};
-
 use campanile_cli::ExitStatus;
+use campanile_testkit::wait::{TIMEOUT, blocking::poll_until};
 use serde_json::{Value, json};
 
-use super::real_node::{Process, RealNode};
+use super::real_node::{RealNode, start_in};
 use crate::cli_support::{Node, cli, cli_at_terminal, cli_in_zone, firing, json_response};
 
 #[test]
@@ -27,7 +26,7 @@ fn create_says_when_the_job_runs_and_what_that_is_in_local_time() {
 #[test]
 fn explain_prints_the_result_the_reason_and_the_next_command() {
     let node = RealNode::start();
-    let _worker = Process::start(["worker", "--endpoint", &node.url], &node.folder);
+    let _worker = start_in(["worker", "--endpoint", &node.url], &node.folder);
     // The error has the form of sentences that the summary leaves out.
     let error = "error: no lock. Db1: the primary decided it. 5s passed until we gave up";
     node.run(&["schedule", "create", "a", "--manual", "--command", &format!("echo '{error}' >&2; exit 2")]);
@@ -68,15 +67,13 @@ fn output_of(node: &RealNode, line: &str) -> String {
 
 /// Repeats a command until its output contains `expected`, and returns that output.
 fn output_with(node: &RealNode, line: &str, expected: &str) -> String {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let output = output_of(node, line);
-        if output.contains(expected) {
-            return output;
-        }
-        assert!(Instant::now() < deadline, "{line}: no {expected:?} in {output}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let mut output = String::new();
+    poll_until(TIMEOUT, || {
+        output = output_of(node, line);
+        output.find(expected)
+    });
+    assert!(output.contains(expected), "{line}: no {expected:?} in {output}");
+    output
 }
 
 /// The summary recognizes these sentences by their words, so this test fails if the node changes them.
@@ -120,7 +117,7 @@ fn explain_keeps_the_whole_note_of_a_pause() {
 #[test]
 fn explain_says_first_what_a_schedule_with_after_waits_for() {
     let node = RealNode::start();
-    let _worker = Process::start(["worker", "--endpoint", &node.url], &node.folder);
+    let _worker = start_in(["worker", "--endpoint", &node.url], &node.folder);
     output_of(&node, "schedule create a --manual --command true");
     output_of(&node, "schedule create b --manual --command true");
     // The period does not end while the test runs, as a day would at midnight.

@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use campanile_client::app::{App, Definition, Overlap, ScheduleFilter, State};
 use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Error, Options, OutputRange};
 use campanile_testkit::ports::free_port;
+use campanile_testkit::wait::until;
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -39,15 +40,6 @@ async fn start_node(port: u16) -> (Running, TempDir) {
 
 async fn in_time<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, work).await.expect("it ends in time")
-}
-
-async fn until(is_reached: impl Fn() -> bool) {
-    in_time(async {
-        while !is_reached() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
 }
 
 /// Returns an application with a job for each name.

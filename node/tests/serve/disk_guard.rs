@@ -2,14 +2,13 @@
 
 use std::fs;
 use std::net::TcpStream;
-use std::process::Stdio;
-use std::time::{Duration, Instant};
 
 use campanile_testkit::ports::free_port;
+use campanile_testkit::process::Process;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::serve_support::{Running, config, get, send, serve};
+use crate::serve_support::{config, get, send, serve};
 
 #[test]
 fn a_node_with_too_little_disk_space_is_not_ready_and_refuses_writes_but_not_deletes() {
@@ -19,20 +18,12 @@ fn a_node_with_too_little_disk_space_is_not_ready_and_refuses_writes_but_not_del
     // No disk has a pebibyte of free space.
     let limit = "[watchdog]\nmin_free_disk = \"1048576GiB\"\n";
     fs::write(&path, fs::read_to_string(&path).unwrap() + limit).unwrap();
-    let mut node = Running(serve(&path).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while TcpStream::connect(("127.0.0.1", api)).is_err()
-        || !get(api, "/readyz").contains("watchdog.min_free_disk is 1073741824 MiB: no schedules run")
-    {
-        assert!(node.0.try_wait().unwrap().is_none(), "the node ended");
-        assert!(Instant::now() < deadline, "the node does not check its disk: {}", get(api, "/readyz"));
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    // Workers can still report their results.
-    while get(api, "/readyz?for=clients") != "ok\n" {
-        assert!(Instant::now() < deadline, "{}", get(api, "/readyz?for=clients"));
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let mut node = Process::silent(&mut serve(&path));
+    node.run_until("the node checks its disk", || {
+        TcpStream::connect(("127.0.0.1", api)).is_ok()
+            && get(api, "/readyz").contains("watchdog.min_free_disk is 1073741824 MiB: no schedules run")
+    });
+    node.run_until("workers can report their results", || get(api, "/readyz?for=clients") == "ok\n");
     let schedule = json!({
         "specs": [{"cron": "0 0 1 1 *"}],
         "target": {"webhook": {"url": "https://jobs.internal/run"}},

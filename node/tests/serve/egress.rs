@@ -5,20 +5,20 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Output;
 
 use campanile_testkit::ports::free_port;
+use campanile_testkit::process::Process;
 use tempfile::TempDir;
 
-use crate::serve_support::{Running, campanile};
+use crate::serve_support::campanile;
 
 const TOKEN: &str = "token-of-an-administrator";
 const SECRET: &str = "secret-between-the-nodes";
 
 /// A node that runs until it is dropped.
 struct Node {
-    process: Running,
+    process: Option<Process>,
     dir: TempDir,
     api: u16,
     peer: u16,
@@ -31,13 +31,10 @@ impl Node {
         let config = configuration(dir.path(), api, peer);
         let mut serve = campanile();
         serve.args(["serve", "--log", "error", "--config"]).arg(config);
-        let process = Running(serve.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-        let mut node = Self { process, dir, api, peer };
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !node.run(&["health"]).status.success() {
-            assert!(node.process.0.try_wait().unwrap().is_none(), "the node ended");
-            assert!(Instant::now() < deadline, "the node is not ready in time");
-        }
+        let mut process = Process::silent(&mut serve);
+        let mut node = Self { process: None, dir, api, peer };
+        process.run_until("the node is ready", || node.run(&["health"]).status.success());
+        node.process = Some(process);
         node
     }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use campanile_testkit::ports::free_port;
 use tempfile::TempDir;
@@ -103,7 +103,6 @@ fn a_node_exits_with_code_0_after_sigterm() {
     let dir = TempDir::new().unwrap();
     let api = free_port();
     let mut node = Running::start(&config(dir.path(), &dir.path().join("data"), api, free_port()), api);
-    let signal = Command::new("kill").args(["-TERM", &node.0.id().to_string()]).status().unwrap();
-    assert!(signal.success());
-    assert_eq!(node.0.wait().unwrap().code(), Some(0));
+    node.0.terminate();
+    assert_eq!(node.0.child.wait().unwrap().code(), Some(0));
 }

@@ -7,11 +7,11 @@ mod workers;
 
 use std::path::PathBuf;
 use std::process::Output;
-use std::time::{Duration, Instant};
 
 use campanile_core::cron::timestamp_text;
 use campanile_core::time::Span;
 use campanile_server::clock::Clock;
+use campanile_testkit::wait::blocking::until;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -19,7 +19,6 @@ use crate::cli_support::{Node as Receiver, json_response};
 use crate::serve_support::{Running, campanile, config, send, serve};
 use campanile_testkit::ports::free_port;
 use mail_server::MailServer;
-use workers::until;
 
 /// The port of the node, its configuration, and everything that it calls.
 struct Fixture {
@@ -82,11 +81,7 @@ impl Fixture {
 
     /// Waits until both channels have received a message.
     fn wait_for_messages(&self) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while self.slack().is_empty() || self.mail.received().is_empty() {
-            assert!(Instant::now() < deadline, "no messages arrived in time");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        until(|| !self.slack().is_empty() && !self.mail.received().is_empty());
     }
 }
 

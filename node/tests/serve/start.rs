@@ -2,9 +2,9 @@
 
 use std::fs;
 use std::net::TcpStream;
-use std::process::{Command, Stdio};
 
 use campanile_testkit::ports::free_port;
+use campanile_testkit::process::Process;
 use campanile_testkit::tls::TestCa;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -18,11 +18,8 @@ fn a_node_that_waits_for_other_founders_answers_health_checks_and_stops_on_reque
     let path = config(dir.path(), &dir.path().join("data"), api, peer);
     let peers = format!("[cluster]\npeers = [\"127.0.0.1:{peer}\", \"127.0.0.2:1\", \"127.0.0.3:1\"]\n");
     fs::write(&path, fs::read_to_string(&path).unwrap() + &peers).unwrap();
-    let mut node = Running(serve(&path).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-    while TcpStream::connect(("127.0.0.1", api)).is_err() {
-        assert!(node.0.try_wait().unwrap().is_none(), "the node ended");
-        std::thread::yield_now();
-    }
+    let mut node = Process::silent(&mut serve(&path));
+    node.run_until("the node listens", || TcpStream::connect(("127.0.0.1", api)).is_ok());
     assert_eq!(get(api, "/livez"), "ok\n");
     for path in ["/readyz", "/v1/schedules"] {
         let problem: Value = serde_json::from_str(&get(api, path)).unwrap();
@@ -30,9 +27,8 @@ fn a_node_that_waits_for_other_founders_answers_health_checks_and_stops_on_reque
         let detail = problem["detail"].as_str().unwrap();
         assert!(detail.contains("(127.0.0.2:1, 127.0.0.3:1)"), "{detail}");
     }
-    let signal = Command::new("kill").args(["-TERM", &node.0.id().to_string()]).status().unwrap();
-    assert!(signal.success());
-    assert_eq!(node.0.wait().unwrap().code(), Some(0));
+    node.terminate();
+    assert_eq!(node.child.wait().unwrap().code(), Some(0));
 }
 
 #[tokio::test]

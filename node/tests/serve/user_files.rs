@@ -10,6 +10,7 @@ use campanile_server::config::{ServeArgs, load_from};
 use campanile_testkit::ports::free_port;
 use campanile_testkit::seed::Seed;
 use campanile_testkit::tls::TestCa;
+use campanile_testkit::wait::{TIMEOUT, blocking::wait_for};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, RngSeed, TestRunner};
@@ -116,16 +117,8 @@ fn any_payload_arrives_after_apply_from_yaml_an_export_and_a_second_apply() {
     (0..count).for_each(|n| drop(second.done(&["schedule", "trigger", &format!("p{n}")])));
     second.done(&["schedule", "trigger", "p0", "--wait"]);
     for (n, payload) in payloads.iter().enumerate() {
-        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-        let arrived = loop {
-            if let Some(request) =
-                receiver.requests().into_iter().find(|request| request.path == format!("/{n}"))
-            {
-                break request;
-            }
-            assert!(std::time::Instant::now() < deadline, "p{n} has not arrived");
-            std::thread::yield_now();
-        };
+        let path = format!("/{n}");
+        let arrived = wait_for(&path, TIMEOUT, || receiver.requests().into_iter().find(|it| it.path == path));
         assert_eq!(arrived.text, if payload.is_null() { String::new() } else { payload.to_string() }, "p{n}");
     }
 }

@@ -2,21 +2,16 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 
 use campanile_core::format::FormatVersion;
+use campanile_testkit::process::{Process, clean_command};
 use campanile_testkit::tls::TestCa;
 use serde_json::Value;
 
 /// Returns the binary, without the developer's environment variables.
 pub(crate) fn binary() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_campanile"));
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CAMPANILE_"))
-    {
-        command.env_remove(name);
-    }
-    command
+    clean_command(env!("CARGO_BIN_EXE_campanile"))
 }
 
 /// Like [`binary`], without input and with pipes for the output.
@@ -56,7 +51,7 @@ pub(crate) fn serve(config: &Path) -> Command {
 }
 
 /// A node that runs until it is dropped.
-pub(crate) struct Running(pub(crate) Child);
+pub(crate) struct Running(pub(crate) Process);
 
 impl Running {
     pub(crate) fn start(config: &Path, api: u16) -> Self {
@@ -65,21 +60,9 @@ impl Running {
 
     /// Starts a node with this command line.
     pub(crate) fn spawn(mut command: Command, api: u16) -> Self {
-        let mut node = Self(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !is_ready(api) || !has_newest_format(api) {
-            assert!(node.0.try_wait().unwrap().is_none(), "the node ended");
-            assert!(Instant::now() < deadline, "the node is not ready in time");
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        node
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        let mut node = Process::silent(&mut command);
+        node.run_until("the node is ready", || is_ready(api) && has_newest_format(api));
+        Self(node)
     }
 }
 

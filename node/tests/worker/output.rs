@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use campanile_client::worker::{Job, Outcome, WorkerStats};
+use campanile_testkit::wait::until;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
@@ -37,12 +38,7 @@ fn uploaded(node: &Node) -> Option<String> {
 
 /// Waits until a node has received output.
 async fn wait_for_upload(node: &Node, text: &str) {
-    let uploaded = async {
-        while uploaded(node).as_deref() != Some(text) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(super::fake::TIMEOUT, uploaded).await.unwrap();
+    until(|| uploaded(node).as_deref() == Some(text)).await;
 }
 
 #[tokio::test]

@@ -3,22 +3,20 @@
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
 
+use campanile_testkit::process;
+use campanile_testkit::wait::blocking::poll_until;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::fake::{Queue, TIMEOUT};
 use super::node::Node;
-use crate::family::{self, STATE};
 use crate::serve_support::binary;
 
 pub(crate) struct Process {
-    child: Child,
-    /// Has the default spool. Its name in the environment marks all processes of this worker.
-    state: TempDir,
+    inner: process::Process,
     out: Option<JoinHandle<String>>,
     err: Option<JoinHandle<String>>,
 }
@@ -59,25 +57,23 @@ impl Process {
 
     /// Starts a worker whose standard output and standard error nobody reads.
     pub(crate) fn unread(mut line: Command) -> Self {
-        let state = tempfile::tempdir().unwrap();
-        line.env(STATE, state.path()).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        Self { child: line.spawn().unwrap(), state, out: None, err: None }
+        line.stdout(Stdio::piped()).stderr(Stdio::piped());
+        Self { inner: process::Process::spawn(&mut line), out: None, err: None }
     }
 
     /// Starts a process whose standard error can be read in a file while it runs.
     pub(crate) fn logging_to(mut line: Command, log: &Path) -> Self {
-        let state = tempfile::tempdir().unwrap();
-        line.env(STATE, state.path()).stdin(Stdio::null()).stdout(Stdio::null());
-        Self { child: line.stderr(File::create(log).unwrap()).spawn().unwrap(), state, out: None, err: None }
+        line.stdout(Stdio::null()).stderr(File::create(log).unwrap());
+        Self { inner: process::Process::spawn(&mut line), out: None, err: None }
     }
 
     pub(crate) fn read_output(&mut self) {
-        self.out = self.child.stdout.take().map(drain);
-        self.err = self.child.stderr.take().map(drain);
+        self.out = self.inner.child.stdout.take().map(drain);
+        self.err = self.inner.child.stderr.take().map(drain);
     }
 
     pub(crate) fn pid(&self) -> String {
-        self.child.id().to_string()
+        self.inner.child.id().to_string()
     }
 
     pub(crate) fn signal(&self, name: &str) {
@@ -87,34 +83,30 @@ impl Process {
     /// Waits until the worker has ended, but not for its supervisors. Returns its exit code.
     #[track_caller]
     pub(crate) fn exited(&mut self) -> Option<i32> {
-        assert!(wait_for(|| self.child.try_wait().unwrap().is_some()), "the worker does not end");
-        self.child.wait().unwrap().code()
+        poll_until(TIMEOUT, || self.inner.child.try_wait().unwrap()).expect("the worker ends").code()
     }
 
     /// Returns the ids of the worker and of all processes that it has started.
     pub(crate) fn all(&self) -> Vec<String> {
-        family::members(self.state.path())
+        self.inner.family().iter().map(i32::to_string).collect()
     }
 
     /// Kills the worker with all its processes, as the loss of a machine does.
     pub(crate) fn kill_all(&mut self) {
-        family::kill(self.state.path());
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.inner.kill_family();
     }
 
     /// Waits until the process has ended.
     #[track_caller]
     pub(crate) fn ended(mut self) -> Ended {
-        let mut code = None;
-        let ended = wait_for(|| self.child.try_wait().unwrap().map(|status| code = status.code()).is_some());
-        if !ended {
+        let status = poll_until(TIMEOUT, || self.inner.child.try_wait().unwrap());
+        if status.is_none() {
             self.kill_all();
         }
         let read = |stream: Option<JoinHandle<String>>| stream.map(|all| all.join().unwrap()).unwrap();
         let (out, err) = (read(self.out.take()), read(self.err.take()));
-        assert!(ended, "the worker does not end\n{err}");
-        Ended { code, out, err }
+        let Some(status) = status else { panic!("the worker does not end\n{err}") };
+        Ended { code: status.code(), out, err }
     }
 
     /// Asks the worker to finish its work, and waits until it has ended.
@@ -122,12 +114,6 @@ impl Process {
     pub(crate) fn stopped(self) -> Ended {
         self.signal("TERM");
         self.ended()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill_all();
     }
 }
 
@@ -201,14 +187,7 @@ fn drain(mut stream: impl Read + Send + 'static) -> JoinHandle<String> {
 
 /// Waits until `condition` returns true, or until the timeout.
 pub(crate) fn wait_for(mut condition: impl FnMut() -> bool) -> bool {
-    let started = Instant::now();
-    while !condition() {
-        if started.elapsed() > TIMEOUT {
-            return false;
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    true
+    poll_until(TIMEOUT, || condition().then_some(())).is_some()
 }
 
 /// Returns true if a process is running. A zombie process is not. All threads count, because the sockets of a killed

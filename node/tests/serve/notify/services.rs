@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use campanile_testkit::tls::TestCa;
+use campanile_testkit::wait::blocking::until;
 use rustls::{ServerConnection, StreamOwned};
 use serde_json::json;
 
@@ -16,14 +17,6 @@ impl Fixture {
         let text = std::fs::read_to_string(&self.config).unwrap();
         assert!(text.contains(old), "{text}");
         std::fs::write(&self.config, text.replace(old, new)).unwrap();
-    }
-}
-
-fn until(condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !condition() {
-        assert!(Instant::now() < deadline, "it did not happen in time");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }
 

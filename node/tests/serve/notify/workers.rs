@@ -1,8 +1,9 @@
 //! Tests the alerts about real workers that are missing or stopped. The node reports after 6 seconds, not after 60.
 
 use std::process::{Child, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use campanile_testkit::wait::blocking::until;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -13,6 +14,7 @@ const SPEEDUP: u32 = 100;
 /// Longer than a check of the leader, and than the interval between two alerts.
 const SILENCE: Duration = Duration::from_secs(5);
 
+/// A worker that is killed when it is dropped. Unlike a `Process`, it leaves its jobs running.
 pub(super) struct Worker(Child, #[expect(dead_code, reason = "removes the spool")] TempDir);
 
 impl Drop for Worker {
@@ -56,15 +58,6 @@ impl Fixture {
         until(|| self.json_lines(&["worker", "ls"]).len() == count);
         // The leader checks twice a second.
         std::thread::sleep(Duration::from_secs(2));
-    }
-}
-
-#[track_caller]
-pub(super) fn until(condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !condition() {
-        assert!(Instant::now() < deadline, "not in time");
-        std::thread::sleep(Duration::from_millis(200));
     }
 }
 
