@@ -66,7 +66,7 @@ async fn sdk_worker_survives_a_node_failure() {
 #[tokio::test(flavor = "multi_thread")]
 async fn example_receiver_verifies_signatures() {
     let folder = tempfile::tempdir().unwrap();
-    let capture = Capture::start().await;
+    let capture = Capture::start();
     let cluster = Cluster::start(Options::new(Seed::from_environment())).await;
     let api = cluster.api(1);
     put_secret(&api, FIRST_SECRET).await;

@@ -8,6 +8,8 @@ pub mod ports;
 #[cfg(feature = "io")]
 pub mod process;
 pub mod rate;
+#[cfg(feature = "io")]
+pub mod receiver;
 pub mod seed;
 pub mod stopwatch;
 #[cfg(feature = "tls")]

@@ -1,25 +1,21 @@
 //! The cluster reports its own problems and their ends, and `campanile status` shows them.
 
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::routing::post;
-use axum::{Json, Router};
 use campanile_cluster_tests::binary::{campanile, run_to_end};
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::receiver::Receiver;
 use campanile_cluster_tests::wait::poll_until;
+use campanile_testkit::receiver::Receiver as Inbox;
 use campanile_testkit::seed::Seed;
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
 
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// A cluster with one job that works, and with a recipient.
 pub(super) struct Site {
     pub(super) cluster: Cluster,
-    /// Each event as `schedule kind: reason`.
-    events: Arc<Mutex<Vec<String>>>,
+    inbox: Inbox,
     _receiver: Receiver,
 }
 
@@ -34,7 +30,7 @@ async fn a_lost_leader_is_reported_and_a_job_that_works_is_not() {
     site.cluster.spawn(leader);
     site.wait_for_event("cluster_recovered", &lost).await;
     site.status(0, "Nothing needs attention").await;
-    let events = site.events.lock().unwrap().clone();
+    let events = site.events();
     assert!(events.iter().all(|event| event.starts_with("campanile/cluster")), "{events:#?}");
 
     site.cluster.kill(2);
@@ -94,7 +90,7 @@ async fn a_clock_that_stops_all_jobs_is_one_problem_of_the_cluster() {
         site.cluster.set_both_clocks(1, days * 86_400_000);
         site.wait_for_event("cluster_problem", "no jobs run").await;
         site.wait_for_event("cluster_problem", "node 1 is not ready").await;
-        let events = site.events.lock().unwrap().clone();
+        let events = site.events();
         assert!(events.iter().all(|event| event.starts_with("campanile/cluster")), "{events:#?}");
     }
 }
@@ -108,22 +104,22 @@ impl Site {
             ..Options::new(Seed::from_environment())
         };
         let (receiver, cluster) = (Receiver::start().await, Cluster::start(options).await);
-        let (events, listener) =
-            (Arc::<Mutex<Vec<String>>>::default(), TcpListener::bind("127.0.0.1:0").await.unwrap());
-        let (recipient, seen) =
-            (json!({ "webhook": format!("http://{}/", listener.local_addr().unwrap()) }), events.clone());
-        let record = move |Json(message): Json<Value>| async move {
-            let line =
-                |it: &Value| format!("{} {}: {}", it["schedule"], it["kind"], it["reason"]).replace('"', "");
-            seen.lock().unwrap().extend(message["events"].as_array().unwrap().iter().map(line));
-        };
-        tokio::spawn(axum::serve(listener, Router::new().route("/", post(record))).into_future());
+        let inbox = Inbox::start(|_| ());
+        let recipient = json!({ "webhook": format!("{}/", inbox.url()) });
         cluster.id().await;
         assert!(cluster.api(1).put("/v1/recipients", &recipient).await.unwrap().is_success());
         let job =
             json!({ "specs": [{ "every": "1s" }], "target": { "webhook": { "url": receiver.url("/") } } });
         assert!(cluster.api(1).put("/v1/schedules/t/often", &job).await.unwrap().is_success());
-        Self { cluster, events, _receiver: receiver }
+        Self { cluster, inbox, _receiver: receiver }
+    }
+
+    /// Returns each event as `schedule kind: reason`.
+    fn events(&self) -> Vec<String> {
+        let line =
+            |it: &Value| format!("{} {}: {}", it["schedule"], it["kind"], it["reason"]).replace('"', "");
+        let messages = self.inbox.requests();
+        messages.iter().flat_map(|message| message.body["events"].as_array().unwrap()).map(line).collect()
     }
 
     fn restart_with_limit(&mut self, limit: &str) {
@@ -133,12 +129,11 @@ impl Site {
     }
 
     pub(super) async fn wait_for_event(&self, kind: &str, text: &str) {
-        let has =
-            || self.events.lock().unwrap().iter().any(|event| event.contains(kind) && event.contains(text));
+        let has = || self.events().iter().any(|event| event.contains(kind) && event.contains(text));
         assert!(
             poll_until(WITHIN, async || has().then_some(())).await.is_some(),
             "{kind} {text}: {:#?}",
-            self.events
+            self.events()
         );
     }
 

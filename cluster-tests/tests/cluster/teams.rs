@@ -5,49 +5,22 @@ mod maintenance;
 mod pings;
 mod secrets;
 
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::http::StatusCode;
 use campanile_cluster_tests::api::Api;
 use campanile_cluster_tests::wait::wait_for;
+use campanile_testkit::receiver::Receiver;
 use serde_json::Value;
 
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// A server that keeps the path and the body of each request. It refuses `/echo`, and repeats its `Authorization`.
-struct Inbox {
-    url: String,
-    received: Arc<Mutex<Vec<(String, String)>>>,
-}
-
-impl Inbox {
-    async fn start() -> Self {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let inbox =
-            Self { url: format!("http://{}", listener.local_addr().unwrap()), received: Arc::default() };
-        let received = inbox.received.clone();
-        let router =
-            axum::Router::new().fallback(move |uri: Uri, headers: HeaderMap, body: String| async move {
-                received.lock().unwrap().push((uri.path().to_owned(), body));
-                match uri.path() {
-                    "/echo" => (StatusCode::FORBIDDEN, format!("refused {:?}", headers["authorization"])),
-                    _ => (StatusCode::OK, String::new()),
-                }
-            });
-        tokio::spawn(axum::serve(listener, router).into_future());
-        inbox
-    }
-
-    fn bodies(&self, path: &str) -> Vec<String> {
-        self.received
-            .lock()
-            .unwrap()
-            .iter()
-            .filter(|(own, _)| own == path)
-            .map(|(_, body)| body.clone())
-            .collect()
-    }
+/// Starts a receiver that refuses `/echo`, and repeats the `Authorization` of that request.
+fn start_inbox() -> Receiver {
+    Receiver::start(|request| match request.path.as_str() {
+        "/echo" => (StatusCode::FORBIDDEN, format!("refused {:?}", request.headers["authorization"])),
+        _ => (StatusCode::OK, String::new()),
+    })
 }
 
 async fn post(api: &Api, path: &str) -> Value {

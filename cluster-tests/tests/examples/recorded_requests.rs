@@ -1,15 +1,11 @@
 //! Records real webhook requests and sends them again: unchanged, late or manipulated.
 
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Bytes;
-use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use campanile_cluster_tests::{api, wait::wait_for};
-use tokio::net::TcpListener;
-use tokio::task::JoinHandle;
+use campanile_testkit::receiver::Receiver;
 
 const WITHIN: Duration = Duration::from_secs(60);
 
@@ -21,33 +17,29 @@ pub(crate) struct Delivery {
 }
 
 /// Records requests. Dropping it closes its port.
-pub(crate) struct Capture {
-    url: String,
-    caught: Arc<Mutex<Vec<Delivery>>>,
-    server: JoinHandle<()>,
-}
+pub(crate) struct Capture(Receiver);
 
 impl Capture {
-    pub(crate) async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/", listener.local_addr().unwrap());
-        let caught = Arc::default();
-        let router = Router::new().fallback(catch).with_state(Arc::clone(&caught));
-        let server = tokio::spawn(async move {
-            // The task ends with the test.
-            let _ = axum::serve(listener, router).await;
-        });
-        Self { url, caught, server }
+    pub(crate) fn start() -> Self {
+        Self(Receiver::start(|_| StatusCode::NO_CONTENT))
     }
 
     pub(crate) fn url(&self) -> String {
-        self.url.clone()
+        format!("{}/", self.0.url())
+    }
+
+    fn caught(&self) -> Vec<Delivery> {
+        self.0
+            .requests()
+            .into_iter()
+            .map(|it| Delivery { headers: it.headers, body: it.text.into() })
+            .collect()
     }
 
     /// Waits for two firings and returns them by their fencing token.
     pub(crate) async fn two_firings(&self) -> [Delivery; 2] {
         wait_for("two captured firings", WITHIN, async || {
-            let mut caught = self.caught.lock().unwrap().clone();
+            let mut caught = self.caught();
             caught.sort_by_key(Delivery::fencing_token);
             let older = caught.first()?;
             let newer = caught.iter().find(|one| one.text("webhook-id") != older.text("webhook-id"))?;
@@ -60,27 +52,12 @@ impl Capture {
     pub(crate) async fn next_with_signatures(&self, count: usize) -> Delivery {
         let what = format!("a captured firing with {count} signatures");
         wait_for(&what, WITHIN, async || {
-            let caught = self.caught.lock().unwrap();
+            let caught = self.caught();
             let signatures = |one: &&Delivery| one.text("webhook-signature").split(' ').count();
             caught.iter().rev().find(|one| signatures(one) == count).cloned()
         })
         .await
     }
-}
-
-impl Drop for Capture {
-    fn drop(&mut self) {
-        self.server.abort();
-    }
-}
-
-async fn catch(
-    State(caught): State<Arc<Mutex<Vec<Delivery>>>>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> StatusCode {
-    caught.lock().unwrap().push(Delivery { headers, body });
-    StatusCode::NO_CONTENT
 }
 
 impl Delivery {

@@ -18,7 +18,7 @@ const SECRET: &str = "secret-between-the-nodes";
 
 /// A node that runs until it is dropped.
 struct Node {
-    process: Option<Process>,
+    _process: Option<Process>,
     dir: TempDir,
     api: u16,
     peer: u16,
@@ -32,9 +32,9 @@ impl Node {
         let mut serve = campanile();
         serve.args(["serve", "--log", "error", "--config"]).arg(config);
         let mut process = Process::silent(&mut serve);
-        let mut node = Self { process: None, dir, api, peer };
+        let mut node = Self { _process: None, dir, api, peer };
         process.run_until("the node is ready", || node.run(&["health"]).status.success());
-        node.process = Some(process);
+        node._process = Some(process);
         node
     }
 

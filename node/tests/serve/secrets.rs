@@ -2,12 +2,14 @@
 //! binary.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use campanile_api::sign::{SignatureHeaders, SigningKey, verify};
 use campanile_testkit::ports::free_port;
+use campanile_testkit::receiver::Receiver;
+use campanile_testkit::wait::{TIMEOUT, blocking::wait_for};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -15,25 +17,6 @@ use crate::serve_support::{Running, config, send};
 
 const KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 const SECRET: &str = "whsec_HxAeHRwbGhkYFxYVFBMSERAPDg0MCwoJCAcGBQQDAgE=";
-
-/// Returns the headers and the body of one request.
-fn receive(listener: &TcpListener) -> (Vec<(String, String)>, Vec<u8>) {
-    let (mut stream, _) = listener.accept().unwrap();
-    let mut reader = BufReader::new(stream.try_clone().unwrap());
-    let mut headers = Vec::new();
-    reader.read_line(&mut String::new()).unwrap();
-    loop {
-        let mut line = String::new();
-        reader.read_line(&mut line).unwrap();
-        let Some((name, value)) = line.trim_end().split_once(": ") else { break };
-        headers.push((name.to_ascii_lowercase(), value.to_owned()));
-    }
-    let length = headers.iter().find(|(name, _)| name == "content-length");
-    let mut body = vec![0; length.map_or(0, |(_, length)| length.parse().unwrap())];
-    reader.read_exact(&mut body).unwrap();
-    stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n").unwrap();
-    (headers, body)
-}
 
 #[test]
 fn a_backup_has_the_secret_only_in_encrypted_form_and_webhooks_are_signed_with_it() {
@@ -51,8 +34,8 @@ fn a_backup_has_the_secret_only_in_encrypted_form_and_webhooks_are_signed_with_i
     let again = send(api, "PUT", "/v1/secrets/hook", &json!({"secret": SECRET}).to_string());
     assert_eq!(put, again, "the same text changes nothing");
 
-    let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}/run", receiver.local_addr().unwrap());
+    let receiver = Receiver::start(|_| ());
+    let url = format!("{}/run", receiver.url());
     let schedule = json!({
         "specs": [{"cron": "0 0 1 1 *"}],
         "target": {"webhook": {"url": url, "secret_ref": "hook"}},
@@ -60,17 +43,15 @@ fn a_backup_has_the_secret_only_in_encrypted_form_and_webhooks_are_signed_with_i
     let created = send(api, "PUT", "/v1/schedules/a/b", &schedule.to_string());
     assert!(created.contains("\"revision\""), "{created}");
     send(api, "POST", "/v1/schedules/a/b/trigger", "{}");
-    let (headers, body) = receive(&receiver);
-    let header =
-        |name: &str| headers.iter().find(|(own, _)| own == name).map_or("", |(_, value)| value.as_str());
+    let request = wait_for("the webhook", TIMEOUT, || receiver.requests().into_iter().next());
     let signed = SignatureHeaders {
-        id: header("webhook-id"),
-        timestamp: header("webhook-timestamp"),
-        signature: header("webhook-signature"),
+        id: request.header_text("webhook-id"),
+        timestamp: request.header_text("webhook-timestamp"),
+        signature: request.header_text("webhook-signature"),
     };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().cast_signed();
     let key = SigningKey::parse(SECRET).unwrap();
-    assert_eq!(verify([&key], signed, &body, now, Duration::from_secs(300)), Ok(()));
+    assert_eq!(verify([&key], signed, request.text.as_bytes(), now, Duration::from_secs(300)), Ok(()));
 
     let mut stream = TcpStream::connect(("127.0.0.1", api)).unwrap();
     stream.write_all(b"GET /v1/backup HTTP/1.0\r\nhost: localhost\r\n\r\n").unwrap();

@@ -10,17 +10,17 @@ use campanile_core::time::{Span, Timestamp};
 use campanile_testkit::seed::Seed;
 use serde_json::{Value, json};
 
-use super::{Inbox, WITHIN, post, run, until};
+use super::{WITHIN, post, run, start_inbox, until};
 use crate::cluster::put;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_runs_in_a_freeze_and_nothing_is_sent_in_a_silence_through_a_failover() {
     let mut cluster = Cluster::start(Options::new(Seed::from_environment())).await;
-    let (leader, receiver, inbox) = (cluster.leader().await, Receiver::start().await, Inbox::start().await);
+    let (leader, receiver, inbox) = (cluster.leader().await, Receiver::start().await, start_inbox());
     let api = cluster.api(leader % 3 + 1);
     let schedule = |specs: Value, path: &str| json!({"specs": specs, "target": {"webhook": {"url": receiver.url(path)}}});
     ["/broken", "/mended"].into_iter().for_each(|path| receiver.set_behavior(path, Behavior::Status(400)));
-    put(&api, "/v1/recipients", &json!({"webhook": format!("{}/people", inbox.url)})).await;
+    put(&api, "/v1/recipients", &json!({"webhook": format!("{}/people", inbox.url())})).await;
     for (name, specs) in [
         ("db/tick", json!([{"every": "1s"}])),
         ("db/paused", json!([])),

@@ -10,7 +10,7 @@ use campanile_cluster_tests::wait::wait_for;
 use campanile_testkit::seed::Seed;
 use serde_json::json;
 
-use super::{Inbox, WITHIN, run};
+use super::{WITHIN, run, start_inbox};
 use crate::cluster::put;
 
 const SECRET: &str = "planted-4f9c2e71b0d3";
@@ -26,19 +26,19 @@ async fn a_planted_secret_is_nowhere_in_clear() {
     let extra = format!("secrets.key_file = {key:?}").parse().unwrap();
     let mut cluster = Cluster::start(Options { extra, ..Options::new(Seed::from_environment()) }).await;
     let leader = cluster.leader().await;
-    let (api, inbox) = (cluster.api(leader % 3 + 1), Inbox::start().await);
+    let (api, inbox) = (cluster.api(leader % 3 + 1), start_inbox());
     let location = |name: &str| searched.path().join(name).to_str().unwrap().to_owned();
     let worker =
         cluster.command(&["worker", "--spool", &location("spool"), "--output-archive", &location("archive")]);
     let _worker = Process::start(worker, Path::new(&location("worker.log"))).unwrap();
 
     put(&api, "/v1/secrets/shop.db", &json!({"secret": SECRET})).await;
-    put(&api, "/v1/secrets/shop.chat", &json!({"secret": format!("{}/{SECRET}", inbox.url)})).await;
+    put(&api, "/v1/secrets/shop.chat", &json!({"secret": format!("{}/{SECRET}", inbox.url())})).await;
     put(&api, "/v1/recipients/shop", &json!({"webhook": {"secret": "shop.chat"}})).await;
     let command =
         json!({"command": {"run": COMMAND, "env": {"PROOF": proof, "PASSWORD": {"secret": "shop.db"}}}});
-    let webhook = json!({"webhook": {"url": format!("{}/echo", inbox.url), "headers": {"Authorization": {"secret": "shop.db"}}}});
-    let follow_up = json!({"webhook": {"url": format!("{}/follow-up", inbox.url)}});
+    let webhook = json!({"webhook": {"url": format!("{}/echo", inbox.url()), "headers": {"Authorization": {"secret": "shop.db"}}}});
+    let follow_up = json!({"webhook": {"url": format!("{}/follow-up", inbox.url())}});
     let mut paths = [
         "ledger?limit=1000",
         "ledger/export",

@@ -6,43 +6,32 @@ pub(crate) mod machine;
 
 use std::ffi::OsString;
 use std::io::{Read, Write};
-use std::net::SocketAddr;
+use std::ops::Deref;
 use std::sync::{Arc, LazyLock, Mutex};
-use std::thread::JoinHandle;
 
-use axum::body::{Body, to_bytes};
-use axum::http::{Request, Response};
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
 use campanile_cli::{CliResult, ExitStatus, Io, run};
 use campanile_core::cron::parse_timestamp;
 use campanile_testkit::ports::free_address;
+pub(crate) use campanile_testkit::receiver::ReceivedRequest;
+use campanile_testkit::receiver::Receiver;
 use serde_json::{Value, json};
-
-#[derive(Debug, Clone)]
-pub(crate) struct ReceivedRequest {
-    pub(crate) method: String,
-    pub(crate) path: String,
-    pub(crate) query: String,
-    pub(crate) headers: axum::http::HeaderMap,
-    pub(crate) body: Value,
-    pub(crate) text: String,
-}
-
-impl ReceivedRequest {
-    /// Returns `GET /path` or `GET /path?query`.
-    pub(crate) fn line(&self) -> String {
-        let query = if self.query.is_empty() { String::new() } else { format!("?{}", self.query) };
-        format!("{} {}{query}", self.method, self.path)
-    }
-
-    pub(crate) fn header(&self, name: &str) -> Option<String> {
-        self.headers.get(name).map(|value| value.to_str().unwrap().to_owned())
-    }
-}
 
 pub(crate) struct ScriptedResponse {
     pub(crate) status: u16,
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: String,
+}
+
+impl IntoResponse for ScriptedResponse {
+    fn into_response(self) -> Response {
+        let mut response = Response::builder().status(self.status);
+        for (name, value) in self.headers {
+            response = response.header(name, value);
+        }
+        response.body(Body::from(self.body)).unwrap()
+    }
 }
 
 pub(crate) fn json_response(status: u16, body: Value) -> ScriptedResponse {
@@ -111,40 +100,13 @@ pub(crate) fn problem(status: u16, code: &str, detail: &str) -> ScriptedResponse
 }
 
 /// A node that responds as `script` returns. It ends when it is dropped.
-pub(crate) struct Node {
-    pub(crate) address: SocketAddr,
-    requests: Arc<Mutex<Vec<ReceivedRequest>>>,
-    end: Option<tokio::sync::oneshot::Sender<()>>,
-    thread: Option<JoinHandle<()>>,
-}
+pub(crate) struct Node(Receiver);
 
 impl Node {
     pub(crate) fn start(
         script: impl Fn(&ReceivedRequest) -> ScriptedResponse + Send + Sync + 'static,
     ) -> Self {
-        let requests = Arc::new(Mutex::new(Vec::new()));
-        let (end, ended) = tokio::sync::oneshot::channel::<()>();
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.set_nonblocking(true).unwrap();
-        let address = listener.local_addr().unwrap();
-        let (log, script) = (requests.clone(), Arc::new(script));
-        let router = axum::Router::new()
-            .fallback(move |request: Request<Body>| handle(request, log.clone(), script.clone()));
-        let thread = std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(async move {
-                let listener = tokio::net::TcpListener::from_std(listener).unwrap();
-                tokio::select! {
-                    served = axum::serve(listener, router) => served.unwrap(),
-                    _ = ended => {}
-                }
-            });
-        });
-        Self { address, requests, end: Some(end), thread: Some(thread) }
-    }
-
-    pub(crate) fn url(&self) -> String {
-        format!("http://{}", self.address)
+        Self(Receiver::start(script))
     }
 
     /// Runs `campanile` with `args` against this node.
@@ -152,49 +114,17 @@ impl Node {
         cli(&[args, &["--endpoint", &self.url()]].concat())
     }
 
-    pub(crate) fn requests(&self) -> Vec<ReceivedRequest> {
-        self.requests.lock().unwrap().clone()
-    }
-
     pub(crate) fn lines(&self) -> Vec<String> {
         self.requests().iter().map(ReceivedRequest::line).collect()
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        drop(self.end.take());
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
-    }
-}
+impl Deref for Node {
+    type Target = Receiver;
 
-async fn handle<S>(
-    request: Request<Body>,
-    log: Arc<Mutex<Vec<ReceivedRequest>>>,
-    script: Arc<S>,
-) -> Response<Body>
-where
-    S: Fn(&ReceivedRequest) -> ScriptedResponse,
-{
-    let (parts, body) = request.into_parts();
-    let bytes = to_bytes(body, usize::MAX).await.unwrap();
-    let received = ReceivedRequest {
-        method: parts.method.to_string(),
-        path: parts.uri.path().to_owned(),
-        query: parts.uri.query().unwrap_or_default().to_owned(),
-        headers: parts.headers,
-        body: serde_json::from_slice(&bytes).unwrap_or(Value::Null),
-        text: String::from_utf8_lossy(&bytes).into_owned(),
-    };
-    log.lock().unwrap().push(received.clone());
-    let scripted = script(&received);
-    let mut response = Response::builder().status(scripted.status);
-    for (name, value) in scripted.headers {
-        response = response.header(name, value);
+    fn deref(&self) -> &Receiver {
+        &self.0
     }
-    response.body(Body::from(scripted.body)).unwrap()
 }
 
 /// Returns a URL at which nothing listens.

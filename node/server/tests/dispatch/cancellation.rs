@@ -35,7 +35,7 @@ async fn a_replaced_firing_is_aborted_and_the_newer_one_is_sent() {
     receiver.wait_for_aborted(1).await;
     let requests = receiver.wait_for(2).await;
     assert!(start.elapsed() < AT_ONCE, "{:?}", start.elapsed());
-    assert_eq!(requests[1].header("campanile-firing"), second.to_string());
+    assert_eq!(requests[1].header_text("campanile-firing"), second.to_string());
     let events = cluster.settled(1).await;
     let settled = events.iter().find_map(|event| match event {
         Event::AttemptEnded {

@@ -64,11 +64,11 @@ async fn a_request_has_the_values_of_its_committed_attempt() {
         ("x-env", "test".into()),
         ("user-agent", concat!("campanile/", env!("CARGO_PKG_VERSION")).into()),
     ] {
-        assert_eq!(request.header(name), value, "{name}");
+        assert_eq!(request.header_text(name), value, "{name}");
     }
-    let trace = request.header("traceparent");
+    let trace = request.header_text("traceparent");
     assert!(trace.starts_with("00-") && trace.len() == 55, "{trace}");
-    assert_eq!((request.path.as_str(), request.body.as_str()), ("/hook", "{\"kind\":\"full\"}"));
+    assert_eq!((request.path.as_str(), request.text.as_str()), ("/hook", "{\"kind\":\"full\"}"));
     let Event::AttemptEnded { report: Some(report), .. } = &events[settled] else {
         panic!("{:?}", events[settled])
     };
@@ -97,18 +97,20 @@ async fn a_failed_request_is_retried_with_a_greater_fencing_token() {
         ]
     );
     let requests = receiver.requests();
-    let tokens: Vec<u64> =
-        requests.iter().map(|request| request.header("campanile-fencing-token").parse().unwrap()).collect();
+    let tokens: Vec<u64> = requests
+        .iter()
+        .map(|request| request.header_text("campanile-fencing-token").parse().unwrap())
+        .collect();
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
     assert!(
         requests
             .iter()
-            .all(|request| request.header("idempotency-key") == requests[0].header("idempotency-key"))
+            .all(|request| request.header_text("idempotency-key")
+                == requests[0].header_text("idempotency-key"))
     );
     assert!(
-        requests
-            .iter()
-            .all(|request| request.header("traceparent")[..35] == requests[0].header("traceparent")[..35])
+        requests.iter().all(|request| request.header_text("traceparent")[..35]
+            == requests[0].header_text("traceparent")[..35])
     );
     cluster.close().await;
 }

@@ -200,7 +200,8 @@ async fn a_request_has_only_the_headers_of_its_definition_and_of_campanile() {
     cluster.put("a/b", &on_demand(&receiver.url)).await;
     cluster.trigger("a/b").await;
     let request = receiver.wait_for(1).await.remove(0);
-    let names: Vec<&str> = request.headers.keys().map(String::as_str).collect();
+    let mut names: Vec<&str> = request.headers.keys().map(|name| name.as_str()).collect();
+    names.sort_unstable();
     // There must be no `authorization` and no `cookie`: the node's own credentials never reach a user's URL.
     let expected = [
         "accept",

@@ -34,7 +34,7 @@ async fn a_report_is_settled_once_after_a_leader_failure_and_a_lost_reply() {
     cluster.members[0].stop.drain.cancel();
     cluster.put("a/b", &on_demand(&receiver.url)).await;
     let id = cluster.trigger("a/b").await;
-    assert_eq!(receiver.wait_for(1).await[0].header("campanile-node"), "2");
+    assert_eq!(receiver.wait_for(1).await[0].header_text("campanile-node"), "2");
     let sender = &cluster.members[1];
     assert!(
         sender.node.forwarded.load(Ordering::Relaxed) > 0,

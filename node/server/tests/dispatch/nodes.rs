@@ -20,13 +20,13 @@ use crate::fake_cluster::faults::Fault;
 fn times(requests: &[ReceivedRequest]) -> BTreeMap<String, usize> {
     let mut times = BTreeMap::new();
     for request in requests {
-        *times.entry(request.header("campanile-firing").to_owned()).or_default() += 1;
+        *times.entry(request.header_text("campanile-firing").to_owned()).or_default() += 1;
     }
     times
 }
 
 fn senders(requests: &[ReceivedRequest]) -> BTreeSet<String> {
-    requests.iter().map(|request| request.header("campanile-node").to_owned()).collect()
+    requests.iter().map(|request| request.header_text("campanile-node").to_owned()).collect()
 }
 
 fn last_index(cluster: &TestCluster) -> u64 {
@@ -198,7 +198,7 @@ async fn a_restarted_node_does_not_repeat_the_requests_of_its_last_process() {
     cluster.put("a/c", &on_demand(&receiver.url)).await;
     let other = cluster.trigger("a/c").await;
     let requests = receiver.wait_for(2).await;
-    assert_eq!(requests[1].header("campanile-firing"), other.to_string());
+    assert_eq!(requests[1].header_text("campanile-firing"), other.to_string());
     receiver.release(100);
     cluster.settled(2).await;
     assert_eq!(receiver.requests().len(), 2);

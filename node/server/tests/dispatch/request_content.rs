@@ -55,13 +55,13 @@ fn signed_by(definition: Definition, name: &str) -> Definition {
 fn accepts(key: &str, request: &ReceivedRequest, body: &str) -> bool {
     let mut headers = HeaderMap::new();
     for name in ["webhook-id", "webhook-timestamp", "webhook-signature"] {
-        headers.insert(name, request.header(name).parse().unwrap());
+        headers.insert(name, request.header_text(name).parse().unwrap());
     }
     let by_oracle = Oracle::new(key).unwrap().verify(body.as_bytes(), &headers).is_ok();
     let signed = SignatureHeaders {
-        id: request.header("webhook-id"),
-        timestamp: request.header("webhook-timestamp"),
-        signature: request.header("webhook-signature"),
+        id: request.header_text("webhook-id"),
+        timestamp: request.header_text("webhook-timestamp"),
+        signature: request.header_text("webhook-signature"),
     };
     let now = Clock::system().now().as_millis() / 1_000;
     let verified = verify([&SigningKey::parse(key).unwrap()], signed, body.as_bytes(), now, TOLERANCE);
@@ -85,15 +85,15 @@ async fn a_request_is_signed_with_its_secret_and_during_a_rotation_also_with_the
     cluster.put("a/b", &signed_by(on_demand(&receiver.url), "hook")).await;
     cluster.trigger("a/b").await;
     let first = receiver.wait_for(1).await.remove(0);
-    assert_eq!(first.header("webhook-id"), first.header("campanile-firing"));
-    assert_eq!(first.header("webhook-signature").split(' ').count(), 1);
-    assert_eq!([OLD, NEW].map(|key| accepts(key, &first, &first.body)), [true, false]);
+    assert_eq!(first.header_text("webhook-id"), first.header_text("campanile-firing"));
+    assert_eq!(first.header_text("webhook-signature").split(' ').count(), 1);
+    assert_eq!([OLD, NEW].map(|key| accepts(key, &first, &first.text)), [true, false]);
     assert!(!accepts(OLD, &first, "{\"kind\":\"none\"}"), "the signature does not match another body");
     put_secret(&cluster, "hook", NEW).await;
     cluster.trigger("a/b").await;
     let second = receiver.wait_for(2).await.remove(1);
-    assert_eq!(second.header("webhook-signature").split(' ').count(), 2);
-    assert_eq!([OLD, NEW].map(|key| accepts(key, &second, &second.body)), [true, true]);
+    assert_eq!(second.header_text("webhook-signature").split(' ').count(), 2);
+    assert_eq!([OLD, NEW].map(|key| accepts(key, &second, &second.text)), [true, true]);
     cluster.close().await;
 }
 
@@ -122,9 +122,9 @@ async fn the_request_of_a_timer_has_its_payload_and_its_percent_encoded_key() {
         })
         .await;
     let sent = receiver.wait_for(1).await.remove(0);
-    assert_eq!(sent.header("campanile-timer"), "%20user:42/%C3%BC%2B%25%0D%0Ax:%20y");
+    assert_eq!(sent.header_text("campanile-timer"), "%20user:42/%C3%BC%2B%25%0D%0Ax:%20y");
     assert_eq!(
-        [sent.header("campanile-kind"), sent.header("campanile-run"), &sent.body],
+        [sent.header_text("campanile-kind"), sent.header_text("campanile-run"), &sent.text],
         ["timer", "0", payload]
     );
     cluster.settled(1).await;
@@ -180,8 +180,10 @@ async fn the_cloud_events_option_adds_headers_and_keeps_the_body() {
     cluster.put("billing/run", &definition).await;
     let id = cluster.trigger("billing/run").await;
     let request = receiver.wait_for(1).await.remove(0);
-    let event_headers = request.headers.iter().filter(|(name, _)| name.starts_with("ce-"));
-    let headers: Vec<_> = event_headers.map(|(name, value)| (name.as_str(), value.clone())).collect();
+    let event_headers = request.headers.iter().filter(|(name, _)| name.as_str().starts_with("ce-"));
+    let mut headers: Vec<_> =
+        event_headers.map(|(name, value)| (name.as_str(), value.to_str().unwrap().to_owned())).collect();
+    headers.sort();
     let expected = [
         ("ce-id", id.to_string()),
         ("ce-source", "/schedules/billing/run".into()),
@@ -191,7 +193,7 @@ async fn the_cloud_events_option_adds_headers_and_keeps_the_body() {
     ];
     assert_eq!(headers, expected);
     assert_eq!(
-        (request.header("content-type"), request.body.as_str()),
+        (request.header_text("content-type"), request.text.as_str()),
         ("application/json", "{\"kind\":\"full\"}")
     );
     cluster.close().await;
@@ -209,7 +211,7 @@ async fn a_notification_sends_the_result_of_a_firing_to_another_target() {
     cluster.put("a/b", &definition).await;
     let id = cluster.trigger("a/b").await;
     let request = notified.wait_for(1).await.remove(0);
-    let mut body: Value = serde_json::from_str(&request.body).unwrap();
+    let mut body: Value = serde_json::from_str(&request.text).unwrap();
     let decided_at = body.as_object_mut().unwrap().remove("decided_at").unwrap();
     assert!(campanile_core::cron::parse_timestamp(decided_at.as_str().unwrap()).is_some(), "{decided_at}");
     let expected = json!({
@@ -225,9 +227,13 @@ async fn a_notification_sends_the_result_of_a_firing_to_another_target() {
         ("campanile-attempt", "1"),
         ("content-type", "application/json"),
     ] {
-        assert_eq!(request.header(name), value, "{name}");
+        assert_eq!(request.header_text(name), value, "{name}");
     }
-    assert_ne!(request.header("campanile-firing"), id.to_string(), "a notification has its own firing id");
+    assert_ne!(
+        request.header_text("campanile-firing"),
+        id.to_string(),
+        "a notification has its own firing id"
+    );
     cluster.close().await;
 }
 
@@ -243,7 +249,7 @@ async fn a_follow_up_firing_names_its_cause() {
     let requests = receiver.wait_for(2).await;
     let headers = |request: &ReceivedRequest| {
         ["campanile-schedule", "campanile-kind", "campanile-cause"]
-            .map(|name| request.header(name).to_owned())
+            .map(|name| request.header_text(name).to_owned())
     };
     assert_eq!(headers(&requests[0]), ["a/first", "manual", ""]);
     assert_eq!(headers(&requests[1]), ["a/next", "follow_up", id.to_string().as_str()]);
@@ -298,6 +304,9 @@ async fn the_request_of_a_schedule_with_after_has_its_period() {
     let sent = receiver.wait_for(1).await.remove(0);
     let hours =
         [0, 1].map(|later| timestamp_text(Timestamp::from_millis((at / 3_600_000 + later) * 3_600_000)));
-    assert_eq!([sent.header("campanile-period-from"), sent.header("campanile-period-until")], hours);
+    assert_eq!(
+        [sent.header_text("campanile-period-from"), sent.header_text("campanile-period-until")],
+        hours
+    );
     cluster.close().await;
 }
