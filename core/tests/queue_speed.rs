@@ -9,10 +9,9 @@ use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::command::{
-    BeginAttempt, Command, LeaseFromQueue, LeaseOps, Operation, Precondition, PutQueue, RequestMeta,
-    SettleAttempt,
+    BeginAttempt, Command, LeaseOps, Operation, Precondition, PutQueue, RequestMeta, SettleAttempt,
 };
-use campanile_core::definition::{CatchUp, Definition, Policy, QueueTarget, Target, Webhook, WorkerLabels};
+use campanile_core::definition::{CatchUp, Definition, Policy, QueueTarget, Target, Webhook};
 use campanile_core::format::{FormatVersion, Since};
 use campanile_core::id::{AttemptNumber, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
@@ -24,7 +23,7 @@ use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
 use campanile_testkit::stopwatch::Stopwatch;
 
-use crate::world::values::{every, leader_epoch, write_target};
+use crate::world::values::{every, leader_epoch, lease_request, write_target};
 
 /// 100,000 firings wait: 10 for each of these schedules.
 const SCHEDULES: usize = 10_000;
@@ -87,23 +86,7 @@ impl Backlog {
         loop {
             let started = Stopwatch::start();
             let request = RequestMeta { origin: None, by: "w".into(), key: None };
-            let (worker, ttl) = (Arc::from("w"), Span::from_secs(60));
-            let labels = WorkerLabels::new();
-            let take = LeaseFromQueue {
-                queue: queue.into(),
-                worker,
-                labels,
-                most: 100,
-                ttl,
-                request,
-                handlers: Since::default(),
-                namespaces: Since::default(),
-                owners: Since::default(),
-                is_alone: Since::default(),
-                exempt: Since::default(),
-                session: Default::default(),
-                is_final: Default::default(),
-            };
+            let take = lease_request(queue, "w", 100, Span::from_secs(60), request);
             let Reply::LeaseOpsResult(worked) =
                 self.commit(Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() }))
             else {
@@ -144,15 +127,7 @@ impl Backlog {
 }
 
 fn report(sent_at: Timestamp) -> AttemptReport {
-    AttemptReport {
-        result: AttemptResult::Succeeded,
-        sent_at,
-        status: None,
-        error: "".into(),
-        output: "".into(),
-        duration: Since::default(),
-        never_arrived: Default::default(),
-    }
+    AttemptReport::new(AttemptResult::Succeeded, sent_at, "")
 }
 
 /// Returns the median of the first tenth.

@@ -5,39 +5,25 @@
 use std::fs;
 use std::sync::Arc;
 
-use campanile_core::command::{Command, LeaderEpoch, Operation, Precondition, RequestMeta};
 use campanile_core::definition::{Definition, ScheduleName, Target, Webhook};
-use campanile_core::id::{LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
-use campanile_core::plan::{Planner, PlannerOptions, WriteTarget};
-use campanile_core::spec::Spec;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::time::Timestamp;
 use campanile_raft::snapshot::{SnapshotHeader, encode_machine, save_machine};
 use campanile_storage::snapshot::SnapshotDir;
+use campanile_testkit::leader::Leader;
+use campanile_testkit::values::every;
 
 const SCHEDULES: usize = 100_000;
 
-fn commit(machine: &mut Machine, body: Operation) {
-    let index = LogIndex(machine.applied().0 + 1);
-    machine.apply(index, &Command { at: Timestamp::EPOCH, epoch: machine.epoch(), body });
-}
-
 fn machine() -> Machine {
-    let (mut machine, mut planner) = (Machine::default(), Planner::new(PlannerOptions::default()));
-    let leadership =
-        LeaderEpoch { node: NodeId(1), incarnation: 1, term: Term(1), ledger: None, leaderless_since: None };
-    commit(&mut machine, Operation::LeaderEpoch(leadership));
+    let mut leader = Leader::at(Timestamp::EPOCH);
     for n in 0..SCHEDULES {
-        let every = Spec::Every { every: Span::from_secs(3_600), anchor: Timestamp::EPOCH };
         let webhook = Webhook::new(&format!("http://receiver-{}.example/hook", n % 100));
-        let definition = Arc::new(Definition::new(vec![every], Target::Webhook(Box::new(webhook))));
-        let name = ScheduleName::parse(&format!("job-{n}")).unwrap();
-        let request = RequestMeta { origin: None, by: "ann".into(), key: None };
-        let target = WriteTarget { name, condition: Precondition::None, request };
-        let put = planner.put(&machine, Timestamp::EPOCH, target, definition).unwrap();
-        commit(&mut machine, put);
+        let definition = Arc::new(Definition::new(vec![every(3_600)], Target::Webhook(Box::new(webhook))));
+        leader.put(Timestamp::EPOCH, &format!("job-{n}"), definition);
+        leader.rows.clear();
     }
-    machine
+    leader.machine
 }
 
 /// Returns a field of `/proc/self/status`, in bytes.

@@ -4,6 +4,7 @@
 
 pub mod files;
 pub mod fixed_delay;
+pub mod leader;
 pub mod ports;
 #[cfg(feature = "io")]
 pub mod process;
@@ -14,5 +15,6 @@ pub mod seed;
 pub mod stopwatch;
 #[cfg(feature = "tls")]
 pub mod tls;
+pub mod values;
 #[cfg(feature = "io")]
 pub mod wait;

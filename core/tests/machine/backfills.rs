@@ -15,8 +15,8 @@ use campanile_core::plan::{BackfillPreview, FiringHistory, PlanError, Planner, P
 use campanile_core::reply::{Rejection, Reply};
 use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::leader::Leader;
 
-use super::machine_with_leader;
 use crate::world::values::{every, request, write_target};
 
 /// A history in which every scheduled time up to the given one has fired.
@@ -59,7 +59,7 @@ struct World {
 
 impl World {
     fn at(now: Timestamp) -> Self {
-        Self { machine: machine_with_leader(now), planner: Planner::new(PlannerOptions::default()), now }
+        Self { machine: Leader::at(now).machine, planner: Planner::new(PlannerOptions::default()), now }
     }
 
     fn commit(&mut self, body: Operation) -> Reply {

@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{Command, Operation, Precondition, PutSchedule, Tick};
+use campanile_core::command::{Operation, Precondition, PutSchedule, Tick};
 use campanile_core::cron::parse_timestamp;
 use campanile_core::definition::{CatchUp, CatchUpMode, Definition, Policy, ScheduleName, Target, Webhook};
 use campanile_core::event::SkipReason;
 use campanile_core::firing::FiringKind;
-use campanile_core::id::{Epoch, LogIndex};
-use campanile_core::machine::Machine;
-use campanile_core::plan::{BulkWrite, PauseOptions, Planner, PlannerOptions, ResumeFrom};
+use campanile_core::id::LogIndex;
+use campanile_core::plan::{BulkWrite, PauseOptions, ResumeFrom};
 use campanile_core::schedule::ScheduleState;
 use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::leader::Leader;
 
-use super::machine_with_leader;
 use crate::world::values::{cron, every, request, write_target};
 
 fn definition(spec: Spec, catch_up: CatchUp) -> Arc<Definition> {
@@ -27,60 +26,39 @@ fn unlimited(mode: CatchUpMode) -> CatchUp {
     CatchUp::new(mode, None)
 }
 
-/// A machine with a leader, and the state needed to propose commands.
-struct World {
-    machine: Machine,
-    planner: Planner,
-    epoch: Epoch,
+/// Applies a definition that the API would reject, as a damaged or foreign snapshot could contain.
+fn put_unchecked(
+    world: &mut Leader,
+    at: Timestamp,
+    name: &str,
+    definition: Arc<Definition>,
+    next_at: Timestamp,
+) {
+    world.commit(
+        at,
+        Operation::PutSchedule(PutSchedule {
+            name: ScheduleName::parse(name).unwrap(),
+            definition,
+            condition: Precondition::None,
+            seen: None,
+            before: None,
+            since: at,
+            next_at: Some(next_at),
+            rules_at: LogIndex(0),
+            request: request(),
+        }),
+    );
 }
 
-impl World {
-    fn at(at: Timestamp) -> Self {
-        Self {
-            machine: machine_with_leader(at),
-            planner: Planner::new(PlannerOptions::default()),
-            epoch: Epoch(1),
-        }
-    }
+fn one_tick(world: &mut Leader, now: Timestamp) -> Option<Tick> {
+    let tick = world.planner.tick(&world.machine, now)?;
+    world.commit(now, Operation::Tick(tick.clone()));
+    campanile_core::invariant::check(&world.machine).unwrap();
+    Some(tick)
+}
 
-    fn commit(&mut self, at: Timestamp, body: Operation) {
-        let index = LogIndex(self.machine.applied().0 + 1);
-        self.machine.apply(index, &Command { at, epoch: self.epoch, body });
-    }
-
-    fn put(&mut self, at: Timestamp, name: &str, definition: Arc<Definition>) {
-        let body = self.planner.put(&self.machine, at, write_target(name), definition).unwrap();
-        self.commit(at, body);
-    }
-
-    /// Applies a definition that the API would reject, as a damaged or foreign snapshot could contain.
-    fn put_unchecked(&mut self, at: Timestamp, name: &str, definition: Arc<Definition>, next_at: Timestamp) {
-        self.commit(
-            at,
-            Operation::PutSchedule(PutSchedule {
-                name: ScheduleName::parse(name).unwrap(),
-                definition,
-                condition: Precondition::None,
-                seen: None,
-                before: None,
-                since: at,
-                next_at: Some(next_at),
-                rules_at: LogIndex(0),
-                request: request(),
-            }),
-        );
-    }
-
-    fn tick(&mut self, now: Timestamp) -> Option<Tick> {
-        let tick = self.planner.tick(&self.machine, now)?;
-        self.commit(now, Operation::Tick(tick.clone()));
-        campanile_core::invariant::check(&self.machine).unwrap();
-        Some(tick)
-    }
-
-    fn state(&self, name: &str) -> ScheduleState {
-        self.machine.named(&ScheduleName::parse(name).unwrap()).unwrap().state.clone()
-    }
+fn state(world: &Leader, name: &str) -> ScheduleState {
+    world.machine.named(&ScheduleName::parse(name).unwrap()).unwrap().state.clone()
 }
 
 fn instant(text: &str) -> Timestamp {
@@ -91,9 +69,9 @@ fn instant(text: &str) -> Timestamp {
 fn a_year_of_missed_seconds_is_counted_and_only_a_bounded_number_fires() {
     let (start, now) = (instant("2025-01-01T00:00:00Z"), instant("2026-01-01T00:00:00Z"));
     for spec in [cron("* * * * * *", "UTC"), every(1)] {
-        let mut world = World::at(start);
+        let mut world = Leader::at(start);
         world.put(start, "job", definition(spec, unlimited(CatchUpMode::All)));
-        let tick = world.tick(now).unwrap();
+        let tick = one_tick(&mut world, now).unwrap();
         let decision = &tick.decisions[0];
         let limit = &decision.skips[0];
         assert_eq!((decision.skips.len(), limit.reason), (1, SkipReason::Limit));
@@ -111,7 +89,7 @@ fn a_year_of_missed_seconds_is_counted_and_only_a_bounded_number_fires() {
 #[test]
 fn an_invalid_spec_makes_only_its_own_schedule_errored() {
     let start = instant("2026-01-01T00:00:00Z");
-    let mut world = World::at(start);
+    let mut world = Leader::at(start);
     world.put(start, "good", definition(cron("* * * * *", "UTC"), CatchUp::default()));
     let bad = [
         ("no-cron", cron("bogus", "UTC")),
@@ -119,36 +97,43 @@ fn an_invalid_spec_makes_only_its_own_schedule_errored() {
         ("never", cron("0 0 30 2 *", "UTC")),
     ];
     for (name, spec) in bad.clone() {
-        world.put_unchecked(start, name, definition(spec, CatchUp::default()), start + Span::from_secs(60));
+        put_unchecked(
+            &mut world,
+            start,
+            name,
+            definition(spec, CatchUp::default()),
+            start + Span::from_secs(60),
+        );
     }
-    let tick = world.tick(start + Span::from_secs(60)).unwrap();
+    let tick = one_tick(&mut world, start + Span::from_secs(60)).unwrap();
     assert_eq!((tick.on_time.len(), tick.decisions.len()), (1, 3));
-    assert_eq!(world.state("good"), ScheduleState::Active);
+    assert_eq!(state(&world, "good"), ScheduleState::Active);
     for (name, _) in bad {
-        assert!(matches!(world.state(name), ScheduleState::Errored { .. }), "{name}");
+        assert!(matches!(state(&world, name), ScheduleState::Errored { .. }), "{name}");
         world.put(
             start + Span::from_secs(61),
             name,
             definition(cron("* * * * *", "UTC"), CatchUp::default()),
         );
-        assert_eq!(world.state(name), ScheduleState::Active, "an edit releases {name}");
+        assert_eq!(state(&world, name), ScheduleState::Active, "an edit releases {name}");
     }
 }
 
 #[test]
 fn a_tick_is_a_bounded_batch_and_the_rest_follows_at_once() {
     let start = instant("2026-01-01T00:00:00Z");
-    let mut world = World::at(start);
+    let mut world = Leader::at(start);
     for n in 0..4_000 {
         world.put(start, &format!("job-{n}"), definition(every(10), CatchUp::default()));
     }
     let now = start + Span::from_secs(10);
-    let sizes: Vec<usize> = std::iter::from_fn(|| world.tick(now)).map(|tick| tick.on_time.len()).collect();
+    let sizes: Vec<usize> =
+        std::iter::from_fn(|| one_tick(&mut world, now)).map(|tick| tick.on_time.len()).collect();
     assert_eq!(sizes, [3_000, 1_000]);
 }
 
 /// Plans every kind of write for one moment. Returns each with its name.
-fn plans(world: &mut World, at: Timestamp) -> Vec<(&'static str, Option<Operation>)> {
+fn plans(world: &mut Leader, at: Timestamp) -> Vec<(&'static str, Option<Operation>)> {
     let (machine, planner) = (&world.machine, &mut world.planner);
     let (spec, new) = (cron("*/20 * * * * *", "UTC"), ScheduleName::parse("new").unwrap());
     let edited = definition(spec.clone(), CatchUp::default());
@@ -176,7 +161,7 @@ fn plans(world: &mut World, at: Timestamp) -> Vec<(&'static str, Option<Operatio
 #[test]
 fn a_prepared_command_equals_a_later_plan_or_is_discarded() {
     let start = instant("2026-01-01T00:00:00Z");
-    let mut world = World::at(start);
+    let mut world = Leader::at(start);
     for (name, seconds) in [("job", 10), ("other", 3_600), ("paused", 15)] {
         world.put(start, name, definition(every(seconds), CatchUp::default()));
     }

@@ -15,12 +15,9 @@ use campanile_core::command::{
     CancelFiring, Command, DeleteQueue, ExtendLease, IdempotencyKey, LeaseFromQueue, LeaseOps, Operation,
     PauseQueue, Precondition, PutQueue, RequestMeta, ResumeQueue, SettleAttempt,
 };
-use campanile_core::definition::{
-    Definition, Policy, QueueTarget, RetryPolicy, ScheduleName, Target, WorkerLabels,
-};
+use campanile_core::definition::{Definition, Policy, QueueTarget, RetryPolicy, ScheduleName, Target};
 use campanile_core::event::{AfterAttempt, Event, EventRow};
 use campanile_core::firing::FiringId;
-use campanile_core::format::Since;
 use campanile_core::id::{AttemptNumber, Epoch, LogIndex, NodeId, Term};
 use campanile_core::invariant;
 use campanile_core::machine::Machine;
@@ -32,7 +29,7 @@ use campanile_core::snapshot::MachineSnapshot;
 use campanile_core::time::{Span, Timestamp};
 use campanile_testkit::seed::Rng;
 
-use crate::world::values::{every, leader_epoch, request, write_target};
+use crate::world::values::{every, leader_epoch, lease_request, request, write_target};
 use naive::{Item, Naive};
 
 const QUEUES: [&str; 2] = ["q", "p"];
@@ -153,21 +150,15 @@ impl Simulation {
             fingerprint: [1; 16],
             keep: Span::from_secs(86_400),
         };
-        let take = LeaseFromQueue {
-            queue: queue.into(),
-            worker: "w".into(),
-            labels: WorkerLabels::new(),
-            most: 1 + self.rng.below(4) as u32,
-            ttl: Span::from_secs(1 + self.rng.below(20)),
-            request: RequestMeta { origin: None, by: "w".into(), key: Some(key) },
-            handlers: Since::default(),
-            namespaces: Since::default(),
-            owners: Since::default(),
-            is_alone: Since::default(),
-            exempt: Since::default(),
-            session: Default::default(),
-            is_final: Default::default(),
-        };
+        let most = 1 + self.rng.below(4) as u32;
+        let ttl = Span::from_secs(1 + self.rng.below(20));
+        let take = lease_request(
+            queue,
+            "w",
+            most,
+            ttl,
+            RequestMeta { origin: None, by: "w".into(), key: Some(key) },
+        );
         let opens = query::queue_opens_at(&self.machine, &queue.into(), None, self.now);
         let expected = self.naive.take(queue, take.most, self.now);
         let leased = self.lease(&take);
@@ -217,16 +208,7 @@ impl Simulation {
         let attempt = AttemptNumber(item.attempt.0 - u32::from(is_old));
         let retry = AttemptResult::Retry { not_before: None };
         let result = if self.rng.one_in(3) { retry } else { AttemptResult::Succeeded };
-        let report = AttemptReport {
-            result,
-            sent_at: self.now,
-            status: None,
-            error: "".into(),
-            output: "".into(),
-            duration: Since::default(),
-            never_arrived: Default::default(),
-        };
-        let settle = SettleAttempt::new(item.id, attempt, report);
+        let settle = SettleAttempt::new(item.id, attempt, AttemptReport::new(result, self.now, ""));
         let settled = self.work(LeaseOps::settle(vec![settle])).settled[0];
         match settled {
             Ok(SettleResult::Retry(at)) if item.leased => {

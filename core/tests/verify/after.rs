@@ -4,17 +4,15 @@ use std::sync::Arc;
 
 use campanile_core::definition::{After, ScheduleName};
 use campanile_core::event::Event;
-use campanile_core::format::{FormatVersion, Since};
-use campanile_core::machine::Machine;
+use campanile_core::format::Since;
 use campanile_core::verify::ViolationKind;
 
 use crate::verify::ledger::{Ledger, verify};
-use crate::verify::sample_ledger::{Story, every, from_specs, s};
-use crate::world::values::write_target;
+use crate::verify::sample_ledger::{begin, every, from_specs, s};
 
 /// `a` succeeds at 10 s and `b` at 15 s. Then `report` starts. Returns the ledger, and the indexes of the two joins.
 fn story() -> (Ledger, [usize; 2]) {
-    let mut story = Story::begin_with(Machine::at_version(FormatVersion::NEWEST), every(10));
+    let mut story = begin(every(10));
     let name = |name| ScheduleName::parse(name).unwrap();
     let mut report = Arc::unwrap_or_clone(from_specs(Vec::new()));
     Arc::make_mut(&mut report.policy).after = Since(Some(After {
@@ -23,8 +21,7 @@ fn story() -> (Ledger, [usize; 2]) {
         waits_for_last: Since(false),
     }));
     for (own, definition) in [("b", every(15)), ("report", Arc::new(report))] {
-        let put = story.planner.put(&story.machine, s(2), write_target(own), definition);
-        story.commit(s(2), put.unwrap());
+        story.put(s(2), own, definition);
     }
     [10, 11, 15, 16, 20, 21].into_iter().for_each(|at| story.tick_and_work(s(at)));
     let joins: Vec<usize> = (0..story.rows.len())

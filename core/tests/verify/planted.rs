@@ -6,18 +6,20 @@ use campanile_core::command::{Operation, WriteCheckpoint};
 use campanile_core::cron::timestamp_text;
 use campanile_core::event::Event;
 use campanile_core::firing::FiringId;
+use campanile_core::id::NodeId;
 use campanile_core::occurrences::{NoCalendars, Occurrences, ParseCache};
 use campanile_core::time::{Span, Timestamp};
 use campanile_core::verify::{MAX_VIOLATIONS, Scope, Verifier, Violation, ViolationKind};
+use campanile_testkit::leader::Leader;
 
 use crate::verify::ledger::{push_all, verify, verify_in};
 use crate::verify::plant::{PLANTED, find, fire_in_pause, fired, started};
-use crate::verify::sample_ledger::{Story, every, from_specs, s};
-use crate::world::values::{self, cron, write_target};
+use crate::verify::sample_ledger::{begin, compare_ledger, complete, every, from_specs, s};
+use crate::world::values::{self, cron};
 
 #[test]
 fn every_injected_violation_is_named() {
-    let story = Story::complete();
+    let story = complete();
     let clean = verify(&story);
     assert!(clean.is_clean(), "{:#?}", clean.violations);
     let mut undetected = Vec::new();
@@ -41,7 +43,7 @@ fn every_injected_violation_is_named() {
 
 #[test]
 fn a_violation_names_its_schedule_its_time_and_the_expected_decision() {
-    let mut ledger = Story::complete();
+    let mut ledger = complete();
     ledger.remove(fired(&ledger, 20));
     let report = verify(&ledger);
     let first = report.violations.iter().find(|offender| offender.kind == ViolationKind::Missing).unwrap();
@@ -51,7 +53,7 @@ fn a_violation_names_its_schedule_its_time_and_the_expected_decision() {
         first.detail,
         "default/a at 2026-01-01T12:00:20Z was never decided: it neither fired nor was skipped, and a later one was decided"
     );
-    let mut ledger = Story::complete();
+    let mut ledger = complete();
     fire_in_pause(&mut ledger);
     let detail = &verify(&ledger).violations[0].detail;
     assert!(detail.contains("the schedule was paused"), "{detail}");
@@ -61,7 +63,7 @@ fn a_violation_names_its_schedule_its_time_and_the_expected_decision() {
 fn counts_are_complete_and_listed_violations_are_limited() {
     let mut definition = Arc::unwrap_or_clone(every(1));
     Arc::make_mut(&mut definition.policy).queue_limit = Some(1_000);
-    let mut story = Story::begin(Arc::new(definition));
+    let mut story = begin(Arc::new(definition));
     (2..400).for_each(|at| story.tick(s(at)));
     let clean = verify(&story.rows).counts;
     assert_eq!((clean.schedules, clean.decided, clean.fired, clean.undelivered), (1, 398, 398, 398));
@@ -77,16 +79,16 @@ fn is_even(firing: FiringId) -> bool {
 
 #[test]
 fn a_time_is_pending_before_it_is_missing_and_a_new_leader_gets_more_time() {
-    let mut story = Story::begin(every(10));
+    let mut story = begin(every(10));
     story.tick(s(10));
-    story.check(s(45));
-    let with = |story: &Story, until| verify_in(Scope { until, ..Scope::default() }, &story.rows).counts;
+    compare_ledger(&mut story, s(45));
+    let with = |story: &Leader, until| verify_in(Scope { until, ..Scope::default() }, &story.rows).counts;
     let soon = with(&story, Some(s(45)));
     assert_eq!((soon.missing, soon.pending), (0, 3), "20, 30 and 40 are due, and within the grace period");
-    story.check(s(90));
+    compare_ledger(&mut story, s(90));
     let late = with(&story, Some(s(95)));
     assert_eq!((late.missing, late.pending), (2, 6), "20 and 30 are more than a minute ago");
-    story.lead(s(95));
+    story.lead(s(95), NodeId(2));
     let led = with(&story, Some(s(150)));
     assert_eq!((led.missing, led.pending), (2, 12), "the new leader started less than a minute ago");
     let led = with(&story, Some(s(160)));
@@ -95,9 +97,9 @@ fn a_time_is_pending_before_it_is_missing_and_a_new_leader_gets_more_time() {
 
 #[test]
 fn the_whole_ledger_is_verified_unless_a_time_is_pending() {
-    let mut story = Story::begin(every(10));
+    let mut story = begin(every(10));
     story.tick(s(10));
-    let with = |story: &Story, until| {
+    let with = |story: &Leader, until| {
         let report = verify_in(Scope { until, ..Scope::default() }, &story.rows);
         (report.until, report.retry_at, report.counts.pending)
     };
@@ -112,7 +114,7 @@ fn the_whole_ledger_is_verified_unless_a_time_is_pending() {
 
 #[test]
 fn a_truncated_ledger_is_valid_and_counts_undelivered_firings() {
-    let mut ledger = Story::complete();
+    let mut ledger = complete();
     ledger.truncate(started(&ledger, 170) + 1);
     let report = verify(&ledger);
     assert!(report.is_clean(), "{:#?}", report.violations);
@@ -121,7 +123,7 @@ fn a_truncated_ledger_is_valid_and_counts_undelivered_firings() {
 
 #[test]
 fn a_partial_ledger_has_phantoms_unless_it_is_marked_as_partial() {
-    let mut story = Story::begin(every(10));
+    let mut story = begin(every(10));
     story.tick(s(10));
     story.tick_and_work(s(20));
     story.tick(s(30));
@@ -148,9 +150,8 @@ fn a_partial_ledger_has_phantoms_unless_it_is_marked_as_partial() {
 
 #[test]
 fn a_schedule_is_unverified_until_its_checkpoint() {
-    let mut story = Story::begin(every(10));
-    let put = story.planner.put(&story.machine, s(2), write_target("b"), every(10)).unwrap();
-    story.commit(s(2), put);
+    let mut story = begin(every(10));
+    story.put(s(2), "b", every(10));
     story.tick_and_work(s(10));
     story.commit(s(15), Operation::WriteCheckpoint(WriteCheckpoint { after: None, most: 1 }));
     story.tick_and_work(s(20));
@@ -184,7 +185,7 @@ fn long_skips_have_the_same_count_as_single_steps() {
         let definition = from_specs(specs);
         let series =
             Occurrences::from_definition(&definition, &NoCalendars, &mut ParseCache::default()).unwrap();
-        let mut story = Story::begin(definition);
+        let mut story = begin(definition);
         story.tick(s(200_000));
         let row_index = find(&story.rows, |event| matches!(event, Event::Skipped { .. }));
         let Event::Skipped { from, to, count, .. } = story.rows[row_index].1.event else { unreachable!() };

@@ -5,7 +5,6 @@
 
 mod history;
 mod past_times;
-pub mod values;
 mod work;
 
 use std::collections::BTreeMap;
@@ -23,6 +22,7 @@ use campanile_core::reply::{Rejection, Reply};
 use campanile_core::time::{Span, Timestamp};
 use campanile_testkit::seed::Rng;
 
+pub use campanile_testkit::values;
 pub use history::{OperationKind, UserOperation, history};
 use past_times::Fired;
 use values::{leader_epoch, write_target};

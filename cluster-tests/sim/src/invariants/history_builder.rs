@@ -4,27 +4,26 @@
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
 use campanile_core::capacity::Capacities;
 use campanile_core::command::{
-    BeginAttempt, Command, IdempotencyKey, LeaderEpoch, LeaseFromQueue, LeaseOps, Operation, Precondition,
-    PutQueue, RequestMeta, SettleAttempt,
+    Command, IdempotencyKey, LeaseOps, Operation, Precondition, PutQueue, RequestMeta, SettleAttempt,
 };
-use campanile_core::definition::{
-    Definition, Overlap, Policy, QueueTarget, ScheduleName, Target, Webhook, WorkerLabels,
-};
+use campanile_core::definition::{Definition, Overlap, Policy, QueueTarget, ScheduleName, Target, Webhook};
 use campanile_core::event::{Event, EventRow};
 use campanile_core::firing::FiringId;
-use campanile_core::format::{FormatVersion, Since};
-use campanile_core::id::{AttemptNumber, Epoch, LogIndex, NodeId, Term};
+use campanile_core::format::FormatVersion;
+use campanile_core::id::{AttemptNumber, Epoch, NodeId};
 use campanile_core::machine::Machine;
-use campanile_core::plan::{FiringOverrides, PauseOptions, Planner, PlannerOptions, ResumeFrom, WriteTarget};
+use campanile_core::plan::{FiringOverrides, PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::queue::QueueSettings;
 use campanile_core::reply::{LeasedFiring, Reply, SettleResult};
-use campanile_core::spec::Spec;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::leader::Leader;
+use campanile_testkit::values;
 
 use super::{Findings, Invariant};
 use crate::history::{Call, CallResult, CommittedEntry, FinalState, History, SimMillis, WebhookRequest};
@@ -47,14 +46,20 @@ pub(super) struct BuiltEntry {
 }
 
 pub(super) struct HistoryBuilder {
-    pub(super) machine: Machine,
-    pub(super) planner: Planner,
+    pub(super) leader: Leader,
     pub(super) entries: Vec<BuiltEntry>,
     pub(super) history: History,
     /// The ledgers of the nodes. By default two nodes have the rows of the log.
     pub(super) ledgers: Option<BTreeMap<u64, Vec<(u64, EventRow)>>>,
     pub(super) moment: SimMillis,
-    term: u64,
+}
+
+impl Deref for HistoryBuilder {
+    type Target = Leader;
+
+    fn deref(&self) -> &Leader {
+        &self.leader
+    }
 }
 
 /// Returns the true time at a moment.
@@ -68,9 +73,8 @@ pub(super) fn name(text: &str) -> ScheduleName {
 
 /// Returns a webhook schedule with this interval in seconds.
 pub(super) fn every(secs: u64, policy: Policy) -> Definition {
-    let spec = Spec::Every { every: Span::from_secs(secs), anchor: Timestamp::EPOCH };
     let target = Target::Webhook(Box::new(Webhook::new("http://receiver/")));
-    Definition { policy: Arc::new(policy), ..Definition::new(vec![spec], target) }
+    Definition { policy: Arc::new(policy), ..Definition::new(vec![values::every(secs)], target) }
 }
 
 /// Returns a schedule for the queue `q` with this interval in seconds.
@@ -114,13 +118,12 @@ impl HistoryBuilder {
 
     fn with_capacities(capacities: Capacities) -> Self {
         let mut new = Self {
-            machine: Machine::default().with_capacities(capacities),
-            planner: Planner::new(PlannerOptions::default()),
+            // The invariants replay a log from the default machine, which has the oldest format version.
+            leader: Leader::of(Machine::default().with_capacities(capacities)),
             entries: Vec::new(),
             history: History::default(),
             ledgers: None,
             moment: 1_000,
-            term: 0,
         };
         new.start_leader(1);
         new
@@ -148,20 +151,12 @@ impl HistoryBuilder {
     }
 
     pub(super) fn start_leader(&mut self, node: u64) {
-        self.term += 1;
-        let leader_epoch = LeaderEpoch {
-            node: NodeId(node),
-            incarnation: 1,
-            term: Term(self.term),
-            ledger: None,
-            leaderless_since: None,
-        };
-        self.commit(Operation::LeaderEpoch(leader_epoch));
+        let epoch = self.leader.elect(NodeId(node), None);
+        self.commit(epoch);
     }
 
     pub(super) fn commit(&mut self, body: Operation) -> Reply {
-        let command = Command { at: self.now().max(self.machine.clock()), epoch: self.machine.epoch(), body };
-        self.apply(command)
+        self.apply(self.leader.command(self.now(), body))
     }
 
     /// Commits a command with the epoch of another leader.
@@ -171,18 +166,16 @@ impl HistoryBuilder {
 
     fn apply(&mut self, command: Command) -> Reply {
         let before = self.machine.clone();
-        let index = before.applied().0 + 1;
-        let (reply, rows) = self.machine.apply(LogIndex(index), &command);
-        let (after, now) = (self.machine.clone(), self.now());
-        let (term, seen) = (self.term, self.moment);
+        let reply = self.leader.apply(&command);
+        let rows = self.leader.take_rows();
         self.entries.push(BuiltEntry {
-            index,
-            term,
-            seen,
-            now,
+            index: self.machine.applied().0,
+            term: self.term.0,
+            seen: self.moment,
+            now: self.now(),
             command,
             before,
-            after,
+            after: self.machine.clone(),
             reply: reply.clone(),
             rows,
         });
@@ -191,23 +184,34 @@ impl HistoryBuilder {
 
     pub(super) fn put(&mut self, schedule: &str, definition: Definition, key: Option<&str>) -> Reply {
         let (at, wanted) = (self.now(), wanted(schedule, key));
-        let body = self.planner.put(&self.machine, at, wanted, Arc::new(definition)).unwrap();
+        let body = self.leader.planner.put(&self.leader.machine, at, wanted, Arc::new(definition)).unwrap();
         self.commit(body)
     }
 
     pub(super) fn delete(&mut self, schedule: &str, key: Option<&str>) -> Reply {
-        let body = self.planner.delete(&self.machine, self.now(), wanted(schedule, key));
+        let body =
+            self.leader.planner.delete(&self.leader.machine, instant(self.moment), wanted(schedule, key));
         self.commit(body)
     }
 
     pub(super) fn pause(&mut self, schedule: &str, until: Option<SimMillis>) -> Reply {
         let until = PauseOptions { note: "tea".into(), until: until.map(instant), ..PauseOptions::default() };
-        let body = self.planner.pause(&self.machine, self.now(), wanted(schedule, None), until);
+        let body = self.leader.planner.pause(
+            &self.leader.machine,
+            instant(self.moment),
+            wanted(schedule, None),
+            until,
+        );
         self.commit(body)
     }
 
     pub(super) fn resume(&mut self, schedule: &str, from: ResumeFrom) -> Reply {
-        let body = self.planner.resume(&self.machine, self.now(), wanted(schedule, None), from);
+        let body = self.leader.planner.resume(
+            &self.leader.machine,
+            instant(self.moment),
+            wanted(schedule, None),
+            from,
+        );
         self.commit(body)
     }
 
@@ -221,14 +225,11 @@ impl HistoryBuilder {
         key: Option<&str>,
         overlap: Option<Overlap>,
     ) -> Reply {
+        let overrides = FiringOverrides { overlap, ..FiringOverrides::default() };
         let body = self
+            .leader
             .planner
-            .trigger(
-                &self.machine,
-                self.now(),
-                wanted(schedule, key),
-                FiringOverrides { overlap, ..FiringOverrides::default() },
-            )
+            .trigger(&self.leader.machine, instant(self.moment), wanted(schedule, key), overrides)
             .unwrap();
         self.commit(body)
     }
@@ -243,20 +244,14 @@ impl HistoryBuilder {
     /// Decides everything that is due at this moment.
     pub(super) fn tick_at(&mut self, moment: SimMillis) {
         self.moment = moment;
-        while let Some(tick) = self.planner.tick(&self.machine, self.now()) {
+        while let Some(tick) = self.leader.planner.tick(&self.leader.machine, instant(self.moment)) {
             self.commit(Operation::Tick(tick));
         }
     }
 
     /// Begins all firings that can be sent, on node 1.
     pub(super) fn begin(&mut self) -> Vec<(FiringId, Lease)> {
-        let ready = campanile_core::query::work_now(&self.machine, self.now());
-        let items = ready.iter().map(|firing| BeginAttempt {
-            firing: firing.id,
-            attempt: AttemptNumber(firing.attempt.0 + 1),
-            ttl: TTL,
-        });
-        let work = LeaseOps::begin(Holder::Node(NodeId(1)), items.collect());
+        let work = LeaseOps::begin(Holder::Node(NodeId(1)), self.leader.ready(self.now(), TTL));
         self.commit(Operation::LeaseOps(work));
         let rows = &self.entries.last().unwrap().rows;
         let started = rows.iter().filter_map(|row| match &row.event {
@@ -288,15 +283,8 @@ impl HistoryBuilder {
         attempt: u32,
         verdict: AttemptResult,
     ) -> Option<SettleResult> {
-        let report = AttemptReport {
-            result: verdict,
-            sent_at: self.now(),
-            status: (verdict == AttemptResult::Succeeded).then_some(200),
-            error: "".into(),
-            output: "".into(),
-            duration: Since::default(),
-            never_arrived: Default::default(),
-        };
+        let status = (verdict == AttemptResult::Succeeded).then_some(200);
+        let report = AttemptReport { status, ..AttemptReport::new(verdict, self.now(), "") };
         let item = SettleAttempt::new(firing, AttemptNumber(attempt), report);
         match self.commit(Operation::LeaseOps(LeaseOps::settle(vec![item]))) {
             Reply::LeaseOpsResult(worked) => worked.settled[0].ok(),
@@ -317,22 +305,7 @@ impl HistoryBuilder {
     }
 
     pub(super) fn take_as(&mut self, worker: &str, most: u32, key: Option<&str>) -> Vec<LeasedFiring> {
-        let (queue, worker, labels) = ("q".into(), worker.into(), WorkerLabels::new());
-        let take = LeaseFromQueue {
-            queue,
-            worker,
-            labels,
-            most,
-            ttl: TTL,
-            request: request(key),
-            handlers: Since::default(),
-            namespaces: Since::default(),
-            owners: Since::default(),
-            is_alone: Since::default(),
-            exempt: Since::default(),
-            session: Default::default(),
-            is_final: Default::default(),
-        };
+        let take = values::lease_request("q", worker, most, TTL, request(key));
         match self.commit(Operation::LeaseOps(LeaseOps { takes: vec![take], ..LeaseOps::default() })) {
             Reply::LeaseOpsResult(worked) => worked.taken[0].clone().unwrap(),
             other => panic!("{other:?}"),

@@ -12,11 +12,13 @@ use campanile_core::cron::parse_timestamp;
 use campanile_core::definition::{CatchUp, CatchUpMode, Definition, Policy, Target, Webhook};
 use campanile_core::event::{Event, EventRow};
 use campanile_core::firing::FiringId;
-use campanile_core::spec::{Exclusion, Spec};
+use campanile_core::plan::{Planner, PlannerOptions};
+use campanile_core::spec::{CronSpec, Exclusion, Spec};
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::leader::Leader;
+use campanile_testkit::values::{cron, every};
 
 use crate::Plan;
-use crate::in_memory_leader::{InMemoryLeader, cron, pattern};
 use crate::report::Report;
 
 const SCHEDULES: usize = 1_000_000;
@@ -27,12 +29,18 @@ pub(crate) fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
     million(plan, report)
 }
 
+/// Starts a leader with half of the ticker's own limit, because a log entry holds only this many decisions about missed times.
+pub(crate) fn leader_at(start: Timestamp) -> Leader {
+    let options = PlannerOptions { instants_per_tick: 1_500, ..PlannerOptions::default() };
+    Leader { planner: Planner::new(options), ..Leader::at(start) }
+}
+
 /// Decides 31,536,000 missed times with one command.
 fn year(report: &mut Report) -> Result<()> {
     let start = parse_timestamp("2025-01-01T00:00:00Z").context("a valid time")?;
     let end = parse_timestamp("2026-01-01T00:00:00Z").context("a valid time")?;
     let seconds = || cron("* * * * * *", "UTC");
-    let lunch = Exclusion::Cron(Box::new(pattern("* 12 * * *", "Europe/Berlin")));
+    let lunch = Exclusion::Cron(Box::new(CronSpec::new("* 12 * * *", "Europe/Berlin")));
     for (name, specs, exclude) in [
         ("year_of_seconds_ms", vec![seconds()], vec![]),
         ("year_of_a_union_ms", vec![seconds(), cron("*/7 * * * *", "Europe/Berlin")], vec![lunch]),
@@ -40,11 +48,12 @@ fn year(report: &mut Report) -> Result<()> {
         let mut runs = Vec::new();
         let mut rows = 0;
         for _ in 0..7 {
-            let (mut leader, _) = InMemoryLeader::at(start);
-            leader.put("job", start, definition(specs.clone(), exclude.clone(), None))?;
+            let mut leader = leader_at(start);
+            leader.put(start, "job", definition(specs.clone(), exclude.clone(), None));
             let began = Instant::now();
             let tick = leader.planner.tick(&leader.machine, end).context("a year is due")?;
-            rows = skips(&leader.commit(end, Operation::Tick(tick)).rows);
+            leader.commit(end, Operation::Tick(tick));
+            rows = skips(&leader.take_rows());
             runs.push(began.elapsed().as_secs_f64() * 1e3);
         }
         ensure!(rows < 10, "{rows} rows of skips");
@@ -59,15 +68,16 @@ fn million(plan: &Plan, report: &mut Report) -> Result<()> {
     let count = plan.scaled(SCHEDULES);
     let start = parse_timestamp("2026-01-01T00:00:30Z").context("a valid time")?;
     let outage_ends = start + Span::from_secs(3_600);
-    let (mut leader, _) = InMemoryLeader::at(start);
+    let mut leader = leader_at(start);
     let missed = definition(vec![cron("* * * * *", "Europe/Berlin")], vec![], Some(Span::from_secs(60)));
     for n in 0..count {
-        leader.put(&format!("missed-{n}"), start, missed.clone())?;
+        leader.put(start, &format!("missed-{n}"), missed.clone());
+        leader.rows.clear();
     }
-    let every = Spec::Every { every: Span::from_secs(1), anchor: Timestamp::EPOCH };
-    let healthy = definition(vec![every], vec![], Some(Span::from_secs(60)));
+    let healthy = definition(vec![every(1)], vec![], Some(Span::from_secs(60)));
     for n in 0..HEALTHY {
-        leader.put(&format!("healthy-{n}"), outage_ends, healthy.clone())?;
+        leader.put(outage_ends, &format!("healthy-{n}"), healthy.clone());
+        leader.rows.clear();
     }
     let first_healthy = leader.machine.applied().0 - HEALTHY as u64;
     let (began, mut busy) = (Instant::now(), 0.0);
@@ -97,11 +107,12 @@ fn million(plan: &Plan, report: &mut Report) -> Result<()> {
         };
         let turn = Instant::now();
         largest = largest.max(size_of(&tick));
-        let committed = leader.commit(now, Operation::Tick(tick));
+        leader.commit(now, Operation::Tick(tick));
+        let rows = leader.take_rows();
         busy = began.elapsed().as_secs_f64();
         ticks += 1;
         let at = now + Span::from_millis(turn.elapsed().as_millis() as u64);
-        let on_time = fired(&committed.rows).filter(|firing| firing.uid.0 > first_healthy);
+        let on_time = fired(&rows).filter(|firing| firing.uid.0 > first_healthy);
         lateness.extend(on_time.map(|firing| at.since(firing.scheduled_at).as_millis() as f64));
     };
     ensure!(!lateness.is_empty(), "the healthy ones fired");

@@ -16,7 +16,6 @@ mod commit;
 mod deliver;
 mod drain;
 mod failover;
-mod in_memory_leader;
 mod lateness;
 mod load;
 mod metrics;

@@ -94,7 +94,7 @@ fn write(plan: &Plan, schedules: usize, span: Span, file: &Path) -> Result<Week>
             let mut stored = Vec::with_capacity(rows.len());
             for (n, row) in (0..).zip(rows) {
                 queries.see(row);
-                let body = versioned::encode_row(FormatVersion::OLDEST, row)?;
+                let body = versioned::encode_row(FormatVersion::NEWEST, row)?;
                 let position = Position::new(index.0, n);
                 hash = chain_hash(&hash, position, &body);
                 stored.push(Stored { position, hash, body: body.into() });

@@ -40,7 +40,7 @@ fn a_backup_that_does_not_open_or_differs_from_the_log_is_found() {
     without_row(|_| 0).assert_found(BACKUPS_OPEN, "lacks entry 1");
     without_row(|count| count - 1).assert_found(BACKUPS_OPEN, "ends at entry");
 
-    let mut other = HistoryBuilder::with(every(20, Policy::default())).machine;
+    let mut other = HistoryBuilder::with(every(20, Policy::default())).leader.machine;
     let other_state = with_backup(|backup| {
         other.pass(backup.machine.applied());
         Ok(OpenedBackup { machine: other, ..backup })

@@ -61,7 +61,7 @@ fn taken_from_a_deposed_leader() -> HistoryBuilder {
     let mut builder = HistoryBuilder::plain();
     builder.start_leader(2);
     builder.moment = 70_000;
-    let tick = builder.planner.tick(&builder.machine, builder.now()).unwrap();
+    let tick = builder.leader.planner.tick(&builder.leader.machine, instant(builder.moment)).unwrap();
     builder.commit(Operation::Tick(tick));
     builder.entries.last_mut().unwrap().command.epoch = Epoch(1);
     builder
@@ -95,10 +95,10 @@ fn a_rejected_command_without_effect_is_no_violation() {
 fn inconsistent_machine() -> Machine {
     let mut builder = HistoryBuilder::with(every(10, Policy::default()));
     builder.moment = 10_000;
-    let mut tick = builder.planner.tick(&builder.machine, builder.now()).unwrap();
+    let mut tick = builder.leader.planner.tick(&builder.leader.machine, instant(builder.moment)).unwrap();
     tick.on_time[0].next_at = tick.on_time[0].scheduled_at;
     builder.commit(Operation::Tick(tick));
-    builder.machine
+    builder.leader.machine
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn an_inconsistent_state_machine_is_reported_once_at_a_sampled_entry() {
     let machine = inconsistent_machine();
     let last = builder.entries.last_mut().unwrap();
     (last.index, last.after) = (SAMPLE * 2, machine.clone());
-    builder.machine = machine;
+    builder.leader.machine = machine;
     let found: Findings = builder.check(&mut StateMachine::default());
     assert_eq!(found.count, 1, "{found:#?}");
     builder.assert_found("state machine is consistent", "at entry 512");

@@ -71,7 +71,7 @@ fn a_failover_and_an_outage_are_no_violation() {
     builder.history.outages.push((12_000, 612_000));
     builder.moment = 613_000;
     builder.start_leader(2);
-    let late = builder.planner.tick(&builder.machine, instant(613_000)).unwrap();
+    let late = builder.leader.planner.tick(&builder.leader.machine, instant(613_000)).unwrap();
     assert!(matches!(builder.commit_as(1, Operation::Tick(late)), Reply::Rejected(_)));
     builder.tick_at(614_000);
     assert_eq!(builder.settle(running[0].0, 1, AttemptResult::Succeeded), None, "its lease has ended");
@@ -172,8 +172,9 @@ fn backfills_reruns_and_watermark_changes_are_no_violation() {
     let first = FiringId { uid, scheduled_at: instant(20_000), run: RerunNumber(0) };
     let fired = Fired(vec![first]);
     let rerun = builder
+        .leader
         .planner
-        .rerun(&builder.machine, first, FiringOverrides::default(), request(None), &fired)
+        .rerun(&builder.leader.machine, first, FiringOverrides::default(), request(None), &fired)
         .unwrap();
     let reply = builder.commit(rerun);
     assert!(matches!(reply, Reply::Fired(firing) if firing.id == FiringId { run: RerunNumber(1), ..first }));
@@ -187,17 +188,21 @@ fn backfills_reruns_and_watermark_changes_are_no_violation() {
     };
     let (at, wants) = (builder.now(), wanted("n/a", None));
     let backfill: Operation =
-        builder.planner.create_backfill(&builder.machine, at, wants, plan, &Nothing).unwrap();
+        builder.leader.planner.create_backfill(&builder.leader.machine, at, wants, plan, &Nothing).unwrap();
     assert!(matches!(backfill, Operation::CreateBackfill(CreateBackfill { .. })));
     builder.commit(backfill);
-    let steps: Vec<StepBackfill> = builder.planner.step_backfills(&builder.machine, at, &Nothing, 3);
+    let steps: Vec<StepBackfill> =
+        builder.leader.planner.step_backfills(&builder.leader.machine, at, &Nothing, 3);
     for step in steps {
         builder.commit(Operation::StepBackfill(step));
     }
     builder.deliver();
     let (at, wants) = (builder.now(), wanted("n/a", None));
-    let ahead =
-        builder.planner.set_watermark(&builder.machine, at, wants, instant(95_000), &Nothing).unwrap();
+    let ahead = builder
+        .leader
+        .planner
+        .set_watermark(&builder.leader.machine, at, wants, instant(95_000), &Nothing)
+        .unwrap();
     builder.commit(ahead);
     builder.tick_at(100_000);
     builder.deliver();

@@ -33,7 +33,12 @@ fn node_request(text: &str) -> RequestMeta {
 fn trigger(builder: &mut HistoryBuilder, mark: &str, request: RequestMeta) {
     builder.moment += 100;
     let (now, wanted) = (builder.now(), WriteTarget { request, ..wanted("n/a", None) });
-    let body = builder.planner.trigger(&builder.machine, now, wanted, overrides(json!(mark).into(), None));
+    let body = builder.leader.planner.trigger(
+        &builder.leader.machine,
+        now,
+        wanted,
+        overrides(json!(mark).into(), None),
+    );
     builder.commit(body.unwrap());
 }
 

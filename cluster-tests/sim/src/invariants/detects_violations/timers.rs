@@ -86,6 +86,6 @@ fn an_overdue_timer_is_missing_unless_its_schedule_is_full() {
     }
     assert!(builder.check(&mut VerifyAgrees).is_clean());
 
-    builder.machine = builder.machine.with_capacities(Capacities::default());
+    builder.leader.machine = builder.leader.machine.with_capacities(Capacities::default());
     builder.assert_found("verify agrees", "did not fire the timer");
 }

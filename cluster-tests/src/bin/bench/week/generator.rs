@@ -20,10 +20,12 @@ use campanile_core::plan::{FiringHistory, PauseOptions, ResumeFrom};
 use campanile_core::query;
 use campanile_core::reply::Reply;
 use campanile_core::time::{Span, Timestamp};
+use campanile_testkit::leader::Leader;
 use campanile_testkit::seed::Rng;
+use campanile_testkit::values::write_target;
 
 use super::schedules;
-use crate::in_memory_leader::{Committed, InMemoryLeader, wanted};
+use crate::catch_up::leader_at;
 
 /// Length of a step in milliseconds. All events of a step share one entry, as on a busy node.
 const MOMENT: i64 = 20;
@@ -36,7 +38,7 @@ const LEADER_INTERVAL: Span = Span::from_secs(6 * 3_600);
 
 /// The cluster. `sink` receives the rows of each entry in order.
 pub(super) struct WeekGenerator<S> {
-    leader: InMemoryLeader,
+    leader: Leader,
     rng: Rng,
     sink: S,
     /// When the current attempts end, and whether they succeed.
@@ -62,9 +64,8 @@ impl FiringHistory for Unwritten {
 impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
     /// Creates a cluster with this number of schedules.
     pub(super) fn begin(start: Timestamp, schedules: usize, rng: Rng, sink: S) -> Result<Self> {
-        let (leader, taken) = InMemoryLeader::at(start);
         let mut generator = Self {
-            leader,
+            leader: leader_at(start),
             rng,
             sink,
             running: BinaryHeap::new(),
@@ -75,10 +76,10 @@ impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
             fired: 0,
             rows: 0,
         };
-        generator.record(taken)?;
+        generator.record()?;
         for n in 0..schedules {
-            let put = generator.leader.put(&schedules::name(n), start, schedules::definition(n, 0))?;
-            generator.record(put)?;
+            generator.leader.put(start, &schedules::name(n), schedules::definition(n, 0));
+            generator.record()?;
         }
         Ok(generator)
     }
@@ -94,8 +95,8 @@ impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
             if now >= self.next_leader_at {
                 self.next_leader_at = now + LEADER_INTERVAL;
                 let node = NodeId(1 + self.rng.below(3));
-                let taken = self.leader.take(node, now);
-                self.record(taken)?;
+                self.leader.lead(now, node);
+                self.record()?;
             }
             while let Some(tick) = self.leader.planner.tick(&self.leader.machine, now) {
                 self.commit(now, Operation::Tick(tick))?;
@@ -115,11 +116,11 @@ impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
         let now = self.leader.machine.clock();
         for n in 0..self.schedules {
             let until = PauseOptions { note: "the week is over".into(), ..PauseOptions::default() };
-            let wanted = wanted(&schedules::name(n))?;
+            let wanted = write_target(&schedules::name(n));
             let pause = self.leader.planner.pause(&self.leader.machine, now, wanted, until);
             self.commit(now, pause)?;
         }
-        Ok((self.leader.machine.clone(), self.leader.term()))
+        Ok((self.leader.machine.clone(), self.leader.term))
     }
 
     fn next(&self) -> Timestamp {
@@ -181,15 +182,7 @@ impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
             let verdict =
                 if well { AttemptResult::Succeeded } else { AttemptResult::Retry { not_before: None } };
             let status = if well { Some(204) } else { Some(503) };
-            let report = AttemptReport {
-                result: verdict,
-                sent_at: at,
-                status,
-                error: "".into(),
-                output: "".into(),
-                duration: Default::default(),
-                never_arrived: Default::default(),
-            };
+            let report = AttemptReport { status, ..AttemptReport::new(verdict, at, "") };
             items.push(SettleAttempt::new(firing, AttemptNumber(attempt), report));
         }
         for batch in items.chunks(BATCH) {
@@ -200,7 +193,7 @@ impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
 
     fn act_as_user(&mut self, now: Timestamp) -> Result<()> {
         while let Some(entry) = self.paused.first_entry().filter(|entry| *entry.key() <= now) {
-            let wanted = wanted(&entry.remove())?;
+            let wanted = write_target(&entry.remove());
             let resume = self.leader.planner.resume(&self.leader.machine, now, wanted, ResumeFrom::Now);
             self.commit(now, resume)?;
         }
@@ -215,24 +208,25 @@ impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
             0 => {
                 let until = PauseOptions { note: "the bench".into(), ..PauseOptions::default() };
                 self.paused.insert(now + Span::from_secs(3_000 + n as u64), name.clone());
-                self.leader.planner.pause(machine, now, wanted(&name)?, until)
+                self.leader.planner.pause(machine, now, write_target(&name), until)
             }
             1 => {
                 let edited = schedules::definition(n, 1 + self.rng.below(60));
                 self.leader
                     .planner
-                    .put(machine, now, wanted(&name)?, edited)
+                    .put(machine, now, write_target(&name), edited)
                     .map_err(|bad| anyhow::anyhow!("{bad}"))?
             }
-            2 => match self.leader.planner.trigger(machine, now, wanted(&name)?, Default::default()) {
+            2 => match self.leader.planner.trigger(machine, now, write_target(&name), Default::default()) {
                 Some(trigger) => trigger,
                 None => return Ok(()),
             },
             _ => {
-                let plan =
-                    before_everything(machine.named(&wanted(&name)?.name).context("it is there")?.created_at);
+                let plan = before_everything(
+                    machine.named(&write_target(&name).name).context("it is there")?.created_at,
+                );
                 let backfill =
-                    self.leader.planner.create_backfill(machine, now, wanted(&name)?, plan, &Unwritten);
+                    self.leader.planner.create_backfill(machine, now, write_target(&name), plan, &Unwritten);
                 match backfill {
                     Ok(backfill) => backfill,
                     Err(_) => return Ok(()),
@@ -244,17 +238,18 @@ impl<S: FnMut(LogIndex, &[EventRow]) -> Result<()>> WeekGenerator<S> {
     }
 
     fn commit(&mut self, at: Timestamp, body: Operation) -> Result<Reply> {
-        let committed = self.leader.commit(at, body);
-        self.record(committed)
+        let reply = self.leader.commit(at, body);
+        self.record()?;
+        Ok(reply)
     }
 
-    fn record(&mut self, committed: Committed) -> Result<Reply> {
-        let Committed { index, reply, rows } = committed;
+    /// Passes the rows of the last entry to the sink.
+    fn record(&mut self) -> Result<()> {
+        let rows = self.leader.take_rows();
         self.rows += rows.len() as u64;
         let fired = |row: &&EventRow| matches!(row.event, Event::Fired { .. });
         self.fired += rows.iter().filter(fired).count() as u64;
-        (self.sink)(index, &rows)?;
-        Ok(reply)
+        (self.sink)(self.leader.machine.applied(), &rows)
     }
 }
 

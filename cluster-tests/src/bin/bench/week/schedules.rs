@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use campanile_core::definition::{Definition, Overlap, Policy, Target, Webhook};
-use campanile_core::spec::{Exclusion, Spec};
+use campanile_core::spec::{CronSpec, Exclusion, Spec};
 use campanile_core::time::{Span, Timestamp};
-
-use crate::in_memory_leader::{cron, pattern};
+use campanile_testkit::values::cron;
 
 const ZONES: [&str; 6] =
     ["Europe/Berlin", "UTC", "America/New_York", "Asia/Kolkata", "Australia/Sydney", "Europe/London"];
@@ -28,7 +27,7 @@ pub(super) fn definition(n: usize, by: u64) -> Arc<Definition> {
         96..98 => vec![cron("0 9 * * 1-5", zone), cron("30 17 * * 1-5", zone)],
         _ => vec![cron("30 2 * * *", "Europe/Berlin"), every(1_800, by)],
     };
-    let noon = Exclusion::Cron(Box::new(pattern("* 12 * * *", zone)));
+    let noon = Exclusion::Cron(Box::new(CronSpec::new("* 12 * * *", zone)));
     let exclude = if n % 10 == 7 { vec![noon] } else { vec![] };
     let overlap = if n % 10 == 3 { Overlap::Skip } else { Overlap::Allow };
     let target = Target::Webhook(Box::new(Webhook::new("http://127.0.0.1:9/")));

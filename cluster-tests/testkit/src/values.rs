@@ -1,6 +1,6 @@
 //! Specs and parts of commands that many tests need.
 
-use campanile_core::command::{LeaderEpoch, Operation, Precondition, RequestMeta};
+use campanile_core::command::{LeaderEpoch, LeaseFromQueue, Operation, Precondition, RequestMeta};
 use campanile_core::definition::ScheduleName;
 use campanile_core::id::{NodeId, Term};
 use campanile_core::plan::WriteTarget;
@@ -26,6 +26,31 @@ pub fn write_target(name: &str) -> WriteTarget {
         name: ScheduleName::parse(name).unwrap(),
         condition: Precondition::None,
         request: request(),
+    }
+}
+
+/// Returns the request for leases of a worker without labels, handlers or a session.
+pub fn lease_request(
+    queue: &str,
+    worker: &str,
+    most: u32,
+    ttl: Span,
+    request: RequestMeta,
+) -> LeaseFromQueue {
+    LeaseFromQueue {
+        queue: queue.into(),
+        worker: worker.into(),
+        labels: Default::default(),
+        most,
+        ttl,
+        request,
+        handlers: Default::default(),
+        namespaces: Default::default(),
+        owners: Default::default(),
+        is_alone: Default::default(),
+        exempt: Default::default(),
+        session: Default::default(),
+        is_final: Default::default(),
     }
 }
 
