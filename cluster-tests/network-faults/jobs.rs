@@ -14,8 +14,8 @@ use campanile_cluster_tests::process::{Process, tail};
 use campanile_cluster_tests::receiver::now;
 use campanile_cluster_tests::schedule_fixtures::every;
 use campanile_cluster_tests::wait::wait_for;
-use campanile_core::firing::FiringId;
-use campanile_core::time::Timestamp;
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::time::Timestamp;
 use serde_json::json;
 
 use crate::lab::{Lab, WITHIN};

@@ -8,7 +8,7 @@ use campanile_cluster_tests::collect_history::check_after_delivery;
 use campanile_cluster_tests::receiver::{Receiver, now};
 use campanile_cluster_tests::schedule_fixtures::{create_all, every};
 use campanile_cluster_tests::wait::wait_for;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_testkit::seed::Seed;
 use reqwest::Method;
 

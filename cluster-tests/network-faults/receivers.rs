@@ -3,8 +3,8 @@
 use campanile_cluster_tests::receiver::{Receiver, now};
 use campanile_cluster_tests::schedule_fixtures::schedule;
 use campanile_cluster_tests::wait::wait_for;
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron::timestamp_text;
 use serde_json::json;
 
 use crate::lab::{Lab, WITHIN};

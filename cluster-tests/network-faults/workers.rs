@@ -10,7 +10,7 @@ use std::process::Command;
 use campanile_cluster_tests::process::Process;
 use campanile_cluster_tests::schedule_fixtures::every;
 use campanile_cluster_tests::wait::wait_for;
-use campanile_core::firing::FiringId;
+use campanile_core::model::firing::FiringId;
 use rustix::process::Signal;
 use serde_json::json;
 

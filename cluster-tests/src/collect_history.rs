@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;

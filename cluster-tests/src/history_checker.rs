@@ -14,8 +14,8 @@ mod verify_agrees;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::timestamp_text;
 use serde_json::Value;
 
 use crate::ledger_reader::{Ledger, LedgerEvent, Position, Row};

@@ -4,8 +4,8 @@
 //! cannot hide itself.
 
 use anyhow::{Context, Result, bail, ensure};
-use campanile_core::cron::parse_timestamp;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::parse_timestamp;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 

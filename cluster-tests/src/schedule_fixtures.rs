@@ -5,8 +5,8 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::timestamp_text;
 use serde_json::{Value, json};
 
 use crate::api::Api;

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use campanile_core::cron::{parse_timestamp, timestamp_text};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::{parse_timestamp, timestamp_text};
 use serde_json::Value;
 
 use crate::binary::{self, run_to_end};

@@ -7,8 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use campanile_core::cron::parse_timestamp;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::parse_timestamp;
 use rustix::process::Signal;
 
 use crate::cluster::Cluster;

@@ -26,21 +26,3 @@ pub mod query;
 pub mod recurrence;
 pub mod state;
 pub mod verify;
-
-// Released programs import these modules from the top of the crate. Code in this crate uses the paths of the layers.
-#[doc(hidden)]
-pub use self::{
-    collections::fair_share as shares,
-    machine::{command, invariant, recreate, snapshot},
-    model::{
-        attempt, backfill, definition, describe, event, firing, follow_up, idempotency, identities,
-        maintenance, namespace, queue, reply, retry, schedule, secret, task, timer, token, trace,
-    },
-    primitives::{format, hash, id, mutant, text, time},
-    query::{health, hold, repair},
-    recurrence::{calendar, cron, ical, occurrences, period, rrule, spec},
-    state::{
-        capacity, dead_letter, deployment, due, incident, intern, join, notice, ping, problem,
-        recovery_window as gap, roster, staged_sets as staged,
-    },
-};

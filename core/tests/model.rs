@@ -9,16 +9,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::definition::Definition;
-use campanile_core::event::{Event, EventRow};
-use campanile_core::firing::FiringKind;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{Revision, ScheduleUid};
-use campanile_core::invariant;
 use campanile_core::machine::Machine;
-use campanile_core::occurrences::{NoCalendars, Occurrences, ParseCache};
-use campanile_core::snapshot::MachineSnapshot;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::invariant;
+use campanile_core::machine::snapshot::MachineSnapshot;
+use campanile_core::model::definition::Definition;
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::firing::FiringKind;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{Revision, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::occurrences::{NoCalendars, Occurrences, ParseCache};
 use campanile_testkit::seed::Rng;
 
 use crate::seed::seeds;

@@ -7,20 +7,20 @@
 
 use std::sync::Arc;
 
-use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
-use campanile_core::command::{
+use campanile_core::machine::Machine;
+use campanile_core::machine::command::{
     BeginAttempt, Command, LeaseOps, Operation, Precondition, PutQueue, RequestMeta, SettleAttempt,
 };
-use campanile_core::definition::{CatchUp, Definition, Policy, QueueTarget, Target, Webhook};
-use campanile_core::format::{FormatVersion, Since};
-use campanile_core::id::{AttemptNumber, LogIndex, NodeId, Term};
-use campanile_core::machine::Machine;
+use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder};
+use campanile_core::model::definition::{CatchUp, Definition, Policy, QueueTarget, Target, Webhook};
+use campanile_core::model::queue::{QueueOrder, QueueSettings};
+use campanile_core::model::reply::Reply;
 use campanile_core::plan::{Planner, PlannerOptions};
+use campanile_core::primitives::format::{FormatVersion, Since};
+use campanile_core::primitives::id::{AttemptNumber, LogIndex, NodeId, Term};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
 use campanile_core::query::webhooks::WebhookBatch;
-use campanile_core::queue::{QueueOrder, QueueSettings};
-use campanile_core::reply::Reply;
-use campanile_core::time::{Span, Timestamp};
 use campanile_testkit::stopwatch::Stopwatch;
 
 use crate::world::values::{every, leader_epoch, lease_request, write_target};

@@ -16,8 +16,8 @@ mod rrule_rfc;
 mod rrule_rules;
 mod series;
 
-use campanile_core::cron::{Cron, CronSpec, DstEffect, Occurrence, parse_timestamp};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::{Cron, CronSpec, DstEffect, Occurrence, parse_timestamp};
 
 fn at(text: &str) -> Timestamp {
     parse_timestamp(text).expect("a timestamp")

@@ -20,7 +20,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
@@ -172,7 +172,9 @@ async fn put(client: &Client, import: &Import) -> Result<()> {
     Ok(())
 }
 
-fn scheduled_times(import: &Import) -> Result<Vec<(String, campanile_core::occurrences::Occurrences)>> {
+fn scheduled_times(
+    import: &Import,
+) -> Result<Vec<(String, campanile_core::recurrence::occurrences::Occurrences)>> {
     let with_times = |found: &campanile_cli::importers::ImportedSchedule| {
         Ok((found.draft.name.to_string(), setup::series(&found.draft)?))
     };

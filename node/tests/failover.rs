@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use campanile_api::cluster::Cluster;
 use campanile_cli::ExitStatus;
-use campanile_core::cron::parse_timestamp;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::parse_timestamp;
 use campanile_server::clock::Clock;
 use campanile_testkit::ports::free_address;
 use campanile_testkit::process::Process;

@@ -6,7 +6,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use campanile_core::id::LogIndex;
+use campanile_core::primitives::id::LogIndex;
 use tokio::time::Instant;
 
 /// How far this node has caught up with its leader.

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use campanile_core::id::{LogIndex, NodeId};
+use campanile_core::primitives::id::{LogIndex, NodeId};
 use openraft::async_runtime::WatchReceiver;
 
 use crate::consensus::{Consensus, Inner};

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
+use campanile_core::primitives::id::{LogIndex, NodeId};
 use campanile_storage::ledger::LedgerReader;
 use campanile_storage::log::Log;
 use futures_util::future::BoxFuture;

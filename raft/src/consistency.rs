@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use campanile_core::id::{LogIndex, NodeId};
+use campanile_core::primitives::id::{LogIndex, NodeId};
 use campanile_storage::files;
 use campanile_storage::ledger::LedgerReader;
 use futures_util::future::{BoxFuture, join_all};

@@ -8,7 +8,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
-use campanile_core::identities::RandomId;
+use campanile_core::model::identities::RandomId;
 use campanile_storage::{StorageError, files};
 
 use crate::runtime;

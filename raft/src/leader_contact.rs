@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-use campanile_core::id::{Epoch, Term};
 use campanile_core::machine::Machine;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::{Epoch, Term};
+use campanile_core::primitives::time::{Span, Timestamp};
 
 use crate::view::AppliedState;
 
@@ -59,8 +59,8 @@ fn since(at: Timestamp, silence: Option<Duration>, machine: &Machine) -> Option<
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use campanile_core::command::{Command, LeaderEpoch, Operation};
-    use campanile_core::id::{LogIndex, NodeId};
+    use campanile_core::machine::command::{Command, LeaderEpoch, Operation};
+    use campanile_core::primitives::id::{LogIndex, NodeId};
 
     use super::*;
 

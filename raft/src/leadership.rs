@@ -11,12 +11,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::command::{Command, LeaderEpoch, Operation};
-use campanile_core::format::FormatVersion;
-use campanile_core::id::Term;
 use campanile_core::machine::Machine;
-use campanile_core::mutant::{self, Mutant};
-use campanile_core::reply::Reply;
+use campanile_core::machine::command::{Command, LeaderEpoch, Operation};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::Term;
+use campanile_core::primitives::mutant::{self, Mutant};
 use openraft::ReadPolicy;
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::WatchReceiverOf;

@@ -15,7 +15,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use campanile_core::event::LedgerDigest;
+use campanile_core::model::event::LedgerDigest;
 use campanile_storage::StorageError;
 use campanile_storage::ledger::{Digest, Head, LedgerReader, Position};
 use futures_util::future::join_all;
@@ -256,7 +256,7 @@ impl fmt::Display for Shown {
 /// Returns the digest of a ledger; `None` if it is empty.
 pub(crate) fn digest_of(head: Head) -> Option<LedgerDigest> {
     let Position { index, n } = head.position?;
-    Some(LedgerDigest { index: campanile_core::id::LogIndex(index), n, hash: head.hash })
+    Some(LedgerDigest { index: campanile_core::primitives::id::LogIndex(index), n, hash: head.hash })
 }
 
 fn response_of(LedgerDigest { index, n, hash }: LedgerDigest) -> DigestResponse {

@@ -2,13 +2,13 @@
 //! depend on either, so this is empty in releases. With the feature `mutants`, it injects that bug to check that the
 //! simulation detects it.
 
-use campanile_core::command::Command;
-use campanile_core::event::EventRow;
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::Command;
+use campanile_core::model::event::EventRow;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::id::LogIndex;
 #[cfg(feature = "mutants")]
-use campanile_core::mutant::{self, Mutant};
-use campanile_core::reply::Reply;
+use campanile_core::primitives::mutant::{self, Mutant};
 
 use crate::transport::peer_info::WallClock;
 
@@ -66,9 +66,9 @@ impl Local {
 mod tests {
     use std::sync::Arc;
 
-    use campanile_core::command::{LeaderEpoch, Operation};
-    use campanile_core::id::{Epoch, NodeId, Term};
-    use campanile_core::time::Timestamp;
+    use campanile_core::machine::command::{LeaderEpoch, Operation};
+    use campanile_core::primitives::id::{Epoch, NodeId, Term};
+    use campanile_core::primitives::time::Timestamp;
 
     use super::*;
 

@@ -15,8 +15,8 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{LogIndex, NodeId, Term};
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{LogIndex, NodeId, Term};
 use campanile_core::state::FIRST_JOINED_NODE;
 use campanile_storage::CodecError;
 use futures_util::future::BoxFuture;
@@ -668,8 +668,8 @@ mod tests {
     use std::path::Path;
     use std::sync::atomic::{AtomicBool, Ordering};
 
-    use campanile_core::command::{Operation, Tick};
-    use campanile_core::time::Timestamp;
+    use campanile_core::machine::command::{Operation, Tick};
+    use campanile_core::primitives::time::Timestamp;
     use campanile_storage::log::Log;
     use openraft::raft::AppendEntriesRequest;
     use tokio::net::TcpListener;

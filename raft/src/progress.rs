@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use campanile_core::id::LogIndex;
+use campanile_core::primitives::id::LogIndex;
 use tokio::time::Instant;
 
 /// The time for which measurements count.

@@ -11,14 +11,14 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use campanile_core::command::{Command, Operation};
-use campanile_core::event::LedgerDigest;
-use campanile_core::format::{FormatVersion, NeedsUpgrade};
-use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
-use campanile_core::mutant::{self, Mutant};
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::{Command, Operation};
+use campanile_core::model::event::LedgerDigest;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::{FormatVersion, NeedsUpgrade};
+use campanile_core::primitives::id::{Epoch, LogIndex, NodeId, Term};
+use campanile_core::primitives::mutant::{self, Mutant};
+use campanile_core::primitives::time::Timestamp;
 use campanile_storage::CodecError;
 use campanile_storage::ledger::LedgerReader;
 use campanile_storage::log::ENTRY_LIMIT;

@@ -9,7 +9,7 @@
 //! an id that the backup never assigned. It is the only member: others join it with empty disks. Its log's time begins
 //! at the present, with a `LeaderEpoch` of its own.
 //!
-//! Of a backup whose time is in the future, only the definitions can be restored (`campanile_core::recreate`). A file
+//! Of a backup whose time is in the future, only the definitions can be restored (`campanile_core::machine::recreate`). A file
 //! is read to its end before a node starts from it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,16 +17,16 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
-use campanile_core::command::{Command, LeaderEpoch, Operation};
-use campanile_core::cron::timestamp_text;
-use campanile_core::event::EventRow;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::{Command, LeaderEpoch, Operation};
+use campanile_core::machine::recreate::{Recreated, recreate};
+use campanile_core::machine::snapshot::MachineSnapshot;
+use campanile_core::model::event::EventRow;
 use campanile_core::plan::{Planner, PlannerOptions};
-use campanile_core::recreate::{Recreated, recreate};
-use campanile_core::snapshot::MachineSnapshot;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{Epoch, LogIndex, NodeId, Term};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::timestamp_text;
 use campanile_storage::archive::{ArchiveError, ArchiveReader};
 use campanile_storage::ledger::{Head, Install, Ledger, Row};
 use campanile_storage::snapshot::SnapshotDir;

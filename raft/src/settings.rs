@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::capacity::Capacities;
-use campanile_core::format::FormatVersion;
-use campanile_core::mutant::{self, Mutant};
-use campanile_core::time::Span;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::mutant::{self, Mutant};
+use campanile_core::primitives::time::Span;
+use campanile_core::state::capacity::Capacities;
 use campanile_storage::StorageError;
 use campanile_storage::ledger::Options as LedgerOptions;
 use campanile_storage::log::{Limits as LogLimits, Log, LogStore, SledLog};
@@ -253,7 +253,7 @@ fn millis(duration: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use campanile_core::time::Timestamp;
+    use campanile_core::primitives::time::Timestamp;
 
     use super::*;
 

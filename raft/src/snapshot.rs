@@ -16,10 +16,10 @@ use std::io::{self, BufRead, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
-use campanile_core::mutant::{self, Mutant};
-use campanile_core::snapshot as core_snapshot;
+use campanile_core::machine::snapshot as core_snapshot;
+use campanile_core::primitives::id::LogIndex;
+use campanile_core::primitives::mutant::{self, Mutant};
 use campanile_storage::StorageError;
 use campanile_storage::archive::ArchiveWriter;
 use campanile_storage::codec::{CodecError, Kind};
@@ -541,7 +541,7 @@ impl SnapshotData {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use campanile_core::time::Timestamp;
+    use campanile_core::primitives::time::Timestamp;
 
     use super::*;
     use crate::settings::Options;

@@ -24,10 +24,10 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::NodeId;
 use campanile_core::machine::Machine;
-use campanile_core::mutant::{self, Mutant};
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::mutant::{self, Mutant};
 use campanile_storage::StorageError;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;

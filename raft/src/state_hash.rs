@@ -11,8 +11,8 @@ use std::io::{BufWriter, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use campanile_core::machine::Machine;
-use campanile_core::snapshot::MachineSnapshot;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::snapshot::MachineSnapshot;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_storage::CodecError;
 use crc32c::Crc32cWriter;
 use serde::{Deserialize, Serialize};

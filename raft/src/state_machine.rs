@@ -12,11 +12,11 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use campanile_core::command::{Command, Operation};
-use campanile_core::event::{Event, EventRow, LedgerDigest};
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::{Command, Operation};
+use campanile_core::model::event::{Event, EventRow, LedgerDigest};
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{LogIndex, NodeId};
 use campanile_storage::codec::CodecError;
 use campanile_storage::ledger::Ledger;
 use futures_util::{Stream, StreamExt};

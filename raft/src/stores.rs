@@ -10,9 +10,9 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use campanile_core::format::FormatVersion;
-use campanile_core::invariant;
 use campanile_core::machine::Machine;
+use campanile_core::machine::invariant;
+use campanile_core::primitives::format::FormatVersion;
 use campanile_storage::StorageError;
 use campanile_storage::ledger::Ledger;
 use campanile_storage::log::Log;

@@ -9,8 +9,8 @@
 
 use std::sync::Arc;
 
-use campanile_core::id::NodeId;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::Timestamp;
 
 use crate::transport::peer_info::{PeerClock, Peers};
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -164,7 +164,7 @@ impl Pem {
         let read = |path: &Path| {
             let file =
                 std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()));
-            file.map(|file| campanile_core::text::decode(&file).as_bytes().to_vec())
+            file.map(|file| campanile_core::primitives::text::decode(&file).as_bytes().to_vec())
         };
         Ok(Self {
             cert: read(&files.cert)?,

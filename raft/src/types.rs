@@ -6,9 +6,9 @@
 use std::fmt;
 
 use bytes::Bytes;
-use campanile_core::command::Command;
-use campanile_core::format::FormatVersion;
-use campanile_core::reply::Reply;
+use campanile_core::machine::command::Command;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::FormatVersion;
 use campanile_storage::codec::{CodecError, Kind};
 use openraft::async_runtime::OneshotSender;
 use openraft::impls::{InlineBatch, leader_id_std};

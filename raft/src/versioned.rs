@@ -1,12 +1,12 @@
 //! Encodes values of `campanile-core` (commands, events and snapshots) together with their format version.
 //!
 //! The format version is the schema number of the frame. Values are written at the version of the machine, never at a
-//! constant: [`campanile_core::format`] explains why, and how one type has the layouts of all versions.
+//! constant: [`campanile_core::primitives::format`] explains why, and how one type has the layouts of all versions.
 //!
 //! The structs of [`crate::encoding`] and of the transport have schema numbers of their own.
 
-use campanile_core::event::EventRow;
-use campanile_core::format::{FormatVersion, NeedsUpgrade};
+use campanile_core::model::event::EventRow;
+use campanile_core::primitives::format::{FormatVersion, NeedsUpgrade};
 use campanile_storage::codec::{self, Codec, CodecError, EventCodec, Kind};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -138,7 +138,7 @@ pub fn decode_with_version<T: DeserializeOwned>(
 
 #[cfg(test)]
 mod tests {
-    use campanile_core::format::{Needs, Since};
+    use campanile_core::primitives::format::{Needs, Since};
     use serde::Deserialize;
 
     use super::*;

@@ -5,8 +5,8 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
+use campanile_core::primitives::id::LogIndex;
 
 use crate::runtime::watch;
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use campanile_core::id::Term;
+use campanile_core::primitives::id::Term;
 use campanile_storage::log::{Log, LogStats};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;

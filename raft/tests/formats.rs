@@ -7,7 +7,7 @@ mod released;
 
 use std::path::{Path, PathBuf};
 
-use campanile_core::format::FormatVersion;
+use campanile_core::primitives::format::FormatVersion;
 
 /// The versions whose files in `data/` never change.
 const RELEASED: [FormatVersion; 7] = [

@@ -5,9 +5,9 @@
 use std::fs;
 use std::sync::Arc;
 
-use campanile_core::definition::{Definition, ScheduleName, Target, Webhook};
 use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::{Definition, ScheduleName, Target, Webhook};
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::snapshot::{SnapshotHeader, encode_machine, save_machine};
 use campanile_storage::snapshot::SnapshotDir;
 use campanile_testkit::leader::Leader;

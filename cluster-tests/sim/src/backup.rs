@@ -1,9 +1,9 @@
 //! Opens a backup as `campanile restore` and `campanile verify` do.
 
 use campanile_archive::verify::{ArchiveSource, verify};
-use campanile_core::capacity::Capacities;
-use campanile_core::event::EventRow;
 use campanile_core::machine::Machine;
+use campanile_core::model::event::EventRow;
+use campanile_core::state::capacity::Capacities;
 use campanile_core::verify::Scope;
 use campanile_raft::restore::BackupReader;
 use campanile_server::history::read_row;

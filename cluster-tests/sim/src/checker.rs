@@ -9,11 +9,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use campanile_core::capacity::Capacities;
-use campanile_core::event::{Event, EventRow};
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
-use campanile_core::reply::{Rejection, Reply};
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::reply::{Rejection, Reply};
+use campanile_core::primitives::id::LogIndex;
+use campanile_core::state::capacity::Capacities;
 
 use super::clock::SimTime;
 use super::disk::LogChange;

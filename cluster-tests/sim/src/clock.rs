@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_server::clock::WallClock;
 use tokio::time::Instant;
 

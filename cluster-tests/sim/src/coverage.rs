@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::command::Operation;
-use campanile_core::event::{Event, EventRow, SkipReason};
+use campanile_core::machine::command::Operation;
+use campanile_core::model::event::{Event, EventRow, SkipReason};
 
 use campanile_core::machine::Machine;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use campanile_core::command::Command;
-use campanile_core::id::NodeId;
+use campanile_core::machine::command::Command;
+use campanile_core::primitives::id::NodeId;
 use campanile_raft::encoding::{self, ENTRY_HEADER};
 use campanile_raft::versioned;
 use campanile_storage::codec::{CodecError, Kind};

@@ -9,12 +9,12 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::command::Command;
-use campanile_core::event::EventRow;
-use campanile_core::firing::FiringId;
 use campanile_core::machine::Machine;
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::Command;
+use campanile_core::model::event::EventRow;
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::time::Timestamp;
 use serde_json::Value;
 
 use super::backup::OpenedBackup;

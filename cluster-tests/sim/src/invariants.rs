@@ -59,14 +59,14 @@ mod history_builder;
 
 use std::sync::Arc;
 
-use campanile_core::command::Operation;
-use campanile_core::definition::Definition;
-use campanile_core::event::{Event, EventRow};
-use campanile_core::firing::{FiringId, FiringKind};
-use campanile_core::id::{Revision, ScheduleUid};
 use campanile_core::machine::Machine;
-use campanile_core::reply::{Rejection, Reply};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::command::Operation;
+use campanile_core::model::definition::Definition;
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::firing::{FiringId, FiringKind};
+use campanile_core::model::reply::{Rejection, Reply};
+use campanile_core::primitives::id::{Revision, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
 
 use super::history::{CommittedEntry, FinalState, SimMillis};
 use super::node_settings::NodeSettings;

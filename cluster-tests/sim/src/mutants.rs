@@ -4,7 +4,7 @@
 //! must violate an invariant of the domain. If no seed shows the violation that [`expected`] names, the simulation
 //! lacks a fault, a branch or an invariant. [`Mutant`] documents where each bug is.
 
-use campanile_core::mutant::Mutant;
+use campanile_core::primitives::mutant::Mutant;
 
 use super::invariants::Findings;
 use super::run::{COMMITTED_IS_STORED, NO_LOG_GOES_BACK, STOPS_ONLY_FOR_FAULTS};
@@ -80,7 +80,7 @@ fn named(names: &str) -> Result<Vec<Mutant>, String> {
 pub fn enable(mutant: Option<Mutant>) {
     use campanile_storage::mutant::Mutant as InStorage;
 
-    campanile_core::mutant::set(mutant);
+    campanile_core::primitives::mutant::set(mutant);
     campanile_storage::mutant::set(match mutant {
         Some(Mutant::AcknowledgedBeforeSync) => Some(InStorage::AcknowledgedBeforeSync),
         Some(Mutant::CommitBeforeEntries) => Some(InStorage::CommitBeforeEntries),

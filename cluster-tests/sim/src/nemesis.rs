@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::http::Request;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{LogIndex, NodeId};
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{LogIndex, NodeId};
 use campanile_testkit::seed::Rng;
 use tokio::time::{Instant, sleep, sleep_until};
 

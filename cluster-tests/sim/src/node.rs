@@ -10,10 +10,10 @@
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use campanile_core::format::FormatVersion;
-use campanile_core::id::NodeId;
 use campanile_core::plan;
-use campanile_core::time::Span;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::Span;
 use campanile_raft::runtime::{SimProcess, watch};
 use campanile_raft::{Absence, Consensus, Options};
 use campanile_server::alerting::{Notifier, PostJson};
@@ -339,7 +339,7 @@ impl SimNode {
         std::future::pending::<()>().await;
     }
 
-    async fn on_applied(self, mut changes: watch::Receiver<campanile_core::id::LogIndex>) {
+    async fn on_applied(self, mut changes: watch::Receiver<campanile_core::primitives::id::LogIndex>) {
         while changes.changed().await.is_ok() {
             self.0.environment.on_applied.notify_one();
         }
@@ -361,7 +361,7 @@ impl SimNode {
             guard,
             plan: plan::PlannerOptions { lacks_zone, ..plan::PlannerOptions::default() },
             retention: settings.retention,
-            timer_limits: campanile_core::timer::TimerLimits::default(),
+            timer_limits: campanile_core::model::timer::TimerLimits::default(),
             limits: DispatchLimits { in_flight: 256, per_host: 64 },
             egress: Arc::new(EgressPolicy::new(EgressRules::default(), Arc::new(Vec::new))),
             sender: webhook::WebhookSender::with_transport(Arc::clone(&self.0.environment.webhook_transport)),
@@ -389,7 +389,7 @@ impl SimNode {
             api_address: format!("http://{}", self.0.address),
             peers: environment.peers.to_vec(),
             timestamp_limit: services::stamp_bound(guard),
-            tzdb_version: campanile_core::cron::tzdb_version(),
+            tzdb_version: campanile_core::recurrence::cron::tzdb_version(),
             snapshot_every_entries: environment.settings.snapshot_every,
             keep_entries: environment.settings.keep_entries,
             erase_every: environment.settings.erase_every,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use campanile_core::capacity::Capacities;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
+use campanile_core::state::capacity::Capacities;
 use campanile_raft::Limits;
 use campanile_server::alerting::Pace;
 use campanile_server::leader::Retention;

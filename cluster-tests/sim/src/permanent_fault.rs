@@ -4,7 +4,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use campanile_core::id::NodeId;
+use campanile_core::primitives::id::NodeId;
 use campanile_testkit::seed::Rng;
 
 use super::fault::FaultKind;

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use axum::http::Request;
 use campanile_archive::backup::put;
-use campanile_core::event::{Event, EventRow};
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
-use campanile_core::mutant::Mutant;
-use campanile_core::time::Timestamp;
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::primitives::id::LogIndex;
+use campanile_core::primitives::mutant::Mutant;
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::REMOVED;
 use campanile_server::history::read_row;
 use campanile_testkit::seed::Seed;

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Request;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_server::leader::Retention;
 use campanile_storage::ledger::Head;
 use campanile_testkit::seed::Seed;

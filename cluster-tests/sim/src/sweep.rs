@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use campanile_core::mutant::Mutant;
+use campanile_core::primitives::mutant::Mutant;
 
 use super::coverage::{self, Reached};
 use super::fault::FaultKind;

@@ -1,7 +1,7 @@
 //! Tests of the checker: a clean history has no violation, and each injected violation is found. Violations of
 //! decisions are injected in the tests of `verify` (`core/tests/verify/plant.rs`); here `verify` reports none.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use super::*;

@@ -1,11 +1,11 @@
 //! Specs and parts of commands that many tests need.
 
-use campanile_core::command::{LeaderEpoch, LeaseFromQueue, Operation, Precondition, RequestMeta};
-use campanile_core::definition::ScheduleName;
-use campanile_core::id::{NodeId, Term};
+use campanile_core::machine::command::{LeaderEpoch, LeaseFromQueue, Operation, Precondition, RequestMeta};
+use campanile_core::model::definition::ScheduleName;
 use campanile_core::plan::WriteTarget;
-use campanile_core::spec::{CronSpec, Spec};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::{NodeId, Term};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::spec::{CronSpec, Spec};
 
 pub fn cron(text: &str, time_zone: &str) -> Spec {
     Spec::Cron(Box::new(CronSpec::new(text, time_zone)))

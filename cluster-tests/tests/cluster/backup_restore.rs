@@ -19,7 +19,7 @@ use campanile_cluster_tests::ledger_reader::{Ledger, LedgerEvent, Row};
 use campanile_cluster_tests::receiver::{Behavior, Call, Receiver, now};
 use campanile_cluster_tests::schedule_fixtures::{self, Schedule};
 use campanile_cluster_tests::wait::wait_for;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_testkit::seed::Seed;
 use reqwest::Method;
 use serde_json::{Value, json};

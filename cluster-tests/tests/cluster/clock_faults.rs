@@ -13,8 +13,8 @@ use campanile_cluster_tests::history_checker::{History, check_history};
 use campanile_cluster_tests::ledger_reader::{Ledger, LedgerEvent};
 use campanile_cluster_tests::receiver::{Behavior, Call, Receiver, now};
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
-use campanile_core::cron::parse_timestamp;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::parse_timestamp;
 use campanile_testkit::seed::Seed;
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use campanile_cluster_tests::binary::run_to_end;
 use campanile_cluster_tests::cluster::Cluster;
 use campanile_cluster_tests::wait::wait_for;
-use campanile_core::id::LogIndex;
+use campanile_core::primitives::id::LogIndex;
 use campanile_raft::snapshot::{SnapshotHeader, decode_machine, encode_machine};
 use campanile_raft::types::log_id;
 use campanile_storage::snapshot::SnapshotDir;

@@ -8,8 +8,8 @@ use campanile_cluster_tests::api::Api;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::receiver::{Behavior, Receiver, now};
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
-use campanile_core::cron::{parse_timestamp, timestamp_text};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::{parse_timestamp, timestamp_text};
 use campanile_testkit::seed::Seed;
 use serde_json::{Value, json};
 

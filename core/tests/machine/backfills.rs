@@ -4,17 +4,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::backfill::{BackfillPlan, FIRES_PER_STEP, INSTANTS_PER_STEP, KEPT_ENDED, MAX_RUNNING};
-use campanile_core::command::{CancelBackfill, Command, Operation, Rerun, SetWatermark, Skip, StepBackfill};
-use campanile_core::definition::{Definition, Overlap, ScheduleName, Target, Webhook};
-use campanile_core::event::SkipReason;
-use campanile_core::firing::{FiringId, FiringKind};
-use campanile_core::id::{BackfillId, Epoch, LogIndex, RerunNumber, Revision, ScheduleUid};
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::{
+    CancelBackfill, Command, Operation, Rerun, SetWatermark, Skip, StepBackfill,
+};
+use campanile_core::model::backfill::{
+    BackfillPlan, FIRES_PER_STEP, INSTANTS_PER_STEP, KEPT_ENDED, MAX_RUNNING,
+};
+use campanile_core::model::definition::{Definition, Overlap, ScheduleName, Target, Webhook};
+use campanile_core::model::event::SkipReason;
+use campanile_core::model::firing::{FiringId, FiringKind};
+use campanile_core::model::reply::{Rejection, Reply};
 use campanile_core::plan::{BackfillPreview, FiringHistory, PlanError, Planner, PlannerOptions};
-use campanile_core::reply::{Rejection, Reply};
-use campanile_core::spec::Spec;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::{BackfillId, Epoch, LogIndex, RerunNumber, Revision, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::spec::Spec;
 use campanile_testkit::leader::Leader;
 
 use crate::world::values::{every, request, write_target};
@@ -120,7 +124,7 @@ fn a_step_fires_and_passes_over_a_bounded_number_of_times() {
         assert!(step.fire.len() as u64 + step.passed <= INSTANTS_PER_STEP as u64);
         (steps, fired, passed) = (steps + 1, fired + step.fire.len(), passed + step.passed);
         assert_eq!(world.commit(Operation::StepBackfill(step)), Reply::Stepped(true));
-        campanile_core::invariant::check(&world.machine).unwrap();
+        campanile_core::machine::invariant::check(&world.machine).unwrap();
     }
     assert_eq!((steps, fired, passed), (9_000 / 500 + 1_000 / 100, 1_000, 9_000));
 }
@@ -175,7 +179,7 @@ fn running_backfills_are_limited_and_the_oldest_ended_ones_are_removed() {
     world.commit(cancel(last));
     assert_eq!(world.machine.backfills().count(), KEPT_ENDED);
     assert!(world.machine.backfill(ids[0]).is_none() && world.machine.backfill(last).is_some());
-    campanile_core::invariant::check(&world.machine).unwrap();
+    campanile_core::machine::invariant::check(&world.machine).unwrap();
 }
 
 #[test]

@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{Operation, Precondition, PutSchedule, Tick};
-use campanile_core::cron::parse_timestamp;
-use campanile_core::definition::{CatchUp, CatchUpMode, Definition, Policy, ScheduleName, Target, Webhook};
-use campanile_core::event::SkipReason;
-use campanile_core::firing::FiringKind;
-use campanile_core::id::LogIndex;
+use campanile_core::machine::command::{Operation, Precondition, PutSchedule, Tick};
+use campanile_core::model::definition::{
+    CatchUp, CatchUpMode, Definition, Policy, ScheduleName, Target, Webhook,
+};
+use campanile_core::model::event::SkipReason;
+use campanile_core::model::firing::FiringKind;
+use campanile_core::model::schedule::ScheduleState;
 use campanile_core::plan::{BulkWrite, PauseOptions, ResumeFrom};
-use campanile_core::schedule::ScheduleState;
-use campanile_core::spec::Spec;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::LogIndex;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::parse_timestamp;
+use campanile_core::recurrence::spec::Spec;
 use campanile_testkit::leader::Leader;
 
 use crate::world::values::{cron, every, request, write_target};
@@ -53,7 +55,7 @@ fn put_unchecked(
 fn one_tick(world: &mut Leader, now: Timestamp) -> Option<Tick> {
     let tick = world.planner.tick(&world.machine, now)?;
     world.commit(now, Operation::Tick(tick.clone()));
-    campanile_core::invariant::check(&world.machine).unwrap();
+    campanile_core::machine::invariant::check(&world.machine).unwrap();
     Some(tick)
 }
 

@@ -10,23 +10,25 @@ mod naive;
 
 use std::sync::Arc;
 
-use campanile_core::attempt::{AttemptReport, AttemptResult};
-use campanile_core::command::{
+use campanile_core::machine::Machine;
+use campanile_core::machine::command::{
     CancelFiring, Command, DeleteQueue, ExtendLease, IdempotencyKey, LeaseFromQueue, LeaseOps, Operation,
     PauseQueue, Precondition, PutQueue, RequestMeta, ResumeQueue, SettleAttempt,
 };
-use campanile_core::definition::{Definition, Policy, QueueTarget, RetryPolicy, ScheduleName, Target};
-use campanile_core::event::{AfterAttempt, Event, EventRow};
-use campanile_core::firing::FiringId;
-use campanile_core::id::{AttemptNumber, Epoch, LogIndex, NodeId, Term};
-use campanile_core::invariant;
-use campanile_core::machine::Machine;
+use campanile_core::machine::invariant;
+use campanile_core::machine::snapshot::MachineSnapshot;
+use campanile_core::model::attempt::{AttemptReport, AttemptResult};
+use campanile_core::model::definition::{Definition, Policy, QueueTarget, RetryPolicy, ScheduleName, Target};
+use campanile_core::model::event::{AfterAttempt, Event, EventRow};
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::queue::{QueueSettings, Rate};
+use campanile_core::model::reply::{
+    DecidedFiring, LeaseError, LeaseOpsResult, LeasedFiring, Reply, SettleResult,
+};
 use campanile_core::plan::{Planner, PlannerOptions};
+use campanile_core::primitives::id::{AttemptNumber, Epoch, LogIndex, NodeId, Term};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
-use campanile_core::queue::{QueueSettings, Rate};
-use campanile_core::reply::{DecidedFiring, LeaseError, LeaseOpsResult, LeasedFiring, Reply, SettleResult};
-use campanile_core::snapshot::MachineSnapshot;
-use campanile_core::time::{Span, Timestamp};
 use campanile_testkit::seed::Rng;
 
 use crate::world::values::{every, leader_epoch, lease_request, request, write_target};

@@ -1,9 +1,9 @@
 //! Compares what a calendar excludes with a plain check of the wall clock at every second, and tests the limits of a
 //! calendar.
 
-use campanile_core::calendar::{Calendar, CalendarError, MAX_ENTRIES, date_text, parse_date};
-use campanile_core::cron::{local_text, timestamp_text};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::calendar::{Calendar, CalendarError, MAX_ENTRIES, date_text, parse_date};
+use campanile_core::recurrence::cron::{local_text, timestamp_text};
 use proptest::prelude::*;
 use proptest::sample::select;
 

@@ -7,8 +7,8 @@ use std::iter::successors;
 use super::{parse_if_it_fires, second, time_and_effect};
 use crate::scheduled_times::cron_reference::{Reference, ZONES, changes, spec};
 use crate::seed::seed_and_cases;
-use campanile_core::cron::{Cron, DstEffect, known_zone};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::{Cron, DstEffect, known_zone};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 

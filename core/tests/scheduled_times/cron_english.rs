@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use super::parse_if_it_fires;
 use crate::seed::seed_and_cases;
-use campanile_core::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap, parse_timestamp};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::{Cron, CronSpec, DayMatch, DstGap, DstOverlap, parse_timestamp};
 use campanile_testkit::seed::Rng;
 
 /// Zones with every kind of time change, with none, and some whose names end in the same part.

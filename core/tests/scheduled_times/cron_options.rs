@@ -1,10 +1,10 @@
 //! Options for time changes and day fields, and the note on each scheduled time.
 
-use campanile_core::cron::{
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::{
     Cron, CronSpec, DayMatch, DstClass, DstEffect, DstGap, DstOverlap, parse_timestamp, timestamp_text,
 };
-use campanile_core::cron::{known_zone, local_text, tzdb_version};
-use campanile_core::time::Timestamp;
+use campanile_core::recurrence::cron::{known_zone, local_text, tzdb_version};
 
 fn berlin() -> CronSpec {
     CronSpec::new("30 2 * * *", "Europe/Berlin")

@@ -5,8 +5,8 @@
 
 use super::{parse_if_it_fires, second, time_and_effect};
 use crate::scheduled_times::cron_reference::{Reference, ZONES, changes, spec};
-use campanile_core::cron::{Cron, CronSpec, DstClass, DstEffect, DstGap};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::{Cron, CronSpec, DstClass, DstEffect, DstGap};
 use proptest::prelude::*;
 use proptest::test_runner::FileFailurePersistence;
 

@@ -2,8 +2,10 @@
 //!
 //! The rows are data (`tests/data`), so a new report needs one more line and no code.
 
-use campanile_core::cron::{Cron, CronError, CronErrorKind, CronSpec, parse_timestamp, timestamp_text};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::{
+    Cron, CronError, CronErrorKind, CronSpec, parse_timestamp, timestamp_text,
+};
 
 /// One row: id, cron text, zone, the time to search from, and the expected times.
 struct Row<'a> {

@@ -7,12 +7,12 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::calendar::parse_date;
-use campanile_core::cron::{DayMatch, DstGap, DstOverlap, parse_timestamp};
-use campanile_core::describe::describe;
-use campanile_core::occurrences::{NoCalendars, Occurrences, ParseCache};
-use campanile_core::spec::{CronSpec, Exclusion, RRuleSpec, Spec, Window};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::describe::describe;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::calendar::parse_date;
+use campanile_core::recurrence::cron::{DayMatch, DstGap, DstOverlap, parse_timestamp};
+use campanile_core::recurrence::occurrences::{NoCalendars, Occurrences, ParseCache};
+use campanile_core::recurrence::spec::{CronSpec, Exclusion, RRuleSpec, Spec, Window};
 use campanile_testkit::seed::Rng;
 
 const ZONES: [&str; 6] =

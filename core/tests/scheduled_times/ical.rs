@@ -1,9 +1,9 @@
 //! Parses iCalendar files as common programs write them, damaged files, and random text.
 
-use campanile_core::calendar::{Calendar, date_text};
-use campanile_core::cron::{parse_timestamp, timestamp_text};
-use campanile_core::ical::{IcalError, IcalWarning, decode, read};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::calendar::{Calendar, date_text};
+use campanile_core::recurrence::cron::{parse_timestamp, timestamp_text};
+use campanile_core::recurrence::ical::{IcalError, IcalWarning, decode, read};
 use proptest::prelude::*;
 
 const GOOGLE: &str = include_str!("../data/ical/google_holidays.ics");

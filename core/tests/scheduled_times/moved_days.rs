@@ -1,11 +1,11 @@
 //! Tables of the times to which `if_excluded` moves excluded ones. Each row is also searched backwards, and counted.
 
-use campanile_core::calendar::parse_date;
-use campanile_core::cron::{CronError, parse_timestamp, timestamp_text};
-use campanile_core::format::Since;
-use campanile_core::occurrences::{NoCalendars, Occurrences, ParseCache};
-use campanile_core::spec::IfExcluded::{self, Drop, NextDay, PreviousDay};
-use campanile_core::spec::{CronSpec, Exclusion, Spec, Window};
+use campanile_core::primitives::format::Since;
+use campanile_core::recurrence::calendar::parse_date;
+use campanile_core::recurrence::cron::{CronError, parse_timestamp, timestamp_text};
+use campanile_core::recurrence::occurrences::{NoCalendars, Occurrences, ParseCache};
+use campanile_core::recurrence::spec::IfExcluded::{self, Drop, NextDay, PreviousDay};
+use campanile_core::recurrence::spec::{CronSpec, Exclusion, Spec, Window};
 
 const BERLIN: &str = "Europe/Berlin";
 

@@ -1,9 +1,9 @@
 //! Compares recurrence rules with a reference that checks every day, and `next`, `prev` and `count` with each other.
 
 use crate::scheduled_times::rrule_reference::{Every, Plain, instants};
-use campanile_core::cron::{DstGap, DstOverlap};
-use campanile_core::rrule::{RRuleSpec, Rule};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::{DstGap, DstOverlap};
+use campanile_core::recurrence::rrule::{RRuleSpec, Rule};
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 

@@ -1,9 +1,9 @@
 //! The examples of RFC 5545 section 3.8.5.3 with a frequency of daily or lower, and the dates printed there
 //! (America/New_York).
 
-use campanile_core::cron::{DstGap, DstOverlap, local_text};
-use campanile_core::rrule::{RRuleSpec, Rule};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::{DstGap, DstOverlap, local_text};
+use campanile_core::recurrence::rrule::{RRuleSpec, Rule};
 
 const ZONE: &str = "America/New_York";
 

@@ -1,8 +1,8 @@
 //! Recurrence rules: descriptions, errors with their columns, warnings, ends, and time changes.
 
-use campanile_core::cron::{CronErrorKind, DstGap, DstOverlap, timestamp_text};
-use campanile_core::rrule::{RRuleSpec, Rule};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::{CronErrorKind, DstGap, DstOverlap, timestamp_text};
+use campanile_core::recurrence::rrule::{RRuleSpec, Rule};
 
 use super::at;
 

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use campanile_core::calendar::{Calendar, parse_date};
-use campanile_core::cron::{DstGap, DstOverlap, parse_timestamp};
-use campanile_core::id::LogIndex;
-use campanile_core::occurrences::{CalendarLookup, NoCalendars, Occurrences, ParseCache};
-use campanile_core::spec::{CronSpec, Exclusion, RRuleSpec, Spec, Window};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::LogIndex;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::calendar::{Calendar, parse_date};
+use campanile_core::recurrence::cron::{DstGap, DstOverlap, parse_timestamp};
+use campanile_core::recurrence::occurrences::{CalendarLookup, NoCalendars, Occurrences, ParseCache};
+use campanile_core::recurrence::spec::{CronSpec, Exclusion, RRuleSpec, Spec, Window};
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 

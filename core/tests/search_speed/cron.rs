@@ -5,9 +5,9 @@
 use std::hint::black_box;
 use std::time::Duration;
 
-use campanile_core::cron::{Cron, CronSpec, DstGap, parse_timestamp};
-use campanile_core::occurrences::ParseCache;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::{Cron, CronSpec, DstGap, parse_timestamp};
+use campanile_core::recurrence::occurrences::ParseCache;
 use campanile_testkit::stopwatch::Stopwatch;
 
 const YEAR: Span = Span::from_secs(365 * 86_400);

@@ -6,13 +6,13 @@ use std::hint::black_box;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::calendar::Calendar;
-use campanile_core::cron::{DstGap, DstOverlap, parse_timestamp};
-use campanile_core::id::LogIndex;
-use campanile_core::occurrences::{CalendarLookup, Occurrences, ParseCache};
-use campanile_core::rrule::Rule;
-use campanile_core::spec::{Exclusion, RRuleSpec, Spec, Window};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::LogIndex;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::calendar::Calendar;
+use campanile_core::recurrence::cron::{DstGap, DstOverlap, parse_timestamp};
+use campanile_core::recurrence::occurrences::{CalendarLookup, Occurrences, ParseCache};
+use campanile_core::recurrence::rrule::Rule;
+use campanile_core::recurrence::spec::{Exclusion, RRuleSpec, Spec, Window};
 use campanile_testkit::stopwatch::Stopwatch;
 
 fn spec(rule: &str) -> RRuleSpec {

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::transcripts::transcript::script;
-use campanile_core::cron::{Cron, CronSpec};
+use campanile_core::recurrence::cron::{Cron, CronSpec};
 
 /// Creates a test for each name. The name begins with the id of its report, which is also the name of the transcript.
 macro_rules! reports {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use campanile_core::event::{AfterAttempt, Event, Subject};
-use campanile_core::firing::{FiringId, FiringKind, FiringResult};
-use campanile_core::hold::{Kind, Timers, Times};
+use campanile_core::model::event::{AfterAttempt, Event, Subject};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::query::hold::{Kind, Timers, Times};
 
 use crate::transcripts::transcript::Runner;
 

@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::seed::seeds;
 use crate::transcripts::transcript::Runner;
-use campanile_core::cron::timestamp_text;
-use campanile_core::firing::{ConcurrencyGroup, Firing, FiringId, Phase};
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::firing::{ConcurrencyGroup, Firing, FiringId, Phase};
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::timestamp_text;
 use campanile_testkit::seed::Rng;
 
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];
@@ -50,7 +50,8 @@ fn firings_never_wait_without_a_reason_or_overlap_against_the_rules() {
 fn next_commands(rng: &mut Rng, machine: &Machine, now: &mut Timestamp, may_overlap: bool) -> Vec<String> {
     let mode = if may_overlap && rng.below(4) == 0 { "allow" } else { rng.pick(&EXCLUSIVE_MODES) };
     let name = rng.pick(&NAMES);
-    let known = machine.named(&campanile_core::definition::ScheduleName::parse(name).unwrap()).is_some();
+    let known =
+        machine.named(&campanile_core::model::definition::ScheduleName::parse(name).unwrap()).is_some();
     match rng.below(12) {
         0 | 1 => {
             let lane = rng.pick(&["", "", " lane=x", " lane=y"]);

@@ -6,13 +6,13 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::definition::Overlap;
-use campanile_core::event::Event;
-use campanile_core::firing::{Firing, FiringId};
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::queue::QueueOrder;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::Overlap;
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::{Firing, FiringId};
+use campanile_core::model::queue::QueueOrder;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_testkit::seed::Rng;
 
 use crate::seed;

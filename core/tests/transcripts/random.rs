@@ -117,7 +117,7 @@ fn check(suite: Suite) -> (u64, BTreeSet<Case>) {
 #[cfg(feature = "mutants")]
 #[test]
 fn random_sequences_find_the_known_bugs() {
-    use campanile_core::mutant::{self, Mutant};
+    use campanile_core::primitives::mutant::{self, Mutant};
 
     /// The search for a bug ends with the first batch of sequences that finds it.
     const BATCH: usize = 20;

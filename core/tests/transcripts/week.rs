@@ -1,7 +1,7 @@
 //! A chain of three jobs through a bad week.
 
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::{FiringId, FiringResult};
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::{FiringId, FiringResult};
 
 use crate::transcripts::transcript::verbs::firing_words;
 use crate::transcripts::transcript::{Runner, shown};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use campanile_core::definition::{After, ScheduleName};
-use campanile_core::event::Event;
-use campanile_core::format::Since;
+use campanile_core::model::definition::{After, ScheduleName};
+use campanile_core::model::event::Event;
+use campanile_core::primitives::format::Since;
 use campanile_core::verify::ViolationKind;
 
 use crate::verify::ledger::{Ledger, verify};

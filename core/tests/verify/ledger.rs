@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::event::EventRow;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{LogIndex, RerunNumber, ScheduleUid};
 use campanile_core::machine::Machine;
+use campanile_core::model::event::EventRow;
 use campanile_core::plan::FiringHistory;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{LogIndex, RerunNumber, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::verify::{Report, RowPosition, Scope, Verifier};
 
 use crate::world::World;

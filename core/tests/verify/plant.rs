@@ -1,8 +1,8 @@
 //! Changes to the rows of the valid story, each with the violation that the verifier must report.
 
-use campanile_core::event::{Event, EventRow, SkipReason};
-use campanile_core::id::{Epoch, FencingToken, Revision, ScheduleUid};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::event::{Event, EventRow, SkipReason};
+use campanile_core::primitives::id::{Epoch, FencingToken, Revision, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::verify::ViolationKind;
 
 use crate::verify::ledger::Ledger;

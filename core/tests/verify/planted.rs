@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{Operation, WriteCheckpoint};
-use campanile_core::cron::timestamp_text;
-use campanile_core::event::Event;
-use campanile_core::firing::FiringId;
-use campanile_core::id::NodeId;
-use campanile_core::occurrences::{NoCalendars, Occurrences, ParseCache};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::command::{Operation, WriteCheckpoint};
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::timestamp_text;
+use campanile_core::recurrence::occurrences::{NoCalendars, Occurrences, ParseCache};
 use campanile_core::verify::{MAX_VIOLATIONS, Scope, Verifier, Violation, ViolationKind};
 use campanile_testkit::leader::Leader;
 

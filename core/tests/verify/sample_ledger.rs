@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::Operation;
-use campanile_core::cron::parse_timestamp;
-use campanile_core::definition::{Definition, Target, Webhook};
-use campanile_core::event::LedgerDigest;
-use campanile_core::id::NodeId;
+use campanile_core::machine::command::Operation;
+use campanile_core::model::definition::{Definition, Target, Webhook};
+use campanile_core::model::event::LedgerDigest;
 use campanile_core::plan::{PauseOptions, ResumeFrom};
-use campanile_core::spec::Spec;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::parse_timestamp;
+use campanile_core::recurrence::spec::Spec;
 use campanile_testkit::leader::Leader;
 
 use crate::verify::ledger::Ledger;

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::event::{Event, EventRow, SkipReason};
-use campanile_core::firing::FiringKind;
-use campanile_core::id::LogIndex;
+use campanile_core::model::event::{Event, EventRow, SkipReason};
+use campanile_core::model::firing::FiringKind;
 use campanile_core::plan::PlannerOptions;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::LogIndex;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::verify::{Report, Scope, Verifier};
 use campanile_testkit::seed::Rng;
 

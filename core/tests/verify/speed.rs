@@ -4,13 +4,15 @@
 //! `FIRINGS=10000000 cargo test -p campanile-core --release --test core_tests verify::speed -- --include-ignored --nocapture`
 //! measures a long ledger.
 
-use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
-use campanile_core::definition::ScheduleName;
-use campanile_core::event::{AfterAttempt, Event, EventRow};
-use campanile_core::firing::{FiringId, FiringKind, FiringResult};
-use campanile_core::format::Since;
-use campanile_core::id::{AttemptNumber, FencingToken, LogIndex, NodeId, RerunNumber, Revision, ScheduleUid};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder, Lease};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::event::{AfterAttempt, Event, EventRow};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::id::{
+    AttemptNumber, FencingToken, LogIndex, NodeId, RerunNumber, Revision, ScheduleUid,
+};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::verify::{RowPosition, Scope, Verifier};
 use campanile_testkit::stopwatch::Stopwatch;
 

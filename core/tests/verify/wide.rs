@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use campanile_core::calendar::Calendar;
-use campanile_core::command::{Operation, Precondition, PutCalendar, WriteCheckpoint};
-use campanile_core::definition::{
+use campanile_core::machine::command::{Operation, Precondition, PutCalendar, WriteCheckpoint};
+use campanile_core::model::definition::{
     AfterCompletion, CatchUp, CatchUpMode, Definition, Jitter, Overlap, Policy,
 };
-use campanile_core::spec::{Exclusion, Spec, Window};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::calendar::Calendar;
+use campanile_core::recurrence::spec::{Exclusion, Spec, Window};
 use campanile_testkit::seed::Rng;
 
 use crate::world::values::request;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{Operation, PauseQueue, Precondition, PutQueue, ResumeQueue};
-use campanile_core::definition::{
+use campanile_core::machine::command::{Operation, PauseQueue, Precondition, PutQueue, ResumeQueue};
+use campanile_core::model::definition::{
     Action, CatchUp, Deadline, Definition, Delivery, Overlap, Policy, QueueTarget, RetryPolicy, ScheduleName,
     Target, Webhook,
 };
-use campanile_core::queue::{QueueSettings, Rate};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::queue::{QueueSettings, Rate};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_testkit::seed::Rng;
 
 use super::past_times::PastOperation;

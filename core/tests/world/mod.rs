@@ -9,17 +9,17 @@ mod work;
 
 use std::collections::BTreeMap;
 
-use campanile_core::attempt::Holder;
-use campanile_core::command::{Command, Operation};
-use campanile_core::event::{AfterAttempt, Event, EventRow};
-use campanile_core::firing::FiringResult;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
-use campanile_core::invariant;
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::{Command, Operation};
+use campanile_core::machine::invariant;
+use campanile_core::model::attempt::Holder;
+use campanile_core::model::event::{AfterAttempt, Event, EventRow};
+use campanile_core::model::firing::FiringResult;
+use campanile_core::model::reply::{Rejection, Reply};
 use campanile_core::plan::{PauseOptions, Planner, PlannerOptions, ResumeFrom};
-use campanile_core::reply::{Rejection, Reply};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{Epoch, LogIndex, NodeId, Term};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_testkit::seed::Rng;
 
 pub use campanile_testkit::values;
@@ -44,7 +44,7 @@ pub struct World {
     /// A proposed tick that has not reached the log yet. Its proposer may no longer be the leader.
     late: Option<Command>,
     fired: Fired,
-    late_steps: Vec<campanile_core::command::StepBackfill>,
+    late_steps: Vec<campanile_core::machine::command::StepBackfill>,
     /// Number of backfill steps that had an effect.
     pub steps: usize,
     /// The leases of nodes and workers.
@@ -113,7 +113,7 @@ impl World {
         match self.rng.below(12) {
             0 => self.become_leader(),
             1 => {
-                let image = campanile_core::snapshot::MachineSnapshot::from_machine(&self.machine);
+                let image = campanile_core::machine::snapshot::MachineSnapshot::from_machine(&self.machine);
                 self.machine = image.into_machine().unwrap();
             }
             2 => self.late = self.plan_tick(),

@@ -3,15 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::backfill::BackfillPlan;
-use campanile_core::command::{Operation, StepBackfill};
-use campanile_core::definition::Overlap;
-use campanile_core::event::{Event, EventRow};
-use campanile_core::firing::FiringId;
-use campanile_core::id::{RerunNumber, ScheduleUid};
+use campanile_core::machine::command::{Operation, StepBackfill};
+use campanile_core::model::backfill::BackfillPlan;
+use campanile_core::model::definition::Overlap;
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::reply::Reply;
 use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError, WriteTarget};
-use campanile_core::reply::Reply;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::{RerunNumber, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_testkit::seed::Rng;
 
 use super::World;

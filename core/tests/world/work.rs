@@ -3,19 +3,19 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
-use campanile_core::command::{
+use campanile_core::machine::command::{
     BeginAttempt, ExtendLease, IdempotencyKey, LeaseFromQueue, LeaseOps, Operation, RequestMeta,
     SettleAttempt,
 };
-use campanile_core::definition::WorkerLabels;
-use campanile_core::event::{Event, EventRow};
-use campanile_core::firing::FiringId;
-use campanile_core::format::Since;
-use campanile_core::id::{AttemptNumber, FencingToken, NodeId, ScheduleUid};
+use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder};
+use campanile_core::model::definition::WorkerLabels;
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::reply::{LeaseOpsResult, LeasedFiring, Reply};
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::id::{AttemptNumber, FencingToken, NodeId, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
-use campanile_core::reply::{LeaseOpsResult, LeasedFiring, Reply};
-use campanile_core::time::{Span, Timestamp};
 use campanile_testkit::seed::Rng;
 
 use super::World;

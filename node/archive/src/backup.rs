@@ -15,7 +15,7 @@ use campanile_api::ledger::hex;
 use campanile_api::restore::RestoreGap;
 use campanile_api::time::Rfc3339;
 use campanile_core::plan::{Planner, PlannerOptions};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::restore::{BackupReader, StagedBackup, check_not_future};
 use campanile_raft::snapshot::SnapshotError;
 use campanile_storage::archive::ArchiveReader;
@@ -233,8 +233,8 @@ fn without_state(note: &[u8], [base, head]: [Head; 2], bytes: u64) -> BackupSumm
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use campanile_core::format::FormatVersion;
     use campanile_core::machine::Machine;
+    use campanile_core::primitives::format::FormatVersion;
     use campanile_raft::snapshot::{SnapshotHeader, encode_machine};
     use campanile_storage::archive::ArchiveWriter;
 

@@ -49,7 +49,7 @@ mod verify;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::model::maintenance::MaintenanceKind;
 use campanile_process::args::{ConfigCheckArgs, ServeArgs};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};

@@ -6,7 +6,7 @@ pub(crate) mod response;
 pub(crate) mod suggest;
 
 use campanile_client::{ApiRequest, Client, Token};
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 

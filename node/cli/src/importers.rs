@@ -25,9 +25,9 @@ use campanile_api::payload::JsonBody;
 use campanile_api::policy::RetryFields;
 use campanile_api::preset;
 use campanile_client::draft::NewSchedule;
-use campanile_core::definition::{ScheduleName, check_payload};
-use campanile_core::text::NotText;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::{ScheduleName, check_payload};
+use campanile_core::primitives::text::NotText;
+use campanile_core::primitives::time::{Span, Timestamp};
 
 pub use spanned::Unreadable;
 

@@ -44,7 +44,7 @@ use std::time::Duration;
 use campanile_api::command::DEFAULT_QUEUE;
 use campanile_api::lease::DEFAULT_TTL;
 use campanile_client::worker::Options;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use campanile_process::telemetry::{self, Log, LogFormat};
 use clap::Args;
 use rustix::process::geteuid;

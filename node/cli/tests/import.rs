@@ -12,7 +12,7 @@ mod systemd;
 
 use campanile_cli::importers::CommandTarget;
 use campanile_cli::importers::{Import, ImportOptions};
-use campanile_core::cron::parse_timestamp;
+use campanile_core::recurrence::cron::parse_timestamp;
 use serde_json::{Value, json};
 
 use crate::cli_support::{Node, complete, json_response};

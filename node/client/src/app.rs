@@ -80,9 +80,9 @@ use std::iter::once;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::queue::Namespaces;
-use campanile_core::task::APPLICATION;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::queue::Namespaces;
+use campanile_core::model::task::APPLICATION;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -92,7 +92,7 @@ use crate::worker::{Job, Options};
 use crate::{Client, Error};
 use campanile_api::apply::ApplyResponse;
 
-pub use campanile_core::definition::Overlap;
+pub use campanile_core::model::definition::Overlap;
 pub use definition::Definition;
 use deployment::Deployment;
 pub use function::Failure;

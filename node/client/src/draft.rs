@@ -1,6 +1,6 @@
 //! New schedules, as the command line and the importers build them.
 
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 use serde_json::{Map, Value, json};
 
 use campanile_api::definition::ScheduleDefinition;

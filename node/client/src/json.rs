@@ -1,7 +1,7 @@
 //! Parses JSON responses with up to 256 levels. The default limit of serde_json is 128, which a payload
 //! alone can reach.
 
-use campanile_core::definition::json_depth;
+use campanile_core::model::definition::json_depth;
 use serde::Deserialize;
 use serde_json::{Deserializer, Error, Value};
 

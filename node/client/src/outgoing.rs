@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_api::time::Rfc3339;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use reqwest::header::{HeaderMap, LOCATION};
 use reqwest::{ClientBuilder, StatusCode};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};

@@ -114,7 +114,7 @@ fn certificates(file: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>,
 
 fn read(file: &Path) -> Result<Vec<u8>, Error> {
     let bytes = fs::read(file).map_err(|error| invalid(file, &format!("cannot be read: {error}")))?;
-    Ok(campanile_core::text::decode(&bytes).as_bytes().to_vec())
+    Ok(campanile_core::primitives::text::decode(&bytes).as_bytes().to_vec())
 }
 
 fn invalid(file: &Path, why: &str) -> Error {

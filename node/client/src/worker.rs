@@ -89,8 +89,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::time::Span;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::time::Span;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;

@@ -19,7 +19,7 @@ use campanile_api::problem::{Code, Problem};
 use campanile_api::time::Rfc3339;
 use campanile_api::token::{ADMIN, ANONYMOUS};
 use campanile_core::machine::Machine;
-use campanile_core::token::{Access, MAX_TOKENS, TokenHash};
+use campanile_core::model::token::{Access, MAX_TOKENS, TokenHash};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use sha2::{Digest, Sha256};

@@ -11,7 +11,7 @@ mod test_offset;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
 use leap::LeapFilter;
 use rustix::time::clock_gettime;
 use test_offset::FileOffset;

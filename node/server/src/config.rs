@@ -20,7 +20,7 @@ mod value;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use campanile_process::telemetry::Log;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -22,9 +22,9 @@ use std::sync::Arc;
 
 use campanile_api::ledger::hex;
 use campanile_api::time::Rfc3339;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::NodeId;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_raft::AwaitedSnapshot;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

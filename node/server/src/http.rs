@@ -60,8 +60,8 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use campanile_api::problem::Problem;
 use campanile_api::webhook_host::WebhookHost;
-use campanile_core::command::RequestOrigin;
-use campanile_core::id::NodeId;
+use campanile_core::machine::command::RequestOrigin;
+use campanile_core::primitives::id::NodeId;
 use futures_util::future::BoxFuture;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 

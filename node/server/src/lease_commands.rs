@@ -19,15 +19,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use campanile_core::attempt::Lease;
-use campanile_core::command::{
+use campanile_core::machine::command::{
     BeginAttempts, ChangeTimers, ExtendLease, LeaseFromQueue, LeaseOps, SettleAttempt, TimerChange,
 };
-use campanile_core::format::Since;
-use campanile_core::id::MAX_LEASES_PER_ENTRY;
-use campanile_core::reply::{
+use campanile_core::model::attempt::Lease;
+use campanile_core::model::reply::{
     LeaseError, LeaseExtension, LeaseOpsResult, LeasedFiring, Rejection, SettleResult, TimersChanged,
 };
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::id::MAX_LEASES_PER_ENTRY;
 use campanile_raft::runtime;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -319,10 +319,10 @@ fn lease_count(work: &LeaseOps) -> usize {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use campanile_core::definition::WorkerLabels;
-    use campanile_core::firing::FiringId;
-    use campanile_core::id::{AttemptNumber, RerunNumber, ScheduleUid};
-    use campanile_core::time::{Span, Timestamp};
+    use campanile_core::model::definition::WorkerLabels;
+    use campanile_core::model::firing::FiringId;
+    use campanile_core::primitives::id::{AttemptNumber, RerunNumber, ScheduleUid};
+    use campanile_core::primitives::time::{Span, Timestamp};
 
     use super::*;
 
@@ -364,7 +364,8 @@ mod tests {
     async fn a_batch_is_limited_in_bytes_and_in_leases() {
         let mut batch = Batch::new(command(extends(500), 9).0);
         assert!(batch.add(command(extends(300), 9).0).is_err(), "too many bytes");
-        let request = campanile_core::command::RequestMeta { origin: None, by: "a".into(), key: None };
+        let request =
+            campanile_core::machine::command::RequestMeta { origin: None, by: "a".into(), key: None };
         let (queue, worker, labels) = ("q".into(), "w".into(), WorkerLabels::new());
         let take = LeaseFromQueue {
             namespaces: Since::default(),

@@ -12,12 +12,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::command::{Fire, Tick};
-use campanile_core::event::SkipReason;
-use campanile_core::firing::FiringKind;
-use campanile_core::reply::TickResult;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::command::{Fire, Tick};
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::event::SkipReason;
+use campanile_core::model::firing::FiringKind;
+use campanile_core::model::reply::TickResult;
+use campanile_core::primitives::time::{Span, Timestamp};
 use prometheus_client::encoding::{EncodeLabelSet, prometheus_text, text};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -419,8 +419,8 @@ impl Format {
 #[cfg(test)]
 mod tests {
 
-    use campanile_core::command::OnTime;
-    use campanile_core::id::{Revision, ScheduleUid};
+    use campanile_core::machine::command::OnTime;
+    use campanile_core::primitives::id::{Revision, ScheduleUid};
 
     use super::*;
 
@@ -465,7 +465,7 @@ mod tests {
         let metrics = Metrics::new();
         metrics.record_firings(FiringKind::Manual, 1);
         metrics.record_firings(FiringKind::Rerun, 2);
-        metrics.record_firings(FiringKind::Backfill(campanile_core::id::BackfillId(7)), 100);
+        metrics.record_firings(FiringKind::Backfill(campanile_core::primitives::id::BackfillId(7)), 100);
         let page = metrics.text(&registry(), Format::Classic);
         for line in [
             "campanile_firings_total{kind=\"manual\"} 1",

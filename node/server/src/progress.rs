@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use campanile_api::time::Rfc3339;
-use campanile_core::id::NodeId;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::{Span, Timestamp};
 
 /// Jobs have stopped if work has waited for this long without a commit. The slowest supported disk needs less for three
 /// writes.

@@ -12,7 +12,7 @@ mod stats;
 pub mod timeline;
 mod upcoming;
 
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 
 use crate::clock::Now;
 use crate::history::HistoryStore;

@@ -63,13 +63,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_api::problem::Problem;
-use campanile_core::firing::FiringKind;
-use campanile_core::format::FormatVersion;
 use campanile_core::machine::Machine;
+use campanile_core::model::firing::FiringKind;
+use campanile_core::model::timer::TimerLimits;
 use campanile_core::plan;
-use campanile_core::time::Span;
-use campanile_core::time::Timestamp;
-use campanile_core::timer::TimerLimits;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::time::Span;
+use campanile_core::primitives::time::Timestamp;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 

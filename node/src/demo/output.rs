@@ -4,8 +4,8 @@
 use std::io::Write as _;
 
 use campanile_cli::wrap;
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::timestamp_text;
 
 use super::scoreboard::{Delivery, Score};
 

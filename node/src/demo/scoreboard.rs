@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::occurrences::Occurrences;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::occurrences::Occurrences;
 
 /// A request that arrived at the receiver.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -112,9 +112,9 @@ impl ScheduleRecord {
 
 #[cfg(test)]
 mod tests {
-    use campanile_core::spec::{Spec, Window};
+    use campanile_core::recurrence::spec::{Spec, Window};
 
-    use campanile_core::occurrences::{NoCalendars, ParseCache};
+    use campanile_core::recurrence::occurrences::{NoCalendars, ParseCache};
 
     use super::*;
 

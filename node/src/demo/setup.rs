@@ -5,9 +5,9 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use campanile_core::occurrences::{NoCalendars, Occurrences, ParseCache};
-use campanile_core::spec::Window;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::occurrences::{NoCalendars, Occurrences, ParseCache};
+use campanile_core::recurrence::spec::Window;
 
 use super::node_process::{Node, Ports};
 use campanile_api::parse_definition;

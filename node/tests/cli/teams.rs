@@ -2,8 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::timestamp_text;
 
 use crate::cli::real_node::RealNode;
 use crate::cli_support::{cli, cli_reading};

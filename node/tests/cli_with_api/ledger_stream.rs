@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::body::to_bytes;
 use campanile_cli::ExitStatus;
 use campanile_client::{Client, ClientTls, Endpoint, Error, LedgerFilter, Options, StreamEvent};
-use campanile_core::attempt::AttemptResult;
+use campanile_core::model::attempt::AttemptResult;
 use campanile_storage::archive::ArchiveReader;
 use serde_json::{Value, json};
 

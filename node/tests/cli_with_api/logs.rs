@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use campanile_cli::ExitStatus;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::json;
 
 use super::Served;

@@ -1,7 +1,7 @@
 //! Tests `campanile outage`.
 
 use campanile_cli::ExitStatus;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::Value;
 
 use super::Served;

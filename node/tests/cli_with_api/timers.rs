@@ -1,7 +1,7 @@
 //! Tests the commands for timers against a running node.
 
 use campanile_cli::ExitStatus;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use super::Served;

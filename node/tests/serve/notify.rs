@@ -8,8 +8,8 @@ mod workers;
 use std::path::PathBuf;
 use std::process::Output;
 
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron::timestamp_text;
 use campanile_server::clock::Clock;
 use campanile_testkit::wait::blocking::until;
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use campanile_core::format::FormatVersion;
+use campanile_core::primitives::format::FormatVersion;
 use campanile_testkit::process::{Process, clean_command};
 use campanile_testkit::tls::TestCa;
 use serde_json::Value;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use campanile_api::time::Rfc3339 as At;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_server::clock::Clock;
 use serde_json::{Value, json};
 use tokio::sync::Notify;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 
-use campanile_core::command::{Operation, RecordIdentities};
-use campanile_core::format::Needs;
-use campanile_core::id::NodeId;
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::{Operation, RecordIdentities};
+use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::id::NodeId;
 use openraft::async_runtime::WatchReceiver;
 
 use super::Inner;

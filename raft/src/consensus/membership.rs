@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use campanile_core::id::{NodeId, Term};
+use campanile_core::primitives::id::{NodeId, Term};
 use futures_util::future::BoxFuture;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
@@ -209,7 +209,7 @@ mod tests {
 
     use std::collections::BTreeMap;
 
-    use campanile_core::time::Timestamp;
+    use campanile_core::primitives::time::Timestamp;
     use tokio::net::TcpListener;
     use tokio::time::timeout;
 

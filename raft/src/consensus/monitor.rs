@@ -6,7 +6,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use bytes::Bytes;
-use campanile_core::id::NodeId;
+use campanile_core::primitives::id::NodeId;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};

@@ -3,7 +3,7 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use campanile_core::id::{LogIndex, NodeId};
+use campanile_core::primitives::id::{LogIndex, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
 

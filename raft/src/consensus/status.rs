@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{LogIndex, NodeId, Term};
-use campanile_core::identities::RandomId;
-use campanile_core::time::Timestamp;
+use campanile_core::model::identities::RandomId;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{LogIndex, NodeId, Term};
+use campanile_core::primitives::time::Timestamp;
 use campanile_storage::log::LogStats;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftMetrics;

@@ -12,8 +12,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::command::{AdmitNode, Operation, RequestMeta};
-use campanile_core::reply::Reply;
+use campanile_core::machine::command::{AdmitNode, Operation, RequestMeta};
+use campanile_core::model::reply::Reply;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftMetrics;

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use campanile_core::id::NodeId;
-use campanile_core::identities::RandomId;
+use campanile_core::model::identities::RandomId;
+use campanile_core::primitives::id::NodeId;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use hyper::{StatusCode, http};
 

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::NodeId;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::Timestamp;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, Response, StatusCode};
 use tokio::time::Instant;

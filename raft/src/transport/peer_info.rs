@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use campanile_core::format::FormatVersion;
-use campanile_core::id::NodeId;
-use campanile_core::identities::RandomId;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::identities::RandomId;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::{Span, Timestamp};
 use tokio::time::Instant;
 
 use super::WINDOW;

@@ -17,10 +17,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use campanile_core::command::{AdmitNode, Operation, RequestMeta, Tick};
-use campanile_core::id::{LogIndex, NodeId};
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::{AdmitNode, Operation, RequestMeta, Tick};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::id::{LogIndex, NodeId};
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::identity::{Identity, NodeOrigin};
 use campanile_raft::tls::PeerTls;
 use campanile_raft::transport::auth::PeerAuth;

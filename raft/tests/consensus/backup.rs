@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::cluster::{Cluster, Disk, poll, within};
-use campanile_core::id::{LogIndex, NodeId};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::id::{LogIndex, NodeId};
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::restore::{self, BackupReader, RestoreError, StagedBackup};
 use campanile_raft::{Consensus, Options, StartError};
 

@@ -3,7 +3,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use campanile_core::command::{AdmitNode, Operation};
+use campanile_core::machine::command::{AdmitNode, Operation};
 use campanile_raft::transport::network::{Body, Network, Request, RequestFailed, Response, full_body};
 use campanile_raft::transport::{Purpose, path};
 use campanile_raft::{Consensus, Options, TransferProgress};

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::cluster::{Cluster, Disk, poll, request, within};
-use campanile_core::command::{DeleteSecret, Operation, Precondition, PutSecret};
-use campanile_core::reply::Reply;
-use campanile_core::secret::SecretText;
-use campanile_core::time::Span;
+use campanile_core::machine::command::{DeleteSecret, Operation, Precondition, PutSecret};
+use campanile_core::model::reply::Reply;
+use campanile_core::model::secret::SecretText;
+use campanile_core::primitives::time::Span;
 
 async fn commit(cluster: &Cluster, body: &Operation) {
     let (reply, _) = cluster.commit(body).await;

@@ -2,12 +2,12 @@
 
 use super::short_logs_and_segments;
 use crate::cluster::{Cluster, Disk, poll, within};
-use campanile_core::command::{Operation, TruncateLedger, WriteCheckpoint};
-use campanile_core::event::{Event, EventRow};
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{LogIndex, NodeId};
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::{Operation, TruncateLedger, WriteCheckpoint};
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{LogIndex, NodeId};
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::versioned;
 use campanile_storage::ledger::Position;
 

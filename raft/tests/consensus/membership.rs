@@ -2,7 +2,7 @@
 
 use super::short_logs_and_segments;
 use crate::cluster::{Cluster, Disk, dialer, hello, poll, short_lease, within};
-use campanile_core::id::{LogIndex, NodeId};
+use campanile_core::primitives::id::{LogIndex, NodeId};
 use campanile_raft::transport::auth::ANY_NODE;
 use campanile_raft::transport::client::{CallError, PeerClient};
 use campanile_raft::{Consensus, MembershipError, StartError};

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::fatal::Fatal;
 use campanile_raft::ledger_check::LedgerChecker;
 use campanile_raft::log::LogAdapter;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::cluster::{Cluster, Disk, dialer, fatal_reason, hello, poll, short_lease, within};
-use campanile_core::id::NodeId;
+use campanile_core::primitives::id::NodeId;
 use campanile_core::state::FIRST_JOINED_NODE;
 use campanile_raft::identity::{Identity, NodeOrigin};
 use campanile_raft::transport::auth::ANY_NODE;

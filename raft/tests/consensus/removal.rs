@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::short_logs;
 use crate::cluster::{Cluster, Disk, dialer, fatal_reason, poll, short_lease, within};
-use campanile_core::id::NodeId;
+use campanile_core::primitives::id::NodeId;
 use campanile_raft::transport::auth::ANY_NODE;
 use campanile_raft::transport::client::Target;
 use campanile_raft::transport::digest::DigestResponse;

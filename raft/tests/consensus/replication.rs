@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::cluster::{Cluster, Disk, poll, short_lease, tick, within};
 use bytes::Bytes;
-use campanile_core::command::{OnTime, Operation, Tick};
-use campanile_core::id::{LogIndex, NodeId, Revision, ScheduleUid};
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::{OnTime, Operation, Tick};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::id::{LogIndex, NodeId, Revision, ScheduleUid};
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::{Consensus, ForwardError, MembershipError, ProposeError};
 
 #[tokio::test(start_paused = true)]

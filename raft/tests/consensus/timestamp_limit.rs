@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::cluster::{Cluster, Disk, poll, tick, within};
-use campanile_core::command::{Operation, Tick};
-use campanile_core::id::NodeId;
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::{Operation, Tick};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::{Options, PeerClock};
 
 /// One clock is eight hours ahead. The other two are right.

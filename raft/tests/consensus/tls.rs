@@ -9,7 +9,7 @@ use crate::cluster::proxy::Proxy;
 use crate::cluster::tls::{Authority, HOSTS};
 use crate::cluster::{Cluster, dialer, hello, poll, request, short_lease, within};
 use bytes::Bytes;
-use campanile_core::command::{AdmitNode, Operation};
+use campanile_core::machine::command::{AdmitNode, Operation};
 use campanile_raft::tls::{CertificateFiles, CertificateStore, PeerTls};
 use campanile_raft::transport::auth::{ANY_NODE, PeerAuth};
 use campanile_raft::transport::client::{PeerClient, Target};

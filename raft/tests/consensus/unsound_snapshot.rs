@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{Command, Operation, Precondition, SetLimits};
-use campanile_core::definition::{Definition, QueueTarget, ScheduleName, Target};
-use campanile_core::format::{FormatVersion, Needs};
 use campanile_core::machine::Machine;
-use campanile_core::namespace::Limits;
+use campanile_core::machine::command::{Command, Operation, Precondition, SetLimits};
+use campanile_core::machine::snapshot::MachineSnapshot;
+use campanile_core::model::definition::{Definition, QueueTarget, ScheduleName, Target};
+use campanile_core::model::namespace::Limits;
 use campanile_core::plan::{Planner, PlannerOptions, WriteTarget};
-use campanile_core::snapshot::MachineSnapshot;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::format::{FormatVersion, Needs};
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::{Options, StartError, versioned};
 use campanile_storage::snapshot::SnapshotDir;
 use campanile_storage::{Kind, StorageError};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::cluster::store::{Hook, Hooked};
 use crate::cluster::{Cluster, Disk, fatal_reason, poll, short_lease, tick, within};
-use campanile_core::id::NodeId;
+use campanile_core::primitives::id::NodeId;
 use campanile_raft::{Options, WatchdogLimits};
 
 /// Blocks the syncs of a node while it is closed.

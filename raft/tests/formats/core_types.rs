@@ -16,10 +16,10 @@ mod version_9;
 
 use std::fmt::Write as _;
 
-use campanile_core::command::Command;
-use campanile_core::event::EventRow;
-use campanile_core::format::FormatVersion;
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::Command;
+use campanile_core::model::event::EventRow;
+use campanile_core::primitives::format::FormatVersion;
 use campanile_raft::snapshot::{decode_machine, encode_machine};
 use campanile_raft::types::Proposal;
 use campanile_raft::versioned;

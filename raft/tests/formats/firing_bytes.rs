@@ -1,12 +1,14 @@
 //! Measures the ledger size of a firing: `cargo test --test raft_tests formats::firing_bytes -- --nocapture`.
 #![allow(clippy::print_stderr)]
 
-use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
-use campanile_core::event::{AfterAttempt, Event, EventRow};
-use campanile_core::firing::{FiringId, FiringKind, FiringResult};
-use campanile_core::format::{FormatVersion, Since};
-use campanile_core::id::{AttemptNumber, FencingToken, NodeId, RerunNumber, Revision, ScheduleUid};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder, Lease};
+use campanile_core::model::event::{AfterAttempt, Event, EventRow};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::primitives::format::{FormatVersion, Since};
+use campanile_core::primitives::id::{
+    AttemptNumber, FencingToken, NodeId, RerunNumber, Revision, ScheduleUid,
+};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_raft::versioned;
 use campanile_storage::ledger::{Ledger, Options};
 

@@ -6,7 +6,7 @@ mod limits;
 mod replay;
 mod tracer;
 
-use campanile_core::format::FormatVersion;
+use campanile_core::primitives::format::FormatVersion;
 
 #[test]
 fn only_the_newest_version_can_be_open() {

@@ -20,7 +20,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use campanile_core::mutant::Mutant;
+use campanile_core::primitives::mutant::Mutant;
 use campanile_sim::fault::FaultKind;
 use campanile_sim::fault_schedule::FaultSchedule;
 use campanile_sim::mutants::{VARIABLE, expected, is_detected, requested};

@@ -4,15 +4,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::{FiringId, FiringKind, FiringResult};
-use campanile_core::follow_up::FollowUpAction;
-use campanile_core::format::{FormatVersion, Since};
-use campanile_core::id::ScheduleUid;
-use campanile_core::schedule::Schedule;
-use campanile_core::spec::Spec;
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::model::follow_up::FollowUpAction;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::format::{FormatVersion, Since};
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::spec::Spec;
 
 use super::{Findings, Invariant, is_for_further_worker};
 use crate::history::{CommittedEntry, FinalState};

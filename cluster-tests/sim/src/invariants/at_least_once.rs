@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use campanile_core::attempt::{AttemptResult, Holder};
-use campanile_core::event::Event;
-use campanile_core::firing::FiringId;
+use campanile_core::model::attempt::{AttemptResult, Holder};
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::FiringId;
 
 use super::{Findings, Invariant, expects_ping};
 use crate::history::{CommittedEntry, FinalState};

@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::definition::Delivery;
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::FiringId;
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::definition::Delivery;
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::FiringId;
 
 use super::{Findings, Invariant};
 use crate::history::{CommittedEntry, FinalState};

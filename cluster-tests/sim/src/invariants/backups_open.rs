@@ -1,9 +1,9 @@
 //! Every backup opens and passes `verify`. It has the state after its last entry, and the rows of the committed log up
 //! to there.
 
-use campanile_core::command::Command;
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::Command;
+use campanile_core::primitives::id::LogIndex;
 
 use super::{Findings, Invariant, difference, ledgers_match};
 use crate::history::{Backup, CommittedEntry, FinalState};

@@ -7,10 +7,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::attempt::Holder;
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::{FiringId, FiringResult, MayHaveRun};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::attempt::Holder;
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::{FiringId, FiringResult, MayHaveRun};
+use campanile_core::primitives::time::{Span, Timestamp};
 
 use super::{Findings, Invariant};
 use crate::history::{Call, CallResult, CommittedEntry, FinalState, History, SimMillis};

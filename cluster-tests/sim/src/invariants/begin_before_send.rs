@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::attempt::Holder;
-use campanile_core::event::Event;
-use campanile_core::firing::FiringId;
+use campanile_core::model::attempt::Holder;
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::FiringId;
 
 use super::{Bounds, Findings, Invariant};
 use crate::history::{CommittedEntry, FinalState, SimMillis, WebhookRequest};

@@ -7,11 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::definition::CatchUpMode;
-use campanile_core::event::{Event, SkipReason};
-use campanile_core::firing::FiringKind;
-use campanile_core::id::ScheduleUid;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::CatchUpMode;
+use campanile_core::model::event::{Event, SkipReason};
+use campanile_core::model::firing::FiringKind;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::{Span, Timestamp};
 
 use super::{Bounds, Findings, Invariant, scheduled_firing};
 use crate::history::CommittedEntry;

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use campanile_core::definition::{Action, Definition, ScheduleName};
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::{FiringId, FiringKind, FiringResult};
-use campanile_core::follow_up::{FollowUp, FollowUpAction};
-use campanile_core::format::Since;
-use campanile_core::schedule::Schedule;
+use campanile_core::model::definition::{Action, Definition, ScheduleName};
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::model::follow_up::{FollowUp, FollowUpAction};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::format::Since;
 
 use super::{Findings, Invariant, definition_of, is_for_further_worker, lost_its_only_worker};
 use crate::history::{CommittedEntry, FinalState};

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::command::{IdempotencyKey, Operation, RequestMeta};
-use campanile_core::format::FormatVersion;
-use campanile_core::reply::Reply;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::command::{IdempotencyKey, Operation, RequestMeta};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::time::{Span, Timestamp};
 
 use super::is_admitted;
 use crate::history::CommittedEntry;

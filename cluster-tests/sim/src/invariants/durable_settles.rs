@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::event::Event;
-use campanile_core::firing::FiringId;
-use campanile_core::format::Since;
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::format::Since;
 
 use super::{Bounds, Findings, Invariant};
 use crate::history::{CallResult, CommittedEntry, FinalState, SimMillis};

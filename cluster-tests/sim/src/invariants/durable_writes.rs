@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::firing::FiringId;
-use campanile_core::reply::Reply;
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::reply::Reply;
 use serde_json::Value;
 
 use super::replies_by_key::{LoggedReplies, LoggedReply};

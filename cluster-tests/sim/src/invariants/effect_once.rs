@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::command::{Operation, RequestMeta};
-use campanile_core::event::Event;
-use campanile_core::firing::FiringKind;
+use campanile_core::machine::command::{Operation, RequestMeta};
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::FiringKind;
 
 use super::dropped_keys::DroppedKeys;
 use super::{Findings, Invariant, expects_ping, is_for_further_worker};

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::definition::{Delivery, Overlap};
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::{Firing, FiringId, FiringResult};
-use campanile_core::id::ScheduleUid;
+use campanile_core::model::definition::{Delivery, Overlap};
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::{Firing, FiringId, FiringResult};
+use campanile_core::primitives::id::ScheduleUid;
 
 use super::clock_gain::ClockGain;
 use super::{Bounds, Findings, Invariant};

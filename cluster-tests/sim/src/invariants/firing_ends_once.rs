@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::FiringId;
-use campanile_core::time::Timestamp;
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::time::Timestamp;
 
 use super::{Bounds, Findings, Invariant};
 use crate::history::{CommittedEntry, FinalState};

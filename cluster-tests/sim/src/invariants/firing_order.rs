@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::event::Event;
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
+use campanile_core::model::event::Event;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
 
 use super::{Findings, Invariant, scheduled_firing};
 use crate::history::CommittedEntry;

@@ -7,14 +7,14 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::Operation;
-use campanile_core::definition::CatchUp;
-use campanile_core::event::{Event, SkipReason};
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::{Maintenance, MaintenanceKind};
-use campanile_core::schedule::Schedule;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::Operation;
+use campanile_core::model::definition::CatchUp;
+use campanile_core::model::event::{Event, SkipReason};
+use campanile_core::model::maintenance::{Maintenance, MaintenanceKind};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
 
 use super::{Findings, Invariant, expects_ping, resumes, scheduled_firing};
 use crate::history::CommittedEntry;

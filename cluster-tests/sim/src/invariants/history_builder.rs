@@ -7,21 +7,23 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
-use campanile_core::capacity::Capacities;
-use campanile_core::command::{
+use campanile_core::machine::Machine;
+use campanile_core::machine::command::{
     Command, IdempotencyKey, LeaseOps, Operation, Precondition, PutQueue, RequestMeta, SettleAttempt,
 };
-use campanile_core::definition::{Definition, Overlap, Policy, QueueTarget, ScheduleName, Target, Webhook};
-use campanile_core::event::{Event, EventRow};
-use campanile_core::firing::FiringId;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{AttemptNumber, Epoch, NodeId};
-use campanile_core::machine::Machine;
+use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder, Lease};
+use campanile_core::model::definition::{
+    Definition, Overlap, Policy, QueueTarget, ScheduleName, Target, Webhook,
+};
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::queue::QueueSettings;
+use campanile_core::model::reply::{LeasedFiring, Reply, SettleResult};
 use campanile_core::plan::{FiringOverrides, PauseOptions, ResumeFrom, WriteTarget};
-use campanile_core::queue::QueueSettings;
-use campanile_core::reply::{LeasedFiring, Reply, SettleResult};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{AttemptNumber, Epoch, NodeId};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::state::capacity::Capacities;
 use campanile_testkit::leader::Leader;
 use campanile_testkit::values;
 

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::command::{LeaderEpoch, Operation};
-use campanile_core::event::Event;
-use campanile_core::id::{Epoch, NodeId, Term};
-use campanile_core::reply::Reply;
+use campanile_core::machine::command::{LeaderEpoch, Operation};
+use campanile_core::model::event::Event;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::id::{Epoch, NodeId, Term};
 
 use super::{Findings, Invariant, is_admitted};
 use crate::history::CommittedEntry;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::attempt::Lease;
-use campanile_core::event::{AfterAttempt, Event, EventRow};
-use campanile_core::firing::FiringId;
-use campanile_core::id::{AttemptNumber, FencingToken, LogIndex};
+use campanile_core::model::attempt::Lease;
+use campanile_core::model::event::{AfterAttempt, Event, EventRow};
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::id::{AttemptNumber, FencingToken, LogIndex};
 
 use super::{Findings, Invariant};
 use crate::history::CommittedEntry;

@@ -10,11 +10,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::attempt::{AttemptResult, Holder};
-use campanile_core::definition::Delivery;
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::{FiringId, FiringResult};
 use campanile_core::machine::Machine;
+use campanile_core::model::attempt::{AttemptResult, Holder};
+use campanile_core::model::definition::Delivery;
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::{FiringId, FiringResult};
 
 use super::clock_gain::ClockGain;
 use super::{Bounds, Findings, Invariant, definition_of};

@@ -3,7 +3,7 @@
 //! Old entries may be missing because of retention, and the latest ones because the node lags. The rows include
 //! membership changes.
 
-use campanile_core::event::{Event, EventRow};
+use campanile_core::model::event::{Event, EventRow};
 
 use super::{Findings, Invariant};
 use crate::history::FinalState;

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::cron::timestamp_text;
-use campanile_core::definition::ScheduleName;
-use campanile_core::event::Event;
-use campanile_core::schedule::{Schedule, ScheduleState};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::event::Event;
+use campanile_core::model::schedule::{Schedule, ScheduleState};
+use campanile_core::recurrence::cron::timestamp_text;
 use serde_json::Value;
 
 use super::{Bounds, Findings, Invariant};

@@ -1,7 +1,7 @@
 //! The log's time never decreases, and the rows of an entry have its time. Entries are applied in the order of their
 //! indexes.
 
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 
 use super::{Findings, Invariant, is_admitted};
 use crate::history::CommittedEntry;

@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::event::{AfterAttempt, DropReason, Event, SkipReason};
-use campanile_core::firing::{FiringId, FiringKind};
-use campanile_core::id::ScheduleUid;
-use campanile_core::namespace::Limits;
+use campanile_core::model::event::{AfterAttempt, DropReason, Event, SkipReason};
+use campanile_core::model::firing::{FiringId, FiringKind};
+use campanile_core::model::namespace::Limits;
+use campanile_core::primitives::id::ScheduleUid;
 
 use super::settle_fencing::reports_missing_upstream;
 use super::{Findings, Invariant, is_for_further_worker};

@@ -1,9 +1,9 @@
 //! Nothing fires, is skipped, begins or is sent before its scheduled time: exactly by the log's time, and by true time
 //! within the allowed clock offset.
 
-use campanile_core::event::{Event, EventRow, SkipReason};
-use campanile_core::firing::FiringId;
-use campanile_core::time::Timestamp;
+use campanile_core::model::event::{Event, EventRow, SkipReason};
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::time::Timestamp;
 
 use super::{Bounds, Findings, Invariant, is_admitted, moment_of};
 use crate::history::{CommittedEntry, FinalState};

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::FiringResult;
-use campanile_core::time::Timestamp;
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::FiringResult;
+use campanile_core::primitives::time::Timestamp;
 
 use super::problems_are_reported::{events_for, is_end};
 use super::{Bounds, Findings, Invariant};

@@ -7,10 +7,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::event::{Event, EventRow, SkipReason};
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
+use campanile_core::model::event::{Event, EventRow, SkipReason};
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
 
 use super::freezes_hold::freezes_of;
 use super::{Bounds, Findings, Invariant, is_admitted, moment_of, resumes, scheduled_firing};

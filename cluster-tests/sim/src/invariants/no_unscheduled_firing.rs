@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::event::{Event, EventRow};
-use campanile_core::id::{LogIndex, Revision, ScheduleUid};
-use campanile_core::occurrences::{Occurrences, ParseCache};
-use campanile_core::time::Timestamp;
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::primitives::id::{LogIndex, Revision, ScheduleUid};
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::occurrences::{Occurrences, ParseCache};
 use campanile_testkit::fixed_delay::FixedDelays;
 
 use super::{Findings, Invariant, scheduled_firing};

@@ -4,13 +4,13 @@
 //! Only ticks are checked, because manual firings and backfills may have another policy. Schedules that share a
 //! concurrency key are checked separately. With `deliver: every_worker`, the policy counts for each worker.
 
-use campanile_core::command::Operation;
-use campanile_core::definition::{Definition, Overlap, Target};
-use campanile_core::event::{Event, SkipReason};
-use campanile_core::firing::{ConcurrencyGroup, Firing, FiringId, FiringKind, Phase};
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::schedule::Schedule;
+use campanile_core::machine::command::Operation;
+use campanile_core::model::definition::{Definition, Overlap, Target};
+use campanile_core::model::event::{Event, SkipReason};
+use campanile_core::model::firing::{ConcurrencyGroup, Firing, FiringId, FiringKind, Phase};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::id::ScheduleUid;
 
 use super::{Findings, Invariant, scheduled_firing};
 use crate::history::CommittedEntry;

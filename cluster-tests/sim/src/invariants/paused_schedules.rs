@@ -2,12 +2,12 @@
 //!
 //! The exceptions are a resume with catch-up, and `automatic_backfill`.
 
-use campanile_core::command::Operation;
-use campanile_core::definition::CatchUp;
-use campanile_core::event::Event;
-use campanile_core::id::ScheduleUid;
-use campanile_core::schedule::ScheduleState;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::Operation;
+use campanile_core::model::definition::CatchUp;
+use campanile_core::model::event::Event;
+use campanile_core::model::schedule::ScheduleState;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
 
 use super::{Findings, Invariant, scheduled_firing};
 use crate::history::CommittedEntry;

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use campanile_api::notify::{NotifyEvent, NotifyMessage};
-use campanile_core::event::Event;
-use campanile_core::health::{self, HealthContext};
-use campanile_core::id::ScheduleUid;
-use campanile_core::maintenance::MaintenanceKind;
-use campanile_core::notice::MAX_NOTICES;
-use campanile_core::time::Timestamp;
+use campanile_core::model::event::Event;
+use campanile_core::model::maintenance::MaintenanceKind;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::query::health::{self, HealthContext};
+use campanile_core::state::notice::MAX_NOTICES;
 
 use super::undone_work::UndoneWork;
 use super::{Bounds, Findings, Invariant};

@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::attempt::{AttemptResult, Holder};
-use campanile_core::command::Operation;
-use campanile_core::due::HostKey;
-use campanile_core::event::Event;
-use campanile_core::firing::{Firing, FiringId};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::command::Operation;
+use campanile_core::model::attempt::{AttemptResult, Holder};
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::{Firing, FiringId};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::state::due::HostKey;
 use campanile_testkit::rate::{Limit, RateWindows};
 
 use super::{Findings, Invariant};

@@ -1,9 +1,9 @@
 //! A rejected command creates no rows. If it has a stale epoch or would move the log's time back, it changes nothing at
 //! all.
 
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
-use campanile_core::reply::Reply;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::id::LogIndex;
 
 use super::{Findings, Invariant, is_admitted};
 use crate::history::CommittedEntry;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::reply::Reply;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::time::{Span, Timestamp};
 
 use super::dropped_keys::{CLIENT_PREFIX, DroppedKeys, KeyedReply, keyed_replies};
 use crate::history::{CommittedEntry, SimMillis};

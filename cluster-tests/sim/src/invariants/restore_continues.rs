@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::FiringId;
-use campanile_core::id::FencingToken;
-use campanile_core::time::Timestamp;
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::id::FencingToken;
+use campanile_core::primitives::time::Timestamp;
 
 use super::{Bounds, Findings, ledgers_match};
 use crate::backup::OpenedBackup;

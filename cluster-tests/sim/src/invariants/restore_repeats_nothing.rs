@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::attempt::{AttemptResult, Holder};
-use campanile_core::definition::Delivery;
-use campanile_core::event::{Event, EventRow};
-use campanile_core::firing::{FiringId, FiringKind};
-use campanile_core::id::{BackfillId, Revision, ScheduleUid};
+use campanile_core::model::attempt::{AttemptResult, Holder};
+use campanile_core::model::definition::Delivery;
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::firing::{FiringId, FiringKind};
+use campanile_core::primitives::id::{BackfillId, Revision, ScheduleUid};
 
 use super::Findings;
 

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::attempt::{AttemptReport, AttemptResult};
-use campanile_core::command::Operation;
-use campanile_core::event::{AfterAttempt, Event, EventRow};
-use campanile_core::firing::{FiringId, FiringResult};
-use campanile_core::format::Since;
-use campanile_core::id::AttemptNumber;
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::Operation;
+use campanile_core::model::attempt::{AttemptReport, AttemptResult};
+use campanile_core::model::event::{AfterAttempt, Event, EventRow};
+use campanile_core::model::firing::{FiringId, FiringResult};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::id::AttemptNumber;
+use campanile_core::primitives::time::Timestamp;
 
 use super::{Findings, Invariant, definition_of, expects_ping, lost_its_only_worker};
 use crate::history::CommittedEntry;

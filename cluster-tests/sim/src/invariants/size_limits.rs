@@ -1,16 +1,16 @@
 //! Everything has a maximum size or number: ticks, leases, payloads, outputs, waiting firings, and each table
 //! of the state.
 
-use campanile_core::attempt::MAX_OUTPUT;
-use campanile_core::capacity::Fill;
-use campanile_core::command::{LeaseOps, Operation, Tick};
-use campanile_core::definition::{MAX_DEFINITION, MAX_PAYLOAD, MAX_QUEUE};
-use campanile_core::event::Event;
-use campanile_core::id::MAX_LEASES_PER_ENTRY;
 use campanile_core::machine::Machine;
-use campanile_core::queue::MAX_LEASES;
-use campanile_core::reply::Reply;
-use campanile_core::schedule::KEPT_OUTCOMES;
+use campanile_core::machine::command::{LeaseOps, Operation, Tick};
+use campanile_core::model::attempt::MAX_OUTPUT;
+use campanile_core::model::definition::{MAX_DEFINITION, MAX_PAYLOAD, MAX_QUEUE};
+use campanile_core::model::event::Event;
+use campanile_core::model::queue::MAX_LEASES;
+use campanile_core::model::reply::Reply;
+use campanile_core::model::schedule::KEPT_OUTCOMES;
+use campanile_core::primitives::id::MAX_LEASES_PER_ENTRY;
+use campanile_core::state::capacity::Fill;
 
 use super::{Bounds, Findings, Invariant, SAMPLE};
 use crate::history::{CommittedEntry, FinalState};

@@ -3,7 +3,7 @@
 //!
 //! The check reads the whole state, so it runs only for every 256th entry and at the end.
 
-use campanile_core::invariant;
+use campanile_core::machine::invariant;
 
 use super::{Findings, Invariant, SAMPLE};
 use crate::history::{CommittedEntry, FinalState};

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::event::Event;
-use campanile_core::firing::FiringId;
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::FiringId;
 
 use super::{Bounds, Findings, Invariant};
 use crate::history::{CallResult, CommittedEntry, FinalState, SimMillis};

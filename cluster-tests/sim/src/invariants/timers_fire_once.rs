@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::command::{ChangeTimers, Operation, TimerChange};
-use campanile_core::event::Event;
-use campanile_core::firing::FiringKind;
-use campanile_core::id::{LogIndex, ScheduleUid};
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::{ChangeTimers, Operation, TimerChange};
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::FiringKind;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::id::{LogIndex, ScheduleUid};
+use campanile_core::primitives::time::Timestamp;
 
 use super::freezes_hold::freezes_of;
 use super::{Bounds, Findings, Invariant};

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use campanile_core::definition::{Definition, Jitter, Overlap, ScheduleName};
-use campanile_core::event::{AfterAttempt, DISMISS_FAILURE, Event, EventRow, SkipReason};
-use campanile_core::firing::{FiringId, FiringKind, FiringResult};
-use campanile_core::id::ScheduleUid;
-use campanile_core::maintenance::{Maintenance, MaintenanceKind};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::{Definition, Jitter, Overlap, ScheduleName};
+use campanile_core::model::event::{AfterAttempt, DISMISS_FAILURE, Event, EventRow, SkipReason};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::model::maintenance::{Maintenance, MaintenanceKind};
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::{Span, Timestamp};
 
 /// The model, as far as the rows have been read.
 #[derive(Debug, Default)]
@@ -174,8 +174,8 @@ impl Job {
 
 #[cfg(test)]
 mod tests {
-    use campanile_core::definition::{Policy, Target};
-    use campanile_core::format::Since;
+    use campanile_core::model::definition::{Policy, Target};
+    use campanile_core::primitives::format::Since;
 
     use super::super::history_builder::{HistoryBuilder, every, instant};
     use super::*;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use campanile_core::event::Event;
-use campanile_core::firing::FiringId;
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::FiringId;
 
 use super::{Findings, Invariant};
 use crate::history::CommittedEntry;

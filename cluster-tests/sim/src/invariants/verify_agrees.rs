@@ -1,7 +1,7 @@
 //! The verifier of the core crate, which calculates all scheduled times independently, finds no violation in the
 //! committed log.
 
-use campanile_core::id::LogIndex;
+use campanile_core::primitives::id::LogIndex;
 use campanile_core::verify::{Report, RowPosition, Scope, Verifier};
 
 use super::{Findings, Invariant, scheduled_firing};

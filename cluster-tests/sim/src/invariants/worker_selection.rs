@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::command::{LeaseFromQueue, Operation};
-use campanile_core::definition::Overlap;
-use campanile_core::event::Event;
-use campanile_core::firing::FiringId;
-use campanile_core::id::ScheduleUid;
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::{LeaseFromQueue, Operation};
+use campanile_core::model::definition::Overlap;
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
 
 use super::{Findings, Invariant, scheduled_firing};
 use crate::history::CommittedEntry;

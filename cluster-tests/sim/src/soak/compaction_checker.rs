@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use campanile_core::id::LogIndex;
+use campanile_core::primitives::id::LogIndex;
 use campanile_raft::{ClusterStatus, LogStatus};
 use campanile_storage::ledger::LedgerReader;
 

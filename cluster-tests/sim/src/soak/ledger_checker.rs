@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::event::{AfterAttempt, Event, EventRow};
-use campanile_core::firing::{FiringId, FiringKind, FiringResult};
-use campanile_core::id::{LogIndex, ScheduleUid};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::event::{AfterAttempt, Event, EventRow};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::primitives::id::{LogIndex, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::verify::{Report, RowPosition, Scope, Verifier};
 use campanile_server::history::read_row;
 use campanile_storage::ledger::{LedgerReader, Position};
@@ -228,10 +228,10 @@ fn describe(model: &ScheduleModel) -> String {
 mod tests {
     use std::sync::Arc;
 
-    use campanile_core::definition::{Definition, ScheduleName, Target, Webhook};
-    use campanile_core::event::SkipReason;
-    use campanile_core::format::Since;
-    use campanile_core::id::{RerunNumber, Revision};
+    use campanile_core::model::definition::{Definition, ScheduleName, Target, Webhook};
+    use campanile_core::model::event::SkipReason;
+    use campanile_core::primitives::format::Since;
+    use campanile_core::primitives::id::{RerunNumber, Revision};
 
     use super::super::schedule_model::Recurrence;
     use super::super::wall_clocks::{FROM, MINUTE, ZONES};

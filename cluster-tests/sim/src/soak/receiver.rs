@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use campanile_core::firing::FiringId;
-use campanile_core::time::Span;
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::time::Span;
 use campanile_server::dispatch::transport::{
     OutgoingRequest, TransportError, WebhookResponse, WebhookTransport,
 };

@@ -1,7 +1,7 @@
 //! The schedules of the run and when they are due: as a cron expression for the product, and as separate arithmetic for
 //! the checker, which does not use the product's code.
 
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_testkit::seed::Rng;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Time zone offsets for the season of the run. They are written down from the rules of each country and not read from
 //! a library, because the product uses one.
 
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 
 /// Milliseconds per minute.
 pub(super) const MINUTE: i64 = 60_000;

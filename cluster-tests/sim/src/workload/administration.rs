@@ -1,6 +1,6 @@
 //! Requests about the cluster and its teams: freezes, silences, limits, recipients, tokens, deployments and workers.
 
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_testkit::seed::Rng;
 use serde_json::{Value, json};
 

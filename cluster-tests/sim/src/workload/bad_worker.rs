@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use campanile_core::cron::parse_timestamp;
+use campanile_core::recurrence::cron::parse_timestamp;
 use campanile_testkit::seed::Rng;
 use futures_util::future::join_all;
 use serde_json::{Value, json};

@@ -2,8 +2,8 @@
 //!
 //! A run lasts minutes, so schedules fire every few seconds, and all numbers are small.
 
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::timestamp_text;
 use campanile_testkit::seed::Rng;
 use serde_json::{Map, Value, json};
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_testkit::seed::Rng;
 use serde_json::{Value, json};
 

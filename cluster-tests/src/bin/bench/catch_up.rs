@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use campanile_core::command::{Operation, Tick};
-use campanile_core::cron::parse_timestamp;
-use campanile_core::definition::{CatchUp, CatchUpMode, Definition, Policy, Target, Webhook};
-use campanile_core::event::{Event, EventRow};
-use campanile_core::firing::FiringId;
+use campanile_core::machine::command::{Operation, Tick};
+use campanile_core::model::definition::{CatchUp, CatchUpMode, Definition, Policy, Target, Webhook};
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::firing::FiringId;
 use campanile_core::plan::{Planner, PlannerOptions};
-use campanile_core::spec::{CronSpec, Exclusion, Spec};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::parse_timestamp;
+use campanile_core::recurrence::spec::{CronSpec, Exclusion, Spec};
 use campanile_testkit::leader::Leader;
 use campanile_testkit::values::{cron, every};
 

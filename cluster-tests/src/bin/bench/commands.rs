@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use campanile_cluster_tests::api::{Api, ApiResponse};
 use campanile_cluster_tests::process::Process;
 use campanile_cluster_tests::wait::wait_for;
-use campanile_core::cron::parse_timestamp;
+use campanile_core::recurrence::cron::parse_timestamp;
 use serde_json::{Value, json};
 
 use crate::Plan;

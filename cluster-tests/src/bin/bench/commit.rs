@@ -10,8 +10,8 @@ use anyhow::{Result, ensure};
 use campanile_cluster_tests::receiver::{Behavior, Receiver, now};
 use campanile_cluster_tests::schedule_fixtures::Schedule;
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron::timestamp_text;
 
 use crate::Plan;
 use crate::cluster_fixture::ClusterFixture;

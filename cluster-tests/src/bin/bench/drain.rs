@@ -8,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 use campanile_cluster_tests::api::Api;
 use campanile_cluster_tests::receiver::now;
 use campanile_cluster_tests::schedule_fixtures::Schedule;
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::timestamp_text;
 use serde_json::{Value, json};
 
 use crate::Plan;

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use campanile_cluster_tests::ledger_reader::{Ledger, LedgerEvent};
 use campanile_cluster_tests::receiver::{Receiver, now};
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 
 use crate::Plan;
 use crate::cluster_fixture::ClusterFixture;

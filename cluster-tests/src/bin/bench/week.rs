@@ -14,12 +14,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use campanile_cluster_tests::binary::campanile;
-use campanile_core::cron::parse_timestamp;
-use campanile_core::event::EventRow;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{LogIndex, Term};
 use campanile_core::machine::Machine;
-use campanile_core::time::Span;
+use campanile_core::model::event::EventRow;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{LogIndex, Term};
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron::parse_timestamp;
 use campanile_raft::versioned;
 use campanile_storage::archive::ArchiveWriter;
 use campanile_storage::ledger::{Head, Position, Row as Stored, chain_hash};

@@ -5,8 +5,8 @@ use campanile_cluster_tests::ledger_reader::Ledger;
 use campanile_cluster_tests::receiver::{Behavior, Receiver, now};
 use campanile_cluster_tests::verify_command::verify_every_ledger;
 use campanile_cluster_tests::wait::wait_for;
-use campanile_core::cron::{parse_timestamp, timestamp_text};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::{parse_timestamp, timestamp_text};
 use campanile_testkit::seed::Seed;
 use serde_json::{Value, json};
 

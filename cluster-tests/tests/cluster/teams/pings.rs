@@ -4,8 +4,8 @@ use campanile_cluster_tests::api::client;
 use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::receiver::now;
 use campanile_cluster_tests::wait::wait_for;
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron::timestamp_text;
 use campanile_testkit::seed::Seed;
 use serde_json::json;
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::firing::FiringId;
-use campanile_core::id::{AttemptNumber, FencingToken, ScheduleUid};
-use campanile_core::queue::QueueSettings;
-use campanile_core::time::Timestamp;
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::queue::QueueSettings;
+use campanile_core::primitives::id::{AttemptNumber, FencingToken, ScheduleUid};
+use campanile_core::primitives::time::Timestamp;
 
 /// A firing that has not ended.
 #[derive(Debug, Clone)]

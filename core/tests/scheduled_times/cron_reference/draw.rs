@@ -2,7 +2,7 @@
 //!
 //! The only rejected specs among them are those that never fire.
 
-use campanile_core::cron::{DayMatch, DstGap, DstOverlap};
+use campanile_core::recurrence::cron::{DayMatch, DstGap, DstOverlap};
 use proptest::prelude::*;
 
 use super::{Item, Reference};

@@ -1,7 +1,7 @@
 //! A reference implementation of cron that checks every second with jiff's civil types. It shares no code with the
 //! tested search, so both would need the same bug to agree on a wrong result.
 
-use campanile_core::cron::{CronSpec, DayMatch, DstEffect, DstGap, DstOverlap};
+use campanile_core::recurrence::cron::{CronSpec, DayMatch, DstEffect, DstGap, DstOverlap};
 use jiff::civil::DateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 

@@ -14,11 +14,11 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use campanile_core::event::Event;
-use campanile_core::firing::{Firing, FiringId};
-use campanile_core::format::FormatVersion;
-use campanile_core::schedule::Schedule;
-use campanile_core::time::Span;
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::{Firing, FiringId};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::time::Span;
 use campanile_testkit::seed::Rng;
 
 use crate::transcripts::transcript::verbs::firing_words;

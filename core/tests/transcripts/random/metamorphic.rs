@@ -8,16 +8,16 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use campanile_core::command::{Precondition, RequestMeta};
-use campanile_core::definition::{Deadline, Definition, ScheduleName};
-use campanile_core::event::{AfterAttempt, Event, SkipReason};
-use campanile_core::firing::FiringId;
-use campanile_core::hold::{self, Times};
-use campanile_core::id::ScheduleUid;
+use campanile_core::machine::command::{Precondition, RequestMeta};
+use campanile_core::model::definition::{Deadline, Definition, ScheduleName};
+use campanile_core::model::event::{AfterAttempt, Event, SkipReason};
+use campanile_core::model::firing::FiringId;
 use campanile_core::plan::{BulkWrite, Freezes, PlannerOptions, WriteTarget};
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
-use campanile_core::spec::Spec;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::query::hold::{self, Times};
+use campanile_core::recurrence::spec::Spec;
 
 use super::generate::Generator;
 use super::{Case, Failure, Suite, caught, check, silent_runner};
@@ -175,7 +175,8 @@ fn edit(runner: &mut Runner, kind: &str, name: &str) {
             Arc::make_mut(&mut edited.policy).after.0 = None;
         }
         "undo-times" if schedule.definition.fixed_delay().is_some() => {
-            edited.specs = [Spec::FixedDelay(Span::from_secs(3_600), campanile_core::format::Needs)].into();
+            edited.specs =
+                [Spec::FixedDelay(Span::from_secs(3_600), campanile_core::primitives::format::Needs)].into();
             if runner.machine.fixed_delay_due(&schedule).is_some_and(|due| due <= runner.now())
                 || schedule.fired == 0
             {

@@ -4,18 +4,18 @@
 
 use std::collections::BTreeSet;
 
-use campanile_core::command::Operation;
-use campanile_core::definition::{CatchUpMode, NoticeKind, QueueTarget};
-use campanile_core::event::{AfterAttempt, BY_EARLY_PING, Event, SkipReason};
-use campanile_core::firing::{FiringKind, Phase};
-use campanile_core::format::Needs;
-use campanile_core::health::{self, GRACE_PERIOD, HealthContext, LONG_GRACE_PERIOD, Reason};
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::Selector;
-use campanile_core::notice::Notice;
-use campanile_core::reply::Reply;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::command::Operation;
+use campanile_core::model::definition::{CatchUpMode, NoticeKind, QueueTarget};
+use campanile_core::model::event::{AfterAttempt, BY_EARLY_PING, Event, SkipReason};
+use campanile_core::model::firing::{FiringKind, Phase};
+use campanile_core::model::maintenance::Selector;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::query::health::{self, GRACE_PERIOD, HealthContext, LONG_GRACE_PERIOD, Reason};
+use campanile_core::state::notice::Notice;
 
 use super::audit::Entry;
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::command::{ExtendLease, Operation};
-use campanile_core::event::Event;
-use campanile_core::firing::{FiringId, FiringKind};
-use campanile_core::id::{AttemptNumber, LogIndex, ScheduleUid};
-use campanile_core::reply::Reply;
-use campanile_core::trace::TraceContext;
+use campanile_core::machine::command::{ExtendLease, Operation};
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::{FiringId, FiringKind};
+use campanile_core::model::reply::Reply;
+use campanile_core::model::trace::TraceContext;
+use campanile_core::primitives::id::{AttemptNumber, LogIndex, ScheduleUid};
 
 use super::Words;
 use super::audit::Entry;

@@ -2,21 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::command::{CancelFiring, Command, Operation, RequestMeta};
-use campanile_core::event::{
+use campanile_core::machine::Machine;
+use campanile_core::machine::command::{CancelFiring, Command, Operation, RequestMeta};
+use campanile_core::machine::invariant;
+use campanile_core::machine::recreate::Recreated;
+use campanile_core::machine::snapshot::{MachineSnapshot, SkimmedSnapshot};
+use campanile_core::model::event::{
     AfterAttempt, BY_CATCH_UP, DISMISS_FAILURE, DropReason, Event, EventRow, SkipReason,
 };
-use campanile_core::firing::{FiringId, FiringResult};
-use campanile_core::follow_up::FollowUpAction;
-use campanile_core::format::{FormatVersion, NeedsUpgrade};
-use campanile_core::health::{self, GRACE_PERIOD, HealthContext, LONG_GRACE_PERIOD, Reason};
-use campanile_core::id::{LogIndex, RerunNumber, ScheduleUid};
-use campanile_core::invariant;
-use campanile_core::machine::Machine;
-use campanile_core::recreate::Recreated;
-use campanile_core::reply::{LeaseError, Rejection, Reply};
-use campanile_core::snapshot::{MachineSnapshot, SkimmedSnapshot};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::firing::{FiringId, FiringResult};
+use campanile_core::model::follow_up::FollowUpAction;
+use campanile_core::model::reply::{LeaseError, Rejection, Reply};
+use campanile_core::primitives::format::{FormatVersion, NeedsUpgrade};
+use campanile_core::primitives::id::{LogIndex, RerunNumber, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::query::health::{self, GRACE_PERIOD, HealthContext, LONG_GRACE_PERIOD, Reason};
 use campanile_storage::{Kind, codec};
 use serde::Serialize;
 use strum::VariantNames;

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use campanile_core::definition::WorkerSelection;
-use campanile_core::event::Event;
-use campanile_core::firing::{Firing, FiringKind};
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::model::definition::WorkerSelection;
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::{Firing, FiringKind};
+use campanile_core::model::maintenance::MaintenanceKind;
+use campanile_core::model::schedule::ScheduleState::Finished;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
-use campanile_core::schedule::ScheduleState::Finished;
-use campanile_core::time::{Span, Timestamp};
 
 use super::verbs::firing_words;
 use super::{Runner, shown};

@@ -2,12 +2,12 @@
 
 use std::ops::Bound;
 
-use campanile_core::command::{OpenProblem, Operation, UpdateProblems};
-use campanile_core::format::Since;
-use campanile_core::health::{self, Condition, GRACE_PERIOD, HealthContext, State};
-use campanile_core::maintenance::MaintenanceKind;
-use campanile_core::problem::ClusterProblem;
-use campanile_core::schedule::Schedule;
+use campanile_core::machine::command::{OpenProblem, Operation, UpdateProblems};
+use campanile_core::model::maintenance::MaintenanceKind;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::format::Since;
+use campanile_core::query::health::{self, Condition, GRACE_PERIOD, HealthContext, State};
+use campanile_core::state::problem::ClusterProblem;
 
 use super::show::id;
 use super::{Runner, Words, instant, shown};

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{DismissIncident, IncidentChange, Operation, UpdateIncidents};
-use campanile_core::definition::ScheduleName;
-use campanile_core::event::{DISMISS_INCIDENT, Event};
-use campanile_core::format::{Needs, Since};
-use campanile_core::id::ScheduleUid;
-use campanile_core::incident::{
+use campanile_core::machine::Machine;
+use campanile_core::machine::command::{DismissIncident, IncidentChange, Operation, UpdateIncidents};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::event::{DISMISS_INCIDENT, Event};
+use campanile_core::model::maintenance::MaintenanceKind;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::state::incident::{
     ChannelId, IncidentId, Member, MemberStatus, Page, PageStatus, RefusingChannel, Subject,
 };
-use campanile_core::machine::Machine;
-use campanile_core::maintenance::MaintenanceKind;
-use campanile_core::notice::{Notice, ReportedNotice};
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::state::notice::{Notice, ReportedNotice};
 
 use super::audit::Entry;
 use super::verbs::request;

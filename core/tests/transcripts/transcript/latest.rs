@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use campanile_core::definition::CatchUpMode;
-use campanile_core::event::{BY_CATCH_UP, Event};
-use campanile_core::firing::{Firing, FiringId, FiringKind, Phase};
-use campanile_core::time::Span;
+use campanile_core::model::definition::CatchUpMode;
+use campanile_core::model::event::{BY_CATCH_UP, Event};
+use campanile_core::model::firing::{Firing, FiringId, FiringKind, Phase};
+use campanile_core::primitives::time::Span;
 
 use super::audit::Entry;
 

@@ -28,18 +28,18 @@ pub mod verbs;
 
 use std::collections::BTreeMap;
 
-use campanile_core::capacity::Capacities;
-use campanile_core::command::{Command, LeaderEpoch, Operation};
-use campanile_core::cron::{parse_timestamp, timestamp_text};
-use campanile_core::event::{Event, EventRow};
-use campanile_core::format::FormatVersion;
-use campanile_core::format::NeedsUpgrade;
-use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::{Command, LeaderEpoch, Operation};
+use campanile_core::machine::recreate::{Recreated, recreate};
+use campanile_core::model::event::{Event, EventRow};
 use campanile_core::plan::Prepared;
 use campanile_core::plan::{Planner, PlannerOptions};
-use campanile_core::recreate::{Recreated, recreate};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::format::NeedsUpgrade;
+use campanile_core::primitives::id::{Epoch, LogIndex, NodeId, Term};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::{parse_timestamp, timestamp_text};
+use campanile_core::state::capacity::Capacities;
 use campanile_core::verify::{RowPosition, Scope, Verifier};
 use campanile_storage::Kind;
 
@@ -355,8 +355,8 @@ impl Words {
         self.0.len() > index
     }
 
-    pub fn name(&self, index: usize) -> campanile_core::definition::ScheduleName {
-        campanile_core::definition::ScheduleName::parse(self.word(index)).unwrap()
+    pub fn name(&self, index: usize) -> campanile_core::model::definition::ScheduleName {
+        campanile_core::model::definition::ScheduleName::parse(self.word(index)).unwrap()
     }
 
     pub fn value(&self, key: &str) -> Option<&str> {

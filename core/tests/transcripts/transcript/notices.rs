@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{Operation, RemoveNotices};
-use campanile_core::definition::{Channel, NoticeKind, NotifySettings};
-use campanile_core::format::{Needs, Since};
 use campanile_core::machine::Machine;
-use campanile_core::notice::Notice;
+use campanile_core::machine::command::{Operation, RemoveNotices};
+use campanile_core::model::definition::{Channel, NoticeKind, NotifySettings};
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::state::notice::Notice;
 
 use super::show::id;
 use super::{Words, shown};

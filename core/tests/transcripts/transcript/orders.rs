@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::calendar::Calendar;
-use campanile_core::command::{
+use campanile_core::machine::command::{
     ApplyStaged, BulkApply, CancelFiring, Decision, DeleteCalendar, DeleteSchedule, Operation, PutCalendar,
     PutSchedule, SetTzdbVersion, Tick,
 };
-use campanile_core::definition::ScheduleName;
-use campanile_core::format::Since;
-use campanile_core::id::LogIndex;
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::id::LogIndex;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::calendar::Calendar;
 
 use super::verbs::{self, condition, definition, firing, request};
 use super::{Runner, Words, instant};

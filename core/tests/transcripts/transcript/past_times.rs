@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::backfill::{Backfill, BackfillPlan};
-use campanile_core::command::{CancelBackfill, Operation};
-use campanile_core::definition::Overlap;
-use campanile_core::event::{Event, EventRow};
-use campanile_core::firing::FiringId;
-use campanile_core::id::{BackfillId, RerunNumber, ScheduleUid};
+use campanile_core::machine::command::{CancelBackfill, Operation};
+use campanile_core::model::backfill::{Backfill, BackfillPlan};
+use campanile_core::model::definition::Overlap;
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::firing::FiringId;
 use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::{BackfillId, RerunNumber, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::{query, repair};
 
 use super::{Runner, Words, instant, show, shown, verbs};

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::attempt::{AttemptResult, Holder};
-use campanile_core::command::{LeaseFromQueue, Operation};
-use campanile_core::definition::{Deadline, Delivery, Overlap};
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::{FiringId, FiringResult, MayHaveRun};
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::{LeaseFromQueue, Operation};
+use campanile_core::model::attempt::{AttemptResult, Holder};
+use campanile_core::model::definition::{Deadline, Delivery, Overlap};
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::{FiringId, FiringResult, MayHaveRun};
 use campanile_core::model::placement::Alternative;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::state::outliers::OutlierKey;
-use campanile_core::time::{Span, Timestamp};
 
 use super::audit::Entry;
 use super::sessions::is_requeued;

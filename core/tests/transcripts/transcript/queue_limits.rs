@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::attempt::{AttemptResult, Holder};
-use campanile_core::command::Operation;
-use campanile_core::definition::Target;
-use campanile_core::event::Event;
-use campanile_core::firing::Firing;
-use campanile_core::reply::{LeaseError, Reply};
-use campanile_core::schedule::Schedule;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::command::Operation;
+use campanile_core::model::attempt::{AttemptResult, Holder};
+use campanile_core::model::definition::Target;
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::Firing;
+use campanile_core::model::reply::{LeaseError, Reply};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_testkit::rate::{Limit, RateWindows};
 
 use super::audit::Entry;

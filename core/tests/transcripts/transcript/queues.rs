@@ -2,29 +2,29 @@
 
 use std::sync::Arc;
 
-use campanile_core::attempt::Holder;
-use campanile_core::command::{
+use campanile_core::machine::Machine;
+use campanile_core::machine::command::{
     BeginAttempt, DeleteQueue, DeleteSecret, DiscardDeadLetters, ExtendLease, ForgetWorker, LeaseFromQueue,
     LeaseOps, Operation, PauseQueue, PauseWorker, PutQueue, PutSecret, ReencryptSecrets, ReencryptedSecret,
     ResumeQueue, ResumeWorker, UpdateRoster, UpdateWorkers,
 };
-use campanile_core::dead_letter::DeadLetterRecord;
-use campanile_core::definition::{
+use campanile_core::model::attempt::Holder;
+use campanile_core::model::definition::{
     Action, Backup, Command, DeliverTo, Ping, QueueTarget, ScheduleName, Target, Webhook, WorkerLabels,
     WorkerSelection,
 };
-use campanile_core::due::{Consumer, HostKey, Served, WorkerRef};
-use campanile_core::follow_up::FollowUpAction;
-use campanile_core::format::{Needs, Since};
-use campanile_core::id::{AttemptNumber, LogIndex, SessionId};
-use campanile_core::machine::Machine;
+use campanile_core::model::follow_up::FollowUpAction;
+use campanile_core::model::queue::{Namespaces, QueueOrder, QueueSettings, Rate};
+use campanile_core::model::secret::SecretText;
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::primitives::id::{AttemptNumber, LogIndex, SessionId};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
 use campanile_core::query::webhooks::WebhookBatch;
-use campanile_core::queue::{Namespaces, QueueOrder, QueueSettings, Rate};
-use campanile_core::roster::WorkerProfile;
-use campanile_core::secret::SecretText;
+use campanile_core::state::dead_letter::DeadLetterRecord;
+use campanile_core::state::due::{Consumer, HostKey, Served, WorkerRef};
 use campanile_core::state::outliers::OutlierKey;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::state::roster::WorkerProfile;
 
 use super::show::id;
 use super::verbs::{self, attempt, condition, firing, request, span};
@@ -376,7 +376,7 @@ pub fn chains(machine: &Machine) -> Vec<String> {
             format!("{} {uid}", if *is_check { "check" } else { "join" })
         }
     };
-    let chain = |it: &Arc<campanile_core::follow_up::FollowUp>| {
+    let chain = |it: &Arc<campanile_core::model::follow_up::FollowUp>| {
         format!("after {} {:?}: {}", id(it.cause.firing), it.cause.state, next(&it.next))
     };
     let output: Vec<String> = machine.follow_ups().map(chain).collect();

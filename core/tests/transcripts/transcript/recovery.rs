@@ -9,15 +9,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::attempt::Holder;
-use campanile_core::definition::{Delivery, Target};
-use campanile_core::event::{AfterAttempt, BY_RESTORE, Event, SkipReason};
-use campanile_core::firing::{FiringId, FiringKind, FiringResult};
-use campanile_core::id::{BackfillId, ScheduleUid};
 use campanile_core::machine::Machine;
-use campanile_core::period::Period;
-use campanile_core::schedule::ScheduleState;
-use campanile_core::time::Timestamp;
+use campanile_core::model::attempt::Holder;
+use campanile_core::model::definition::{Delivery, Target};
+use campanile_core::model::event::{AfterAttempt, BY_RESTORE, Event, SkipReason};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::model::schedule::ScheduleState;
+use campanile_core::primitives::id::{BackfillId, ScheduleUid};
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::period::Period;
 
 use super::audit::Entry;
 

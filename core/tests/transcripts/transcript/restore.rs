@@ -1,8 +1,8 @@
 //! Script commands for the loss of a cluster, and its restore from a backup.
 
-use campanile_core::command::{Operation, ReleaseRestore};
-use campanile_core::format::{FormatVersion, Needs};
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::{Operation, ReleaseRestore};
+use campanile_core::primitives::format::{FormatVersion, Needs};
 
 use super::audit::Audit;
 use super::past_times::Ledger;

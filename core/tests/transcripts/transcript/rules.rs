@@ -5,19 +5,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use campanile_core::command::Operation;
-use campanile_core::definition::{Deadline, Definition, ScheduleName};
-use campanile_core::event::{AfterAttempt, Event, EventRow};
-use campanile_core::firing::{FiringId, FiringKind, FiringResult, UpstreamResult};
-use campanile_core::follow_up::FollowUpAction;
-use campanile_core::id::{LogIndex, ScheduleUid};
-use campanile_core::join::JoinState;
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::{Maintenance, MaintenanceKind, Selector};
-use campanile_core::period::Period;
-use campanile_core::reply::Reply;
-use campanile_core::schedule::ScheduleState;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::command::Operation;
+use campanile_core::model::definition::{Deadline, Definition, ScheduleName};
+use campanile_core::model::event::{AfterAttempt, Event, EventRow};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult, UpstreamResult};
+use campanile_core::model::follow_up::FollowUpAction;
+use campanile_core::model::maintenance::{Maintenance, MaintenanceKind, Selector};
+use campanile_core::model::reply::Reply;
+use campanile_core::model::schedule::ScheduleState;
+use campanile_core::primitives::id::{LogIndex, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::period::Period;
+use campanile_core::state::join::JoinState;
 
 use super::audit::Entry;
 use super::recovery::is_orphan;

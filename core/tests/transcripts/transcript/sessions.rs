@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::command::Operation;
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::{FiringId, FiringResult, MayHaveRun};
-use campanile_core::id::{AttemptNumber, SessionId};
 use campanile_core::machine::Machine;
-use campanile_core::reply::Reply;
+use campanile_core::machine::command::Operation;
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::{FiringId, FiringResult, MayHaveRun};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::id::{AttemptNumber, SessionId};
 
 use super::Words;
 use super::audit::Entry;

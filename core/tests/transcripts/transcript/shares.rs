@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::command::Operation;
-use campanile_core::event::{Event, SkipReason};
-use campanile_core::notice::Notice;
-use campanile_core::reply::{Rejection, Reply};
+use campanile_core::machine::command::Operation;
+use campanile_core::model::event::{Event, SkipReason};
+use campanile_core::model::reply::{Rejection, Reply};
+use campanile_core::state::notice::Notice;
 
 use super::audit::Entry;
 

@@ -1,17 +1,17 @@
 //! Formats events, replies and state for scripts: one short line for each.
 
-use campanile_core::attempt::{AttemptReport, Lease};
-use campanile_core::cron::tzdb_version;
-use campanile_core::definition::ScheduleName;
-use campanile_core::event::{AfterAttempt, Event, EventRow};
-use campanile_core::firing::{FiringId, FiringKind, Phase};
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
-use campanile_core::query;
-use campanile_core::reply::{
+use campanile_core::model::attempt::{AttemptReport, Lease};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::event::{AfterAttempt, Event, EventRow};
+use campanile_core::model::firing::{FiringId, FiringKind, Phase};
+use campanile_core::model::reply::{
     LeaseError, LeaseExtension, LeaseOpsResult, LeasedFiring, Reply, SettleResult, WriteResult,
 };
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::id::LogIndex;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::query;
+use campanile_core::recurrence::cron::tzdb_version;
 
 use super::{shown, timers, tokens};
 

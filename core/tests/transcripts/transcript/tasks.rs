@@ -4,18 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use campanile_core::attempt::{AttemptEnd, Holder};
-use campanile_core::command::Operation;
-use campanile_core::command::{Precondition, PutSchedule, RenameSchedule, RenameTask};
-use campanile_core::definition::ScheduleName;
-use campanile_core::event::{DropReason, Event};
-use campanile_core::firing::{Firing, FiringId};
-use campanile_core::format::Needs;
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::machine::command::Operation;
+use campanile_core::machine::command::{Precondition, PutSchedule, RenameSchedule, RenameTask};
+use campanile_core::model::attempt::{AttemptEnd, Holder};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::event::{DropReason, Event};
+use campanile_core::model::firing::{Firing, FiringId};
+use campanile_core::model::maintenance::MaintenanceKind;
+use campanile_core::model::reply::Reply;
 use campanile_core::plan::{BulkWrite, WriteTarget};
-use campanile_core::reply::Reply;
+use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::id::ScheduleUid;
 
 use super::audit::Entry;
 use super::verbs::request;

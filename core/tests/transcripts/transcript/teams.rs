@@ -1,17 +1,17 @@
 //! Script commands for freezes, silences, the settings of namespaces, pings, `after` and dismissals.
 
-use campanile_core::attempt::{AttemptReport, AttemptResult};
-use campanile_core::command::{
+use campanile_core::machine::Machine;
+use campanile_core::machine::command::{
     DeleteMaintenance, DismissFailure, Operation, PutMaintenance, RecordPing, SetLimits, SetRecipients,
 };
-use campanile_core::definition::{After, ScheduleName};
-use campanile_core::format::{Needs, Since};
-use campanile_core::join::JoinState;
-use campanile_core::machine::Machine;
-use campanile_core::maintenance::{MaintenanceKind, Selector};
-use campanile_core::namespace::Limits;
-use campanile_core::spec::Spec;
-use campanile_core::time::Timestamp;
+use campanile_core::model::attempt::{AttemptReport, AttemptResult};
+use campanile_core::model::definition::{After, ScheduleName};
+use campanile_core::model::maintenance::{MaintenanceKind, Selector};
+use campanile_core::model::namespace::Limits;
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::spec::Spec;
+use campanile_core::state::join::JoinState;
 
 use super::verbs::{condition, label, request, span};
 use super::{Runner, Words, instant, notices, shown};

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{
+use campanile_core::machine::Machine;
+use campanile_core::machine::command::{
     ChangeTimers, ClaimDeployment, LeaseOps, Operation, SetTimer, StageSchedules, TimerChange, When,
 };
-use campanile_core::deployment::DeploymentId;
-use campanile_core::firing::FiringId;
-use campanile_core::format::{Needs, Since};
-use campanile_core::id::{LogIndex, RerunNumber};
-use campanile_core::machine::Machine;
-use campanile_core::reply::TimersChanged;
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::reply::TimersChanged;
+use campanile_core::model::timer::TimerLimits;
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::primitives::id::{LogIndex, RerunNumber};
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::state::deployment::DeploymentId;
 use campanile_core::state::staged_sets::StagedPart;
-use campanile_core::time::Timestamp;
-use campanile_core::timer::TimerLimits;
 
 use super::verbs::{request, span};
 use super::{Words, instant, shown};

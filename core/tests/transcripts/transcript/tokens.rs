@@ -1,9 +1,9 @@
 //! Script commands for API tokens and recorded actions, and their output. The hash of a token is one repeated byte.
 
-use campanile_core::command::{CreateToken, DeleteToken, Operation, RecordAction, RotateToken};
 use campanile_core::machine::Machine;
-use campanile_core::time::{Span, Timestamp};
-use campanile_core::token::{Access, Token, TokenHash};
+use campanile_core::machine::command::{CreateToken, DeleteToken, Operation, RecordAction, RotateToken};
+use campanile_core::model::token::{Access, Token, TokenHash};
+use campanile_core::primitives::time::{Span, Timestamp};
 
 use super::verbs::{request, span};
 use super::{Words, instant};

@@ -2,32 +2,32 @@
 
 use std::sync::Arc;
 
-use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
-use campanile_core::command::RecordIdentities;
-use campanile_core::command::WaitingFirings;
-use campanile_core::command::{
+use campanile_core::machine::Machine;
+use campanile_core::machine::command::RecordIdentities;
+use campanile_core::machine::command::WaitingFirings;
+use campanile_core::machine::command::{
     AdmitNode, BeginAttempt, IdempotencyKey, LeaseOps, Operation, Precondition, RequestMeta, RequestOrigin,
     SettleAttempt, Tick, TruncateLedger, WriteCheckpoint,
 };
-use campanile_core::cron::{DayMatch, DstGap, DstOverlap};
-use campanile_core::definition::{
+use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder};
+use campanile_core::model::definition::{
     AfterCompletion, CatchUp, CatchUpMode, Deadline, Definition, Delivery, Jitter, Metadata, Overlap, Policy,
     RetryPolicy,
 };
-use campanile_core::event::LedgerDigest;
-use campanile_core::firing::FiringId;
-use campanile_core::format::Needs;
-use campanile_core::format::{FormatVersion, Since};
-use campanile_core::id::{AttemptNumber, LogIndex, NodeId, RerunNumber};
-use campanile_core::identities::RandomId;
-use campanile_core::machine::Machine;
+use campanile_core::model::event::LedgerDigest;
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::identities::RandomId;
 use campanile_core::model::placement::Alternative;
+use campanile_core::model::task::{FOLLOWS, OWNER};
 use campanile_core::plan::{PauseOptions, ResumeFrom, WriteTarget};
+use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::format::{FormatVersion, Since};
+use campanile_core::primitives::id::{AttemptNumber, LogIndex, NodeId, RerunNumber};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
-use campanile_core::spec::IfExcluded;
-use campanile_core::spec::{CronSpec, Exclusion, Spec, Window};
-use campanile_core::task::{FOLLOWS, OWNER};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::{DayMatch, DstGap, DstOverlap};
+use campanile_core::recurrence::spec::IfExcluded;
+use campanile_core::recurrence::spec::{CronSpec, Exclusion, Spec, Window};
 
 use super::{
     Runner, Words, instant, notices, orders, past_times, queues, restore, shown, teams, timers, tokens,
@@ -324,7 +324,7 @@ pub fn attempt(words: &Words) -> AttemptNumber {
 /// Returns the id of a firing, by schedule name, or by `uid=` if the schedule no longer exists.
 pub fn firing(runner: &Runner, words: &Words) -> FiringId {
     let uid = match words.number("uid") {
-        Some(uid) => campanile_core::id::ScheduleUid(uid),
+        Some(uid) => campanile_core::primitives::id::ScheduleUid(uid),
         None => runner.machine.named(&words.name(1)).expect("a schedule of that name").uid,
     };
     let scheduled_at = instant(words.value("scheduled_at").expect("scheduled_at="));

@@ -1,6 +1,6 @@
 //! Namespaces as JSON: their limits, and what counts against them.
 
-use campanile_core::namespace::{Limits as CoreLimits, Usage};
+use campanile_core::model::namespace::{Limits as CoreLimits, Usage};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

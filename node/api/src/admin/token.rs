@@ -3,10 +3,10 @@
 
 use std::ops::RangeInclusive;
 
-use campanile_core::definition::check_segment;
-use campanile_core::secret::SecretText;
-use campanile_core::time::{Span, Timestamp};
-use campanile_core::token::{MAX_KEEP_REPLACED, MAX_TOKEN_ENTRIES, Scope, Token as CoreToken};
+use campanile_core::model::definition::check_segment;
+use campanile_core::model::secret::SecretText;
+use campanile_core::model::token::{MAX_KEEP_REPLACED, MAX_TOKEN_ENTRIES, Scope, Token as CoreToken};
+use campanile_core::primitives::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,8 +1,8 @@
 //! Backfills as JSON: the request, the dry run and the status.
 
-use campanile_core::backfill::{Backfill as CoreBackfill, BackfillState};
-use campanile_core::definition::{Overlap, ScheduleName};
-use campanile_core::id::BackfillId;
+use campanile_core::model::backfill::{Backfill as CoreBackfill, BackfillState};
+use campanile_core::model::definition::{Overlap, ScheduleName};
+use campanile_core::primitives::id::BackfillId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

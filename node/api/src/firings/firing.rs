@@ -1,9 +1,9 @@
 //! Firings as JSON: the decision, the attempts and the result.
 
-use campanile_core::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder as CoreHolder, Lease};
-use campanile_core::firing::FiringId;
-use campanile_core::id::{RerunNumber, ScheduleUid};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder as CoreHolder, Lease};
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::id::{RerunNumber, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

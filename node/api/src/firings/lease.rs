@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::attempt::{self, MAX_OUTPUT};
-use campanile_core::definition::MAX_WORKER_LABELS;
-use campanile_core::time::Span;
+use campanile_core::model::attempt::{self, MAX_OUTPUT};
+use campanile_core::model::definition::MAX_WORKER_LABELS;
+use campanile_core::primitives::time::Span;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -23,8 +23,8 @@ use crate::wire::problem::{Code, FieldError, Problem};
 use crate::wire::suggest::check_printable;
 use crate::wire::time::{DurationText, Rfc3339};
 
-pub use campanile_core::firing::MAX_CHECKPOINT_BYTES;
-pub use campanile_core::retry::MAX_RETRY_AFTER;
+pub use campanile_core::model::firing::MAX_CHECKPOINT_BYTES;
+pub use campanile_core::model::retry::MAX_RETRY_AFTER;
 
 /// The maximum length of a worker name, in characters.
 pub const MAX_WORKER: usize = 200;

@@ -1,6 +1,6 @@
 //! One request of a worker that settles many leases and takes new ones.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -6,8 +6,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use campanile_core::firing::FiringId;
-use campanile_core::id::AttemptNumber;
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::id::AttemptNumber;
 
 /// Identifies one attempt of a firing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,8 +44,8 @@ impl FromStr for LeaseId {
 
 #[cfg(test)]
 mod tests {
-    use campanile_core::id::{RerunNumber, ScheduleUid};
-    use campanile_core::time::Timestamp;
+    use campanile_core::primitives::id::{RerunNumber, ScheduleUid};
+    use campanile_core::primitives::time::Timestamp;
     use proptest::prelude::*;
 
     use super::*;

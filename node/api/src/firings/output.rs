@@ -9,7 +9,7 @@
 
 use std::convert::Infallible;
 
-use campanile_core::attempt::{MAX_OUTPUT, tail};
+use campanile_core::model::attempt::{MAX_OUTPUT, tail};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use campanile_core::command::{SetTimer, TimerChange, When};
-use campanile_core::format::Since;
-use campanile_core::reply::TimersChanged;
-use campanile_core::time::{Span, Timestamp};
-use campanile_core::timer::Timer as CoreTimer;
-use campanile_core::trace::TraceContext;
+use campanile_core::machine::command::{SetTimer, TimerChange, When};
+use campanile_core::model::reply::TimersChanged;
+use campanile_core::model::timer::Timer as CoreTimer;
+use campanile_core::model::trace::TraceContext;
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -21,7 +21,7 @@ use crate::wire::payload::{JsonBody, Payload, count_values, raw_payload};
 use crate::wire::problem::{Code, Problem};
 use crate::wire::time::{DurationText, Rfc3339};
 
-pub use campanile_core::timer::{MAX_CHANGES, MAX_KEY};
+pub use campanile_core::model::timer::{MAX_CHANGES, MAX_KEY};
 
 /// The maximum size of a request for several timers, in bytes.
 pub const MAX_BATCH_BYTES: usize = 16 << 20;

@@ -2,10 +2,10 @@
 
 mod references;
 
-use campanile_core::attempt::{AttemptEnd, AttemptResult};
-use campanile_core::backfill::BackfillState;
-use campanile_core::event::{AfterAttempt, Event, EventRow as CoreRow};
-use campanile_core::time::Timestamp;
+use campanile_core::model::attempt::{AttemptEnd, AttemptResult};
+use campanile_core::model::backfill::BackfillState;
+use campanile_core::model::event::{AfterAttempt, Event, EventRow as CoreRow};
+use campanile_core::primitives::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 use utoipa::ToSchema;

@@ -1,6 +1,6 @@
 //! The number of schedules by status, for the first page of the dashboard.
 
-use campanile_core::health::State;
+use campanile_core::query::health::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

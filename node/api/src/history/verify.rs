@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

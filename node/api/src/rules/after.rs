@@ -1,9 +1,9 @@
 //! The fields `after` and `period`, and the progress of a schedule that has them.
 
-use campanile_core::definition::{After, Definition, ScheduleName};
-use campanile_core::format::Since;
-use campanile_core::join::{Join, JoinState};
-use campanile_core::period::Period as CorePeriod;
+use campanile_core::model::definition::{After, Definition, ScheduleName};
+use campanile_core::primitives::format::Since;
+use campanile_core::recurrence::period::Period as CorePeriod;
+use campanile_core::state::join::{Join, JoinState};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,10 +1,10 @@
 //! Exclusions as JSON: `{"cron": …}`, `{"dates": […]}`, `{"calendar": …}`.
 
-use campanile_core::calendar;
-use campanile_core::cron::{Cron, DstGap, DstOverlap, known_zone};
-use campanile_core::definition::ScheduleName;
-use campanile_core::format::Since;
-use campanile_core::spec::{CronSpec, Exclusion as CoreExclusion, IfExcluded, Window};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::format::Since;
+use campanile_core::recurrence::calendar;
+use campanile_core::recurrence::cron::{Cron, DstGap, DstOverlap, known_zone};
+use campanile_core::recurrence::spec::{CronSpec, Exclusion as CoreExclusion, IfExcluded, Window};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

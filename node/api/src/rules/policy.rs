@@ -2,11 +2,11 @@
 //!
 //! All defaults come from `campanile_core`.
 
-use campanile_core::definition::{
+use campanile_core::model::definition::{
     AfterCompletion, CatchUp, CatchUpMode, Deadline, Delivery, Jitter, Overlap, RetryOn, RetryPolicy,
 };
-use campanile_core::format::Since;
-use campanile_core::time::Span;
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::time::Span;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;

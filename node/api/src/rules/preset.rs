@@ -1,11 +1,13 @@
 //! Presets: named sets of policies. They are expanded when a definition is read, and are not stored.
 
-use campanile_core::cron::{Cron, CronSpec};
-use campanile_core::definition::{CatchUp, CatchUpMode, Delivery, Policy, RetryOn, RetryPolicy, Target};
-use campanile_core::format::Since;
-use campanile_core::rrule::Rule;
-use campanile_core::spec::RRuleSpec;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::{
+    CatchUp, CatchUpMode, Delivery, Policy, RetryOn, RetryPolicy, Target,
+};
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::{Cron, CronSpec};
+use campanile_core::recurrence::rrule::Rule;
+use campanile_core::recurrence::spec::RRuleSpec;
 use serde_json::{Value, json};
 
 use super::policy::{RetryFields, RetryOnCodes};
@@ -153,7 +155,7 @@ fn are_usual_codes(codes: &Value) -> bool {
 /// Reads the field `preset`, and returns the policies for the fields that a definition leaves out.
 pub(crate) fn read_defaults(
     fields: &mut ObjectReader<'_>,
-    specs: &[campanile_core::spec::Spec],
+    specs: &[campanile_core::recurrence::spec::Spec],
     target: Option<&Target>,
 ) -> Policy {
     let (Some(()), Some(target)) = (fields.enum_value("preset", &[(CRON, ())]), target) else {

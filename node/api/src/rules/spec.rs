@@ -2,11 +2,11 @@
 //!
 //! `campanile_core` parses patterns, recurrence rules and time zones. Its errors are passed on with their column.
 
-use campanile_core::cron::{Cron, DayMatch, DstGap, DstOverlap};
-use campanile_core::format::Needs;
-use campanile_core::rrule::Rule;
-use campanile_core::spec::{CronSpec, RRuleSpec, Spec as CoreSpec};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::{Cron, DayMatch, DstGap, DstOverlap};
+use campanile_core::recurrence::rrule::Rule;
+use campanile_core::recurrence::spec::{CronSpec, RRuleSpec, Spec as CoreSpec};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

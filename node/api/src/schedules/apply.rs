@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use campanile_core::definition::{Definition as CoreDefinition, ScheduleName};
-use campanile_core::deployment::DeploymentId;
+use campanile_core::model::definition::{Definition as CoreDefinition, ScheduleName};
+use campanile_core::model::task::KEPT_FORMER_NAMES;
+use campanile_core::state::deployment::DeploymentId;
 use campanile_core::state::staged_sets::MAX_SET;
-use campanile_core::task::KEPT_FORMER_NAMES;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

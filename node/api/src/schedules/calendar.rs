@@ -1,11 +1,11 @@
 //! Calendars of excluded dates as JSON, and their import from iCalendar files.
 
-use campanile_core::calendar::{Calendar as CoreCalendar, CalendarError, date_text};
-use campanile_core::definition::ScheduleName;
-use campanile_core::ical::{self, IcalError, IcalWarning, Titles};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::text;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::calendar::{Calendar as CoreCalendar, CalendarError, date_text};
+use campanile_core::recurrence::ical::{self, IcalError, IcalWarning, Titles};
 use campanile_core::state::CalendarEntry;
-use campanile_core::text;
-use campanile_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

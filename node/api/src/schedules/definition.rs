@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::definition::{
+use campanile_core::model::definition::{
     Deadline, Definition as CoreDefinition, Policy, ScheduleName, Target as CoreTarget,
 };
-use campanile_core::format::Since;
+use campanile_core::primitives::format::Since;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,7 +1,7 @@
 //! Deployments of applications as JSON.
 
-use campanile_core::definition::{ScheduleName, check_segment};
-use campanile_core::deployment::DeploymentId;
+use campanile_core::model::definition::{ScheduleName, check_segment};
+use campanile_core::state::deployment::DeploymentId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

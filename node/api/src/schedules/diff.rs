@@ -1,6 +1,6 @@
 //! The changes that a write would make: fields and scheduled times.
 
-use campanile_core::definition::Definition as CoreDefinition;
+use campanile_core::model::definition::Definition as CoreDefinition;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
@@ -137,7 +137,7 @@ fn compare(pointer: &str, from: &Value, to: &Value, changes: &mut Vec<FieldChang
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use campanile_core::definition::ScheduleName;
+    use campanile_core::model::definition::ScheduleName;
     use serde_json::json;
 
     use super::*;

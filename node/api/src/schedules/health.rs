@@ -1,6 +1,6 @@
 //! The health of a schedule: whether its work gets done.
 
-use campanile_core::health::{Condition, Reason, State};
+use campanile_core::query::health::{Condition, Reason, State};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -45,7 +45,7 @@ pub struct Dismissal {
 }
 
 impl Health {
-    /// Returns the health for the result of [`campanile_core::health::evaluate`].
+    /// Returns the health for the result of [`campanile_core::query::health::evaluate`].
     #[must_use]
     pub fn of(condition: Option<&Condition>, detail: Option<String>) -> Self {
         let state = State::of(condition);

@@ -1,8 +1,8 @@
 //! Holds as JSON: why work does not start.
 
-use campanile_core::definition::Definition;
-use campanile_core::hold::{Hold as CoreHold, Kind, Times};
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::Definition;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::query::hold::{Hold as CoreHold, Kind, Times};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

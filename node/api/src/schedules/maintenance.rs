@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::definition::{MAX_LABELS, check_segment};
-use campanile_core::format::Since;
-use campanile_core::maintenance::{Deferral, Maintenance as CoreMaintenance, Selector};
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::{MAX_LABELS, check_segment};
+use campanile_core::model::maintenance::{Deferral, Maintenance as CoreMaintenance, Selector};
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

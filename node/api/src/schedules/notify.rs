@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::definition::{Channel, MAX_ADDRESSES, NoticeKind, NotifySettings, ScheduleName};
-use campanile_core::format::{Needs, Since};
+use campanile_core::model::definition::{Channel, MAX_ADDRESSES, NoticeKind, NotifySettings, ScheduleName};
+use campanile_core::primitives::format::{Needs, Since};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use campanile_core::definition::{Definition, Metadata, ScheduleName, Target};
-use campanile_core::spec::Spec;
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::{Definition, Metadata, ScheduleName, Target};
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::spec::Spec;
 
 use super::definition::read_fields;
 use crate::wire::label::read_labels;

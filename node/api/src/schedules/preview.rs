@@ -1,9 +1,9 @@
 //! Previews the scheduled times of specs without storing them.
 
-use campanile_core::cron::Occurrence;
-use campanile_core::definition::check_times;
-use campanile_core::spec::{Exclusion as CoreExclusion, Spec as CoreSpec, Window};
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::check_times;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::Occurrence;
+use campanile_core::recurrence::spec::{Exclusion as CoreExclusion, Spec as CoreSpec, Window};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -96,7 +96,7 @@ impl UpcomingRun {
         let scheduled_at = Rfc3339(occurrence.at);
         Self {
             scheduled_at,
-            local: campanile_core::cron::local_text(occurrence.at, time_zone)
+            local: campanile_core::recurrence::cron::local_text(occurrence.at, time_zone)
                 .unwrap_or_else(|| scheduled_at.to_string()),
             note: occurrence.note.as_str().into(),
             hold: None,

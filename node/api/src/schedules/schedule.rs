@@ -2,9 +2,9 @@
 //!
 //! `campanile_server::service` computes the status.
 
-use campanile_core::definition::Definition as CoreDefinition;
-use campanile_core::firing::FiringResult;
-use campanile_core::schedule::{RecentFiring, Schedule as CoreSchedule, ScheduleState};
+use campanile_core::model::definition::Definition as CoreDefinition;
+use campanile_core::model::firing::FiringResult;
+use campanile_core::model::schedule::{RecentFiring, Schedule as CoreSchedule, ScheduleState};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

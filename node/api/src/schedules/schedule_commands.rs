@@ -1,7 +1,7 @@
 //! The request bodies of pause, resume, trigger and rerun. All fields are optional.
 
-use campanile_core::command::WaitingFirings;
-use campanile_core::definition::Overlap;
+use campanile_core::machine::command::WaitingFirings;
+use campanile_core::model::definition::Overlap;
 use campanile_core::plan::{FiringOverrides, PauseOptions, ResumeFrom};
 use utoipa::ToSchema;
 

@@ -2,8 +2,8 @@
 //!
 //! The state machine detects cycles between schedules, since it knows all of them.
 
-use campanile_core::definition::{Action as CoreAction, ScheduleName, Target as CoreTarget};
-use campanile_core::format::Needs;
+use campanile_core::model::definition::{Action as CoreAction, ScheduleName, Target as CoreTarget};
+use campanile_core::primitives::format::Needs;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

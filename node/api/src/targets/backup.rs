@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use campanile_core::definition::Backup as CoreBackup;
-use campanile_core::time::Span;
+use campanile_core::model::definition::Backup as CoreBackup;
+use campanile_core::primitives::time::Span;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

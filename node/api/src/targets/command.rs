@@ -4,8 +4,8 @@ pub mod service;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::definition::{Command as CoreCommand, DeliverTo, MAX_PRIORITY, QueueTarget};
-use campanile_core::format::Since;
+use campanile_core::model::definition::{Command as CoreCommand, DeliverTo, MAX_PRIORITY, QueueTarget};
+use campanile_core::primitives::format::Since;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

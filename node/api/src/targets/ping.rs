@@ -1,7 +1,7 @@
 //! Pings as JSON: the target for a job that runs elsewhere, and the URL that the job requests.
 
-use campanile_core::definition::Ping as CorePing;
-use campanile_core::time::Span;
+use campanile_core::model::definition::Ping as CorePing;
+use campanile_core::primitives::time::Span;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

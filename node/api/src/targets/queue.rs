@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use campanile_core::definition::check_segment;
-use campanile_core::format::Since;
 use campanile_core::machine::Machine;
+use campanile_core::model::definition::check_segment;
+use campanile_core::model::queue::{Namespaces, QueueOrder, QueueSettings, Rate as CoreRate};
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::time::Timestamp;
 use campanile_core::query;
-use campanile_core::queue::{Namespaces, QueueOrder, QueueSettings, Rate as CoreRate};
-use campanile_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::definition::{SecretRefs, check_segment};
-use campanile_core::secret::{MAX_KEEP_PREVIOUS, Secret as CoreSecret, SecretText};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::{SecretRefs, check_segment};
+use campanile_core::model::secret::{MAX_KEEP_PREVIOUS, Secret as CoreSecret, SecretText};
+use campanile_core::primitives::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

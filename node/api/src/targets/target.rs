@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::definition::{
+use campanile_core::model::definition::{
     DeliverTo, MAX_PRIORITY, QueueTarget as CoreQueueTarget, Target as CoreTarget,
 };
-use campanile_core::format::Needs;
+use campanile_core::primitives::format::Needs;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::definition::Webhook as CoreWebhook;
-use campanile_core::format::Since;
-use campanile_core::time::Span;
+use campanile_core::model::definition::Webhook as CoreWebhook;
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::time::Span;
 use serde::{Deserialize, Serialize};
 use url::Url;
 use utoipa::ToSchema;

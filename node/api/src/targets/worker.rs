@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::definition::{DeliverTo, QueueTarget, WorkerSelection};
+use campanile_core::model::definition::{DeliverTo, QueueTarget, WorkerSelection};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

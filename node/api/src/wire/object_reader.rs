@@ -8,7 +8,7 @@ mod types;
 use std::fmt::{self, Display};
 use std::ops::RangeInclusive;
 
-use campanile_core::cron::{CronError, CronErrorKind};
+use campanile_core::recurrence::cron::{CronError, CronErrorKind};
 use serde_json::{Map, Value};
 
 use super::payload::JsonBody;

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use campanile_core::text::{self, Text};
+use campanile_core::primitives::text::{self, Text};
 
 /// Reads a file that is one value, such as a token.
 ///

@@ -2,8 +2,8 @@
 //!
 //! `campanile_core` parses them. This module adds serde and the OpenAPI schemas.
 
-use campanile_core::cron;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, SchemaFormat, SchemaType, Type};
 use utoipa::openapi::{RefOr, Schema};

@@ -11,8 +11,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use campanile_api::ledger::hex;
-use campanile_core::event::{Event, LedgerDigest};
-use campanile_core::format::FormatVersion;
+use campanile_core::model::event::{Event, LedgerDigest};
+use campanile_core::primitives::format::FormatVersion;
 use campanile_storage::ledger::{Hash, Position};
 
 /// The number of newest rows whose hashes are remembered. A leader records the digest from the moment when it proposes,
@@ -291,7 +291,7 @@ impl FormatVersionCheck {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use campanile_core::id::LogIndex;
+    use campanile_core::primitives::id::LogIndex;
 
     use super::*;
 

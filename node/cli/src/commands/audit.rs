@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use campanile_api::time::Rfc3339;
 use campanile_client::ApiRequest;
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::timestamp_text;
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::Value;

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use campanile_api::backfill::{Backfill, BackfillDryRun};
 use campanile_api::time::Rfc3339;
 use campanile_client::{ApiRequest, Client};
-use campanile_core::cron::timestamp_text;
-use campanile_core::definition::{Overlap, ScheduleName};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::{Overlap, ScheduleName};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::timestamp_text;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 

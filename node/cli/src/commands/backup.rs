@@ -10,7 +10,7 @@ use campanile_api::problem::Code;
 use campanile_api::time;
 use campanile_archive::backup::{STALE_SINCE, verify_download};
 use campanile_client::{ApiRequest, Client, Download, Error};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_storage::files;
 use clap::Args;
 

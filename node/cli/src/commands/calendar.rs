@@ -6,8 +6,8 @@ use campanile_api::calendar::{
     Calendar, CalendarDryRun, CalendarSummary, TimeRange, UpcomingExclusion, looks_like_ical,
 };
 use campanile_client::{ApiRequest, Client, Precondition};
-use campanile_core::definition::ScheduleName;
-use campanile_core::ical;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::recurrence::ical;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 
@@ -191,7 +191,7 @@ fn put_request(io: &mut Io<'_>, name: &str, file: &Path) -> Result<ApiRequest, C
         }
         return Ok(ApiRequest::put_text(path_of(name), text, "text/calendar"));
     }
-    let text = campanile_core::text::decode(&bytes);
+    let text = campanile_core::primitives::text::decode(&bytes);
     let documents = yaml::parse_values(&text);
     let mut documents = documents.map_err(|error| CliError::usage(format!("{shown}: {error}"), ""))?;
     documents.retain(|document| !document.is_null());

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use campanile_api::cluster::{Cluster, ClusterProblem, Node};
 use campanile_api::webhook_host::{WebhookHost, WebhookHostList};
 use campanile_client::{ApiRequest, Client};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use clap::Subcommand;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use campanile_api::dead_letter::{DeadLetter, DiscardDeadLettersResponse, RerunDeadLettersResponse};
 use campanile_client::{ApiRequest, Client};
-use campanile_core::cron::timestamp_text;
-use campanile_core::definition::{Overlap, ScheduleName};
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::{Overlap, ScheduleName};
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::timestamp_text;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 

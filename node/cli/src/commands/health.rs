@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use campanile_client::{ApiRequest, Client, Error};
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

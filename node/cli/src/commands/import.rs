@@ -18,9 +18,9 @@ use std::path::PathBuf;
 use campanile_api::command::DEFAULT_QUEUE;
 use campanile_api::target::Target;
 use campanile_api::time::DurationText;
-use campanile_core::cron::known_zone;
-use campanile_core::definition::{MAX_LABELS, ScheduleName};
-use campanile_core::time::Span;
+use campanile_core::model::definition::{MAX_LABELS, ScheduleName};
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron::known_zone;
 use clap::{Args, Subcommand};
 
 use crate::connection::connect;
@@ -539,7 +539,7 @@ fn next_step_for_dkron(import: &Import, is_applied: bool) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use campanile_core::time::Timestamp;
+    use campanile_core::primitives::time::Timestamp;
 
     use super::*;
 

@@ -8,7 +8,7 @@ use campanile_api::ledger::LedgerEvent;
 use campanile_api::suggest::did_you_mean;
 use campanile_archive::download_check::ArchiveChecker;
 use campanile_client::{self, ApiRequest, Client, Error, StreamEvent};
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::Value;
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use campanile_api::firing::Firing;
 use campanile_api::output::gap_line;
 use campanile_client::{ApiRequest, Client, Error, OutputRange};
-use campanile_core::definition::ScheduleName;
-use campanile_core::firing::FiringId;
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::time::Timestamp;
 use clap::Args;
 use tokio::time::sleep;
 

@@ -8,10 +8,10 @@ use campanile_api::problem::Code;
 use campanile_api::time::Rfc3339;
 use campanile_api::upcoming::Upcoming;
 use campanile_client::{ApiRequest, Client, Error};
-use campanile_core::cron::parse_timestamp;
-use campanile_core::definition::ScheduleName;
-use campanile_core::maintenance::MaintenanceKind;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::maintenance::MaintenanceKind;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::parse_timestamp;
 use clap::{Arg, ArgGroup, Args, Command, Subcommand};
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use campanile_api::notify::{Notify, NotifyTestResponse, NotifyTestResult, Recipients};
 use campanile_client::{ApiRequest, Client};
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 

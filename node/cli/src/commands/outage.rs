@@ -2,8 +2,8 @@
 
 use campanile_api::outage::{Outage, OutageImpact};
 use campanile_client::{ApiRequest, Client};
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::timestamp_text;
 use clap::Subcommand;
 
 use crate::connection::{connect, print_list};

@@ -2,7 +2,7 @@
 
 use campanile_api::queue::{Queue, ThrottledHost};
 use campanile_client::{ApiRequest, Client, Precondition};
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 

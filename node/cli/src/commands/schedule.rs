@@ -17,9 +17,9 @@ use campanile_api::health::Dismissal;
 use campanile_api::overview::CONDITIONS;
 use campanile_api::ping::PingUrl;
 use campanile_client::{ApiRequest, Client};
-use campanile_core::cron::timestamp_text;
-use campanile_core::definition::{Overlap, ScheduleName};
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::{Overlap, ScheduleName};
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::timestamp_text;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 

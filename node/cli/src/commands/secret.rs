@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use campanile_api::secret::{MAX_SECRET_TEXT, Secret};
 use campanile_client::{ApiRequest, Client};
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -142,8 +142,9 @@ fn read(io: &mut Io<'_>, path: &Path) -> Result<String, CliError> {
     if bytes.len() as u64 > MAX_FILE {
         return Err(wrong("is too large for a secret"));
     }
-    let text =
-        campanile_core::text::decode(&bytes).into_value().map_err(|error| files::not_text(path, error))?;
+    let text = campanile_core::primitives::text::decode(&bytes)
+        .into_value()
+        .map_err(|error| files::not_text(path, error))?;
     let line = text.strip_suffix('\n').unwrap_or(&text);
     let value = match line.contains('\n') {
         // A secret is UTF-8, so only a file in another encoding is converted.

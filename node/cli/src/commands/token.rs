@@ -4,9 +4,9 @@
 
 use campanile_api::token::Token;
 use campanile_client::{ApiRequest, Client};
-use campanile_core::cron::timestamp_text;
-use campanile_core::time::Span;
-use campanile_core::token::Scope;
+use campanile_core::model::token::Scope;
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron::timestamp_text;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use campanile_client::{Client, ClientTls, Endpoint, Options, Token};
-use campanile_core::definition::check_segment;
+use campanile_core::model::definition::check_segment;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 

@@ -3,7 +3,7 @@
 
 use campanile_api::problem::Code;
 use campanile_client::{ApiRequest, Error};
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, FromArgMatches};
 

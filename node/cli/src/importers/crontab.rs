@@ -24,11 +24,11 @@ use campanile_api::preset::{self, cron_spec};
 use campanile_api::spec::Spec;
 use campanile_api::webhook::Webhook;
 use campanile_client::draft::NewSchedule;
-use campanile_core::cron::{Cron, CronError, CronErrorKind, known_zone, open_ended_step};
-use campanile_core::definition::CatchUp;
-use campanile_core::definition::ScheduleName;
-use campanile_core::text::{self, NotText};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::CatchUp;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::text::{self, NotText};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::{Cron, CronError, CronErrorKind, known_zone, open_ended_step};
 use serde_json::{Value, json};
 
 use super::names::UniqueNames;
@@ -720,7 +720,7 @@ fn payload(command: &str, stdin: Option<String>, user: Option<&str>) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use campanile_core::cron::parse_timestamp;
+    use campanile_core::recurrence::cron::parse_timestamp;
 
     use super::*;
 

@@ -16,9 +16,9 @@ use campanile_api::spec::Spec;
 use campanile_api::target::Target;
 use campanile_api::time::{DurationText, Rfc3339};
 use campanile_client::draft::NewSchedule;
-use campanile_core::cron::{parse_timestamp, timestamp_text};
-use campanile_core::definition::DeliverTo;
-use campanile_core::time::Span;
+use campanile_core::model::definition::DeliverTo;
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron::{parse_timestamp, timestamp_text};
 
 use super::go_cron::{self, Dialect};
 use super::names::{UniqueNames, segment_from};
@@ -42,7 +42,7 @@ const HASHED_FIELDS: [(u32, u32); 6] = [(60, 0), (60, 0), (24, 0), (28, 1), (12,
 /// Converts the response of `GET /v1/jobs`, a single job, or `{"jobs": […]}`.
 /// Fails if the text is not valid JSON. Problems of a single job become diagnostics.
 pub fn read(text: &[u8], settings: &ImportOptions) -> Result<Import, Unreadable> {
-    let text = &campanile_core::text::decode(text);
+    let text = &campanile_core::primitives::text::decode(text);
     let root = SpannedValue::from_json(text)?;
     let mut import = Import::default();
     let mut names = UniqueNames::default();

@@ -8,8 +8,8 @@
 //! Differences that cannot be rewritten are reported: daylight saving, and the start of intervals.
 
 use campanile_api::spec::Spec;
-use campanile_core::cron::{Cron, CronSpec, DstClass, known_zone};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::{Cron, CronSpec, DstClass, known_zone};
 
 /// Units in nanoseconds. There are two Unicode characters for `µ`.
 const UNITS: [(&str, u128); 8] = [
@@ -242,7 +242,7 @@ fn scaled(number: &str, size: u128) -> Option<u128> {
 
 #[cfg(test)]
 mod tests {
-    use campanile_core::cron::parse_timestamp;
+    use campanile_core::recurrence::cron::parse_timestamp;
 
     use super::*;
 

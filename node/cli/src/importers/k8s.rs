@@ -17,8 +17,8 @@ use campanile_api::policy::{CatchUpFields, RetryFields, RetryOnCodes};
 use campanile_api::spec::Spec;
 use campanile_api::time::DurationText;
 use campanile_client::draft::NewSchedule;
-use campanile_core::definition::{MAX_DEADLINE, ScheduleName};
-use campanile_core::time::Span;
+use campanile_core::model::definition::{MAX_DEADLINE, ScheduleName};
+use campanile_core::primitives::time::Span;
 
 use super::go_cron::{self, Dialect};
 use super::names::UniqueNames;
@@ -48,7 +48,7 @@ const NOT_STARTED: u8 = 75;
 /// Converts a stream of manifests.
 /// Fails if the text is not valid YAML. Problems of a single object become diagnostics.
 pub fn read(text: &[u8], settings: &ImportOptions) -> Result<Import, Unreadable> {
-    let text = &campanile_core::text::decode(text);
+    let text = &campanile_core::primitives::text::decode(text);
     let mut reader = Reader { settings, names: UniqueNames::default(), import: Import::default() };
     for document in SpannedValue::all_from_yaml(text)? {
         reader.object(&document, None);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::definition::MAX_LABELS;
+use campanile_core::model::definition::MAX_LABELS;
 
 use super::spanned::{Entry, Kind};
 use super::{Import, Severity};

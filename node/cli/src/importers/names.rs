@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::definition::{MAX_NAME, ScheduleName};
+use campanile_core::model::definition::{MAX_NAME, ScheduleName};
 
 /// Space for a suffix such as `-2`.
 const SUFFIX: usize = 12;

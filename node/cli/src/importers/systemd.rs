@@ -22,8 +22,8 @@ use campanile_api::definition::ScheduleDefinition;
 use campanile_api::policy::CatchUpFields;
 use campanile_api::spec::Spec;
 use campanile_client::draft::NewSchedule;
-use campanile_core::definition::MAX_JITTER;
-use campanile_core::time::Span;
+use campanile_core::model::definition::MAX_JITTER;
+use campanile_core::primitives::time::Span;
 
 use super::names::{UniqueNames, segment_from};
 use super::spanned::Unreadable;

@@ -5,9 +5,9 @@
 use std::path::PathBuf;
 
 use campanile_client::ApiRequest;
-use campanile_core::cron::timestamp_text;
-use campanile_core::definition::{ScheduleName, check_segment};
-use campanile_core::time::Span;
+use campanile_core::model::definition::{ScheduleName, check_segment};
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron::timestamp_text;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand, ValueEnum};

@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::path::Path;
 
-use campanile_core::text::{self, NotText, Text};
+use campanile_core::primitives::text::{self, NotText, Text};
 use serde_json::Value;
 
 use crate::terminal::error::{CliError, ExitStatus};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 use serde_json::Value;
 
 use super::files::{check_text, read_text_file};

@@ -5,8 +5,8 @@
 
 use std::cell::RefCell;
 
-use campanile_core::cron::parse_timestamp;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::parse_timestamp;
 
 use crate::terminal::io::Io;
 use crate::terminal::local_time::{DAY, at_wall_clock, wall_clock};
@@ -134,7 +134,7 @@ fn local(text: &str, nearest: Nearest, now: Timestamp, zone: &str) -> Option<Tim
 
 #[cfg(test)]
 mod tests {
-    use campanile_core::cron::timestamp_text;
+    use campanile_core::recurrence::cron::timestamp_text;
 
     use super::*;
 

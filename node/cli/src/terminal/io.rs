@@ -3,7 +3,7 @@
 use std::io::{self, BufWriter, IsTerminal, Read, Write};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 
 use super::local_time::terminal_zone;
 use super::wrap::{indentation, wrap};

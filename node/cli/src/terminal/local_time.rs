@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
-use campanile_core::cron::{known_zone, local_text, parse_timestamp, timestamp_text};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::{known_zone, local_text, parse_timestamp, timestamp_text};
 
 use super::format::seconds;
 use super::io::Io;

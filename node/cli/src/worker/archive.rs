@@ -16,7 +16,7 @@ use std::time::Duration;
 use campanile_api::lease::LeasedFiring;
 use campanile_api::output::KEPT;
 use campanile_client::S3Bucket;
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 use rustix::fs::{Access, access};
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;

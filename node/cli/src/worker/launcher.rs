@@ -27,7 +27,7 @@ use std::process::{Command, ExitCode};
 
 use campanile_api::command::Command as ScheduledCommand;
 use campanile_api::command::service::Service;
-use campanile_core::attempt::{MAX_OUTPUT, tail};
+use campanile_core::model::attempt::{MAX_OUTPUT, tail};
 use serde::{Deserialize, Serialize};
 
 use super::platform;

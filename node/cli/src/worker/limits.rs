@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use campanile_api::command::Command;
 use campanile_api::size::ByteSize;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use rustix::process::getpid;
 use tokio::time::{Instant, sleep};
 

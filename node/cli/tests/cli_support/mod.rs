@@ -12,7 +12,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use campanile_cli::{CliResult, ExitStatus, Io, run};
-use campanile_core::cron::parse_timestamp;
+use campanile_core::recurrence::cron::parse_timestamp;
 use campanile_testkit::ports::free_address;
 pub(crate) use campanile_testkit::receiver::ReceivedRequest;
 use campanile_testkit::receiver::Receiver;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use campanile_cli::ExitStatus;
 use campanile_cli::importers::crontab::{CrontabOptions, read};
 use campanile_cli::importers::{CommandTarget, Import, Severity};
-use campanile_core::cron::parse_timestamp;
+use campanile_core::recurrence::cron::parse_timestamp;
 use serde_json::{Value, json};
 
 use super::{applied, empty_node};

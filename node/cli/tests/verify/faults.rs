@@ -2,11 +2,11 @@
 
 use campanile_api::time::Rfc3339;
 use campanile_api::verify::VerifyReport;
-use campanile_core::event::{Event, EventRow as CoreRow, SkipReason};
-use campanile_core::firing::{FiringId, FiringKind};
-use campanile_core::format::Since;
-use campanile_core::id::{RerunNumber, Revision, ScheduleUid};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::event::{Event, EventRow as CoreRow, SkipReason};
+use campanile_core::model::firing::{FiringId, FiringKind};
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::id::{RerunNumber, Revision, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::verify::Scope;
 use campanile_storage::ledger::Row;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::event::{Event, LedgerDigest};
-use campanile_core::id::LogIndex;
+use campanile_core::model::event::{Event, LedgerDigest};
+use campanile_core::primitives::id::LogIndex;
 use campanile_storage::ledger::{Hash, Position, Row, chain_hash};
 
 use super::sample_ledger::{read, with};

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use campanile_core::command::{BeginAttempt, Operation};
-use campanile_core::definition::{Definition, Overlap, Policy, ScheduleName, Target, Webhook};
-use campanile_core::event::{EventRow as CoreRow, LedgerDigest};
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{LogIndex, NodeId, ScheduleUid};
+use campanile_core::machine::command::{BeginAttempt, Operation};
+use campanile_core::model::definition::{Definition, Overlap, Policy, ScheduleName, Target, Webhook};
+use campanile_core::model::event::{EventRow as CoreRow, LedgerDigest};
 use campanile_core::plan::{PauseOptions, ResumeFrom};
-use campanile_core::spec::Spec;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{LogIndex, NodeId, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::spec::Spec;
 use campanile_raft::versioned;
 use campanile_storage::ledger::{self, Ledger, Row};
 use campanile_testkit::leader::Leader;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 

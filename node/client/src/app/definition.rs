@@ -2,9 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use campanile_core::definition::{Overlap, ScheduleName};
-use campanile_core::task::{APPLICATION, FOLLOWS, KEPT_FORMER_NAMES};
-use campanile_core::time::Span;
+use campanile_core::model::definition::{Overlap, ScheduleName};
+use campanile_core::model::task::{APPLICATION, FOLLOWS, KEPT_FORMER_NAMES};
+use campanile_core::primitives::time::Span;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::task::APPLICATION;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::task::APPLICATION;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use campanile_core::definition::{ScheduleName, check_payload};
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::{ScheduleName, check_payload};
+use campanile_core::primitives::time::Timestamp;
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::time::Timestamp;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ use campanile_api::payload::JsonBody;
 use campanile_api::problem::{self, Code};
 use campanile_api::time::Rfc3339;
 use campanile_api::timer::{NewTimer, Timer};
-use campanile_core::timer::Timer as CoreTimer;
+use campanile_core::model::timer::Timer as CoreTimer;
 
 #[derive(Debug)]
 pub(super) struct Memory(Mutex<State>);

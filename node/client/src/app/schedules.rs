@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::to_raw_value;
@@ -142,7 +142,7 @@ impl Schedules {
         let mut definition = if is_null { definition } else { definition.with_payload(payload) };
         let owner = task.schedule().namespace();
         if ![owner, &*self.namespace].contains(&name.namespace()) {
-            definition = definition.with_label(campanile_core::task::OWNER, owner);
+            definition = definition.with_label(campanile_core::model::task::OWNER, owner);
         }
         let fields = definition.into_schedule(&name, task.schedule(), task.fields().clone())?;
         Ok((name, fields))

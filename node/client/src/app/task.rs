@@ -7,9 +7,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::time::Span;
-use campanile_core::timer::MAX_CHANGES;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::timer::MAX_CHANGES;
+use campanile_core::primitives::time::Span;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;

@@ -30,8 +30,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::time::Span;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::time::Span;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -12,7 +12,7 @@ use campanile_api::lease::{
 use campanile_api::output::last_lines;
 use campanile_api::payload::Payload;
 use campanile_api::time::{DurationText, Rfc3339};
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

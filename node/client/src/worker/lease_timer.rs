@@ -11,7 +11,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use tokio::time::Instant;
 
 use super::StopReason;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::StopReason;

@@ -4,12 +4,12 @@
 //! In a silence, a notice waits until the end, and is then sent only if it still matters. Health problems do not open
 //! in a silence, so this concerns single events, absent machines, and format version 5.
 
-use campanile_core::definition::{Channel, NoticeKind, NotifySettings};
-use campanile_core::format::{Needs, Since};
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::MaintenanceKind;
-use campanile_core::notice::Notice;
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::{Channel, NoticeKind, NotifySettings};
+use campanile_core::model::maintenance::MaintenanceKind;
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::state::notice::Notice;
 
 use super::Recipient;
 

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use campanile_api::firing::{Attempt, Firing, LeaseHolder};
 use campanile_api::released_texts::CommandEnd;
-use campanile_core::definition::{NoticeKind, Target};
-use campanile_core::health::Reason;
-use campanile_core::incident::{Cause, Member, Subject};
-use campanile_core::schedule::Schedule;
+use campanile_core::model::definition::{NoticeKind, Target};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::query::health::Reason;
+use campanile_core::state::incident::{Cause, Member, Subject};
 use url::{Position, Url};
 
 use super::fingerprint;

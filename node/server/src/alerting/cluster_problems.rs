@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_api::cluster as api;
-use campanile_core::command::{Operation, UpdateProblems};
-use campanile_core::format::Since;
-use campanile_core::problem::ClusterProblem;
+use campanile_core::machine::command::{Operation, UpdateProblems};
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::state::problem::ClusterProblem;
 use campanile_raft::runtime::poll_interval;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep_until};

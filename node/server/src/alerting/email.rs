@@ -124,7 +124,7 @@ mod tests {
     use std::net::TcpListener;
     use std::sync::Arc;
 
-    use campanile_core::time::Timestamp;
+    use campanile_core::primitives::time::Timestamp;
     use campanile_testkit::tls::{SelfSigned, TestCa};
     use rustls::pki_types::pem::PemObject;
     use rustls::{ServerConfig, ServerConnection, StreamOwned};

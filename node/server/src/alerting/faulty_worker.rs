@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 
 use campanile_api::firing::{Firing, LeaseHolder};
-use campanile_core::definition::NoticeKind;
-use campanile_core::firing::FiringResult;
-use campanile_core::incident::Subject;
 use campanile_core::machine::Machine;
-use campanile_core::queue::Namespaces;
-use campanile_core::schedule::{RecentFiring, Schedule};
+use campanile_core::model::definition::NoticeKind;
+use campanile_core::model::firing::FiringResult;
+use campanile_core::model::queue::Namespaces;
+use campanile_core::model::schedule::{RecentFiring, Schedule};
+use campanile_core::state::incident::Subject;
 use campanile_core::state::outliers::host;
 
 use crate::history::HistoryStore;

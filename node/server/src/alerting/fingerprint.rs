@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::sync::LazyLock;
 
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 use regex::{Captures, Regex};
 
 /// Stands for one parameter, or for several in a row.

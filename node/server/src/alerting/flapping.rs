@@ -10,9 +10,9 @@
 
 use std::collections::BTreeSet;
 
-use campanile_core::health::Reason;
-use campanile_core::incident::{Member, Subject};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::query::health::Reason;
+use campanile_core::state::incident::{Member, Subject};
 
 use super::cause;
 use super::observation::{Observation, Observer};

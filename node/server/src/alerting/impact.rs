@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use campanile_core::id::ScheduleUid;
-use campanile_core::incident::Subject;
-use campanile_core::roster::PermanentWorker;
-use campanile_core::schedule::Schedule;
-use campanile_core::time::Timestamp;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::state::incident::Subject;
+use campanile_core::state::roster::PermanentWorker;
 
 use super::has_pages;
 use super::observation::Observer;

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::definition::NoticeKind;
-use campanile_core::health::Reason;
-use campanile_core::incident::MemberStatus::{
+use campanile_core::model::definition::NoticeKind;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::query::health::Reason;
+use campanile_core::state::incident::MemberStatus::{
     self, Alerting, Dismissed, Pending, Recovering, Relapsed, Resolved,
 };
-use campanile_core::incident::{Cause, IncidentId, Member, Subject};
+use campanile_core::state::incident::{Cause, IncidentId, Member, Subject};
 use campanile_core::state::outliers::host;
-use campanile_core::time::{Span, Timestamp};
 
 use super::observation::{Observation, Observer};
 use super::{audience, cause, flapping, pagerduty, short_hash};

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_api::cluster::ClusterProblem;
 use campanile_api::notify::{NotifyEvent, NotifyMessage};
-use campanile_core::cron::local_text;
-use campanile_core::problem;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::local_text;
+use campanile_core::state::problem;
 
 use super::{advice, incident_url};
 use crate::history::text::{printable, printable_lines, shortened};

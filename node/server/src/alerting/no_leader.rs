@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_api::cluster::ClusterProblem;
-use campanile_core::definition::NoticeKind;
-use campanile_core::format::Needs;
-use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
-use campanile_core::notice::Notice;
-use campanile_core::time::Span;
+use campanile_core::model::definition::NoticeKind;
+use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::id::{LogIndex, NodeId};
+use campanile_core::primitives::time::Span;
+use campanile_core::state::notice::Notice;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 

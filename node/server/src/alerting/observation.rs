@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use campanile_core::definition::{NoticeKind, NotifySettings};
-use campanile_core::firing::FiringId;
-use campanile_core::format::Needs;
-use campanile_core::health::{self, Condition, HealthContext, Reason};
-use campanile_core::incident::{Incidents, Subject};
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::MaintenanceKind;
-use campanile_core::problem::ScheduleProblem;
-use campanile_core::schedule::Schedule;
+use campanile_core::model::definition::{NoticeKind, NotifySettings};
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::maintenance::MaintenanceKind;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::query::health::{self, Condition, HealthContext, Reason};
+use campanile_core::state::incident::{Incidents, Subject};
 use campanile_core::state::outliers::host;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::state::problem::ScheduleProblem;
 
 use super::impact::WorkerImpact;
 use super::{Notifier, Pace, audience, faulty_worker};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use campanile_core::health;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
+use campanile_core::query::health;
 
 /// Divides all durations, so that tests of whole nodes take seconds. This is an environment variable and not
 /// a configuration key, so that it cannot reach production in a copied file.

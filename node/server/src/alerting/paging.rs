@@ -9,15 +9,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use campanile_core::command::IncidentChange;
-use campanile_core::definition::{NoticeKind, NotifySettings};
-use campanile_core::format::{Needs, Since};
-use campanile_core::incident::{MemberStatus, Page, PageKey, PageStatus, Subject};
 use campanile_core::machine::Machine;
-use campanile_core::notice::{About, MAX_NAMED_WORKERS, Notice};
-use campanile_core::problem::ClusterProblem;
-use campanile_core::schedule::Schedule;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::IncidentChange;
+use campanile_core::model::definition::{NoticeKind, NotifySettings};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::state::incident::{MemberStatus, Page, PageKey, PageStatus, Subject};
+use campanile_core::state::notice::{About, MAX_NAMED_WORKERS, Notice};
+use campanile_core::state::problem::ClusterProblem;
 
 use super::message::{self, UnsentNotice};
 use super::observation::{Observation, Observer};

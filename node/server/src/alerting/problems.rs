@@ -6,14 +6,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use campanile_core::command::{IncidentChange, OpenProblem, Operation, UpdateProblems};
-use campanile_core::definition::NoticeKind;
-use campanile_core::health::{Condition, HealthContext, Reason};
-use campanile_core::id::ScheduleUid;
-use campanile_core::incident::{Member, MemberStatus, Subject};
-use campanile_core::problem::ScheduleProblem;
-use campanile_core::schedule::Schedule;
-use campanile_core::time::Span;
+use campanile_core::machine::command::{IncidentChange, OpenProblem, Operation, UpdateProblems};
+use campanile_core::model::definition::NoticeKind;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Span;
+use campanile_core::query::health::{Condition, HealthContext, Reason};
+use campanile_core::state::incident::{Member, MemberStatus, Subject};
+use campanile_core::state::problem::ScheduleProblem;
 use campanile_raft::runtime::run_blocking;
 use tokio::time::sleep;
 

@@ -2,12 +2,12 @@
 
 use campanile_api::cluster::ClusterProblem;
 use campanile_api::ledger::hex;
-use campanile_core::command::IncidentChange;
-use campanile_core::definition::ScheduleName;
-use campanile_core::id::ScheduleUid;
-use campanile_core::incident::{OwnedChannel, RefusingChannel};
 use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::IncidentChange;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::state::incident::{OwnedChannel, RefusingChannel};
 use sha2::{Digest, Sha256};
 
 use super::{Notifier, Recipient};

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use campanile_api::notify::NotifyEvent;
 use campanile_api::output::is_cut;
-use campanile_core::firing::FiringId;
-use campanile_core::incident::{Page, PageStatus};
 use campanile_core::machine::Machine;
-use campanile_core::notice::Notice;
+use campanile_core::model::firing::FiringId;
+use campanile_core::state::incident::{Page, PageStatus};
+use campanile_core::state::notice::Notice;
 use campanile_raft::runtime;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;

@@ -125,7 +125,7 @@ fn details(section: &Section, with_output: bool, dashboard: Option<&str>) -> Vec
     if with_output && let Some(output) = &section.output {
         // Three backticks would end the block.
         let output = escape(&output.replace("```", "'''"));
-        lines.push(format!("```\n{}\n```", campanile_core::attempt::tail(&output, MAX_OUTPUT)));
+        lines.push(format!("```\n{}\n```", campanile_core::model::attempt::tail(&output, MAX_OUTPUT)));
     }
     lines.extend(section.next.iter().map(|command| advised(command, section.incident.is_some())));
     lines
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn a_test_message_has_one_footer() {
         let cluster = ClusterInfo { name: "c".into(), url: None };
-        let message = test_message(&cluster, "a/b", campanile_core::time::Timestamp::EPOCH);
+        let message = test_message(&cluster, "a/b", campanile_core::primitives::time::Timestamp::EPOCH);
         let expected = "*Test message for a/b*\nFailed runs are reported here.\nCampanile cluster c";
         assert_eq!(body("https://chat.example.com", &message)["text"], expected);
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
 use tokio::time::Instant;
 
 use crate::progress;

@@ -8,10 +8,10 @@ mod week;
 
 use std::sync::Arc;
 
-use campanile_core::command::{Operation, PauseWorker, Precondition, SetRecipients, UpdateProblems};
-use campanile_core::definition::{NotifySettings, ScheduleName};
-use campanile_core::format::{FormatVersion, Needs, Since};
-use campanile_core::problem::ClusterProblem;
+use campanile_core::machine::command::{Operation, PauseWorker, Precondition, SetRecipients, UpdateProblems};
+use campanile_core::model::definition::{NotifySettings, ScheduleName};
+use campanile_core::primitives::format::{FormatVersion, Needs, Since};
+use campanile_core::state::problem::ClusterProblem;
 
 use crate::history::NamespaceFilter;
 use site::{Fault, MINUTE, START, Site, request};

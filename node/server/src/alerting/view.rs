@@ -8,12 +8,12 @@ use campanile_api::cluster::ClusterProblem;
 use campanile_api::health::Health;
 use campanile_api::incident::{Incident, Incidents};
 use campanile_api::time::Rfc3339;
-use campanile_core::definition::NoticeKind;
-use campanile_core::health::Reason;
-use campanile_core::id::ScheduleUid;
-use campanile_core::incident::{Cause, IncidentId, Member, MemberStatus, Subject};
-use campanile_core::schedule::Schedule;
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::NoticeKind;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::query::health::Reason;
+use campanile_core::state::incident::{Cause, IncidentId, Member, MemberStatus, Subject};
 
 use super::observation::{Observation, Observer};
 use super::{advice, cluster_incident, cluster_problems, faulty_worker, id_text, incidents, layout};

@@ -19,7 +19,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use campanile_api::problem::{Code, Problem};
-use campanile_core::token::Access;
+use campanile_core::model::token::Access;
 use futures_util::future::BoxFuture;
 use jsonwebtoken::jwk::{Jwk, JwkSet};
 use jsonwebtoken::{

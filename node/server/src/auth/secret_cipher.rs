@@ -13,10 +13,10 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use campanile_core::definition::SecretRefs;
 use campanile_core::machine::Machine;
-use campanile_core::secret::{Secret, SecretText};
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::SecretRefs;
+use campanile_core::model::secret::{Secret, SecretText};
+use campanile_core::primitives::time::Timestamp;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 

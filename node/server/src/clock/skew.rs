@@ -18,7 +18,7 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_raft::PeerClock;
 
 /// Maximum age of a reading: 40 heartbeats of 250 ms, the slowest setting in use.

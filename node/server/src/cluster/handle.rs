@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use campanile_core::command::{Operation, Tick};
-use campanile_core::format::NeedsUpgrade;
-use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
-use campanile_core::reply::Reply;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::command::{Operation, Tick};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::NeedsUpgrade;
+use campanile_core::primitives::id::{LogIndex, NodeId};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_raft::consistency::ConsistencyReport;
 use campanile_raft::{COMMAND_LIMIT, ForwardError, ProposeError};
 use futures_util::FutureExt;

@@ -6,13 +6,13 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use campanile_core::command::Operation;
-use campanile_core::event::LedgerDigest;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::Operation;
+use campanile_core::model::event::LedgerDigest;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{LogIndex, NodeId};
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::ProposeError;
 use tokio_util::sync::CancellationToken;
 

@@ -14,15 +14,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::attempt::Holder;
-use campanile_core::firing::Firing;
-use campanile_core::format::Since;
 use campanile_core::machine::Machine;
+use campanile_core::model::attempt::Holder;
+use campanile_core::model::firing::Firing;
+use campanile_core::model::queue::Namespaces;
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::time::Timestamp;
 use campanile_core::query::owner::Owner;
 use campanile_core::query::worker::{Job, Obstacle, can_run};
-use campanile_core::queue::Namespaces;
-use campanile_core::roster::{WorkerKey, WorkerProfile, function_hash};
-use campanile_core::time::Timestamp;
+use campanile_core::state::roster::{WorkerKey, WorkerProfile, function_hash};
 use tokio::time::Instant;
 
 use super::worker_registry::{Announcement, SeenWorker};

@@ -17,14 +17,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use campanile_core::firing::Firing;
 use campanile_core::machine::Machine;
+use campanile_core::model::firing::Firing;
 use campanile_core::model::placement::Alternative;
+use campanile_core::primitives::time::Span;
 use campanile_core::query;
 use campanile_core::query::worker::{Job, Obstacle, can_run, is_served_last};
-use campanile_core::roster::WorkerKey;
 use campanile_core::state::MAX_LIVE_WORKERS;
-use campanile_core::time::Span;
+use campanile_core::state::roster::WorkerKey;
 use campanile_raft::runtime;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, join};
@@ -361,7 +361,7 @@ fn decode_response<T: DeserializeOwned>(frame: &Bytes) -> Option<Vec<T>> {
 
 #[cfg(test)]
 mod tests {
-    use campanile_core::definition::WorkerLabels;
+    use campanile_core::model::definition::WorkerLabels;
 
     use super::*;
 

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use campanile_core::collections::fair_semaphore::FairSemaphore;
 use campanile_core::collections::fair_share::tenant_of;
-use campanile_core::definition::WorkerLabels;
-use campanile_core::format::Since;
-use campanile_core::queue::Namespaces;
-use campanile_core::roster::{WorkerKey, WorkerProfile};
+use campanile_core::model::definition::WorkerLabels;
+use campanile_core::model::queue::Namespaces;
+use campanile_core::primitives::format::Since;
+use campanile_core::state::roster::{WorkerKey, WorkerProfile};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use campanile_api::notify::{Notify, RecipientsRequest, is_address};
 use campanile_api::object_reader::read;
 use campanile_api::payload::JsonBody;
-use campanile_core::definition::{NotifySettings, check_segment};
+use campanile_core::model::definition::{NotifySettings, check_segment};
 use serde::{Deserialize, Serialize};
 
 use super::source::Settings;

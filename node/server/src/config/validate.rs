@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use campanile_process::telemetry;
 
 use super::source::Settings;

@@ -124,7 +124,7 @@ pub(super) fn optional<'de, D: Deserializer<'de>, T: DeserializeOwned>(
 
 /// A duration such as `"1m30s"`.
 pub(super) mod duration {
-    use campanile_core::time::Span;
+    use campanile_core::primitives::time::Span;
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
     use toml::Value;
 

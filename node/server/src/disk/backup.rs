@@ -9,7 +9,7 @@ use bytes::Bytes;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::time::Rfc3339;
 use campanile_archive::backup::{BackupHeader, FORMAT, KIND};
-use campanile_core::id::NodeId;
+use campanile_core::primitives::id::NodeId;
 use campanile_raft::consistency::{ConsistencyReport, DisputedLedger};
 use campanile_raft::{Consensus, LocalSnapshot, SnapshotUnavailable, runtime};
 use futures_util::future::BoxFuture;

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use campanile_core::command::Operation;
+use campanile_core::machine::command::Operation;
 use campanile_raft::runtime;
 
 use campanile_api::problem::{Code, Problem};
@@ -203,7 +203,7 @@ const fn is_always_allowed(operation: &Operation) -> bool {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use campanile_core::command::{DeleteToken, PauseQueue, RequestMeta, ResumeQueue};
+    use campanile_core::machine::command::{DeleteToken, PauseQueue, RequestMeta, ResumeQueue};
 
     use super::*;
 

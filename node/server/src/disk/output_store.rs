@@ -17,7 +17,7 @@ use std::time::SystemTime;
 
 use campanile_api::lease_id::LeaseId;
 use campanile_api::output::{KeptRanges, Output};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_raft::runtime;
 use campanile_storage::{CodecError, Kind, codec};
 use tokio::sync::Semaphore;
@@ -251,8 +251,8 @@ mod tests {
 
     use std::sync::atomic::{AtomicI64, Ordering};
 
-    use campanile_core::firing::FiringId;
-    use campanile_core::id::{AttemptNumber, RerunNumber, ScheduleUid};
+    use campanile_core::model::firing::FiringId;
+    use campanile_core::primitives::id::{AttemptNumber, RerunNumber, ScheduleUid};
 
     use super::*;
 

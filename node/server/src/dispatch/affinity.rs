@@ -9,10 +9,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::firing::FiringId;
-use campanile_core::hash::mix;
-use campanile_core::id::{AttemptNumber, NodeId, ScheduleUid};
-use campanile_core::time::Span;
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::hash::mix;
+use campanile_core::primitives::id::{AttemptNumber, NodeId, ScheduleUid};
+use campanile_core::primitives::time::Span;
 
 use crate::cluster::handle::ClusterHandle;
 

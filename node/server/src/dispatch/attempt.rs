@@ -6,10 +6,10 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
-use campanile_core::command::SettleAttempt;
-use campanile_core::definition::Target;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::SettleAttempt;
+use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder, Lease};
+use campanile_core::model::definition::Target;
+use campanile_core::primitives::time::Timestamp;
 
 use super::DispatchContext;
 use super::breaker::RequestResult;

@@ -10,8 +10,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::firing::{Firing, Phase};
-use campanile_core::id::AttemptNumber;
+use campanile_core::model::firing::{Firing, Phase};
+use campanile_core::primitives::id::AttemptNumber;
 use campanile_raft::runtime::watch;
 use tokio_util::sync::CancellationToken;
 

@@ -1,8 +1,8 @@
 //! The parts of a firing that webhook receivers and workers both get: its body and its trace context.
 
-use campanile_core::cron::timestamp_text;
-use campanile_core::firing::{Firing, UpstreamResult};
-use campanile_core::id::AttemptNumber;
+use campanile_core::model::firing::{Firing, UpstreamResult};
+use campanile_core::primitives::id::AttemptNumber;
+use campanile_core::recurrence::cron::timestamp_text;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 

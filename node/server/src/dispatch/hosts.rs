@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 use campanile_core::machine::Machine;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
 
 use super::breaker::{BreakerState, CircuitState};
 use super::limiter::DispatchLimiter;

@@ -10,9 +10,9 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-use campanile_core::attempt::{Holder, Lease};
-use campanile_core::firing::{FiringId, Phase};
-use campanile_core::id::AttemptNumber;
+use campanile_core::model::attempt::{Holder, Lease};
+use campanile_core::model::firing::{FiringId, Phase};
+use campanile_core::primitives::id::AttemptNumber;
 
 use super::attempt::Attempt;
 use super::limiter::ReadyFiring;

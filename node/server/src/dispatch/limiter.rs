@@ -13,14 +13,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::Instant;
 
 use campanile_core::collections::fair_semaphore::FairSemaphore;
-use campanile_core::definition::ScheduleName;
-use campanile_core::due::{HostIndex, HostKey};
-use campanile_core::firing::{Firing, FiringId};
-use campanile_core::id::{AttemptNumber, ScheduleUid};
 use campanile_core::machine::Machine;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::firing::{Firing, FiringId};
+use campanile_core::primitives::id::{AttemptNumber, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
 use campanile_core::query::webhooks::{self, WebhookBatch};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::state::due::{HostIndex, HostKey};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 

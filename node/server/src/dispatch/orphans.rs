@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
-use campanile_core::command::SettleAttempt;
-use campanile_core::definition::Delivery;
-use campanile_core::firing::Firing;
-use campanile_core::id::NodeId;
-use campanile_core::retry::wait_after;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::SettleAttempt;
+use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder};
+use campanile_core::model::definition::Delivery;
+use campanile_core::model::firing::Firing;
+use campanile_core::model::retry::wait_after;
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::runtime::poll_interval;
 use tokio::time::{Instant, sleep};
 

@@ -2,8 +2,8 @@
 
 use std::time::UNIX_EPOCH;
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::primitives::time::{Span, Timestamp};
 
 /// Why a request got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

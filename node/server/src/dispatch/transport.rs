@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use campanile_client::outgoing::{TrustStore, describe_certificate};
-use campanile_core::text;
+use campanile_core::primitives::text;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};

@@ -10,12 +10,12 @@ use std::time::Duration;
 use campanile_api::lease_id::LeaseId;
 use campanile_api::mask::Mask;
 use campanile_api::sign::SigningKey;
-use campanile_core::attempt::{AttemptReport, Lease};
-use campanile_core::definition::ScheduleName;
-use campanile_core::firing::Firing;
-use campanile_core::id::NodeId;
 use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
+use campanile_core::model::attempt::{AttemptReport, Lease};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::firing::Firing;
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::Timestamp;
 use hyper::Method;
 use url::Url;
 

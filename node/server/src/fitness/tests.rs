@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_raft::AwaitedSnapshot;
 use serde_json::json;
 

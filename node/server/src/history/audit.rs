@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::event::{DISMISS_FAILURE, Event};
 use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::event::{DISMISS_FAILURE, Event};
+use campanile_core::primitives::time::Timestamp;
 use campanile_storage::history::{Entry, Order, Window};
 use campanile_storage::ledger::{Position, Row};
 

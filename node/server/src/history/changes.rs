@@ -9,11 +9,11 @@ use campanile_api::problem::Problem;
 use campanile_api::revision::Revision as ShownRevision;
 use campanile_api::schedule::state_name;
 use campanile_api::time::Rfc3339;
-use campanile_core::definition::{Definition, ScheduleName};
-use campanile_core::event::{Event, EventRow, EventRow as CoreRow};
-use campanile_core::id::{RerunNumber, Revision, ScheduleUid};
-use campanile_core::schedule::{Schedule, ScheduleState};
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::{Definition, ScheduleName};
+use campanile_core::model::event::{Event, EventRow, EventRow as CoreRow};
+use campanile_core::model::schedule::{Schedule, ScheduleState};
+use campanile_core::primitives::id::{RerunNumber, Revision, ScheduleUid};
+use campanile_core::primitives::time::Timestamp;
 use campanile_storage::history::{Entry, Key, Order, Window};
 
 use super::index_keys::{ChangeKind, changes_of};

@@ -74,7 +74,7 @@ fn pattern(text: &str) -> Regex {
 mod tests {
     use campanile_api::firing::LeaseHolder;
     use campanile_api::time::Rfc3339;
-    use campanile_core::time::Timestamp;
+    use campanile_core::primitives::time::Timestamp;
 
     use super::*;
 

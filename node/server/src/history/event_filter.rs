@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::event::Event;
-use campanile_core::id::ScheduleUid;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::event::Event;
+use campanile_core::primitives::id::ScheduleUid;
 
 use super::NamespaceFilter;
 use campanile_api::problem::Problem;
@@ -126,7 +126,8 @@ mod tests {
         assert!(matches(&mut filter, &event(1), never));
         assert!(!matches(&mut filter, &event(2), |_| Ok(ScheduleName::parse("a/c").ok())));
         assert!(!matches(&mut filter, &event(2), never));
-        let without_schedule = Event::CheckpointCompleted { from: campanile_core::id::LogIndex(1) };
+        let without_schedule =
+            Event::CheckpointCompleted { from: campanile_core::primitives::id::LogIndex(1) };
         assert!(!matches(&mut filter, &without_schedule, never));
         assert!(matches(&mut EventFilter::default(), &without_schedule, never));
     }

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use campanile_core::attempt::{AttemptReport, Lease, lost_contact};
-use campanile_core::definition::Target;
-use campanile_core::event::{AfterAttempt, BY_CATCH_UP, BY_EARLY_PING, Event, EventRow, SkipReason};
-use campanile_core::firing::{Firing as Live, FiringId, FiringKind, FiringResult, Phase};
-use campanile_core::format::Since;
-use campanile_core::hold::Hold;
-use campanile_core::id::{LogIndex, Revision};
 use campanile_core::machine::Machine;
-use campanile_core::period::Period;
+use campanile_core::model::attempt::{AttemptReport, Lease, lost_contact};
+use campanile_core::model::definition::Target;
+use campanile_core::model::event::{AfterAttempt, BY_CATCH_UP, BY_EARLY_PING, Event, EventRow, SkipReason};
+use campanile_core::model::firing::{Firing as Live, FiringId, FiringKind, FiringResult, Phase};
+use campanile_core::model::reply::DecidedFiring;
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::id::{LogIndex, Revision};
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::query::hold::Hold;
 use campanile_core::query::worker::Job;
-use campanile_core::reply::DecidedFiring;
+use campanile_core::recurrence::period::Period;
 use campanile_core::state::recovery_window::MAY_HAVE_RUN;
-use campanile_core::time::Timestamp;
 use campanile_storage::ledger::Position;
 
 use super::error_line;

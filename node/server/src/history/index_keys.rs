@@ -8,13 +8,13 @@
 //! Real uids are below 2^53 (see [`ScheduleUid`]), so one high bit separates each index space from the schedules and
 //! from the others.
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::event::{Event, Subject};
-use campanile_core::firing::FiringId;
-use campanile_core::format::Since;
-use campanile_core::hash::mix;
-use campanile_core::id::{RerunNumber, ScheduleUid};
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::event::{Event, Subject};
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::hash::mix;
+use campanile_core::primitives::id::{RerunNumber, ScheduleUid};
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::versioned;
 use campanile_storage::history::{Key, KeyExtractor};
 use campanile_storage::ledger::Position;

@@ -11,15 +11,15 @@ use std::sync::Arc;
 use campanile_api::missed::{MissedRun, MissedRuns};
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
-use campanile_core::event::{
+use campanile_core::machine::Machine;
+use campanile_core::model::event::{
     AfterAttempt, BY_CATCH_UP, BY_EARLY_PING, BY_RESTORE, Event, EventRow, SkipReason,
 };
-use campanile_core::firing::{FiringId, FiringKind, FiringResult};
-use campanile_core::id::{RerunNumber, ScheduleUid};
-use campanile_core::machine::Machine;
-use campanile_core::maintenance::{Maintenance, MaintenanceKind};
-use campanile_core::schedule::Schedule;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::model::maintenance::{Maintenance, MaintenanceKind};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::id::{RerunNumber, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_storage::history::{Order, Window};
 
 use super::firing_builder::SYSTEM_USER;

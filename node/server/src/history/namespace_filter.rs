@@ -1,10 +1,10 @@
 //! Selects schedules by namespace.
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::event::{DISMISS_INCIDENT, Event};
 use campanile_core::machine::Machine;
-use campanile_core::queue::Namespaces;
-use campanile_core::token::{Access, Scope, Token};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::event::{DISMISS_INCIDENT, Event};
+use campanile_core::model::queue::Namespaces;
+use campanile_core::model::token::{Access, Scope, Token};
 
 /// The namespaces that a request reads and changes: those of its user, or the one that it asks for. The default is all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use campanile_core::event::{Event, MIN_OUTAGE, SkipReason};
-use campanile_core::firing::FiringKind;
-use campanile_core::id::ScheduleUid;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::event::{Event, MIN_OUTAGE, SkipReason};
+use campanile_core::model::firing::FiringKind;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_storage::history::{Entry, Order, Window};
 use campanile_storage::ledger::Position;
 

@@ -7,12 +7,12 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::event::{AfterAttempt, Correction, Event, EventRow as CoreRow, SkipReason};
-use campanile_core::firing::{FiringId, FiringKind, FiringResult};
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::event::{AfterAttempt, Correction, Event, EventRow as CoreRow, SkipReason};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_storage::history::{Order, Window};
 use campanile_storage::ledger::Position;
 

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use campanile_api::problem::Problem;
-use campanile_core::event::Event;
-use campanile_core::firing::FiringId;
-use campanile_core::id::{RerunNumber, ScheduleUid};
 use campanile_core::machine::Machine;
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::FiringId;
 use campanile_core::plan::FiringHistory;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::id::{RerunNumber, ScheduleUid};
+use campanile_core::primitives::time::Timestamp;
 use campanile_storage::history::{Order, Window};
 
 use super::{HistoryStore, index_keys, read_row, unreadable_ledger};

@@ -4,17 +4,17 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::cron::timestamp_text;
-use campanile_core::definition::{Definition, QueueTarget, Target};
-use campanile_core::firing::{Firing, Phase};
-use campanile_core::health::Reason;
-use campanile_core::hold::{self, Hold};
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::Maintenance;
+use campanile_core::model::definition::{Definition, QueueTarget, Target};
+use campanile_core::model::firing::{Firing, Phase};
+use campanile_core::model::maintenance::Maintenance;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::query::health::Reason;
+use campanile_core::query::hold::{self, Hold};
 use campanile_core::query::worker::{Job, Obstacle};
 use campanile_core::query::{self, QueueLimit};
-use campanile_core::schedule::Schedule;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::timestamp_text;
 
 use campanile_api::webhook_host::WebhookHost;
 

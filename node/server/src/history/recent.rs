@@ -10,9 +10,9 @@ use std::ops::ControlFlow;
 use campanile_api::firing::Firing;
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
 use campanile_api::problem::Problem;
-use campanile_core::event::Event;
-use campanile_core::firing::FiringId;
-use campanile_core::id::RerunNumber;
+use campanile_core::model::event::Event;
+use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::id::RerunNumber;
 use campanile_storage::ledger::{Position, Row};
 
 use super::firing_builder::FiringBuilder;

@@ -10,12 +10,12 @@ use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
 use campanile_api::problem::Problem;
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::{FiringId, FiringKind, FiringResult};
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::schedule::Schedule;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_storage::history::{Entry, Order, Window};
 
 use super::{HistoryStore, index_keys, same_firing};

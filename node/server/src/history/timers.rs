@@ -1,10 +1,10 @@
 //! What the ledger contains about the timers with one key: their firings and cancellations.
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::event::Event;
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::event::Event;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
 use campanile_storage::history::{Order, Window};
 
 use super::index_keys::{timer_hash, timers_of};

@@ -7,8 +7,8 @@
 use axum::extract::{FromRequestParts, MatchedPath, RawPathParams, Request};
 use axum::http::{Extensions, HeaderMap, Method};
 use campanile_api::problem::{Code, Problem};
-use campanile_core::format;
-use campanile_core::token::{Access, Scope};
+use campanile_core::model::token::{Access, Scope};
+use campanile_core::primitives::format;
 use serde_json::{Value, json};
 
 use super::App;

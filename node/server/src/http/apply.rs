@@ -12,9 +12,9 @@ use campanile_api::deployment::{DeploymentClaim, DeploymentStatus, deployment_id
 use campanile_api::object_reader::read;
 use campanile_api::problem::Problem;
 use campanile_api::schedule::Warning;
-use campanile_core::definition::ScheduleName;
-use campanile_core::deployment::DeploymentId;
-use campanile_core::time::Span;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::time::Span;
+use campanile_core::state::deployment::DeploymentId;
 
 use super::App;
 use super::body::{SET_LIMIT, read_json};

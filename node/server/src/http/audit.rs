@@ -6,8 +6,8 @@ use axum::extract::State;
 use campanile_api::audit::AuditEntry;
 use campanile_api::page::Page;
 use campanile_api::problem::Problem;
-use campanile_core::command::Operation;
-use campanile_core::definition::ScheduleName;
+use campanile_core::machine::command::Operation;
+use campanile_core::model::definition::ScheduleName;
 
 use super::App;
 use super::query::QueryParams;

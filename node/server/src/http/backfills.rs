@@ -11,7 +11,7 @@ use campanile_api::backfill::{
 use campanile_api::object_reader::read;
 use campanile_api::page::Page;
 use campanile_api::problem::Problem;
-use campanile_core::id::BackfillId;
+use campanile_core::primitives::id::BackfillId;
 
 use super::App;
 use super::body::read_json;

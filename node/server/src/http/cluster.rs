@@ -9,7 +9,7 @@ use campanile_api::cluster::{AcceptClockRequest, Cluster, TransferLeadershipRequ
 use campanile_api::object_reader::read;
 use campanile_api::problem::Problem;
 use campanile_api::webhook_host::WebhookHostList;
-use campanile_core::id::NodeId;
+use campanile_core::primitives::id::NodeId;
 
 use super::App;
 use super::body::read_json;

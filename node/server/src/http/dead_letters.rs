@@ -13,7 +13,7 @@ use campanile_api::object_reader::read;
 use campanile_api::page::Page;
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 
 use super::App;
 use super::body::read_json;

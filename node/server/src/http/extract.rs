@@ -5,10 +5,10 @@ use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, header};
 use campanile_api::problem::{Code, FieldError, Problem};
-use campanile_core::command::Precondition;
-use campanile_core::definition::ScheduleName;
-use campanile_core::id::LogIndex;
-use campanile_core::trace::TraceContext;
+use campanile_core::machine::command::Precondition;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::trace::TraceContext;
+use campanile_core::primitives::id::LogIndex;
 
 use super::response::ApiError;
 

@@ -10,8 +10,8 @@ use campanile_api::object_reader::read;
 use campanile_api::page::Page;
 use campanile_api::problem::Problem;
 use campanile_api::schedule_commands::{RerunFiringRequest, overrides};
-use campanile_core::definition::ScheduleName;
-use campanile_core::firing::FiringId;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::firing::FiringId;
 
 use super::App;
 use super::body::read_json;

@@ -19,10 +19,10 @@ use campanile_api::lease_id::LeaseId;
 use campanile_api::object_reader::read;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::queue::check_queue_name;
-use campanile_core::definition::ScheduleName;
-use campanile_core::id::SessionId;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::id::SessionId;
+use campanile_core::primitives::time::Span;
 use campanile_core::state;
-use campanile_core::time::Span;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 

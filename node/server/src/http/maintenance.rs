@@ -10,7 +10,7 @@ use campanile_api::object_reader::read;
 use campanile_api::page::Page;
 use campanile_api::problem::Problem;
 use campanile_api::queue::check_name;
-use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::model::maintenance::MaintenanceKind;
 
 use super::App;
 use super::body::read_json;

@@ -12,7 +12,7 @@ use axum::http::{HeaderValue, Method};
 use axum::middleware::Next;
 use axum::response::Response;
 use campanile_api::problem::{Code, Problem};
-use campanile_core::token::Access;
+use campanile_core::model::token::Access;
 use futures_util::FutureExt;
 
 use super::response::{APPLIED_INDEX, problem_response};

@@ -10,7 +10,7 @@ use campanile_api::object_reader::read;
 use campanile_api::page::Page;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::queue::check_name;
-use campanile_core::token::Scope;
+use campanile_core::model::token::Scope;
 
 use super::App;
 use super::body::read_json;

@@ -9,7 +9,7 @@ use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::Response;
 use campanile_api::output::{MAX_UPLOAD, OutputProgress};
 use campanile_api::problem::{Code, Problem};
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 
 use super::App;
 use super::firings::parse_firing_id;

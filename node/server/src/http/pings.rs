@@ -16,7 +16,7 @@ use axum::{Extension, Router};
 use campanile_api::output::OutputBuffer;
 use campanile_api::ping::PingUrl;
 use campanile_api::problem::Problem;
-use campanile_core::token::{Access, Scope};
+use campanile_core::model::token::{Access, Scope};
 use futures_util::StreamExt;
 use tower::ServiceExt;
 

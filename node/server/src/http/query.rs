@@ -9,8 +9,8 @@ use axum::response::Response;
 use campanile_api::page::{DEFAULT_LIMIT, MAX_LIMIT};
 use campanile_api::problem::{Code, Problem};
 use campanile_api::{suggest, time};
-use campanile_core::definition::ScheduleName;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::time::{Span, Timestamp};
 
 use super::response::{ApiError, problem_response};
 use crate::auth::Principal;

@@ -13,10 +13,10 @@ use campanile_api::problem::Problem;
 use campanile_api::stats::Stats;
 use campanile_api::timeline::{DEFAULT_BUCKETS, MAX_BUCKETS, Timeline};
 use campanile_api::upcoming::Upcoming;
-use campanile_core::definition::ScheduleName;
-use campanile_core::maintenance::MAX_LENGTH;
-use campanile_core::schedule::Schedule;
-use campanile_core::time::Span;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::maintenance::MAX_LENGTH;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::time::Span;
 
 use super::App;
 use super::extract::SchedulePath;

@@ -6,9 +6,9 @@ use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use campanile_api::problem::{Code, Problem};
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
-use campanile_core::reply::Change;
+use campanile_core::model::reply::Change;
+use campanile_core::primitives::id::LogIndex;
 use serde::Serialize;
 
 use super::App;

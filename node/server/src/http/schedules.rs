@@ -27,7 +27,7 @@ use campanile_api::schedule::{STATES, Schedule};
 use campanile_api::schedule_commands::{PauseRequest, ResumeRequest, TriggerRequest};
 use campanile_api::time::Rfc3339;
 use campanile_api::watermark::{SetWatermarkRequest, SetWatermarkResponse};
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 
 use super::App;
 use super::body::{read_body, read_json};
@@ -432,7 +432,7 @@ async fn written_response(
 pub(crate) fn find(
     machine: &campanile_core::machine::Machine,
     name: &ScheduleName,
-) -> Result<campanile_core::id::ScheduleUid, Problem> {
+) -> Result<campanile_core::primitives::id::ScheduleUid, Problem> {
     machine.named(name).map(|schedule| schedule.uid).ok_or_else(|| schedule_not_found(name))
 }
 

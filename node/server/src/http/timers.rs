@@ -14,8 +14,8 @@ use campanile_api::timer::FoundTimers;
 use campanile_api::timer::{
     Timer, TimerBatch, TimerBatchResult, TimerExplanation, TimerRequest, key_error, read_batch, read_timer,
 };
-use campanile_core::command::{Precondition, TimerChange};
-use campanile_core::definition::ScheduleName;
+use campanile_core::machine::command::{Precondition, TimerChange};
+use campanile_core::model::definition::ScheduleName;
 
 use super::App;
 use super::body::{SET_LIMIT, parse_short_or_blocking, read_json};

@@ -10,7 +10,7 @@ use campanile_api::problem::{Code, Problem};
 use campanile_api::queue::check_queue_name;
 use campanile_api::suggest::check_printable;
 use campanile_api::worker::{PauseImpact, Worker};
-use campanile_core::roster::WorkerKey;
+use campanile_core::state::roster::WorkerKey;
 
 use super::App;
 use super::extract::preference;

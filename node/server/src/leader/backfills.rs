@@ -11,13 +11,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::command::{Operation, StepBackfill};
-use campanile_core::firing::FiringKind;
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::{Operation, StepBackfill};
+use campanile_core::model::firing::FiringKind;
+use campanile_core::model::reply::Reply;
 use campanile_core::plan::{Planner, PlannerOptions};
+use campanile_core::primitives::time::Timestamp;
 use campanile_core::query;
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
 use campanile_raft::runtime;
 use futures_util::future::join_all;
 

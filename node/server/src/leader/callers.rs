@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::command::RequestMeta;
-use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::RequestMeta;
+use campanile_core::model::definition::{Definition, ScheduleName};
+use campanile_core::model::reply::{Rejection, Reply};
 use campanile_core::plan::{BulkWrite, Planner, PlannerOptions, Prepared};
-use campanile_core::reply::{Rejection, Reply};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::COMMAND_LIMIT;
 use campanile_raft::runtime::run_blocking;
 use tokio::time::{Instant, sleep};

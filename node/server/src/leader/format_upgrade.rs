@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use campanile_core::command::Operation;
-use campanile_core::format::FormatVersion;
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::Operation;
+use campanile_core::primitives::format::FormatVersion;
 use campanile_raft::runtime;
 
 use super::LeaderTask;
@@ -63,10 +63,10 @@ mod tests {
 
     use std::sync::{Arc, Mutex};
 
-    use campanile_core::command::{Command, LeaderEpoch};
-    use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
-    use campanile_core::reply::Reply;
-    use campanile_core::time::Timestamp;
+    use campanile_core::machine::command::{Command, LeaderEpoch};
+    use campanile_core::model::reply::Reply;
+    use campanile_core::primitives::id::{Epoch, LogIndex, NodeId, Term};
+    use campanile_core::primitives::time::Timestamp;
     use campanile_raft::ProposeError;
 
     use super::*;

@@ -13,10 +13,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use campanile_core::command::{Operation, TruncateLedger, WriteCheckpoint};
-use campanile_core::id::{LogIndex, ScheduleUid};
+use campanile_core::machine::command::{Operation, TruncateLedger, WriteCheckpoint};
+use campanile_core::primitives::id::{LogIndex, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::state::{Checkpoint, RetentionState};
-use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime;
 use campanile_storage::StorageError;
 use campanile_storage::ledger::LedgerReader;
@@ -234,11 +234,11 @@ mod tests {
     use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
     use std::sync::{Arc, Mutex};
 
-    use campanile_core::command::{AdmitNode, Command, LeaderEpoch, RequestMeta};
-    use campanile_core::event::LedgerDigest;
-    use campanile_core::id::{NodeId, Term};
     use campanile_core::machine::Machine;
-    use campanile_core::reply::Reply;
+    use campanile_core::machine::command::{AdmitNode, Command, LeaderEpoch, RequestMeta};
+    use campanile_core::model::event::LedgerDigest;
+    use campanile_core::model::reply::Reply;
+    use campanile_core::primitives::id::{NodeId, Term};
     use campanile_raft::{ProposeError, versioned};
     use campanile_storage::ledger::{Ledger, MaintenanceMode, Options};
     use tokio_util::sync::CancellationToken;

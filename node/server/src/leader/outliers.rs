@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::command::{Operation, UpdateRoster};
-use campanile_core::firing::{FiringId, FiringResult};
-use campanile_core::format::Since;
 use campanile_core::machine::Machine;
-use campanile_core::schedule::{RecentFiring, Schedule};
+use campanile_core::machine::command::{Operation, UpdateRoster};
+use campanile_core::model::firing::{FiringId, FiringResult};
+use campanile_core::model::schedule::{RecentFiring, Schedule};
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::state::outliers::{OutlierKey, host};
-use campanile_core::time::{Span, Timestamp};
 use campanile_raft::runtime::run_blocking;
 use tokio::time::sleep;
 

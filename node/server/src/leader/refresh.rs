@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use campanile_core::command::Operation;
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::Operation;
+use campanile_core::model::reply::Reply;
 use campanile_core::plan::{Planner, PlannerOptions};
-use campanile_core::reply::Reply;
 
 use super::{LeaderTask, run_blocking_if};
 use crate::clock::Clock;

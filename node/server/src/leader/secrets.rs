@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::command::{Operation, ReencryptSecrets, ReencryptedSecret};
 use campanile_core::machine::Machine;
-use campanile_core::reply::Reply;
-use campanile_core::secret::{Secret, SecretText};
+use campanile_core::machine::command::{Operation, ReencryptSecrets, ReencryptedSecret};
+use campanile_core::model::reply::Reply;
+use campanile_core::model::secret::{Secret, SecretText};
 use campanile_raft::runtime;
 use tokio::time::sleep;
 
@@ -110,9 +110,9 @@ impl<O: LeaderHandle> LeaderTask for SecretReencryption<O> {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use campanile_core::command::{Command, Precondition, PutSecret, RequestMeta};
-    use campanile_core::id::{Epoch, LogIndex};
-    use campanile_core::time::{Span, Timestamp};
+    use campanile_core::machine::command::{Command, Precondition, PutSecret, RequestMeta};
+    use campanile_core::primitives::id::{Epoch, LogIndex};
+    use campanile_core::primitives::time::{Span, Timestamp};
 
     use super::*;
     use crate::config::EncryptionKey;

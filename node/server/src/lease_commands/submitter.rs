@@ -7,9 +7,9 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::command::Operation;
-use campanile_core::id::Epoch;
-use campanile_core::reply::{LeaseOpsResult, Rejection, Reply};
+use campanile_core::machine::command::Operation;
+use campanile_core::model::reply::{LeaseOpsResult, Rejection, Reply};
+use campanile_core::primitives::id::Epoch;
 use campanile_raft::{runtime, versioned};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep};

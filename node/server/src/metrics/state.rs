@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use campanile_api::schedule::end_state_name;
-use campanile_core::health::{self, HealthContext, Reason, State};
 use campanile_core::machine::Machine;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::query::health::{self, HealthContext, Reason, State};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -219,9 +219,11 @@ mod tests {
 
     use std::collections::BTreeSet;
 
-    use campanile_core::command::{Command, LeaderEpoch, Operation, Precondition, PutQueue, RequestMeta};
-    use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
-    use campanile_core::queue::QueueSettings;
+    use campanile_core::machine::command::{
+        Command, LeaderEpoch, Operation, Precondition, PutQueue, RequestMeta,
+    };
+    use campanile_core::model::queue::QueueSettings;
+    use campanile_core::primitives::id::{Epoch, LogIndex, NodeId, Term};
 
     use super::*;
     use crate::metrics::{Format, Metrics, registry};

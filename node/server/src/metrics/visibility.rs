@@ -1,6 +1,6 @@
 //! Removes the series from a metrics page that a user cannot see.
 
-use campanile_core::token::Access;
+use campanile_core::model::token::Access;
 
 /// Labels whose values are the same on every cluster, or belong to a node. A series with another label is removed,
 /// unless it has a namespace of the user. So a new label is hidden until it is added here.

@@ -3,13 +3,13 @@
 
 use campanile_api::hold::{Hold as ShownHold, times_name};
 use campanile_api::upcoming::FrozenTimes;
-use campanile_core::hold::{self, Hold, Kind, Times};
-use campanile_core::maintenance::Deferral;
-use campanile_core::occurrences::Occurrences;
+use campanile_core::model::maintenance::Deferral;
+use campanile_core::model::schedule::Schedule;
 use campanile_core::plan::{Freezes, PlannerOptions};
-use campanile_core::schedule::Schedule;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::query::hold::{self, Hold, Kind, Times};
+use campanile_core::recurrence::occurrences::Occurrences;
 use campanile_core::state::MachineState;
-use campanile_core::time::{Span, Timestamp};
 
 use crate::reports::planners::Planners;
 

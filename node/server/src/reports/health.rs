@@ -1,13 +1,13 @@
-//! Describes the health of a schedule in words for users. [`campanile_core::health`] decides it.
+//! Describes the health of a schedule in words for users. [`campanile_core::query::health`] decides it.
 
-use campanile_core::firing::Firing;
-use campanile_core::health::{Condition, HealthContext, Reason};
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::MaintenanceKind;
-use campanile_core::notice::MAX_NAMED_WORKERS;
+use campanile_core::model::firing::Firing;
+use campanile_core::model::maintenance::MaintenanceKind;
+use campanile_core::model::schedule::{Schedule, ScheduleState};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::query::health::{Condition, HealthContext, Reason};
 use campanile_core::query::worker::Job;
-use campanile_core::schedule::{Schedule, ScheduleState};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::state::notice::MAX_NAMED_WORKERS;
 
 use crate::history::HistoryStore;
 use crate::history::pending;
@@ -121,7 +121,7 @@ fn stuck(firing: Option<&Firing>, now: Timestamp) -> String {
 fn upstream(machine: &Machine, context: HealthContext<'_>, condition: &Condition) -> &'static str {
     let upstream = condition.cause.as_ref().and_then(|name| machine.named(name));
     match upstream
-        .and_then(|upstream| campanile_core::health::evaluate(context, upstream))
+        .and_then(|upstream| campanile_core::query::health::evaluate(context, upstream))
         .map(|condition| condition.reason)
     {
         Some(Reason::Paused | Reason::PausedByRule) => "which is paused",

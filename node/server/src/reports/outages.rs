@@ -1,7 +1,7 @@
 //! Reads outages, the times in which no job could start, from the ledger.
 
 use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_storage::history::Window;
 
 use super::Reports;

@@ -2,10 +2,10 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use campanile_core::definition::Definition;
-use campanile_core::describe;
-use campanile_core::occurrences::SearchBudget;
+use campanile_core::model::definition::Definition;
+use campanile_core::model::describe;
 use campanile_core::plan::{self, Planner};
+use campanile_core::recurrence::occurrences::SearchBudget;
 
 use crate::history::cancellation;
 

@@ -1,9 +1,9 @@
 //! Selects schedules for a request, in the current state or an earlier one: the filter of a list, and the problem for
 //! an unknown name.
 
-use campanile_core::definition::{Definition, ScheduleName, Target};
-use campanile_core::schedule::ScheduleState;
-use campanile_core::spec::Spec;
+use campanile_core::model::definition::{Definition, ScheduleName, Target};
+use campanile_core::model::schedule::ScheduleState;
+use campanile_core::recurrence::spec::Spec;
 use regex::{Regex, RegexBuilder};
 
 use crate::history::NamespaceFilter;

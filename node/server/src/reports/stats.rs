@@ -7,10 +7,10 @@ use campanile_api::problem::Problem;
 use campanile_api::stats::{FailingSchedule, LateSchedule, Stats, WaitingSchedule};
 use campanile_api::time::Rfc3339;
 use campanile_api::timeline::Lateness;
-use campanile_core::firing::{FiringId, FiringKind};
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::firing::{FiringId, FiringKind};
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::{Span, Timestamp};
 
 use super::Reports;
 use super::timeline::{OutcomeCounter, TimeRangeQuery};

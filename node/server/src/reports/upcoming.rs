@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::firing::FiringResult;
-use campanile_core::hold::{self, Hold};
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::Deferral;
-use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
-use campanile_core::period::Period;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::firing::FiringResult;
+use campanile_core::model::maintenance::Deferral;
+use campanile_core::model::schedule::{Schedule, ScheduleState};
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::query::hold::{self, Hold};
 use campanile_core::query::start_estimate::{MAX_DEPTH, StartEstimator};
-use campanile_core::schedule::{Schedule, ScheduleState};
+use campanile_core::recurrence::occurrences::{Occurrences, ParseCache, SearchBudget};
+use campanile_core::recurrence::period::Period;
 use campanile_core::state::MachineState;
-use campanile_core::time::{Span, Timestamp};
 
 use super::Reports;
 use crate::reports::forecast::Forecast;

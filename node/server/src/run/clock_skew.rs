@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::{Consensus, TimestampLimit, runtime};
 use tokio_util::sync::CancellationToken;
 

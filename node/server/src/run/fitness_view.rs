@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use campanile_core::id::NodeId;
+use campanile_core::primitives::id::NodeId;
 use campanile_raft::{ClusterStatus, Consensus, Member, runtime};
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use campanile_core::id::LogIndex;
+use campanile_core::primitives::id::LogIndex;
 use campanile_raft::{ClusterStatus, Consensus, Step};
 use campanile_storage::ledger::LedgerReader;
 use campanile_storage::log::SyncTimes;
@@ -230,8 +230,8 @@ fn register_steps(steps: &[Step], to: &mut Registry) {
 #[cfg(test)]
 mod tests {
     use campanile_api::time::Rfc3339;
-    use campanile_core::id::NodeId;
-    use campanile_core::time::{Span, Timestamp};
+    use campanile_core::primitives::id::NodeId;
+    use campanile_core::primitives::time::{Span, Timestamp};
 
     use super::*;
     use crate::metrics::Metrics;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::timer::TimerLimits;
+use campanile_core::model::timer::TimerLimits;
 use campanile_core::{cron, plan};
 use campanile_process::signals::Signals;
 use campanile_process::telemetry::LogFormat;
@@ -166,7 +166,7 @@ fn starting(config: &Config) -> String {
 }
 
 fn options(config: &Config, clock: Clock, guard: ClockSkewPolicy) -> Options {
-    let millis = |span: campanile_core::time::Span| Duration::from_millis(span.as_millis());
+    let millis = |span: campanile_core::primitives::time::Span| Duration::from_millis(span.as_millis());
     let clock = Arc::new(move || clock.now());
     let defaults = Options::new(&config.cluster.name, &config.data_dir, &config.peer.advertise, clock);
     Options {
@@ -261,7 +261,7 @@ fn dependencies(
 
 /// Converts the watchdog settings. 0 disables a watchdog.
 fn watchdogs(config: &Watchdog) -> WatchdogLimits {
-    let limit = |span: campanile_core::time::Span| {
+    let limit = |span: campanile_core::primitives::time::Span| {
         Some(Duration::from_millis(span.as_millis())).filter(|span| !span.is_zero())
     };
     WatchdogLimits {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_client::outgoing::{TrustStore, describe_redirect};
-use campanile_core::token::Access;
+use campanile_core::model::token::Access;
 use futures_util::{FutureExt, TryStreamExt};
 
 use super::ServeError;

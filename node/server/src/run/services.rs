@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use campanile_core::model::timer::TimerLimits;
 use campanile_core::plan;
-use campanile_core::timer::TimerLimits;
 use campanile_raft::runtime::{self, essential};
 use campanile_raft::tls::CertificateStore;
 use campanile_raft::{ClusterStatus, Consensus, REMOVED};

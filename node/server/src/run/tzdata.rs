@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use campanile_core::cron::{install_tzdb, tzdb_version};
+use campanile_core::recurrence::cron::{install_tzdb, tzdb_version};
 
 use super::ServeError;
 

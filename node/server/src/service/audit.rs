@@ -7,11 +7,11 @@
 //! A node that does not lead sends the action to the leader. See `peer::request` for the frames.
 
 use bytes::Bytes;
-use campanile_core::command::{Operation, RecordAction};
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::{Operation, RecordAction};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::id::LogIndex;
+use campanile_core::primitives::time::Timestamp;
 use tokio::time::{Instant, timeout_at};
 
 use super::Service;
@@ -90,9 +90,9 @@ fn timed_out() -> WriteError {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use campanile_core::command::{IdempotencyKey, RequestMeta, RequestOrigin};
-    use campanile_core::id::NodeId;
-    use campanile_core::time::Span;
+    use campanile_core::machine::command::{IdempotencyKey, RequestMeta, RequestOrigin};
+    use campanile_core::primitives::id::NodeId;
+    use campanile_core::primitives::time::Span;
 
     use super::*;
 

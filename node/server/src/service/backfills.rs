@@ -8,16 +8,16 @@ use campanile_api::backfill::{
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
-use campanile_core::backfill::{Backfill, BackfillPlan};
-use campanile_core::command::{CancelBackfill, Operation, Precondition};
-use campanile_core::definition::{Overlap, ScheduleName};
-use campanile_core::id::BackfillId;
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::{CancelBackfill, Operation, Precondition};
+use campanile_core::model::backfill::{Backfill, BackfillPlan};
+use campanile_core::model::definition::{Overlap, ScheduleName};
+use campanile_core::model::reply::Reply;
+use campanile_core::model::schedule::Schedule;
 use campanile_core::plan::WriteTarget;
+use campanile_core::primitives::id::BackfillId;
+use campanile_core::primitives::time::Timestamp;
 use campanile_core::query;
-use campanile_core::reply::Reply;
-use campanile_core::schedule::Schedule;
-use campanile_core::time::Timestamp;
 
 use super::Service;
 use super::schedules::unexpected;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use campanile_api::problem::{Code, Problem};
 use campanile_core::machine::Machine;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::time::{Span, Timestamp};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 

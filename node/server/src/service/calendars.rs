@@ -8,14 +8,14 @@ use campanile_api::calendar::{
 use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::Problem;
 use campanile_api::schedule::Warning;
-use campanile_core::calendar::Calendar;
-use campanile_core::command::{DeleteCalendar, Operation, Precondition, PutCalendar};
-use campanile_core::definition::Definition;
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
-use campanile_core::occurrences::{CalendarLookup, Occurrences, ParseCache, SearchBudget};
-use campanile_core::reply::Change;
-use campanile_core::spec::Exclusion;
+use campanile_core::machine::command::{DeleteCalendar, Operation, Precondition, PutCalendar};
+use campanile_core::model::definition::Definition;
+use campanile_core::model::reply::Change;
+use campanile_core::primitives::id::LogIndex;
+use campanile_core::recurrence::calendar::Calendar;
+use campanile_core::recurrence::occurrences::{CalendarLookup, Occurrences, ParseCache, SearchBudget};
+use campanile_core::recurrence::spec::Exclusion;
 use campanile_core::state::MachineState;
 
 use super::diff::{self, DiffLimits, DiffSide};

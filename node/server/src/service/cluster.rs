@@ -12,11 +12,11 @@ use campanile_api::cluster::{
 use campanile_api::ledger::hex;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::time::Rfc3339;
-use campanile_core::cron;
-use campanile_core::id::NodeId;
 use campanile_core::machine::Machine;
-use campanile_core::reply::Reply;
-use campanile_core::time::Span;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron;
 use campanile_raft::progress::is_slow;
 
 use self::summary::Leadership;

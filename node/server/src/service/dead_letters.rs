@@ -14,16 +14,16 @@ use campanile_api::dead_letter::{
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
-use campanile_core::command::{DiscardDeadLetters, Operation};
-use campanile_core::dead_letter::DeadLetterRecord;
-use campanile_core::firing::{FiringId, FiringKind};
-use campanile_core::id::ScheduleUid;
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::{DiscardDeadLetters, Operation};
+use campanile_core::model::firing::{FiringId, FiringKind};
+use campanile_core::model::reply::Reply;
+use campanile_core::model::schedule::Schedule;
 use campanile_core::plan::FiringOverrides;
-use campanile_core::repair;
-use campanile_core::reply::Reply;
-use campanile_core::schedule::Schedule;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::query::repair;
+use campanile_core::state::dead_letter::DeadLetterRecord;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 

@@ -10,12 +10,12 @@
 use campanile_api::diff::OccurrenceDiff;
 use campanile_api::preview::UpcomingRun;
 use campanile_api::time::Rfc3339;
-use campanile_core::cron::Occurrence;
-use campanile_core::definition::Definition;
-use campanile_core::occurrences::{Occurrences, SearchBudget};
-use campanile_core::schedule::Schedule;
-use campanile_core::spec::Spec;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::Definition;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::Occurrence;
+use campanile_core::recurrence::occurrences::{Occurrences, SearchBudget};
+use campanile_core::recurrence::spec::Spec;
 
 /// Maximum number of occurrences of each side.
 pub(super) const MAX_OCCURRENCES: usize = 50;
@@ -120,8 +120,8 @@ fn collect_occurrences(side: Option<&DiffSide<'_>>, bounds: DiffLimits<'_>) -> C
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use campanile_core::definition::{Target, Webhook};
-    use campanile_core::occurrences::{NoCalendars, ParseCache};
+    use campanile_core::model::definition::{Target, Webhook};
+    use campanile_core::recurrence::occurrences::{NoCalendars, ParseCache};
 
     use super::super::schedule_view::upcoming;
     use super::*;

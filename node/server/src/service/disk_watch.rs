@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::id::NodeId;
+use campanile_core::primitives::id::NodeId;
 use campanile_raft::runtime;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use campanile_api::firing::{Firing, RerunPlan, RerunTarget};
 use campanile_api::problem::{Code, Problem};
-use campanile_core::command::{CancelFiring, Operation, Precondition, Rerun};
-use campanile_core::definition::{Definition, ScheduleName};
-use campanile_core::firing::FiringId;
-use campanile_core::id::{AttemptNumber, RerunNumber};
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::{CancelFiring, Operation, Precondition, Rerun};
+use campanile_core::model::definition::{Definition, ScheduleName};
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::reply::{DecidedFiring, Reply};
 use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError, WriteTarget};
-use campanile_core::repair::{self, Repair};
-use campanile_core::reply::{DecidedFiring, Reply};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::id::{AttemptNumber, RerunNumber};
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::query::repair::{self, Repair};
 
 use super::Service;
 use super::schedules::{expect_fired, unexpected};

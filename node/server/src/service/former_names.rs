@@ -1,8 +1,8 @@
 //! What a write means that still has the former name of a schedule, as a file does that is older than the rename.
 
 use campanile_api::schedule::Warning;
-use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::machine::Machine;
+use campanile_core::model::definition::{Definition, ScheduleName};
 
 use super::lint::warning;
 

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use campanile_api::cluster::ClusterProblem;
 use campanile_api::incident::{Incident, IncidentDismissal};
 use campanile_api::problem::{Code, Problem};
-use campanile_core::command::{DismissIncident, Operation};
-use campanile_core::format::Needs;
-use campanile_core::id::ScheduleUid;
-use campanile_core::incident::{IncidentId, Subject};
 use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::{DismissIncident, Operation};
+use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::state::incident::{IncidentId, Subject};
 
 use super::Service;
 use super::schedules::propose;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use campanile_api::lease_id::LeaseId;
 use campanile_api::problem::{Code, Problem};
-use campanile_core::firing::Firing;
-use campanile_core::reply::LeaseError;
+use campanile_core::model::firing::Firing;
+use campanile_core::model::reply::LeaseError;
 
 use super::Consistency;
 use super::replica::Replica;

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use campanile_api::backup::Destination;
 use campanile_api::schedule::Warning;
-use campanile_core::cron::{Cron, CronWarning, timestamp_text};
-use campanile_core::definition::{After, Definition, Delivery, Jitter, Overlap, ScheduleName, Target};
-use campanile_core::follow_up::MAX_FOLLOW_UP_DEPTH;
-use campanile_core::maintenance::MaintenanceKind;
-use campanile_core::occurrences::{Occurrences, ParseCache, SearchBudget};
-use campanile_core::period::Period;
-use campanile_core::schedule::{Schedule, ScheduleState};
-use campanile_core::spec::{Exclusion, Spec};
+use campanile_core::model::definition::{After, Definition, Delivery, Jitter, Overlap, ScheduleName, Target};
+use campanile_core::model::follow_up::MAX_FOLLOW_UP_DEPTH;
+use campanile_core::model::maintenance::MaintenanceKind;
+use campanile_core::model::schedule::{Schedule, ScheduleState};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::{Cron, CronWarning, timestamp_text};
+use campanile_core::recurrence::occurrences::{Occurrences, ParseCache, SearchBudget};
+use campanile_core::recurrence::period::Period;
+use campanile_core::recurrence::spec::{Exclusion, Spec};
 use campanile_core::state::MachineState;
-use campanile_core::time::{Span, Timestamp};
 
 use crate::reports::planners::MAX_SEARCH_UNITS;
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use campanile_api::maintenance::{Maintenance, MaintenanceRequest};
 use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::{Code, FieldError, Problem};
-use campanile_core::command::{DeleteMaintenance, Operation, Precondition, PutMaintenance};
-use campanile_core::format::{Needs, Since};
 use campanile_core::machine::Machine;
-use campanile_core::maintenance::MaintenanceKind;
+use campanile_core::machine::command::{DeleteMaintenance, Operation, Precondition, PutMaintenance};
+use campanile_core::model::maintenance::MaintenanceKind;
+use campanile_core::primitives::format::{Needs, Since};
 use campanile_core::state::recovery_window;
 
 use super::Service;

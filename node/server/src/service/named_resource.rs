@@ -5,12 +5,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use campanile_api::problem::{Code, Problem};
-use campanile_core::command::Operation;
-use campanile_core::definition::{Definition, ScheduleName};
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
-use campanile_core::reply::{Change, Rejection, Reply};
-use campanile_core::schedule::Schedule;
+use campanile_core::machine::command::Operation;
+use campanile_core::model::definition::{Definition, ScheduleName};
+use campanile_core::model::reply::{Change, Rejection, Reply};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::id::LogIndex;
 
 use super::Service;
 use super::schedules::unexpected;

@@ -11,15 +11,15 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use campanile_api::problem::{Code, FieldError, Problem};
-use campanile_core::definition::{Action, Definition, NotifySettings, ScheduleName, Target};
-use campanile_core::format::Since;
 use campanile_core::machine::Machine;
-use campanile_core::queue::MAX_QUEUES;
-use campanile_core::schedule::Schedule;
-use campanile_core::spec::Exclusion;
-use campanile_core::task::OWNER;
-use campanile_core::time::Timestamp;
-use campanile_core::token::{Scope, Token};
+use campanile_core::model::definition::{Action, Definition, NotifySettings, ScheduleName, Target};
+use campanile_core::model::queue::MAX_QUEUES;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::model::task::OWNER;
+use campanile_core::model::token::{Scope, Token};
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::spec::Exclusion;
 
 use crate::history::NamespaceFilter;
 

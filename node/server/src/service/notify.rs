@@ -6,12 +6,12 @@ use campanile_api::notify::{NotifyTestRequest, NotifyTestResponse, Recipients};
 use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_api::schedule::Warning;
-use campanile_core::command::{Operation, Precondition, SetRecipients};
-use campanile_core::definition::{Channel, Definition, NoticeKind, NotifySettings};
-use campanile_core::format::Needs;
 use campanile_core::machine::Machine;
-use campanile_core::namespace;
-use campanile_core::schedule::Schedule;
+use campanile_core::machine::command::{Operation, Precondition, SetRecipients};
+use campanile_core::model::definition::{Channel, Definition, NoticeKind, NotifySettings};
+use campanile_core::model::namespace;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::format::Needs;
 use url::Url;
 
 use super::Service;

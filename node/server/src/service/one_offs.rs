@@ -2,9 +2,9 @@
 
 use campanile_api::problem::Problem;
 use campanile_api::schedule::Warning;
-use campanile_core::definition::{AfterCompletion, Definition, ScheduleName};
 use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::{AfterCompletion, Definition, ScheduleName};
+use campanile_core::primitives::time::Timestamp;
 
 use super::Service;
 use super::lint::warning;

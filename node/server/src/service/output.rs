@@ -17,11 +17,11 @@ use campanile_api::lease_id::LeaseId;
 use campanile_api::mask::Mask;
 use campanile_api::output::{Output, OutputProgress, is_cut, last_lines};
 use campanile_api::problem::{Code, Problem};
-use campanile_core::attempt::MAX_OUTPUT;
-use campanile_core::firing::FiringId;
-use campanile_core::id::{AttemptNumber, NodeId};
-use campanile_core::secret::SecretText;
-use campanile_core::time::Span;
+use campanile_core::model::attempt::MAX_OUTPUT;
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::secret::SecretText;
+use campanile_core::primitives::id::{AttemptNumber, NodeId};
+use campanile_core::primitives::time::Span;
 use tokio::time::{Instant, sleep};
 
 use super::Consistency;

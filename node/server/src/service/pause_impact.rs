@@ -5,12 +5,12 @@ use std::sync::Arc;
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
 use campanile_api::worker::{PauseImpact, RunAtRisk};
-use campanile_core::definition::{Deadline, Overlap};
 use campanile_core::machine::Machine;
+use campanile_core::model::definition::{Deadline, Overlap};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::time::Timestamp;
 use campanile_core::query::worker::{Job, Obstacle};
-use campanile_core::roster::{WorkerKey, all_of_host};
-use campanile_core::schedule::Schedule;
-use campanile_core::time::Timestamp;
+use campanile_core::state::roster::{WorkerKey, all_of_host};
 
 use super::Service;
 use crate::history::NamespaceFilter;

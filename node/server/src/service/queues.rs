@@ -5,8 +5,10 @@ use std::sync::Arc;
 use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::Problem;
 use campanile_api::queue::{Queue, QueueUpdate};
-use campanile_core::command::{DeleteQueue, Operation, PauseQueue, Precondition, PutQueue, ResumeQueue};
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::{
+    DeleteQueue, Operation, PauseQueue, Precondition, PutQueue, ResumeQueue,
+};
 
 use super::Service;
 use super::named_resource::WrittenResource;

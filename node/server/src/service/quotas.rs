@@ -6,10 +6,10 @@ use std::sync::Arc;
 use campanile_api::namespace::Namespace;
 use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::Problem;
-use campanile_core::command::{Operation, SetLimits};
-use campanile_core::format::Needs;
 use campanile_core::machine::Machine;
-use campanile_core::namespace::Limits;
+use campanile_core::machine::command::{Operation, SetLimits};
+use campanile_core::model::namespace::Limits;
+use campanile_core::primitives::format::Needs;
 
 use super::Service;
 use super::write::{Caller, WriteError};

@@ -9,7 +9,7 @@ use campanile_api::cluster::Node;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::released_texts::STALE_READ_HINT;
 use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::runtime::poll_interval;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use campanile_api::problem::{Code, Problem};
 use campanile_archive::backup::{BackupSummary, inspect};
 use campanile_core::machine::Machine;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::restore::{RestoreError, StagedBackup};
 use campanile_raft::runtime;
 use futures_util::{Stream, StreamExt};

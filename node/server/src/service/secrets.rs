@@ -7,12 +7,12 @@ use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_api::secret::Secret;
 use campanile_api::sign::SigningKey;
-use campanile_core::command::{DeleteSecret, Operation, Precondition, PutSecret};
-use campanile_core::definition::{Definition, Target};
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
-use campanile_core::secret::SecretText;
-use campanile_core::time::Span;
+use campanile_core::machine::command::{DeleteSecret, Operation, Precondition, PutSecret};
+use campanile_core::model::definition::{Definition, Target};
+use campanile_core::model::secret::SecretText;
+use campanile_core::primitives::id::LogIndex;
+use campanile_core::primitives::time::Span;
 
 use super::Service;
 use super::named_resource::{WrittenResource, referencing_schedules};

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use campanile_core::collections::fair_semaphore::FairSemaphore;
 use campanile_core::collections::fair_share::ADMIN;
-use campanile_core::token::Access;
+use campanile_core::model::token::Access;
 
 tokio::task_local! {
     static ACCESS: Option<Arc<Access>>;

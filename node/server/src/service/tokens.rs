@@ -10,11 +10,11 @@ use campanile_api::page::{Page, decode_name_token};
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_api::time::{DurationText, Rfc3339};
 use campanile_api::token::{CreateTokenRequest, RotateTokenRequest, Token};
-use campanile_core::command::{CreateToken, DeleteToken, Operation, RotateToken};
 use campanile_core::machine::Machine;
-use campanile_core::reply::{Rejection, Reply};
-use campanile_core::secret::SecretText;
-use campanile_core::token::{Access, TokenHash};
+use campanile_core::machine::command::{CreateToken, DeleteToken, Operation, RotateToken};
+use campanile_core::model::reply::{Rejection, Reply};
+use campanile_core::model::secret::SecretText;
+use campanile_core::model::token::{Access, TokenHash};
 use campanile_raft::runtime;
 
 use super::Service;

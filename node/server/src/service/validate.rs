@@ -7,13 +7,13 @@
 use campanile_api::parse_definition;
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_api::sign::SigningKey;
-use campanile_core::definition::{Definition, Target};
 use campanile_core::machine::Machine;
-use campanile_core::occurrences::{Occurrences, SpecError, SpecList};
-use campanile_core::schedule::Schedule;
-use campanile_core::spec::{Exclusion, Spec};
+use campanile_core::model::definition::{Definition, Target};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::occurrences::{Occurrences, SpecError, SpecList};
+use campanile_core::recurrence::spec::{Exclusion, Spec};
 use campanile_core::state::MachineState;
-use campanile_core::time::Timestamp;
 use url::Url;
 
 use super::Service;
@@ -167,7 +167,7 @@ fn never_fires(
 
 /// Returns the occurrences of a definition without its exclusions.
 pub(super) fn without_exclusions(state: &MachineState, definition: &Definition) -> Option<Occurrences> {
-    let mut cache = campanile_core::occurrences::ParseCache::default();
+    let mut cache = campanile_core::recurrence::occurrences::ParseCache::default();
     Occurrences::from_specs(&definition.specs, &[], *definition.window, state, &mut cache).ok()
 }
 

@@ -6,11 +6,11 @@ use campanile_api::backfill::Backfill;
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
 use campanile_api::watermark::{SetWatermarkResponse, direction_name};
-use campanile_core::command::Precondition;
-use campanile_core::definition::ScheduleName;
+use campanile_core::machine::command::Precondition;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::reply::Reply;
 use campanile_core::plan::WriteTarget;
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 
 use super::Service;
 use super::schedules::unexpected;

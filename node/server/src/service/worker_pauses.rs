@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use campanile_api::problem::{Code, Problem};
-use campanile_core::command::{ForgetWorker, Operation, PauseWorker, ResumeWorker};
-use campanile_core::format::{Needs, Since};
 use campanile_core::machine::Machine;
-use campanile_core::queue::Namespaces;
-use campanile_core::roster::{PausedWorker, WorkerKey, WorkerProfile, all_of_host};
-use campanile_core::token::Access;
+use campanile_core::machine::command::{ForgetWorker, Operation, PauseWorker, ResumeWorker};
+use campanile_core::model::queue::Namespaces;
+use campanile_core::model::token::Access;
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::state::roster::{PausedWorker, WorkerKey, WorkerProfile, all_of_host};
 
 use super::Service;
 use super::workers::{may_act_for, qualified};

@@ -16,11 +16,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use campanile_api::problem::{Code, Problem};
-use campanile_core::command::Operation;
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::Operation;
+use campanile_core::model::reply::{Rejection, Reply};
 use campanile_core::plan::{Planner, Prepared};
-use campanile_core::reply::{Rejection, Reply};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 
 use super::Service;
 use crate::cluster::handle::NotCommitted;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use campanile_api::backfill::backfill_id;
 use campanile_api::problem::{Code, FieldError, Problem};
-use campanile_core::backfill::Backfill;
-use campanile_core::id::BackfillId;
 use campanile_core::machine::Machine;
+use campanile_core::model::backfill::Backfill;
+use campanile_core::model::reply::Reply;
+use campanile_core::model::schedule::Schedule;
 use campanile_core::plan::{FiringHistory, PlanError, Planner};
-use campanile_core::reply::Reply;
-use campanile_core::schedule::Schedule;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::id::BackfillId;
+use campanile_core::primitives::time::Timestamp;
 use campanile_core::{definition::ScheduleName, query};
 
 use super::Service;

@@ -1,6 +1,6 @@
 //! Tests the sections `[smtp]` and `[[notify]]` of the configuration.
 
-use campanile_core::definition::NoticeKind;
+use campanile_core::model::definition::NoticeKind;
 use tempfile::TempDir;
 
 use super::load_config;

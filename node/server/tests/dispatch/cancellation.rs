@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::command::{CancelFiring, Operation, RequestMeta};
-use campanile_core::definition::Overlap;
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::FiringResult;
-use campanile_core::reply::Reply;
+use campanile_core::machine::command::{CancelFiring, Operation, RequestMeta};
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::definition::Overlap;
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::FiringResult;
+use campanile_core::model::reply::Reply;
 use tokio::time::Instant;
 
 use super::receiver::{Receiver, ok};
@@ -18,7 +18,9 @@ use super::test_cluster::{TestCluster, in_time, on_demand, with_policy};
 const AT_ONCE: Duration = Duration::from_millis(100);
 
 /// Starts a schedule with this overlap policy. One of its firings is in flight at a receiver that never responds.
-async fn with_hanging_firing(overlap: Overlap) -> (TestCluster, Receiver, campanile_core::firing::FiringId) {
+async fn with_hanging_firing(
+    overlap: Overlap,
+) -> (TestCluster, Receiver, campanile_core::model::firing::FiringId) {
     let (cluster, receiver) = (TestCluster::one_node(), Receiver::held(ok).await);
     let definition = with_policy(on_demand(&receiver.url), |policy| policy.overlap = overlap);
     cluster.put("a/b", &definition).await;

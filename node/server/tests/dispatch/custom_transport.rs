@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 
 use axum::body::Bytes;
-use campanile_core::attempt::AttemptResult;
-use campanile_core::event::Event;
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::event::Event;
 use campanile_server::dispatch::response_verdict::RequestFailure;
 use campanile_server::dispatch::transport::{
     OutgoingRequest, TransportError, WebhookResponse, WebhookTransport,

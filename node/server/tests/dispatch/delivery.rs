@@ -4,13 +4,13 @@ use std::sync::atomic::Ordering;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use campanile_core::attempt::{AttemptResult, Holder};
-use campanile_core::definition::Delivery;
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::FiringResult;
-use campanile_core::id::NodeId;
-use campanile_core::schedule::ScheduleState;
-use campanile_core::time::Span;
+use campanile_core::model::attempt::{AttemptResult, Holder};
+use campanile_core::model::definition::Delivery;
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::FiringResult;
+use campanile_core::model::schedule::ScheduleState;
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::Span;
 use campanile_testkit::ports::free_address;
 use tokio::io::AsyncReadExt as _;
 
@@ -53,7 +53,7 @@ async fn a_request_has_the_values_of_its_committed_attempt() {
         ("idempotency-key", id.to_string()),
         ("campanile-firing", id.to_string()),
         ("campanile-schedule", "billing/run".into()),
-        ("campanile-scheduled-at", campanile_core::cron::timestamp_text(id.scheduled_at)),
+        ("campanile-scheduled-at", campanile_core::recurrence::cron::timestamp_text(id.scheduled_at)),
         ("campanile-attempt", "1".into()),
         ("campanile-kind", "manual".into()),
         ("campanile-run", "0".into()),

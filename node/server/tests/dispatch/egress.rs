@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex};
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use campanile_core::attempt::AttemptResult;
-use campanile_core::event::{AfterAttempt, Event};
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::event::{AfterAttempt, Event};
 use campanile_server::egress::{DnsLookup, EgressPolicy, EgressRules};
 use tokio::net::TcpListener;
 use tokio::sync::watch;

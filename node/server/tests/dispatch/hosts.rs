@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::body::Bytes;
-use campanile_core::event::Event;
-use campanile_core::time::Span;
+use campanile_core::model::event::Event;
+use campanile_core::primitives::time::Span;
 use campanile_server::dispatch::breaker::{CircuitState, LONGEST_PAUSE, THRESHOLD};
 use campanile_server::dispatch::hosts::hosts;
 use campanile_server::dispatch::response_verdict::RequestFailure;

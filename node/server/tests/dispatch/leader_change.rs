@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::{FiringId, FiringResult};
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::{FiringId, FiringResult};
 
 use super::receiver::{Receiver, ok};
 use super::test_cluster::{HIGH_LIMITS, TestCluster, in_time, on_demand, started_attempts};

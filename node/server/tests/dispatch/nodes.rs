@@ -7,8 +7,8 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use campanile_core::definition::{Delivery, Overlap, Policy};
-use campanile_core::event::Event;
+use campanile_core::model::definition::{Delivery, Overlap, Policy};
+use campanile_core::model::event::Event;
 use campanile_server::lease_commands;
 use tokio::time::sleep;
 

@@ -6,22 +6,22 @@ use std::time::Duration;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use campanile_api::sign::{SignatureHeaders, SigningKey, TOLERANCE, VerifyError, verify};
-use campanile_core::attempt::AttemptResult;
-use campanile_core::command::{
+use campanile_core::machine::command::{
     ChangeTimers, DeleteSecret, LeaseOps, Operation, Precondition, PutSecret, SetTimer, TimerChange, When,
 };
-use campanile_core::cron::timestamp_text;
-use campanile_core::definition::{
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::definition::{
     Action, After, Deadline, Definition, Policy, ScheduleName, Target, Webhook,
 };
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::FiringResult;
-use campanile_core::format::{FormatVersion, Since};
-use campanile_core::reply::{Change, Reply};
-use campanile_core::secret::SecretText;
-use campanile_core::spec::Spec;
-use campanile_core::time::{Span, Timestamp};
-use campanile_core::timer::TimerLimits;
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::FiringResult;
+use campanile_core::model::reply::{Change, Reply};
+use campanile_core::model::secret::SecretText;
+use campanile_core::model::timer::TimerLimits;
+use campanile_core::primitives::format::{FormatVersion, Since};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::timestamp_text;
+use campanile_core::recurrence::spec::Spec;
 use campanile_server::clock::Clock;
 use campanile_server::dispatch::DispatchLimits;
 use serde_json::{Value, json};
@@ -213,7 +213,10 @@ async fn a_notification_sends_the_result_of_a_firing_to_another_target() {
     let request = notified.wait_for(1).await.remove(0);
     let mut body: Value = serde_json::from_str(&request.text).unwrap();
     let decided_at = body.as_object_mut().unwrap().remove("decided_at").unwrap();
-    assert!(campanile_core::cron::parse_timestamp(decided_at.as_str().unwrap()).is_some(), "{decided_at}");
+    assert!(
+        campanile_core::recurrence::cron::parse_timestamp(decided_at.as_str().unwrap()).is_some(),
+        "{decided_at}"
+    );
     let expected = json!({
         "firing": id.to_string(), "schedule": "a/b", "uid": id.uid.to_string(), "scheduled_at": timestamp_text(id.scheduled_at),
         "run": 0, "state": "failed", "attempts": 1, "status": 400, "error": null,

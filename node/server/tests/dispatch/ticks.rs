@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use campanile_core::event::Event;
-use campanile_core::id::ScheduleUid;
-use campanile_core::time::Timestamp;
+use campanile_core::model::event::Event;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
 
 use super::receiver::{Receiver, ok};
 use super::test_cluster::{TestCluster, every_second, on_demand};

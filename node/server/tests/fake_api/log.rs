@@ -4,16 +4,16 @@ use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
-use campanile_core::command::{
+use campanile_core::machine::command::{
     BeginAttempt, LeaderEpoch, LeaseOps, Operation, SettleAttempt, TruncateLedger, WriteCheckpoint,
 };
-use campanile_core::event::Event;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{AttemptNumber, LogIndex, NodeId, Term};
+use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder};
+use campanile_core::model::event::Event;
 use campanile_core::plan::{self, Planner};
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{AttemptNumber, LogIndex, NodeId, Term};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
-use campanile_core::time::{Span, Timestamp};
 use campanile_server::disk::output_store::{OutputLimits, OutputStore};
 use campanile_server::history::{HISTORY_KEYS, HistoryStore};
 use campanile_storage::ledger::{self, Install, Ledger};

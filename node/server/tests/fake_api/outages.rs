@@ -1,6 +1,6 @@
 //! A cluster that has had outages.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::json;
 
 use super::{Api, minutely, schedule};

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use campanile_core::command::{Command, LeaderEpoch, Operation};
-use campanile_core::format::{FormatVersion, NeedsUpgrade};
-use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
-use campanile_core::reply::Reply;
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::{Command, LeaderEpoch, Operation};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::{FormatVersion, NeedsUpgrade};
+use campanile_core::primitives::id::{Epoch, LogIndex, NodeId, Term};
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::{COMMAND_LIMIT, ProposeError, versioned};
 use campanile_server::cluster::leadership::LeaderHandle;
 use campanile_storage::{CodecError, Kind};

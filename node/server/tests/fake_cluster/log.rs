@@ -3,13 +3,13 @@
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use campanile_core::command::{Command, Operation};
-use campanile_core::event::{Event, EventRow};
-use campanile_core::format::FormatVersion;
-use campanile_core::id::{Epoch, LogIndex, NodeId};
 use campanile_core::machine::Machine;
-use campanile_core::reply::Reply;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::command::{Command, Operation};
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::{Epoch, LogIndex, NodeId};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_raft::runtime::watch;
 use campanile_raft::versioned;
 use campanile_storage::ledger::Ledger;

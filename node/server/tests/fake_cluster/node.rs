@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use campanile_api::cluster;
-use campanile_core::id::{LogIndex, NodeId};
 use campanile_core::machine::Machine;
-use campanile_core::reply::Reply;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::id::{LogIndex, NodeId};
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_raft::runtime::watch;
 use campanile_server::clock::skew::ClockSkewPolicy;
 use campanile_server::cluster::handle::{

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use axum::http::HeaderMap;
 use campanile_api::problem::{Code, Problem};
-use campanile_core::token::{Access, Scope};
+use campanile_core::model::token::{Access, Scope};
 use campanile_server::auth::{Authenticator, Principal};
 use campanile_server::http::{AppState, RequestInfo, router};
 use futures_util::FutureExt;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use campanile_core::id::LogIndex;
+use campanile_core::primitives::id::LogIndex;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, Fault, minutely, schedule};

@@ -2,9 +2,9 @@
 
 #![allow(clippy::print_stdout)]
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::command::{Operation, WriteCheckpoint};
-use campanile_core::time::Span;
+use campanile_core::machine::command::{Operation, WriteCheckpoint};
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::primitives::time::Span;
 use campanile_testkit::seed::Rng;
 use serde_json::{Value, json};
 

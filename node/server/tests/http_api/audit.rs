@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use axum::http::HeaderMap;
 use campanile_api::problem::Problem;
-use campanile_core::command::{
+use campanile_core::machine::command::{
     Operation, PauseWorker, Precondition, RecordAction, RequestMeta, RequestOrigin,
 };
-use campanile_core::definition::ScheduleName;
-use campanile_core::format::{Needs, Since};
-use campanile_core::id::NodeId;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::queue::Namespaces;
+use campanile_core::model::token::{Access, Scope};
 use campanile_core::plan::{Planner, PlannerOptions, WriteTarget};
-use campanile_core::queue::Namespaces;
-use campanile_core::roster::WorkerProfile;
-use campanile_core::time::Span;
-use campanile_core::token::{Access, Scope};
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::Span;
+use campanile_core::state::roster::WorkerProfile;
 use campanile_server::auth::Principal;
 use futures_util::FutureExt;
 use serde_json::{Value, json};

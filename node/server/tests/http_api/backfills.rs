@@ -1,8 +1,8 @@
 //! Tests backfills over HTTP: dry run, creation, progress and cancellation.
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::cron::parse_timestamp;
-use campanile_core::time::Span;
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron::parse_timestamp;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, merged, minutely};

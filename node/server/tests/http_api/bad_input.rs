@@ -1,7 +1,7 @@
 //! Tests invalid input: each error has a code, a pointer and a hint, and nothing is ignored.
 
-use campanile_core::cron::{Cron, CronSpec};
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron::{Cron, CronSpec};
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, minutely, schedule};

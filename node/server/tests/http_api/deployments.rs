@@ -1,6 +1,6 @@
 //! Tests that the schedules of an application are safe from its older replicas and from other applications.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::timers::{column, items};

@@ -1,6 +1,6 @@
 //! Tests `PUT ?dry_run=true`: it reports changes and errors, and stores nothing.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, minutely, schedule};

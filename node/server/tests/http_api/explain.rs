@@ -1,8 +1,8 @@
 //! Tests `GET /v1/explain`. Each situation is created through the API, and the explanation must contain certain
 //! sentences.
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::time::Span;
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, merged, minutely, minutely_with, schedule};

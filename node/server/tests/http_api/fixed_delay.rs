@@ -1,7 +1,7 @@
 //! Tests what the API says of a schedule that runs a fixed time after each run.
 
 use campanile_api::time::Rfc3339;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::timers::settle;

@@ -1,6 +1,6 @@
 //! Tests that writes reach the leader from any node, are executed once, and report an unknown outcome as unknown.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::timers::{SCHEDULE, TIMERS};

@@ -1,6 +1,6 @@
 //! Tests that every response names the same hold: the status, the upcoming work, `explain` and the search for timers.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, schedule};

@@ -1,6 +1,6 @@
 //! Tests requests that settle many leases and take new ones, and workers that name their handlers.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::timers::{SCHEDULE, column, items, lease_all, set};

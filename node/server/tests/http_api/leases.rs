@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, Fault, Response, merged, schedule};

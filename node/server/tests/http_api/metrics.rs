@@ -1,7 +1,7 @@
 //! Tests the metrics of schedules and queues with the state of a cluster that has run firings.
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::time::Span;
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::primitives::time::Span;
 use campanile_server::metrics::{
     Format, Metrics, register_ended_firings, register_queues, register_schedules, registry,
 };

@@ -1,6 +1,6 @@
 //! Tests that a run counts as missed if it was due, never started, and was not held on purpose.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, minutely, minutely_with};

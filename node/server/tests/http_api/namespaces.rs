@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use campanile_api::problem::Problem;
-use campanile_core::attempt::AttemptResult;
-use campanile_core::time::Span;
-use campanile_core::token::{Access, Scope};
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::token::{Access, Scope};
+use campanile_core::primitives::time::Span;
 use campanile_server::auth::Principal;
 use campanile_server::http::router;
 use futures_util::{FutureExt, StreamExt};

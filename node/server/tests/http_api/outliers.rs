@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use campanile_server::leader::OutlierDetector;
 use campanile_testkit::seed::{Rng, Seed};
 use serde_json::{Value, json};

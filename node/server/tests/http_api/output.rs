@@ -1,8 +1,8 @@
 //! Tests the output of attempts: upload by workers, and reading it from any node.
 
 use campanile_api::time::Rfc3339;
-use campanile_core::attempt::AttemptResult;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::primitives::time::{Span, Timestamp};
 use serde_json::json;
 
 use crate::fake_api::output::{Leased, first_lease, lease};

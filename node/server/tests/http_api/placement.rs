@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 

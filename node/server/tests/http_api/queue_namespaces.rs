@@ -2,8 +2,8 @@
 //!
 //! The token `right` is the admin, and the others are users such as `write@a`.
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::time::Timestamp;
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::primitives::time::Timestamp;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, Response, minutely};

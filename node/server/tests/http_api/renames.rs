@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use campanile_api::time::Rfc3339;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use campanile_testkit::seed::{Rng, Seed};
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! "Run again" repairs a chain of `after` schedules in order, and each firing keeps its period.
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::time::Span;
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, schedule};

@@ -1,6 +1,6 @@
 //! Tests the revisions of a schedule over HTTP.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, schedule};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use campanile_testkit::seed::{Rng, Seed, env_number};
 use serde_json::{Value, json};
 

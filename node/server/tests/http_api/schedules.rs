@@ -1,8 +1,8 @@
 //! Tests schedules over HTTP: create, read, change, list, commands and delete.
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::format::FormatVersion;
-use campanile_core::time::Span;
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, Response, minutely, minutely_with, schedule};

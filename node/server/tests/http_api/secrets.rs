@@ -1,6 +1,6 @@
 //! Tests secrets over HTTP: no response contains a secret, not even an error about an invalid one.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, Response, schedule};

@@ -78,7 +78,7 @@ async fn some_rows(api: &Api, name: &str) {
     assert!(api.put(&format!("/v1/schedules/a/{name}"), &minutely()).await.status.is_success());
     for _ in 0..3 {
         api.next_minute();
-        api.log.work(campanile_core::attempt::AttemptResult::Succeeded);
+        api.log.work(campanile_core::model::attempt::AttemptResult::Succeeded);
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use campanile_core::cron::parse_timestamp;
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::parse_timestamp;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, schedule};

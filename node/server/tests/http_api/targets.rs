@@ -1,14 +1,14 @@
 //! Tests targets over HTTP: queues and workers, deadlines, secrets by name, and follow-up jobs.
 
-use campanile_core::attempt::{AttemptReport, AttemptResult};
-use campanile_core::command::{
+use campanile_core::machine::command::{
     ExtendLease, LeaseFromQueue, LeaseOps, Operation, Precondition, PutSecret, RequestMeta, SettleAttempt,
 };
-use campanile_core::definition::WorkerLabels;
-use campanile_core::format::Since;
-use campanile_core::reply::{LeasedFiring, Reply};
-use campanile_core::secret::SecretText;
-use campanile_core::time::Span;
+use campanile_core::model::attempt::{AttemptReport, AttemptResult};
+use campanile_core::model::definition::WorkerLabels;
+use campanile_core::model::reply::{LeasedFiring, Reply};
+use campanile_core::model::secret::SecretText;
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, minutely_with};

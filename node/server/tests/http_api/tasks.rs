@@ -1,6 +1,6 @@
 //! Tests that a deployment loses nothing of a task: it is retired or renamed, and any deployment can create it.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::timers::{column, items, settle};

@@ -1,8 +1,8 @@
 //! What a namespace owns, its limits, maintenance, `after` and moved days over HTTP, and bad input for each.
 
 use axum::Extension;
-use campanile_core::attempt::AttemptResult;
-use campanile_core::time::Span;
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::primitives::time::Span;
 use campanile_server::http::ClientAddress;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Tests timelines and statistics.
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::time::Span;
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, minutely, schedule};

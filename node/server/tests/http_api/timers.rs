@@ -3,8 +3,8 @@
 mod batches;
 mod firings;
 
-use campanile_core::time::Span;
-use campanile_core::timer::TimerLimits;
+use campanile_core::model::timer::TimerLimits;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::timers::{EXACT, SCHEDULE, TIMERS, column, items, lease_all, set, settle};

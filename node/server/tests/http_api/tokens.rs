@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use campanile_server::auth::{AuthOptions, authenticator};
 use campanile_server::clock::Clock;
 use campanile_server::config::Secret;

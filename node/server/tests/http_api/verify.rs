@@ -1,6 +1,6 @@
 //! Tests `GET /v1/verify`: the report of a node about its own ledger, and the progress.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, minutely, schedule};

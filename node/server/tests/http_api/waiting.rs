@@ -1,6 +1,6 @@
 //! Tests how the API shows firings that no worker takes.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, minutely};

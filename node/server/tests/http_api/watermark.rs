@@ -1,7 +1,7 @@
 //! Tests the watermark over HTTP: setting it back runs times again, setting it ahead skips them, and a dry run counts
 //! them.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::Api;

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use campanile_testkit::seed::{Rng, Seed};
 use serde_json::{Value, json};
 use tokio::time::sleep;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_core::command::{Operation, UpdateWorkers};
-use campanile_core::definition::{DeliverTo, WorkerLabels, WorkerSelection};
-use campanile_core::reply::Reply;
-use campanile_core::time::Span;
+use campanile_core::machine::command::{Operation, UpdateWorkers};
+use campanile_core::model::definition::{DeliverTo, WorkerLabels, WorkerSelection};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, minutely};

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use campanile_core::attempt::Holder;
-use campanile_core::command::*;
-use campanile_core::definition::{NoticeKind, Overlap};
-use campanile_core::event::SkipReason;
-use campanile_core::firing::{FiringId, FiringKind};
-use campanile_core::follow_up::FollowUpId;
-use campanile_core::format::{FormatVersion, Since};
-use campanile_core::id::*;
-use campanile_core::notice::ReportedNotice;
-use campanile_core::secret::SecretText;
+use campanile_core::machine::command::*;
+use campanile_core::model::attempt::Holder;
+use campanile_core::model::definition::{NoticeKind, Overlap};
+use campanile_core::model::event::SkipReason;
+use campanile_core::model::firing::{FiringId, FiringKind};
+use campanile_core::model::follow_up::FollowUpId;
+use campanile_core::model::secret::SecretText;
+use campanile_core::primitives::format::{FormatVersion, Since};
+use campanile_core::primitives::id::*;
+use campanile_core::primitives::time::Span;
+use campanile_core::state::notice::ReportedNotice;
 use campanile_core::state::staged_sets::{StagedPart, StagedSchedule};
-use campanile_core::time::Span;
 
 use super::values::{
     UID, access, at, calendar, decision, definition, end, firing, name, plain, plan, report, request, seen,

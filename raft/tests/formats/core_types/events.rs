@@ -1,14 +1,14 @@
 //! An event of every kind.
 
-use campanile_core::attempt::{Holder, Lease};
-use campanile_core::backfill::BackfillState;
-use campanile_core::event::{AfterAttempt, DropReason, Event, EventRow, SkipReason};
-use campanile_core::firing::{FiringKind, FiringResult};
-use campanile_core::format::{FormatVersion, Since};
-use campanile_core::id::*;
-use campanile_core::idempotency::RequestOrigin;
-use campanile_core::schedule::ScheduleState;
-use campanile_core::time::Span;
+use campanile_core::model::attempt::{Holder, Lease};
+use campanile_core::model::backfill::BackfillState;
+use campanile_core::model::event::{AfterAttempt, DropReason, Event, EventRow, SkipReason};
+use campanile_core::model::firing::{FiringKind, FiringResult};
+use campanile_core::model::idempotency::RequestOrigin;
+use campanile_core::model::schedule::ScheduleState;
+use campanile_core::primitives::format::{FormatVersion, Since};
+use campanile_core::primitives::id::*;
+use campanile_core::primitives::time::Span;
 
 use super::values::{
     UID, access, at, calendar, definition, end, firing, lease, name, plan, report, settings,

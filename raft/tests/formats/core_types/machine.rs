@@ -1,13 +1,13 @@
 //! A machine after a sequence of commands that fills every part of its state.
 
-use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
-use campanile_core::command::*;
-use campanile_core::firing::FiringId;
-use campanile_core::format::{FormatVersion, Since};
-use campanile_core::id::*;
 use campanile_core::machine::Machine;
-use campanile_core::reply::Reply;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::command::*;
+use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder};
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::{FormatVersion, Since};
+use campanile_core::primitives::id::*;
+use campanile_core::primitives::time::{Span, Timestamp};
 
 use super::commands::{create_token, put, put_queue, put_secret, rotate_token};
 use super::values::{UID, at, calendar, end, name, plain, report};

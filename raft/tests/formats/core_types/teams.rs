@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{
+use campanile_core::machine::command::{
     DeleteMaintenance, FireFollowUp, Operation, Precondition, PutMaintenance, PutSchedule, RecordPing,
     SetLimits, SetRecipients, Tick,
 };
-use campanile_core::definition::{
+use campanile_core::model::definition::{
     Action, After, Backup, Channel, Command, Definition, NoticeKind, NotifySettings, Ping, Policy,
     SecretRefs, Target, Webhook,
 };
-use campanile_core::event::{DropReason, Event, SkipReason};
-use campanile_core::follow_up::FollowUpId;
-use campanile_core::format::{Needs, Since};
-use campanile_core::id::{LogIndex, Revision, ScheduleUid};
-use campanile_core::maintenance::{Maintenance, MaintenanceKind, Selector};
-use campanile_core::namespace::Limits;
-use campanile_core::period::Period;
-use campanile_core::spec::{IfExcluded, Spec, Window};
-use campanile_core::time::Span;
+use campanile_core::model::event::{DropReason, Event, SkipReason};
+use campanile_core::model::follow_up::FollowUpId;
+use campanile_core::model::maintenance::{Maintenance, MaintenanceKind, Selector};
+use campanile_core::model::namespace::Limits;
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::primitives::id::{LogIndex, Revision, ScheduleUid};
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::period::Period;
+use campanile_core::recurrence::spec::{IfExcluded, Spec, Window};
 
 use super::commands::put;
 use super::values::{at, firing, name, plain, report};

@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::attempt::{AttemptReport, AttemptResult, Holder, Lease};
-use campanile_core::backfill::BackfillPlan;
-use campanile_core::calendar::Calendar;
-use campanile_core::command::*;
-use campanile_core::cron::{DayMatch, DstGap, DstOverlap};
-use campanile_core::definition::*;
-use campanile_core::event::{LedgerDigest, SkipReason};
-use campanile_core::firing::{FiringId, FiringKind};
-use campanile_core::format::Since;
-use campanile_core::id::*;
-use campanile_core::queue::{QueueSettings, Rate};
-use campanile_core::spec::{CronSpec, Exclusion, RRuleSpec, Spec, Window};
-use campanile_core::time::{Span, Timestamp};
-use campanile_core::token::{Access, Scope};
+use campanile_core::machine::command::*;
+use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder, Lease};
+use campanile_core::model::backfill::BackfillPlan;
+use campanile_core::model::definition::*;
+use campanile_core::model::event::{LedgerDigest, SkipReason};
+use campanile_core::model::firing::{FiringId, FiringKind};
+use campanile_core::model::queue::{QueueSettings, Rate};
+use campanile_core::model::token::{Access, Scope};
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::id::*;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::calendar::Calendar;
+use campanile_core::recurrence::cron::{DayMatch, DstGap, DstOverlap};
+use campanile_core::recurrence::spec::{CronSpec, Exclusion, RRuleSpec, Spec, Window};
 
 const T: i64 = 1_798_761_600_000;
 

@@ -2,26 +2,26 @@
 
 use std::sync::Arc;
 
-use campanile_core::attempt::{AttemptReport, AttemptResult, Holder};
-use campanile_core::command::{
+use campanile_core::machine::Machine;
+use campanile_core::machine::command::{
     BeginAttempt, CancelFiring, Command, LeaseFromQueue, LeaseOps, OnTime, Operation, PauseWorker,
     Precondition, PutQueue, PutSchedule, ReleaseRestore, SettleAttempt, Tick, Trigger, UpdateProblems,
     UpdateRoster,
 };
-use campanile_core::definition::{
+use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder};
+use campanile_core::model::definition::{
     Definition, Delivery, Policy, QueueTarget, RetryPolicy, ScheduleName, Target, Webhook,
 };
-use campanile_core::firing::FiringId;
-use campanile_core::format::{FormatVersion, Needs, Since};
-use campanile_core::id::{AttemptNumber, Epoch, LogIndex, NodeId, SessionId};
-use campanile_core::machine::Machine;
-use campanile_core::problem::ClusterProblem;
-use campanile_core::queue::{Namespaces, QueueOrder, QueueSettings, Rate};
-use campanile_core::reply::Reply;
-use campanile_core::roster::{WorkerProfile, function_hash};
-use campanile_core::spec::Spec;
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::queue::{Namespaces, QueueOrder, QueueSettings, Rate};
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::{FormatVersion, Needs, Since};
+use campanile_core::primitives::id::{AttemptNumber, Epoch, LogIndex, NodeId, SessionId};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::spec::Spec;
 use campanile_core::state::outliers::OutlierKey;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::state::problem::ClusterProblem;
+use campanile_core::state::roster::{WorkerProfile, function_hash};
 
 use super::values::{at, plain};
 

@@ -2,25 +2,25 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{
+use campanile_core::machine::command::{
     ChangeTimers, ClaimDeployment, Command, ForgetWorker, LeaseFromQueue, LeaseOps, Operation, PauseSchedule,
     PutMaintenance, PutQueue, PutSchedule, RecordIdentities, SetTimer, StageSchedules, Tick, TimerChange,
     UpdateRoster, WaitingFirings, When,
 };
-use campanile_core::definition::{
+use campanile_core::model::definition::{
     self, CatchUp, Definition, DeliverTo, Policy, QueueTarget, Target, WorkerLabels, WorkerSelection,
 };
-use campanile_core::deployment::DeploymentId;
-use campanile_core::event::{Correction, Event, EventRow};
-use campanile_core::firing::{FiringKind, FiringResult};
-use campanile_core::format::{Needs, Since};
-use campanile_core::id::{AttemptNumber, Epoch, LogIndex, NodeId, Revision, ScheduleUid};
-use campanile_core::identities::RandomId;
-use campanile_core::queue::{Namespaces, QueueSettings};
-use campanile_core::roster::WorkerProfile;
+use campanile_core::model::event::{Correction, Event, EventRow};
+use campanile_core::model::firing::{FiringKind, FiringResult};
+use campanile_core::model::identities::RandomId;
+use campanile_core::model::queue::{Namespaces, QueueSettings};
+use campanile_core::model::timer::TimerLimits;
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::primitives::id::{AttemptNumber, Epoch, LogIndex, NodeId, Revision, ScheduleUid};
+use campanile_core::primitives::time::Span;
+use campanile_core::state::deployment::DeploymentId;
+use campanile_core::state::roster::WorkerProfile;
 use campanile_core::state::staged_sets::StagedPart;
-use campanile_core::time::Span;
-use campanile_core::timer::TimerLimits;
 
 use super::commands::{put, put_queue};
 use super::values::{at, firing, name, plain, report, seen, settings};

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{
+use campanile_core::machine::command::{
     ClaimDeployment, Command, OpenProblem, Operation, PutMaintenance, PutSchedule, RecordPing, RecordRestore,
     ReleaseRestore, RenameTask, Rerun, Trigger, UpdateProblems,
 };
-use campanile_core::definition::{Definition, Policy, ScheduleName};
-use campanile_core::deployment::DeploymentId;
-use campanile_core::event::{Event, EventRow};
-use campanile_core::firing::RunsFor;
-use campanile_core::format::{Needs, Since};
-use campanile_core::id::{Epoch, LogIndex, ScheduleUid};
-use campanile_core::period::Period;
-use campanile_core::problem::{ClusterProblem, Reason};
+use campanile_core::model::definition::{Definition, Policy, ScheduleName};
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::firing::RunsFor;
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::primitives::id::{Epoch, LogIndex, ScheduleUid};
+use campanile_core::recurrence::period::Period;
+use campanile_core::state::deployment::DeploymentId;
+use campanile_core::state::problem::{ClusterProblem, Reason};
 
 use super::values::{UID, at, firing, plain};
 

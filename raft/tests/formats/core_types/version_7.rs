@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
-use campanile_core::attempt::{AttemptReport, AttemptResult};
-use campanile_core::command::{
+use campanile_core::machine::command::{
     ChangeTimers, Command, DismissFailure, ExtendLease, LeaseFromQueue, LeaseOps, Operation, Precondition,
     PutMaintenance, PutSchedule, RecordRestore, ReleaseRestore, Rerun, ScheduleVersion, SetTimer,
     SettleAttempt, TimerChange, Trigger, When,
 };
-use campanile_core::definition::{
+use campanile_core::model::attempt::{AttemptReport, AttemptResult};
+use campanile_core::model::definition::{
     self, Action, Definition, NoticeKind, NotifySettings, Overlap, Policy, ScheduleName, Target, WorkerLabels,
 };
-use campanile_core::firing::FiringId;
-use campanile_core::format::{Needs, Since};
-use campanile_core::id::{AttemptNumber, BackfillId, Epoch, LogIndex, RerunNumber, ScheduleUid};
-use campanile_core::period::Period;
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::timer::TimerLimits;
+use campanile_core::model::trace::TraceContext;
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::primitives::id::{AttemptNumber, BackfillId, Epoch, LogIndex, RerunNumber, ScheduleUid};
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::period::Period;
 use campanile_core::state::recovery_window::BackupAnalysis;
-use campanile_core::time::Span;
-use campanile_core::timer::TimerLimits;
-use campanile_core::trace::TraceContext;
 
 use super::commands::put;
 use super::values::{at, name, plain, report};

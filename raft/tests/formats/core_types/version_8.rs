@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{
+use campanile_core::machine::Machine;
+use campanile_core::machine::command::{
     Command, DismissIncident, IncidentChange, Operation, Precondition, PutMaintenance, UpdateIncidents,
 };
-use campanile_core::definition::{NoticeKind, NotifySettings};
-use campanile_core::event::{Event, EventRow};
-use campanile_core::format::{FormatVersion, Needs, Since};
-use campanile_core::id::{Epoch, LogIndex, ScheduleUid};
-use campanile_core::incident::{
+use campanile_core::model::definition::{NoticeKind, NotifySettings};
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::maintenance::{MaintenanceKind, Selector};
+use campanile_core::model::queue::Namespaces;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::{FormatVersion, Needs, Since};
+use campanile_core::primitives::id::{Epoch, LogIndex, ScheduleUid};
+use campanile_core::primitives::time::Span;
+use campanile_core::state::incident::{
     Cause, ChannelId, IncidentId, Member, MemberStatus, Page, PageStatus, RefusingChannel, Subject,
 };
-use campanile_core::machine::Machine;
-use campanile_core::maintenance::{MaintenanceKind, Selector};
-use campanile_core::notice::ReportedNotice;
-use campanile_core::problem::Reason;
-use campanile_core::queue::Namespaces;
-use campanile_core::reply::Reply;
-use campanile_core::time::Span;
+use campanile_core::state::notice::ReportedNotice;
+use campanile_core::state::problem::Reason;
 
 use super::values::{UID, at, plain};
 

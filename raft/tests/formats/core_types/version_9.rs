@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{
+use campanile_core::machine::Machine;
+use campanile_core::machine::command::{
     Command, IncidentChange, Operation, PauseWorker, Precondition, PutSchedule, RenameSchedule, ResumeWorker,
     UpdateIncidents,
 };
-use campanile_core::definition::{Definition, ScheduleName, Target, Webhook};
-use campanile_core::event::EventRow;
-use campanile_core::format::{FormatVersion, Needs, Since};
-use campanile_core::id::{Epoch, LogIndex, ScheduleUid};
-use campanile_core::incident::{ChannelId, IncidentId, Page, PageStatus};
-use campanile_core::machine::Machine;
+use campanile_core::model::definition::{Definition, ScheduleName, Target, Webhook};
+use campanile_core::model::event::EventRow;
 use campanile_core::model::placement::Alternative;
-use campanile_core::queue::Namespaces;
-use campanile_core::reply::Reply;
-use campanile_core::roster::WorkerProfile;
+use campanile_core::model::queue::Namespaces;
+use campanile_core::model::reply::Reply;
+use campanile_core::primitives::format::{FormatVersion, Needs, Since};
+use campanile_core::primitives::id::{Epoch, LogIndex, ScheduleUid};
+use campanile_core::state::incident::{ChannelId, IncidentId, Page, PageStatus};
+use campanile_core::state::roster::WorkerProfile;
 
 use super::values::{at, decision, definition, name, plain, seen};
 

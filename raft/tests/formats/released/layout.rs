@@ -3,10 +3,10 @@
 //! Names are not stored, so they are not compared. Golden bytes and replayed logs find what positions do not show, such as
 //! two swapped fields of one type.
 
-use campanile_core::command::Command;
-use campanile_core::event::EventRow;
-use campanile_core::reply::Reply;
-use campanile_core::snapshot::MachineSnapshot;
+use campanile_core::machine::command::Command;
+use campanile_core::machine::snapshot::MachineSnapshot;
+use campanile_core::model::event::EventRow;
+use campanile_core::model::reply::Reply;
 
 use super::tracer::Tracer;
 use crate::formats::{RELEASED, data_text};

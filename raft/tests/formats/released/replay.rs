@@ -10,11 +10,11 @@ use std::fs::File;
 use std::io::read_to_string;
 use std::mem::discriminant;
 
-use campanile_core::command::Command;
-use campanile_core::format::FormatVersion;
-use campanile_core::id::LogIndex;
 use campanile_core::machine::Machine;
-use campanile_core::reply::{Rejection, Reply};
+use campanile_core::machine::command::Command;
+use campanile_core::model::reply::{Rejection, Reply};
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::id::LogIndex;
 use campanile_raft::snapshot::{decode_machine, encode_machine};
 use campanile_raft::state_hash::StateHash;
 use campanile_raft::versioned;

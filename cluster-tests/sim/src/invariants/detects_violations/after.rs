@@ -1,10 +1,10 @@
 //! Violations of `after`.
 
-use campanile_core::definition::{After, Policy};
-use campanile_core::event::Event;
-use campanile_core::format::Since;
-use campanile_core::spec::Spec;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::{After, Policy};
+use campanile_core::model::event::Event;
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::spec::Spec;
 
 use super::super::after_starts_once::AfterStartsOnce;
 use super::super::history_builder::{HistoryBuilder, every, name};

@@ -1,11 +1,11 @@
 //! Backups that do not open or differ from the log, and restored clusters that do not continue.
 
-use campanile_core::capacity::Capacities;
-use campanile_core::definition::{Delivery, Policy};
-use campanile_core::event::{Event, EventRow};
-use campanile_core::format::Needs;
-use campanile_core::id::FencingToken;
-use campanile_core::time::Span;
+use campanile_core::model::definition::{Delivery, Policy};
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::id::FencingToken;
+use campanile_core::primitives::time::Span;
+use campanile_core::state::capacity::Capacities;
 
 use super::super::history_builder::{HistoryBuilder, every};
 use super::super::{BACKUPS_OPEN, Bounds, Findings, Restore, check_repeats, check_restore};

@@ -1,10 +1,10 @@
 //! Violations between client calls and the log.
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::cron::timestamp_text;
-use campanile_core::definition::{Policy, ScheduleName};
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::definition::{Policy, ScheduleName};
+use campanile_core::model::reply::Reply;
 use campanile_core::plan::ResumeFrom;
-use campanile_core::reply::Reply;
+use campanile_core::recurrence::cron::timestamp_text;
 use serde_json::{Value, json};
 
 use super::super::history_builder::{HistoryBuilder, every, name, queued};
@@ -169,7 +169,9 @@ fn an_idempotency_key_that_is_applied_twice_is_found() {
     builder.moment = 9_000;
     builder.trigger("n/a", Some("other"));
     let last = builder.entries.last_mut().unwrap();
-    let campanile_core::command::Operation::Trigger(trigger) = &mut last.command.body else { unreachable!() };
+    let campanile_core::machine::command::Operation::Trigger(trigger) = &mut last.command.body else {
+        unreachable!()
+    };
     trigger.request.key.as_mut().unwrap().text = "c:go".into();
     builder.assert_found("an idempotency key acts once", "the key go was answered");
 }

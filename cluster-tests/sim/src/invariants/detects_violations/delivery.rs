@@ -1,12 +1,12 @@
 //! Violations of leases, results and deliveries.
 
-use campanile_core::attempt::{AttemptResult, Holder};
-use campanile_core::command::{Operation, PauseQueue};
-use campanile_core::definition::{Action, Delivery, Policy};
-use campanile_core::event::{AfterAttempt, Event, EventRow};
-use campanile_core::firing::{FiringKind, FiringResult};
-use campanile_core::id::{AttemptNumber, FencingToken, NodeId};
-use campanile_core::time::Span;
+use campanile_core::machine::command::{Operation, PauseQueue};
+use campanile_core::model::attempt::{AttemptResult, Holder};
+use campanile_core::model::definition::{Action, Delivery, Policy};
+use campanile_core::model::event::{AfterAttempt, Event, EventRow};
+use campanile_core::model::firing::{FiringKind, FiringResult};
+use campanile_core::primitives::id::{AttemptNumber, FencingToken, NodeId};
+use campanile_core::primitives::time::Span;
 
 use super::super::history_builder::{HistoryBuilder, every, instant, name, queued, request};
 

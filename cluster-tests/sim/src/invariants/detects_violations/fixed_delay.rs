@@ -1,10 +1,10 @@
 //! A run that does not keep its fixed delay.
 
-use campanile_core::definition::{Definition, Policy};
-use campanile_core::event::Event;
-use campanile_core::format::Needs;
-use campanile_core::spec::Spec;
-use campanile_core::time::Span;
+use campanile_core::model::definition::{Definition, Policy};
+use campanile_core::model::event::Event;
+use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::spec::Spec;
 
 use super::super::history_builder::{HistoryBuilder, every};
 

@@ -1,9 +1,9 @@
 //! A broken schedule that is shown as healthy, a missing alert and a false alarm.
 
 use campanile_api::time::Rfc3339;
-use campanile_core::definition::Policy;
-use campanile_core::event::{AfterAttempt, Event};
-use campanile_core::firing::FiringResult;
+use campanile_core::model::definition::Policy;
+use campanile_core::model::event::{AfterAttempt, Event};
+use campanile_core::model::firing::FiringResult;
 use serde_json::json;
 
 use super::super::history_builder::{HistoryBuilder, every, instant, queued};

@@ -1,11 +1,11 @@
 //! Violations of freezes and of the limits of namespaces.
 
-use campanile_core::command::{Operation, Precondition, PutMaintenance, SetLimits};
-use campanile_core::definition::Policy;
-use campanile_core::event::Event;
-use campanile_core::format::{Needs, Since};
-use campanile_core::maintenance::{MaintenanceKind, Selector};
-use campanile_core::namespace::Limits;
+use campanile_core::machine::command::{Operation, Precondition, PutMaintenance, SetLimits};
+use campanile_core::model::definition::Policy;
+use campanile_core::model::event::Event;
+use campanile_core::model::maintenance::{MaintenanceKind, Selector};
+use campanile_core::model::namespace::Limits;
+use campanile_core::primitives::format::{Needs, Since};
 
 use super::super::history_builder::{HistoryBuilder, every, instant, request};
 

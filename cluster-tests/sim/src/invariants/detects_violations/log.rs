@@ -1,12 +1,12 @@
 //! Violations of the log: its time, epochs, rejections, the resulting state, and the ledgers.
 
-use campanile_core::command::{Operation, Tick};
-use campanile_core::definition::Policy;
-use campanile_core::event::{Event, EventRow};
-use campanile_core::id::{Epoch, LogIndex, NodeId, Term};
 use campanile_core::machine::Machine;
-use campanile_core::reply::{Rejection, Reply};
-use campanile_core::time::Span;
+use campanile_core::machine::command::{Operation, Tick};
+use campanile_core::model::definition::Policy;
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::reply::{Rejection, Reply};
+use campanile_core::primitives::id::{Epoch, LogIndex, NodeId, Term};
+use campanile_core::primitives::time::Span;
 
 use super::super::Findings;
 use super::super::history_builder::{HistoryBuilder, every, instant};

@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::backfill::BackfillPlan;
-use campanile_core::command::{CreateBackfill, Operation, StepBackfill};
-use campanile_core::definition::{CatchUp, CatchUpMode, Delivery, Overlap, Policy};
-use campanile_core::firing::FiringId;
-use campanile_core::id::{RerunNumber, ScheduleUid};
+use campanile_core::machine::command::{CreateBackfill, Operation, StepBackfill};
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::backfill::BackfillPlan;
+use campanile_core::model::definition::{CatchUp, CatchUpMode, Delivery, Overlap, Policy};
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::reply::Reply;
 use campanile_core::plan::{FiringHistory, FiringOverrides, ResumeFrom};
-use campanile_core::reply::Reply;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::{RerunNumber, ScheduleUid};
+use campanile_core::primitives::time::{Span, Timestamp};
 
 use super::super::all;
 use super::super::history_builder::{HistoryBuilder, every, instant, queued, request, wanted};

@@ -1,11 +1,11 @@
 //! Violations by jobs that run elsewhere.
 
-use campanile_core::attempt::{AttemptReport, AttemptResult};
-use campanile_core::command::{Operation, RecordPing};
-use campanile_core::definition::{Action, Definition, Ping, Policy, Target};
-use campanile_core::event::Event;
-use campanile_core::format::{Needs, Since};
-use campanile_core::time::Span;
+use campanile_core::machine::command::{Operation, RecordPing};
+use campanile_core::model::attempt::{AttemptReport, AttemptResult};
+use campanile_core::model::definition::{Action, Definition, Ping, Policy, Target};
+use campanile_core::model::event::Event;
+use campanile_core::primitives::format::{Needs, Since};
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use super::super::history_builder::{HistoryBuilder, every, instant, name, request};

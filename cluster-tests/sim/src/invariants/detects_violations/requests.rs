@@ -1,12 +1,12 @@
 //! Requests that act twice or never, also with a full table of idempotency keys.
 
 use campanile_api::schedule_commands::overrides;
-use campanile_core::capacity::Capacities;
-use campanile_core::command::{Operation, RequestMeta};
-use campanile_core::definition::Policy;
-use campanile_core::format::FormatVersion;
+use campanile_core::machine::command::{Operation, RequestMeta};
+use campanile_core::model::definition::Policy;
 use campanile_core::plan::WriteTarget;
-use campanile_core::time::Span;
+use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::time::Span;
+use campanile_core::state::capacity::Capacities;
 use serde_json::{Value, json};
 
 use super::super::history_builder::{HistoryBuilder, every, request, wanted};

@@ -1,11 +1,11 @@
 //! Violations of the decisions about scheduled times.
 
-use campanile_core::definition::{CatchUp, CatchUpMode, Overlap, Policy};
-use campanile_core::event::{Event, SkipReason};
-use campanile_core::firing::FiringKind;
-use campanile_core::id::{RerunNumber, Revision};
+use campanile_core::model::definition::{CatchUp, CatchUpMode, Overlap, Policy};
+use campanile_core::model::event::{Event, SkipReason};
+use campanile_core::model::firing::FiringKind;
 use campanile_core::plan::ResumeFrom;
-use campanile_core::time::Span;
+use campanile_core::primitives::id::{RerunNumber, Revision};
+use campanile_core::primitives::time::Span;
 
 use super::super::history_builder::{HistoryBuilder, every, instant};
 

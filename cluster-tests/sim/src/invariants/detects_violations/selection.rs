@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::{LeaseFromQueue, Operation, UpdateWorkers};
-use campanile_core::definition::{
+use campanile_core::machine::command::{LeaseFromQueue, Operation, UpdateWorkers};
+use campanile_core::model::definition::{
     Action, Definition, DeliverTo, QueueTarget, Target, WorkerLabels, WorkerSelection,
 };
-use campanile_core::event::Event;
+use campanile_core::model::event::Event;
 
 use super::super::history_builder::{HistoryBuilder, queued};
 

@@ -1,7 +1,7 @@
 //! Commits that stop on slow disks, and reports that are missing when they do.
 
 use campanile_api::time::Rfc3339;
-use campanile_core::definition::Policy;
+use campanile_core::model::definition::Policy;
 use serde_json::json;
 
 use crate::history::{Message, SimMillis};

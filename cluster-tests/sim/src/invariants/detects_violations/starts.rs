@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use campanile_core::attempt::AttemptResult;
-use campanile_core::definition::{Definition, Delivery, Policy};
-use campanile_core::firing::FiringId;
+use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::definition::{Definition, Delivery, Policy};
+use campanile_core::model::firing::FiringId;
 
 use super::super::history_builder::{HistoryBuilder, queued};
 use crate::history::{JobRun, SimMillis};

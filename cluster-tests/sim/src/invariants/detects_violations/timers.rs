@@ -1,10 +1,10 @@
 //! Violations by timers.
 
-use campanile_core::capacity::Capacities;
-use campanile_core::command::{ChangeTimers, LeaseOps, Operation, SetTimer, TimerChange, When};
-use campanile_core::event::Event;
-use campanile_core::format::{FormatVersion, Since};
-use campanile_core::timer::TimerLimits;
+use campanile_core::machine::command::{ChangeTimers, LeaseOps, Operation, SetTimer, TimerChange, When};
+use campanile_core::model::event::Event;
+use campanile_core::model::timer::TimerLimits;
+use campanile_core::primitives::format::{FormatVersion, Since};
+use campanile_core::state::capacity::Capacities;
 
 use super::super::Bounds;
 use super::super::history_builder::{HistoryBuilder, instant, name, queued, request};
@@ -67,7 +67,7 @@ fn a_timer_that_fires_twice_never_or_too_late_is_found() {
 
     let mut late = waiting();
     late.moment = 60_000;
-    late.commit(Operation::Tick(campanile_core::command::Tick::default()));
+    late.commit(Operation::Tick(campanile_core::machine::command::Tick::default()));
     late.assert_found(PROPERTY, "has not fired");
 }
 

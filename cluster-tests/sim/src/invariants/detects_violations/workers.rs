@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use campanile_core::command::Operation;
-use campanile_core::definition::{Definition, Overlap, Policy};
-use campanile_core::format::FormatVersion;
+use campanile_core::machine::command::Operation;
+use campanile_core::model::definition::{Definition, Overlap, Policy};
+use campanile_core::primitives::format::FormatVersion;
 use serde_json::json;
 
 use super::super::Bounds;

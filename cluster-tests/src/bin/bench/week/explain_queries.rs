@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use campanile_core::event::{Event, EventRow, SkipReason};
-use campanile_core::firing::FiringKind;
-use campanile_core::id::ScheduleUid;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::event::{Event, EventRow, SkipReason};
+use campanile_core::model::firing::FiringKind;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_testkit::seed::Rng;
 
 use super::schedules;

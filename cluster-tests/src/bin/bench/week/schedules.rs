@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use campanile_core::definition::{Definition, Overlap, Policy, Target, Webhook};
-use campanile_core::spec::{CronSpec, Exclusion, Spec};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::{Definition, Overlap, Policy, Target, Webhook};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::spec::{CronSpec, Exclusion, Spec};
 use campanile_testkit::values::cron;
 
 const ZONES: [&str; 6] =

@@ -1,8 +1,8 @@
 //! Types that several ledger events share.
 
-use campanile_core::event::LedgerDigest;
-use campanile_core::firing::FiringId;
-use campanile_core::queue::Rate;
+use campanile_core::model::event::LedgerDigest;
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::queue::Rate;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -5,14 +5,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use campanile_core::cron::{DayMatch, DstGap, DstOverlap};
-use campanile_core::definition::{
+use campanile_core::model::definition::{
     Action, AfterCompletion, CatchUp, CatchUpMode, Command, Deadline, DeliverTo, Delivery, Jitter, Overlap,
     Policy, QueueTarget, RetryOn, RetryPolicy, Target, Webhook, WorkerSelection,
 };
-use campanile_core::format::Since;
-use campanile_core::spec::{CronSpec, Exclusion, RRuleSpec, Window};
-use campanile_core::time::Span;
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::cron::{DayMatch, DstGap, DstOverlap};
+use campanile_core::recurrence::spec::{CronSpec, Exclusion, RRuleSpec, Window};
 use proptest::option::of;
 use proptest::prelude::*;
 use proptest::sample::select;

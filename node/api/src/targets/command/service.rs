@@ -8,7 +8,7 @@ pub mod syntax;
 
 use std::fmt;
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 
 use syntax::{Specifiers, check_path, resolve};
 

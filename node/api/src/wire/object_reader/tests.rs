@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::json;
 
 use super::*;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use campanile_core::definition::{ScheduleName, check_payload};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::{ScheduleName, check_payload};
+use campanile_core::primitives::time::{Span, Timestamp};
 use serde_json::Value;
 
 use super::{FromJson, Json, Pointer};

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use campanile_api::command::DEFAULT_QUEUE;
-use campanile_core::text;
+use campanile_core::primitives::text;
 use clap::Args;
 
 use super::worker_options::WorkerOptions;

@@ -7,7 +7,7 @@ use campanile_api::command::{Command, DEFAULT_QUEUE};
 use campanile_api::preset::shortest_interval;
 use campanile_api::spec::Spec;
 use campanile_client::worker::MAX_CONCURRENCY;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 
 use crate::importers::ImportedSchedule;
 use crate::terminal::wrap::wrap;

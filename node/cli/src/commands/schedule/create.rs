@@ -5,8 +5,8 @@ use campanile_api::schedule::Warning;
 use campanile_api::spec::CronFields;
 use campanile_client::draft::NewSchedule;
 use campanile_client::{ApiRequest, Client, Error, Precondition};
-use campanile_core::definition::ScheduleName;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::time::{Span, Timestamp};
 use clap::{ArgGroup, Args};
 use serde_json::Value;
 

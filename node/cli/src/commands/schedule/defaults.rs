@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use campanile_api::preset::{catch_up_window, shortest_interval};
 use campanile_api::spec::Spec;
-use campanile_core::definition::CatchUp;
-use campanile_core::time::Span;
+use campanile_core::model::definition::CatchUp;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use crate::connection::response::{list_in, read_as};

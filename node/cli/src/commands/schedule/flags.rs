@@ -12,8 +12,8 @@ use campanile_api::schedule::Warning;
 use campanile_api::size::ByteSize;
 use campanile_api::spec::Spec;
 use campanile_api::webhook::Webhook;
-use campanile_core::definition::Overlap;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::Overlap;
+use campanile_core::primitives::time::{Span, Timestamp};
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 

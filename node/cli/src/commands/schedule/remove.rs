@@ -2,7 +2,7 @@
 
 use campanile_api::problem::Code;
 use campanile_client::{ApiRequest, Client, Precondition};
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 use clap::{ArgGroup, Args};
 use serde_json::json;
 

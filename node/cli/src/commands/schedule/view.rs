@@ -8,7 +8,7 @@ use campanile_api::schedule::ScheduleStatus;
 use campanile_api::spec::CronFields;
 use campanile_api::target::Target;
 use campanile_api::time::Rfc3339;
-use campanile_core::health::State;
+use campanile_core::query::health::State;
 use serde::Deserialize;
 use serde_json::Value;
 

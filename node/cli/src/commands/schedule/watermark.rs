@@ -2,9 +2,9 @@
 
 use campanile_api::watermark::SetWatermarkResponse;
 use campanile_client::{ApiRequest, Client};
-use campanile_core::cron::timestamp_text;
-use campanile_core::definition::ScheduleName;
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::timestamp_text;
 use clap::Args;
 use serde_json::json;
 

@@ -10,8 +10,8 @@ use campanile_api::payload::Payload;
 use campanile_api::target::Target;
 use campanile_api::time::DurationText;
 use campanile_api::webhook::Webhook;
-use campanile_core::definition::MAX_DEADLINE;
-use campanile_core::time::Span;
+use campanile_core::model::definition::MAX_DEADLINE;
+use campanile_core::primitives::time::Span;
 use serde_json::{Map, Value, json};
 
 use super::{HINT_MACHINE, text_of};

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use campanile_api::action::Action;
-use campanile_core::definition::MAX_ACTIONS;
+use campanile_core::model::definition::MAX_ACTIONS;
 
 use crate::importers::spanned::SpannedValue;
 use crate::importers::{Import, Severity, SourceLocation};

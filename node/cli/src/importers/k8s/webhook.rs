@@ -4,7 +4,7 @@
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::time::DurationText;
 use campanile_api::webhook::Webhook;
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Map, Value, json};
 
 use super::{EACH_ATTEMPT, HINT_RUNNER};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use campanile_core::cron::{known_zone, timestamp_text};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::{known_zone, timestamp_text};
 
 /// The values that a field matches.
 pub(super) type Values = BTreeSet<u32>;

@@ -38,7 +38,7 @@ pub(crate) struct Units {
 ///
 /// A name is a comment at the start or after an empty line, and a section follows it.
 pub(crate) fn split(text: &[u8]) -> Result<Vec<UnitFile>, Unreadable> {
-    let text = campanile_core::text::decode(text);
+    let text = campanile_core::primitives::text::decode(text);
     let lines: Vec<&str> = text.lines().collect();
     let name_at = |index: usize| {
         let is_first = index == 0 || lines[index - 1].trim().is_empty();

@@ -7,8 +7,8 @@ use campanile_api::command::service::{Condition, Service, Step};
 use campanile_api::command::{Command, check_env_file};
 use campanile_api::size::ByteSize;
 use campanile_api::time::DurationText;
-use campanile_core::definition::{MAX_DEADLINE, MIN_MEMORY};
-use campanile_core::time::Span;
+use campanile_core::model::definition::{MAX_DEADLINE, MIN_MEMORY};
+use campanile_core::primitives::time::Span;
 
 use super::Job;
 use super::unit::{NOWHERE, Setting, Unit, list_has};

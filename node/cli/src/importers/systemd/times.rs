@@ -5,9 +5,9 @@
 
 use campanile_api::preset;
 use campanile_api::spec::{CronFields, RuleFields, Spec};
-use campanile_core::cron::{Cron, DstGap, DstOverlap};
-use campanile_core::rrule::{MAX_TIMES, RRuleSpec, Rule};
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::{Cron, DstGap, DstOverlap};
+use campanile_core::recurrence::rrule::{MAX_TIMES, RRuleSpec, Rule};
 
 use super::calendar::{Event, Values, WEEKDAYS, YEARS};
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 
 use campanile_api::command::service::{End, Line, Service, Step};
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use campanile_process::signals::Signals;
 use rustix::fs::{Mode, RawMode};
 use rustix::process::umask;

@@ -1,9 +1,9 @@
 //! Tests the texts of messages.
 #![allow(clippy::unwrap_used)]
-use campanile_core::definition::ScheduleName;
-use campanile_core::format::Since;
-use campanile_core::id::{LogIndex, RerunNumber, ScheduleUid};
-use campanile_core::notice::About;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::format::Since;
+use campanile_core::primitives::id::{LogIndex, RerunNumber, ScheduleUid};
+use campanile_core::state::notice::About;
 use serde_json::json;
 
 use super::*;
@@ -177,8 +177,9 @@ fn each_output_is_an_event_and_those_that_had_no_room_are_counted() {
 
 #[test]
 fn the_url_in_a_message_has_no_credentials() {
-    let webhook =
-        campanile_core::definition::Webhook::new("https://ann:secret@app.example:8443/run?token=secret");
+    let webhook = campanile_core::model::definition::Webhook::new(
+        "https://ann:secret@app.example:8443/run?token=secret",
+    );
     assert_eq!(public_url(&Target::Webhook(Box::new(webhook))).unwrap(), "https://app.example:8443/run");
 }
 

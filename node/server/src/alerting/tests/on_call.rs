@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::format::FormatVersion;
+use campanile_core::primitives::format::FormatVersion;
 
 use super::pager::schedules;
 use super::site::{DAY, Fault, HOUR, MINUTE, Site};

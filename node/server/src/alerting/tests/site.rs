@@ -1,7 +1,7 @@
 //! A cluster with 100 jobs in paused time. It has the leader's real tasks for health, workers and alerts, and plays the
 //! machines and their jobs.
 
-use campanile_core::firing::FiringId;
+use campanile_core::model::firing::FiringId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -10,25 +10,25 @@ use std::time::Duration;
 use campanile_api::incident::Incident;
 use campanile_api::notify::NotifyMessage;
 use campanile_api::time::Rfc3339;
-use campanile_core::attempt::{AttemptReport, AttemptResult};
-use campanile_core::command::{
+use campanile_core::machine::Machine;
+use campanile_core::machine::command::{
     Command, DismissIncident, IncidentChange, LeaderEpoch, LeaseFromQueue, LeaseOps, Operation, Precondition,
     PutMaintenance, RequestMeta, SettleAttempt, UpdateIncidents,
 };
-use campanile_core::definition::{
+use campanile_core::model::attempt::{AttemptReport, AttemptResult};
+use campanile_core::model::definition::{
     self, CatchUp, CatchUpMode, Definition, DeliverTo, NotifySettings, Overlap, Policy, ScheduleName, Target,
     WorkerSelection,
 };
-use campanile_core::format::{FormatVersion, Needs, Since};
-use campanile_core::id::{LogIndex, NodeId, Term};
-use campanile_core::incident::{Cause, IncidentId, Member};
-use campanile_core::machine::Machine;
-use campanile_core::maintenance::{MaintenanceKind, Selector};
+use campanile_core::model::maintenance::{MaintenanceKind, Selector};
+use campanile_core::model::reply::{LeasedFiring, Reply};
 use campanile_core::plan::FiringOverrides;
 use campanile_core::plan::{Planner, PlannerOptions, WriteTarget};
-use campanile_core::reply::{LeasedFiring, Reply};
-use campanile_core::spec::Spec;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::format::{FormatVersion, Needs, Since};
+use campanile_core::primitives::id::{LogIndex, NodeId, Term};
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::spec::Spec;
+use campanile_core::state::incident::{Cause, IncidentId, Member};
 use campanile_raft::runtime::{self, watch};
 use campanile_raft::{ProposeError, versioned};
 use campanile_storage::ledger::{self, Ledger};

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use campanile_api::notify::NotifyEvent;
-use campanile_core::format::FormatVersion;
+use campanile_core::primitives::format::FormatVersion;
 
 use super::pager::schedules;
 use super::site::{DAY, Fault, HOUR, MINUTE, Site};

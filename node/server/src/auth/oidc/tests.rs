@@ -9,7 +9,7 @@ mod sign_in;
 use std::sync::Mutex as SyncMutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use campanile_core::token::Scope;
+use campanile_core::model::token::Scope;
 use jsonwebtoken::{EncodingKey, Header, encode, get_current_timestamp};
 use ring::rand::SystemRandom;
 use ring::signature::{Ed25519KeyPair, KeyPair};

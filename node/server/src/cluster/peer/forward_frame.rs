@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use campanile_core::command::RequestOrigin;
-use campanile_core::token::Access;
+use campanile_core::machine::command::RequestOrigin;
+use campanile_core::model::token::Access;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -177,8 +177,8 @@ pub(crate) fn decode<T: DeserializeOwned>(frame: &Bytes) -> Result<(T, Bytes), F
 
 #[cfg(test)]
 mod tests {
-    use campanile_core::id::NodeId;
-    use campanile_core::token::Scope;
+    use campanile_core::model::token::Scope;
+    use campanile_core::primitives::id::NodeId;
 
     use super::*;
 

@@ -9,9 +9,9 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use campanile_core::command::LeaseOps;
-use campanile_core::format::FormatVersion;
-use campanile_core::reply::LeaseOpsResult;
+use campanile_core::machine::command::LeaseOps;
+use campanile_core::model::reply::LeaseOpsResult;
+use campanile_core::primitives::format::FormatVersion;
 use campanile_raft::versioned;
 use campanile_storage::Kind;
 
@@ -82,11 +82,11 @@ pub(crate) fn decode_response(frame: &[u8]) -> Result<LeaseOpsResult, NotCommitt
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use campanile_core::command::ExtendLease;
-    use campanile_core::firing::FiringId;
-    use campanile_core::id::{AttemptNumber, RerunNumber, ScheduleUid};
-    use campanile_core::reply::LeaseError;
-    use campanile_core::time::{Span, Timestamp};
+    use campanile_core::machine::command::ExtendLease;
+    use campanile_core::model::firing::FiringId;
+    use campanile_core::model::reply::LeaseError;
+    use campanile_core::primitives::id::{AttemptNumber, RerunNumber, ScheduleUid};
+    use campanile_core::primitives::time::{Span, Timestamp};
 
     use super::*;
 

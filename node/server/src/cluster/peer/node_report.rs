@@ -9,7 +9,7 @@
 
 use bytes::Bytes;
 use campanile_api::cluster::ClusterProblem;
-use campanile_core::id::NodeId;
+use campanile_core::primitives::id::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{FrameType, forward_frame, request};

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use campanile_core::id::NodeId;
+use campanile_core::primitives::id::NodeId;
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -1,9 +1,9 @@
 //! Builds the headers of a webhook. Receivers use them to ignore duplicates, keep the order, and find the run.
 
 use campanile_api::sign::{self, SigningKey};
-use campanile_core::cron::timestamp_text;
-use campanile_core::definition::Webhook;
-use campanile_core::secret::SecretText;
+use campanile_core::model::definition::Webhook;
+use campanile_core::model::secret::SecretText;
+use campanile_core::recurrence::cron::timestamp_text;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 

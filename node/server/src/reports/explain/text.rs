@@ -2,12 +2,12 @@
 
 use campanile_api::explain::LatencyStep;
 use campanile_api::firing::{Attempt, Firing, LeaseHolder};
-use campanile_core::cron::{DstEffect, timestamp_text};
-use campanile_core::definition::{CatchUpMode, Definition, ScheduleName, Target};
-use campanile_core::event::SkipReason;
-use campanile_core::hold::{Hold, Times};
-use campanile_core::schedule::ScheduleState;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::{CatchUpMode, Definition, ScheduleName, Target};
+use campanile_core::model::event::SkipReason;
+use campanile_core::model::schedule::ScheduleState;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::query::hold::{Hold, Times};
+use campanile_core::recurrence::cron::{DstEffect, timestamp_text};
 
 use super::{Dst, ExplainContext, OutsideWindow, Verdict};
 use crate::history::occurrence::SkipRecord;

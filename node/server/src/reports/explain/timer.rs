@@ -1,11 +1,11 @@
 //! Explains what became of a timer.
 
-use campanile_core::definition::ScheduleName;
-use campanile_core::hold::{self, Hold, Timers};
 use campanile_core::machine::Machine;
-use campanile_core::schedule::Schedule;
-use campanile_core::time::{Span, Timestamp};
-use campanile_core::timer::MAX_UNFINISHED;
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::model::timer::MAX_UNFINISHED;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::query::hold::{self, Hold, Timers};
 
 use super::unknown_schedule;
 use crate::history::timers::TimerRecord;

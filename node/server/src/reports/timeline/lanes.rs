@@ -6,12 +6,12 @@ use campanile_api::lane::{Lane, LaneMark, Lanes, PausedRange};
 use campanile_api::problem::Problem;
 use campanile_api::schedule::end_state_name;
 use campanile_api::time::Rfc3339;
-use campanile_core::definition::ScheduleName;
-use campanile_core::event::EventRow;
-use campanile_core::firing::{FiringId, FiringKind};
 use campanile_core::machine::Machine;
-use campanile_core::schedule::{Schedule, ScheduleState};
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::event::EventRow;
+use campanile_core::model::firing::{FiringId, FiringKind};
+use campanile_core::model::schedule::{Schedule, ScheduleState};
+use campanile_core::primitives::time::{Span, Timestamp};
 
 use super::{BucketGrid, TimeRangeQuery, UpcomingCounts};
 use crate::history::index_keys::ChangeKind;

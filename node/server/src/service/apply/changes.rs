@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use campanile_api::apply::ApplyParams;
-use campanile_core::command::RequestMeta;
-use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::RequestMeta;
+use campanile_core::model::definition::{Definition, ScheduleName};
+use campanile_core::model::reply::Change;
+use campanile_core::model::schedule::Schedule;
 use campanile_core::plan::BulkWrite;
-use campanile_core::reply::Change;
-use campanile_core::schedule::Schedule;
 
 use super::deployment::change_by;
 use super::rename::Renames;

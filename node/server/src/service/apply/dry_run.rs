@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use campanile_api::apply::{ApplyParams, ApplyResponse, ScheduleDiff};
 use campanile_api::diff::FieldChange;
-use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::machine::Machine;
-use campanile_core::occurrences::SearchBudget;
-use campanile_core::reply::Change;
-use campanile_core::schedule::Schedule;
+use campanile_core::model::definition::{Definition, ScheduleName};
+use campanile_core::model::reply::Change;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::recurrence::occurrences::SearchBudget;
 use serde_json::Value;
 
 use super::ValidSet;

@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use campanile_api::apply::ApplyParams;
 use campanile_api::schedule::Warning;
-use campanile_core::definition::{Definition, MAX_LABELS, ScheduleName};
 use campanile_core::machine::Machine;
+use campanile_core::model::definition::{Definition, MAX_LABELS, ScheduleName};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::model::task::{ENVIRONMENT, OWNER};
+use campanile_core::primitives::time::Timestamp;
 use campanile_core::query::owner::Owner;
-use campanile_core::schedule::Schedule;
-use campanile_core::task::{ENVIRONMENT, OWNER};
-use campanile_core::time::Timestamp;
 
 use crate::service::lint::warning;
 

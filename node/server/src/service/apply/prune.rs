@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use campanile_api::apply::ApplyParams;
 use campanile_api::schedule::Warning;
-use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::machine::Machine;
-use campanile_core::schedule::Schedule;
-use campanile_core::task::{APPLICATION, Work};
-use campanile_core::time::Timestamp;
+use campanile_core::model::definition::{Definition, ScheduleName};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::model::task::{APPLICATION, Work};
+use campanile_core::primitives::time::Timestamp;
 
 use super::deployment;
 use super::ownership::Environment;

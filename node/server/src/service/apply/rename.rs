@@ -9,11 +9,11 @@ use std::sync::Arc;
 use campanile_api::apply::ApplyParams;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::schedule::Warning;
-use campanile_core::definition::{Definition, ScheduleName};
 use campanile_core::machine::Machine;
+use campanile_core::model::definition::{Definition, ScheduleName};
+use campanile_core::model::schedule::Schedule;
+use campanile_core::model::task::{APPLICATION, is_task};
 use campanile_core::query::running_backfill;
-use campanile_core::schedule::Schedule;
-use campanile_core::task::{APPLICATION, is_task};
 
 use super::prune::PruneScope;
 use crate::history::NamespaceFilter;

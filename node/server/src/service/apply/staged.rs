@@ -13,12 +13,12 @@ use std::sync::Arc;
 
 use campanile_api::apply::ApplyParams;
 use campanile_api::problem::{Code, Problem};
-use campanile_core::command::{ApplyStaged, Operation};
-use campanile_core::definition::ScheduleName;
-use campanile_core::id::{LogIndex, ScheduleUid};
 use campanile_core::machine::Machine;
-use campanile_core::reply::{Rejection, Reply};
-use campanile_core::time::Timestamp;
+use campanile_core::machine::command::{ApplyStaged, Operation};
+use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::reply::{Rejection, Reply};
+use campanile_core::primitives::id::{LogIndex, ScheduleUid};
+use campanile_core::primitives::time::Timestamp;
 use campanile_raft::COMMAND_LIMIT;
 
 use super::changes::{Changes, Put, bulk_write};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_api::cluster::Node;
-use campanile_core::id::NodeId;
+use campanile_core::primitives::id::NodeId;
 use campanile_raft::runtime;
 use tokio::time::{Instant, sleep};
 

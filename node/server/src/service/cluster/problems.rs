@@ -5,10 +5,10 @@
 
 use campanile_api::cluster::{ClusterProblem, Node};
 use campanile_api::time::Rfc3339;
-use campanile_core::capacity::SharedFill;
-use campanile_core::id::NodeId;
 use campanile_core::machine::Machine;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::state::capacity::SharedFill;
 use campanile_raft::consistency::ConsistencyReport;
 
 use super::{ClusterSurvey, summary};
@@ -275,7 +275,7 @@ fn millis(offset: i64) -> Span {
 #[cfg(test)]
 mod tests {
     use campanile_api::cluster::UnfitNode;
-    use campanile_core::id::LogIndex;
+    use campanile_core::primitives::id::LogIndex;
 
     use super::*;
 

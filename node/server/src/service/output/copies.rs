@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use campanile_api::lease_id::LeaseId;
 use campanile_api::output::{Output, OutputPart};
-use campanile_core::id::NodeId;
+use campanile_core::primitives::id::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::Outputs;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use campanile_api::problem::Problem;
-use campanile_core::command::{IdempotencyKey, RequestMeta, RequestOrigin};
-use campanile_core::idempotency::SHORT_KEEP;
-use campanile_core::reply::Fingerprint;
-use campanile_core::time::{Span, Timestamp};
+use campanile_core::machine::command::{IdempotencyKey, RequestMeta, RequestOrigin};
+use campanile_core::model::idempotency::SHORT_KEEP;
+use campanile_core::model::reply::Fingerprint;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_raft::runtime;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;

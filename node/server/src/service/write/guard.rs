@@ -9,10 +9,10 @@
 use std::collections::BTreeMap;
 
 use campanile_api::problem::{Code, Problem};
-use campanile_core::command::Operation;
-use campanile_core::definition::{Action, Definition, ScheduleName, Target};
 use campanile_core::machine::Machine;
-use campanile_core::schedule::Schedule;
+use campanile_core::machine::command::Operation;
+use campanile_core::model::definition::{Action, Definition, ScheduleName, Target};
+use campanile_core::model::schedule::Schedule;
 
 use crate::history::NamespaceFilter;
 

@@ -1,7 +1,7 @@
 //! Tests requests for many timers, and the limits of their size.
 
-use campanile_core::time::Span;
-use campanile_core::timer::TimerLimits;
+use campanile_core::model::timer::TimerLimits;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use super::{

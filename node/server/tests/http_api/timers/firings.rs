@@ -1,6 +1,6 @@
 //! Tests the firings of timers: changes of their schedule, overlaps, dead letters, `explain` and `verify`.
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
 use super::{SCHEDULE, TIMERS, cluster, column, delete, items, lease_all, path, set, settle, task, waiting};

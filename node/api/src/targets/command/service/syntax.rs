@@ -1,6 +1,6 @@
 //! The lines, words, specifiers and time spans of systemd's unit files (systemd.syntax(7), systemd.time(7)).
 
-use campanile_core::time::Span;
+use campanile_core::primitives::time::Span;
 
 /// The characters that separate words.
 pub const SPACE: [char; 4] = [' ', '\t', '\n', '\r'];

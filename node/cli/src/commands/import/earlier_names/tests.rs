@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use campanile_core::time::Timestamp;
+use campanile_core::primitives::time::Timestamp;
 use campanile_testkit::seed::Seed;
 
 use super::*;

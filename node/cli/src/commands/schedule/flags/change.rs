@@ -8,7 +8,7 @@ use campanile_api::policy::{CatchUpFields, RetryFields, RetryOnCodes};
 use campanile_api::preset;
 use campanile_api::time::DurationText;
 use campanile_api::time::Rfc3339;
-use campanile_core::definition::{CatchUp, RetryOn, RetryPolicy};
+use campanile_core::model::definition::{CatchUp, RetryOn, RetryPolicy};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 

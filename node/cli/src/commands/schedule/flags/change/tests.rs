@@ -8,7 +8,7 @@ use campanile_api::definition::ScheduleDefinition;
 use campanile_api::merge_patch::merge;
 use campanile_api::parse_definition;
 use campanile_api::payload::JsonBody;
-use campanile_core::definition::ScheduleName;
+use campanile_core::model::definition::ScheduleName;
 use campanile_testkit::seed::Seed;
 use clap::{Args, Command, FromArgMatches};
 use serde_json::{Value, json};
