@@ -266,9 +266,7 @@ fn lost_its_only_worker(step: &CommittedEntry<'_>, id: FiringId) -> bool {
         update.removed.contains(worker)
             && !step.before.roster().workers().contains_key(&(update.queue.clone(), worker.clone()))
     };
-    step.before.format_level().0 >= 7
-        && firing.lease().is_none()
-        && firing.worker.as_deref().is_some_and(has_left)
+    firing.lease().is_none() && firing.worker.as_deref().is_some_and(has_left)
 }
 
 /// Returns whether the entry ended a pause of a schedule.

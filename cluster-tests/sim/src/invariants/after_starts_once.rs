@@ -9,17 +9,13 @@ use campanile_core::model::event::{AfterAttempt, Event};
 use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
 use campanile_core::model::follow_up::FollowUpAction;
 use campanile_core::model::schedule::Schedule;
-use campanile_core::primitives::format::{FormatVersion, Since};
+use campanile_core::primitives::format::Since;
 use campanile_core::primitives::id::ScheduleUid;
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::recurrence::spec::Spec;
 
 use super::{Findings, Invariant, is_for_further_worker};
 use crate::history::{CommittedEntry, FinalState};
-
-/// The first format version that remembers the start of a chain for a late report. Earlier ones count such a report for
-/// the time of the firing's direct cause.
-const CHAIN_KEPT_SINCE: FormatVersion = FormatVersion(6);
 
 #[derive(Debug, Default)]
 pub(super) struct AfterStartsOnce {
@@ -29,8 +25,6 @@ pub(super) struct AfterStartsOnce {
     notifications: BTreeSet<FiringId>,
     /// The time that decides the period of a firing, where that differs from its scheduled time.
     times: BTreeMap<FiringId, Timestamp>,
-    /// The time that decides the period of a late report, for firings that ended before [`CHAIN_KEPT_SINCE`].
-    late_times: BTreeMap<FiringId, Timestamp>,
     /// The firings that run on one of several workers.
     assigned: BTreeSet<FiringId>,
 }
@@ -83,14 +77,8 @@ impl Invariant for AfterStartsOnce {
             match &row.event {
                 Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } => {
                     self.ended(step, *firing, *state);
-                    if step.before.format_level() < CHAIN_KEPT_SINCE
-                        && let Some(cause) = step.before.firing(*firing).and_then(|it| it.kind.cause())
-                    {
-                        self.late_times.insert(*firing, cause.scheduled_at);
-                    }
                 }
                 Event::ReportedLate { firing, correction: Since(Some(correction)), .. } => {
-                    self.times.extend(self.late_times.remove_entry(firing));
                     self.ended(step, *firing, correction.to);
                 }
                 Event::WorkerAssigned { firing, .. } => _ = self.assigned.insert(*firing),

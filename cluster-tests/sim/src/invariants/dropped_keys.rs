@@ -1,28 +1,18 @@
 //! Works out which idempotency keys a full table may have dropped. Only their requests may act a second time.
 //!
-//! The table drops the key that expires first. Keys that a node generates, and those of leases, are not in it. Format
-//! versions 4 and 5 keep them there too, and so can repeat a forwarded write.
+//! The table drops the key that expires first. Keys that a node generates, and those of leases, are not in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::machine::command::{IdempotencyKey, Operation, RequestMeta};
 use campanile_core::model::reply::Reply;
-use campanile_core::primitives::format::FormatVersion;
-use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::primitives::time::Timestamp;
 
 use super::is_admitted;
 use crate::history::CommittedEntry;
 
 /// How the keys of clients begin in the log, so that they never match keys that nodes generate.
 pub(super) const CLIENT_PREFIX: &str = "c:";
-/// The first format version that never drops a key of a node or a lease.
-const SEPARATE_TABLE_SINCE: FormatVersion = FormatVersion(6);
-
-/// For this long after an upgrade, a node may still assume the earlier format version, and keep the key of a lease as
-/// long as that of a client.
-const UPGRADE_KNOWN_WITHIN: Span = Span::from_secs(30);
-/// How long the key of a client is remembered.
-const CLIENT_KEY_KEPT: Span = Span::from_secs(86_400);
 
 /// A reply that the state machine must remember.
 pub(super) struct KeyedReply<'a> {
@@ -74,8 +64,6 @@ pub(super) struct DroppedKeys {
     held: BTreeSet<(Timestamp, Box<str>)>,
     ends: BTreeMap<Box<str>, Timestamp>,
     dropped: BTreeSet<Box<str>>,
-    /// When the cluster reached [`SEPARATE_TABLE_SINCE`].
-    upgraded_at: Option<Timestamp>,
 }
 
 impl DroppedKeys {
@@ -91,15 +79,11 @@ impl DroppedKeys {
             let is_own = is_lease || !key.text.starts_with(CLIENT_PREFIX);
             let is_held =
                 self.ends.get(&key.text).is_some_and(|end| *end > now) && !self.may_have_dropped(&key.text);
-            let has_separate_table = |since| key.keep < CLIENT_KEY_KEPT || since + UPGRADE_KNOWN_WITHIN < now;
-            if is_held || (is_own && self.upgraded_at.is_some_and(has_separate_table)) {
+            if is_held || is_own {
                 continue;
             }
             self.ends.insert(key.text.clone(), now + key.keep);
             self.held.insert((now + key.keep, key.text.clone()));
-        }
-        if step.after.format_level() >= SEPARATE_TABLE_SINCE {
-            self.upgraded_at.get_or_insert(now);
         }
         while self.held.len() > step.before.capacities().replies
             && let Some((end, text)) = self.held.pop_first()

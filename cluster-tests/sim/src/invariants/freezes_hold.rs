@@ -23,7 +23,7 @@ use crate::history::CommittedEntry;
 /// and starts nothing.
 #[derive(Debug, Default)]
 pub(super) struct FreezesHold {
-    /// The elapsed parts of the freezes that were removed or replaced. From format version 7 on, they still skip times.
+    /// The elapsed parts of the freezes that were removed or replaced. They still skip times.
     removed: Vec<Maintenance>,
 }
 
@@ -63,7 +63,6 @@ impl Invariant for FreezesHold {
                 }
                 (_, Event::MaintenancePut { window, .. } | Event::MaintenanceDeleted { window, .. }) => {
                     let old = step.before.windows().get(window.kind, &window.name);
-                    let old = old.filter(|_| step.before.format_level().0 >= 7);
                     self.removed.extend(
                         old.map(|old| Maintenance { until: old.until.min(row.at), ..(**old).clone() }),
                     );

@@ -56,7 +56,7 @@ impl Invariant for ProblemsAreReported {
         let (moment, time) = self.checked_at;
         let is_soon =
             step.seen < moment + 1_000 || time.is_some_and(|time| now.since(time).as_millis() < 1_000);
-        if is_soon || !self.work.has_health {
+        if is_soon {
             return;
         }
         self.checked_at = (step.seen, Some(now));

@@ -44,12 +44,7 @@ impl Invariant for QueueLimits {
 
 impl QueueLimits {
     fn follow_edits(&mut self, step: &CommittedEntry<'_>) {
-        // Until format 10, a new rate starts with a full token bucket.
-        self.rates.retain(|name, _| {
-            let [before, after] =
-                [step.before, step.after].map(|machine| machine.queue(name).and_then(|it| it.settings.rate));
-            after.is_some() && (has_format_10(step) || before == after)
-        });
+        self.rates.retain(|name, _| step.after.queue(name).is_some_and(|it| it.settings.rate.is_some()));
         for (name, queue) in step.after.queues() {
             let Some(rate) = queue.settings.rate else { continue };
             let limit =
@@ -60,7 +55,7 @@ impl QueueLimits {
 
     fn follow_reports(&mut self, step: &CommittedEntry<'_>) {
         let Operation::LeaseOps(batch) = &step.command.body else { return };
-        if !has_format_10(step) || step.rows.is_empty() {
+        if step.rows.is_empty() {
             return;
         }
         for item in &batch.settles {
@@ -87,10 +82,6 @@ impl QueueLimits {
         }
         self.rates.get_mut(firing.definition.target.limiting_queue()?)?.start(now.as_millis()).err()
     }
-}
-
-fn has_format_10(step: &CommittedEntry<'_>) -> bool {
-    step.before.format_level().0 >= 10
 }
 
 fn host_of(step: &CommittedEntry<'_>, firing: &Firing) -> Option<(Arc<str>, HostKey)> {
@@ -126,13 +117,10 @@ fn queue_violation(step: &CommittedEntry<'_>, firing: &Firing, name: &Arc<str>) 
     }
     let key = firing.definition.concurrency_key.as_ref()?;
     let of_key = step.after.due().keyed(key).filter_map(|id| step.after.firing(id));
-    let counts = |it: &Firing| has_format_10(step) || it.definition.target.queue().is_some();
     let leased = of_key
-        .filter(|it| {
-            counts(it) && it.lease().is_some() && it.definition.target.limiting_queue() == Some(name)
-        })
+        .filter(|it| it.lease().is_some() && it.definition.target.limiting_queue() == Some(name))
         .count();
     let max = settings.max_in_flight_per_key as usize;
-    (leased > max && counts(firing))
+    (leased > max)
         .then(|| format!("is one of {leased} leased of {name} with the key {key}, at most {max} may be"))
 }

@@ -105,8 +105,7 @@ impl SettleFencing {
 /// must have been the last one of a worker.
 fn reported(step: &CommittedEntry<'_>, firing: FiringId, attempt: AttemptNumber) -> Option<String> {
     let lease = step.before.firing(firing).and_then(|it| it.lease()).map(|lease| lease.attempt);
-    let is_late = step.before.format_level().0 >= 5
-        && step.before.firing(firing).is_some_and(|it| it.has_lost(attempt));
+    let is_late = step.before.firing(firing).is_some_and(|it| it.has_lost(attempt));
     if lease != Some(attempt) && !is_late {
         return Some(format!("{firing:?} was settled by attempt {attempt}, and {lease:?} ran"));
     }

@@ -1,5 +1,5 @@
 //! A firing is not run again after a success that was accepted, or that nothing disputed: its attempt was the last one
-//! when the cluster answered, and had no other result. Format version 4 accepts a result only with a lease.
+//! when the cluster answered, and had no other result.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +16,11 @@ pub(super) struct SuccessIsFinal {
     retries: BTreeMap<(FiringId, u32), SimMillis>,
     /// The attempts that a report has ended.
     reported: BTreeSet<(FiringId, u32)>,
-    /// From when on late results count.
-    counts_from: Option<SimMillis>,
 }
 
 impl SuccessIsFinal {
     pub(super) fn new(bounds: Bounds) -> Self {
-        Self { bounds, retries: BTreeMap::new(), reported: BTreeSet::new(), counts_from: None }
+        Self { bounds, retries: BTreeMap::new(), reported: BTreeSet::new() }
     }
 }
 
@@ -32,9 +30,6 @@ impl Invariant for SuccessIsFinal {
     }
 
     fn step(&mut self, step: &CommittedEntry<'_>, _: &mut Findings) {
-        if step.after.format_level().0 >= 5 {
-            self.counts_from.get_or_insert(step.seen);
-        }
         for row in step.rows {
             match &row.event {
                 Event::AttemptStarted { firing, lease } if lease.attempt.0 > 1 => {
@@ -54,8 +49,7 @@ impl Invariant for SuccessIsFinal {
             let Some(began) = self.retries.get(&(firing, attempt + 1)) else { continue };
             for settle in held.settles.iter().filter(|settle| settle.outcome == "succeeded") {
                 let is_undisputed = *began > settle.ended_at + self.bounds.watch.as_millis()
-                    && !self.reported.contains(&(firing, attempt))
-                    && self.counts_from.is_some_and(|from| from < settle.sent_at);
+                    && !self.reported.contains(&(firing, attempt));
                 let answer = match &settle.response {
                     CallResult::Ok(..) => "accepted",
                     CallResult::Fail(_, code) if code == "lease_lost" && is_undisputed => "dropped",

@@ -17,8 +17,6 @@ use campanile_core::primitives::time::{Span, Timestamp};
 #[derive(Debug, Default)]
 pub(super) struct UndoneWork {
     pub(super) jobs: BTreeMap<ScheduleUid, Job>,
-    /// Whether the format version has health.
-    pub(super) has_health: bool,
     /// Each version of each window, until it ends as planned.
     windows: Vec<Arc<Maintenance>>,
     /// Queues that have had limits or a pause.
@@ -45,7 +43,6 @@ pub(super) struct Job {
 impl UndoneWork {
     pub(super) fn read(&mut self, row: &EventRow) {
         match &row.event {
-            Event::FormatVersionSet { level, .. } => self.has_health = level.0 >= 6,
             Event::MaintenancePut { window, .. } => self.windows.push(window.clone()),
             Event::QueuePut { name, .. } | Event::QueuePaused { name, .. } => {
                 _ = self.managed.insert(name.clone())
@@ -69,10 +66,7 @@ impl UndoneWork {
                     Job { name, definition, has_failed: false, lost, longest, unfinished, assigned, free },
                 );
             }
-            event => event
-                .uid()
-                .and_then(|uid| self.jobs.get_mut(&uid))
-                .map_or((), |job| job.read(row, self.has_health)),
+            event => event.uid().and_then(|uid| self.jobs.get_mut(&uid)).map_or((), |job| job.read(row)),
         }
     }
 
@@ -110,7 +104,7 @@ impl UndoneWork {
 }
 
 impl Job {
-    fn read(&mut self, EventRow { at, event }: &EventRow, has_health: bool) {
+    fn read(&mut self, EventRow { at, event }: &EventRow) {
         match event {
             Event::Fired { kind: FiringKind::Notification(_), .. } => {}
             Event::Fired { firing, kind, .. } => {
@@ -134,8 +128,6 @@ impl Job {
                 self.end(*firing, *state, *at)
             }
             Event::Cancelled { firing, .. } => {
-                // In format version 5, a cancellation clears the failures of machines that have left.
-                self.has_failed &= has_health;
                 self.end(*firing, FiringResult::Cancelled, *at);
             }
             Event::ReportedLate { correction, .. } if correction.0.is_some() => {
@@ -154,7 +146,7 @@ impl Job {
                     | SkipReason::NamespaceLimit(_)
                     | SkipReason::TooLate,
                 ..
-            } if has_health => self.lost.push(*at),
+            } => self.lost.push(*at),
             _ => {}
         }
     }

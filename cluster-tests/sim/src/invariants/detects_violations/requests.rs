@@ -67,15 +67,11 @@ fn the_key_of_a_client_may_act_again_only_after_the_table_was_full() {
 }
 
 #[test]
-fn the_key_of_a_node_may_act_again_only_in_a_full_table_of_an_old_format() {
+fn the_key_of_a_node_never_acts_again() {
     let first = node_request("go");
     let newest = doubled(FormatVersion::NEWEST, &first, 5);
     newest.assert_found(EFFECT_ONCE, "the request mark-1");
     newest.assert_found(KEY_ONCE, "the key i:go was answered");
-    for version in [FormatVersion(4), FormatVersion(5)] {
-        doubled(version, &first, 1).assert_found(EFFECT_ONCE, "the request mark-1");
-        doubled(version, &first, 2).assert_clean();
-    }
 }
 
 #[test]
