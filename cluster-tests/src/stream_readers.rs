@@ -2,10 +2,11 @@
 //!
 //! They parse the protocol themselves and do not remove duplicates.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use reqwest::{Method, Response};
 use serde_json::Value;
 use tokio::task::JoinHandle;
@@ -74,7 +75,7 @@ impl Reader {
 
     /// Returns responses that were neither a stream nor a temporary error.
     pub fn refusals(&self) -> Vec<String> {
-        self.shared.refusals.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.shared.refusals.lock().clone()
     }
 }
 
@@ -86,7 +87,7 @@ impl Drop for Reader {
 
 impl Shared {
     fn rows(&self) -> MutexGuard<'_, Vec<Value>> {
-        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rows.lock()
     }
 
     fn last(&self) -> Option<String> {
@@ -94,7 +95,7 @@ impl Shared {
     }
 
     fn refuse(&self, why: String) {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).push(why);
+        self.refusals.lock().push(why);
     }
 }
 

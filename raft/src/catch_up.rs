@@ -3,10 +3,10 @@
 //! The lag in entries does not show that: an empty node of a small cluster is only a few entries behind. So this module
 //! records when the leader reported each commit index. The state is as new as the last report whose index is applied.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use campanile_core::primitives::id::LogIndex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// How far this node has caught up with its leader.
@@ -47,12 +47,12 @@ impl CatchUp {
 
     /// Returns the snapshot that this node waits for.
     pub(crate) fn snapshot(&self) -> Option<AwaitedSnapshot> {
-        self.lock().snapshot.clone()
+        self.0.lock().snapshot.clone()
     }
 
     /// Records that a snapshot begins to arrive. A repetition after a refusal is not logged.
     pub(crate) fn begin_snapshot(&self) {
-        self.lock().snapshot.get_or_insert_with(|| {
+        self.0.lock().snapshot.get_or_insert_with(|| {
             tracing::info!("receiving a snapshot from the leader");
             AwaitedSnapshot::Arriving
         });
@@ -60,14 +60,14 @@ impl CatchUp {
 
     /// Records that the connection broke during a snapshot. That is not a refusal: the leader resumes the transfer.
     pub(crate) fn interrupt_snapshot(&self, why: &str) {
-        self.lock().snapshot = None;
+        self.0.lock().snapshot = None;
         tracing::warn!(why, "the transfer of a snapshot was interrupted");
     }
 
     /// Records the result of a snapshot. Logs a reason for a refusal only if it differs from the last one.
     pub(crate) fn end_snapshot(&self, refusal: Option<&str>) {
         let now = refusal.map(|why| AwaitedSnapshot::Refused(why.to_owned()));
-        let before = std::mem::replace(&mut self.lock().snapshot, now.clone());
+        let before = std::mem::replace(&mut self.0.lock().snapshot, now.clone());
         match refusal {
             None => tracing::info!("received a snapshot from the leader"),
             Some(why) if before != now => tracing::error!(why, "refused a snapshot from the leader"),
@@ -76,16 +76,12 @@ impl CatchUp {
     }
 
     fn at(&self, applied: LogIndex) -> MutexGuard<'_, Progress> {
-        let mut progress = self.lock();
+        let mut progress = self.0.lock();
         let Progress { reached, oldest, newest, .. } = &mut *progress;
         for report in [oldest, newest] {
             *reached = (*reached).max(report.take_if(|(index, _)| *index <= applied).map(|(_, at)| at));
         }
         progress
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Progress> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -17,7 +17,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use campanile_core::primitives::id::{LogIndex, NodeId};
@@ -27,6 +27,7 @@ use futures_util::future::{BoxFuture, join_all};
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
+use parking_lot::Mutex;
 
 use crate::fatal::Fatal;
 use crate::ledger_check::{LedgerCheckError, LedgerChecker};
@@ -139,7 +140,7 @@ impl ConsistencyChecker {
 
     /// Returns the result of the comparisons so far.
     pub(crate) fn report(&self) -> ConsistencyReport {
-        self.lock().clone()
+        self.report.lock().clone()
     }
 
     pub(crate) fn summary(&self) -> ReplicaSummary {
@@ -163,7 +164,11 @@ impl ConsistencyChecker {
         });
         for (other, mismatch) in self.report().ledger_mismatches {
             if !mismatch.is_own_confirmed && self.ask_majority(mismatch.index.0, members).await {
-                self.lock().ledger_mismatches.entry(other).and_modify(|known| known.is_own_confirmed = true);
+                self.report
+                    .lock()
+                    .ledger_mismatches
+                    .entry(other)
+                    .and_modify(|known| known.is_own_confirmed = true);
             }
         }
         self.report()
@@ -190,7 +195,7 @@ impl ConsistencyChecker {
         self.compare_states(other, &own.states, &theirs.states);
         let index = own.applied.min(theirs.applied);
         let is_equal = self.ledgers.digests_match(member, index).await?;
-        let known = self.lock().ledger_mismatches.get(&other).map(|known| known.index.0);
+        let known = self.report.lock().ledger_mismatches.get(&other).map(|known| known.index.0);
         match known {
             Some(known) if is_equal && known <= index => {
                 tracing::info!(node = other.0, "the ledgers of this node and another agree again");
@@ -215,8 +220,11 @@ impl ConsistencyChecker {
             return;
         };
         let is_equal = theirs.contains(newest);
-        let before =
-            self.lock().states.insert(other, StateComparison { index: LogIndex(newest.index), is_equal });
+        let before = self
+            .report
+            .lock()
+            .states
+            .insert(other, StateComparison { index: LogIndex(newest.index), is_equal });
         if !is_equal && before.is_none_or(|before| before.is_equal) {
             tracing::warn!(
                 node = other.0,
@@ -228,7 +236,7 @@ impl ConsistencyChecker {
 
     /// Changes the report, and stores its mismatches if they have changed.
     fn update(&self, change: impl FnOnce(&mut ConsistencyReport)) {
-        let mut report = self.lock();
+        let mut report = self.report.lock();
         let before = report.ledger_mismatches.clone();
         change(&mut report);
         if report.ledger_mismatches != before
@@ -236,10 +244,6 @@ impl ConsistencyChecker {
         {
             tracing::warn!(%error, "cannot record which ledgers differ, so a restart has to compare them again");
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ConsistencyReport> {
-        self.report.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,7 +4,8 @@
 //! monotonic clock: a change of the wall clock cannot create or hide such a period. The state machine decides which
 //! ones count as outages.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -31,13 +32,13 @@ impl LeaderContact {
         if self.view.machine().current_leader().term != term {
             return;
         }
-        let mut last_contact = self.last_contact.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_contact = self.last_contact.lock();
         *last_contact = (*last_contact).max(Some(at));
     }
 
     /// Returns the time since the last contact. `None` if there was none since this node started.
     pub fn elapsed(&self) -> Option<Duration> {
-        self.last_contact.lock().unwrap_or_else(PoisonError::into_inner).map(|at| at.elapsed())
+        self.last_contact.lock().map(|at| at.elapsed())
     }
 
     /// Returns when the cluster lost its last leader, for an entry with the timestamp `at`. `None` before the first
@@ -106,14 +107,10 @@ mod tests {
     fn only_contact_with_a_leader_that_committed_an_epoch_counts() {
         let leader_contact = LeaderContact::new(Arc::new(AppliedState::new(machine(3, 50_000))));
         leader_contact.record(Term(4), Instant::now());
-        assert_eq!(
-            *leader_contact.last_contact.lock().unwrap(),
-            None,
-            "it was elected but committed no epoch"
-        );
+        assert_eq!(*leader_contact.last_contact.lock(), None, "it was elected but committed no epoch");
         let now = Instant::now();
         leader_contact.record(Term(3), now);
         leader_contact.record(Term(3), now.checked_sub(Duration::from_secs(9)).unwrap());
-        assert_eq!(*leader_contact.last_contact.lock().unwrap(), Some(now), "it never goes back");
+        assert_eq!(*leader_contact.last_contact.lock(), Some(now), "it never goes back");
     }
 }

@@ -11,7 +11,7 @@
 use std::future::Future;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,6 +27,7 @@ use openraft::ReadPolicy;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendError;
 use openraft::type_config::alias::SnapshotOf;
+use parking_lot::RwLock;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::Instant;
 
@@ -80,14 +81,14 @@ pub struct PeerService {
     /// Held while the data directory is marked. A leader reports lost entries on each of its links.
     marking: Mutex<()>,
     /// The time of the last accepted append from a leader. For health only: openraft uses its own clock.
-    last_leader_contact: std::sync::Mutex<Option<Instant>>,
+    last_leader_contact: parking_lot::Mutex<Option<Instant>>,
     pub(crate) catch_up: CatchUp,
     /// The last sample of this node.
     pub(crate) progress: watch::Sender<Progress>,
     max_format: FormatVersion,
     certificates: Option<Arc<CertificateStore>>,
     /// When a request from a non-member was last logged.
-    warned_at: std::sync::Mutex<Option<Instant>>,
+    warned_at: parking_lot::Mutex<Option<Instant>>,
 }
 
 /// The parts that exist once openraft runs.
@@ -137,12 +138,12 @@ impl PeerService {
             forward: RwLock::default(),
             installing: Arc::default(),
             marking: Mutex::default(),
-            last_leader_contact: std::sync::Mutex::default(),
+            last_leader_contact: parking_lot::Mutex::default(),
             catch_up: CatchUp::default(),
             progress: watch::Sender::new(Progress::default()),
             max_format: FormatVersion::NEWEST,
             certificates: None,
-            warned_at: std::sync::Mutex::default(),
+            warned_at: parking_lot::Mutex::default(),
         }
     }
 
@@ -160,7 +161,7 @@ impl PeerService {
 
     /// Returns the time since the last contact with a leader.
     pub fn time_since_leader(&self) -> Option<Duration> {
-        let last_contact = *self.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_contact = *self.last_leader_contact.lock();
         last_contact.map(|at| at.elapsed())
     }
 
@@ -178,7 +179,7 @@ impl PeerService {
 
     /// Sets the handler of forwarded requests. `None` rejects them.
     pub fn set_forward_handler(&self, handler: Option<ForwardHandler>) {
-        *self.forward.write().unwrap_or_else(PoisonError::into_inner) = handler;
+        *self.forward.write() = handler;
     }
 
     pub async fn handle(&self, request: Request<Body>) -> FullResponse {
@@ -276,7 +277,7 @@ impl PeerService {
     }
 
     async fn forwarded(&self, body: Bytes) -> Result<Bytes, RpcError> {
-        let handler = self.forward.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let handler = self.forward.read().clone();
         let handler = handler.ok_or_else(RpcError::not_yet)?;
         Ok(handler(body).await)
     }
@@ -303,7 +304,7 @@ impl PeerService {
         let response = call_raft(services.raft.append_entries(request)).await?;
         // A rejected append came from a deposed leader.
         if !matches!(response, Err(AppendError::HigherVote(_))) {
-            *self.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner) = Some(received);
+            *self.last_leader_contact.lock() = Some(received);
             services.leader_contact.record(term, received);
             if let Some(commit) = commit {
                 self.catch_up.record_commit(LogIndex(commit.index), received, services.view.applied());
@@ -442,7 +443,7 @@ impl PeerService {
             Ok(from) if is_copy(from) => "it has a copy of the data of this node".to_owned(),
             _ => return,
         };
-        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned_at = self.warned_at.lock();
         if warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
             *warned_at = Some(Instant::now());
             tracing::error!(address = address(), why, "a node that is not a member contacts this one");

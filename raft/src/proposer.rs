@@ -8,7 +8,7 @@
 //! rejects it if the leadership has changed, and the state machine checks its epoch again. Nothing is retried here: an
 //! unknown outcome is reported as unknown.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::machine::Machine;
@@ -27,6 +27,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use openraft::type_config::alias::OneshotReceiverOf;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -293,7 +294,7 @@ impl Proposer {
         timestamp: impl FnOnce(Timestamp) -> Timestamp,
         plan: impl FnOnce(Timestamp, &Machine) -> Option<Operation>,
     ) -> Result<Option<PendingProposal>, ProposeError> {
-        let mut last_timestamp = self.last_timestamp.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_timestamp = self.last_timestamp.lock();
         let machine = self.context.view.machine();
         let at = timestamp(machine.clock()).max(*last_timestamp).max(machine.clock());
         let Some(body) = plan(at, &machine) else { return Ok(None) };

@@ -8,13 +8,13 @@
 
 use std::collections::VecDeque;
 use std::io::{BufWriter, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use campanile_core::machine::Machine;
 use campanile_core::machine::snapshot::MachineSnapshot;
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_storage::CodecError;
 use crc32c::Crc32cWriter;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::{runtime, snapshot, versioned};
@@ -74,16 +74,16 @@ impl StateHasher {
         let period_of = |at: Timestamp| at.as_millis().unsigned_abs() / (self.period.as_millis() * factor);
         let has_new_leader = machine.epoch().0 == machine.applied().0;
         if has_new_leader || period_of(before) != period_of(machine.clock()) {
-            self.lock().pending = Some(machine.clone());
+            self.hashes.lock().pending = Some(machine.clone());
         }
     }
 
     /// Hashes the state that was kept last, if there is one, on a blocking thread.
     pub(crate) async fn hash_pending(&self) {
-        let Some(machine) = self.lock().pending.take() else { return };
+        let Some(machine) = self.hashes.lock().pending.take() else { return };
         // A state that cannot be encoded has no hash. Its next snapshot reports that.
         if let Ok(Ok(hash)) = runtime::blocking(move || StateHash::compute(&machine)).await {
-            let recent = &mut self.lock().recent;
+            let recent = &mut self.hashes.lock().recent;
             recent.push_front(hash);
             recent.truncate(KEPT);
         }
@@ -91,10 +91,6 @@ impl StateHasher {
 
     /// Returns the last few hashes, the newest first.
     pub(crate) fn recent(&self) -> Vec<StateHash> {
-        self.lock().recent.iter().copied().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashQueue> {
-        self.hashes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.hashes.lock().recent.iter().copied().collect()
     }
 }

@@ -6,9 +6,10 @@
 //! The entries of one append share their timestamps, so the cost does not grow with the number of entries.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The number of appends that are remembered.
@@ -48,7 +49,7 @@ struct Batch {
 impl StepTimes {
     /// Records that the entries from `first` to `last` are given to the log. A follower does not know `proposed_at`.
     pub(crate) fn begin(&self, first: u64, last: u64, proposed_at: Option<Instant>) {
-        let (now, mut batches) = (Some(Instant::now()), self.lock());
+        let (now, mut batches) = (Some(Instant::now()), self.0.lock());
         // A new leader has replaced these entries.
         while batches.pop_back_if(|batch| batch.last_index >= first).is_some() {}
         if batches.len() == BATCHES {
@@ -60,7 +61,7 @@ impl StepTimes {
 
     /// Records that all entries up to `index` have reached a stage.
     pub(crate) fn reach(&self, stage: Stage, index: u64) {
-        let (now, mut batches) = (Some(Instant::now()), self.lock());
+        let (now, mut batches) = (Some(Instant::now()), self.0.lock());
         let reached = batches.iter_mut().rev().skip_while(|batch| batch.last_index > index);
         let times = reached.map(|batch| &mut batch.times[stage as usize]);
         times.take_while(|time| time.is_none()).for_each(|time| *time = now);
@@ -68,7 +69,7 @@ impl StepTimes {
 
     /// Returns the steps of the entries that have passed all of them.
     pub(crate) fn steps(&self) -> Vec<Step> {
-        let mut batches = self.lock().clone();
+        let mut batches = self.0.lock().clone();
         batches.retain(|batch| batch.times.iter().all(Option::is_some));
         let step = |(at, name): (usize, _)| {
             // A step can end before the previous one: a quorum can commit an entry before this disk has synced it.
@@ -79,10 +80,6 @@ impl StepTimes {
             Step { name, median: percentile(&times, 50), p99: percentile(&times, 99) }
         };
         NAMES.into_iter().enumerate().map(step).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Batch>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,10 +5,11 @@
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use campanile_core::primitives::time::{Span, Timestamp};
+use parking_lot::Mutex;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -94,7 +95,7 @@ impl CertificateStore {
     /// twice in a row, because the first failure can be a certificate whose new key is not written yet. The old
     /// certificate stays in use.
     pub fn reload(&self) -> Result<bool, String> {
-        let mut has_failed = self.has_failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut has_failed = self.has_failed.lock();
         let read = Pem::read(&self.files).and_then(|pem| {
             let is_known = pem == self.current.borrow().pem;
             if is_known {

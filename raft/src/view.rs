@@ -3,10 +3,11 @@
 //! Only [`crate::state_machine`] publishes here. A reader takes a whole machine and may keep it. The signal carries
 //! only an index, so a reader that misses one loses nothing.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use campanile_core::machine::Machine;
 use campanile_core::primitives::id::LogIndex;
+use parking_lot::RwLock;
 
 use crate::runtime::watch;
 
@@ -25,7 +26,7 @@ impl AppliedState {
 
     /// Returns the machine. Holds the lock only to copy a pointer.
     pub fn machine(&self) -> Arc<Machine> {
-        Arc::clone(&self.machine.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.machine.read())
     }
 
     pub fn applied(&self) -> LogIndex {
@@ -49,8 +50,7 @@ impl AppliedState {
     pub(crate) fn publish(&self, machine: Machine) {
         let applied = machine.applied();
         let machine = Arc::new(machine);
-        let old =
-            std::mem::replace(&mut *self.machine.write().unwrap_or_else(PoisonError::into_inner), machine);
+        let old = std::mem::replace(&mut *self.machine.write(), machine);
         self.applied.send_replace(applied);
         // Freeing it can take milliseconds after a large tick, so the lock must not be held.
         drop(old);

@@ -1,9 +1,10 @@
 //! Measures how long the writes to the log take, from when the disk could start with one until it is durable.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_storage::log::OnDurable;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Clones share the measurements.
@@ -21,7 +22,7 @@ struct Writes {
 impl WriteTimer {
     /// Starts to measure a write, which ends when the returned callback is called.
     pub(crate) fn measure(&self, done: OnDurable) -> OnDurable {
-        let mut writes = self.lock();
+        let mut writes = self.0.lock();
         writes.pending += 1;
         writes.since.get_or_insert_with(Instant::now);
         let timer = self.clone();
@@ -35,27 +36,23 @@ impl WriteTimer {
     /// process was `paused` meanwhile.
     pub(crate) fn take_longest(&self, paused: Duration) -> Duration {
         let now = Instant::now();
-        let mut writes = self.lock();
+        let mut writes = self.0.lock();
         writes.since = writes.since.map(|since| now.min(since + paused));
         let finished = std::mem::take(&mut writes.longest).saturating_sub(paused);
         writes.since.map_or(finished, |since| finished.max(now - since))
     }
 
     pub(crate) fn is_pending(&self) -> bool {
-        self.lock().pending > 0
+        self.0.lock().pending > 0
     }
 
     fn finish(&self) {
         let now = Instant::now();
-        let mut writes = self.lock();
+        let mut writes = self.0.lock();
         let took = writes.since.map_or(Duration::ZERO, |since| now - since);
         writes.longest = writes.longest.max(took);
         writes.pending -= 1;
         writes.since = (writes.pending > 0).then_some(now);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Writes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

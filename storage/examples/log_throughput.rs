@@ -10,7 +10,6 @@ use std::{
     error::Error,
     path::Path,
     sync::{
-        Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
         mpsc,
     },
@@ -20,6 +19,7 @@ use std::{
 
 use bytes::Bytes;
 use campanile_storage::log::{Limits, Log, LogStore, MemoryDisk, MemoryLog, SledLog};
+use parking_lot::Mutex;
 
 const ENTRY_BYTES: usize = 200;
 const RUN: Duration = Duration::from_secs(4);
@@ -66,7 +66,7 @@ fn measure(name: &str, store: Box<dyn LogStore>, appenders: usize) -> Result<(),
 fn append_one(log: &Log, next: &Mutex<u64>) {
     let (tell, told) = mpsc::sync_channel(1);
     {
-        let mut next = next.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = next.lock();
         let entry = (*next, Bytes::from(vec![7; ENTRY_BYTES]));
         *next += 1;
         log.append(vec![entry], Box::new(move |result| tell.send(result).expect("it is waited for")))

@@ -12,7 +12,7 @@ mod rig;
 use std::{
     io::{self, Write},
     path::Path,
-    sync::{Mutex, PoisonError, mpsc},
+    sync::mpsc,
     thread,
     time::{Duration, Instant},
 };
@@ -24,6 +24,7 @@ use campanile_storage::{
 use campanile_testkit::seed::{Seed, env_number, mix};
 use child::{MAX_IN_FLIGHT, Running, Sync};
 use history::History;
+use parking_lot::Mutex;
 use rig::{Cache, Shelf, SmallDisk};
 
 /// Allows one power-cut test at a time. In parallel, they would only slow each other down.
@@ -119,7 +120,7 @@ fn the_power_cut_test_detects_a_missing_fdatasync() {
 #[test]
 #[ignore = "needs root"]
 fn a_full_disk_stops_the_log_and_loses_nothing_acknowledged() {
-    let _one = RIG.lock().unwrap_or_else(PoisonError::into_inner);
+    let _one = RIG.lock();
     if let Some(why) = rig::missing() {
         return print_line(&format!("NOT TESTED: a full disk ({why})"));
     }
@@ -149,7 +150,7 @@ fn a_full_disk_stops_the_log_and_loses_nothing_acknowledged() {
 /// Cuts the power `cuts` times, then up to `until_lost` times until data is lost. Returns the losses, or nothing if
 /// this machine cannot simulate power cuts.
 fn power_cuts(sync: Sync, cuts: u64, until_lost: u64) -> Option<Vec<String>> {
-    let _one = RIG.lock().unwrap_or_else(PoisonError::into_inner);
+    let _one = RIG.lock();
     if let Some(why) = rig::missing() {
         print_line(&format!("NOT TESTED: power cuts ({why})"));
         return None;

@@ -2,11 +2,12 @@
 //!
 //! Every call is recorded in the [`History`]: when it was sent, and what its client knows of the result.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Request;
 use campanile_testkit::seed::Rng;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
 use super::backup::OpenedBackup;
@@ -209,7 +210,7 @@ impl ApiNetwork {
 
     /// Returns the delays of request and response, and whether the response is lost.
     fn delays(&self) -> (Duration, Duration, bool) {
-        let mut rng = self.rng.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rng = self.rng.lock();
         let mut way = || rng.between(Duration::from_micros(300), Duration::from_millis(3));
         let (there, back) = (way(), way());
         (there, back, rng.below(100) < 2)
@@ -217,7 +218,7 @@ impl ApiNetwork {
 
     /// Returns the history so far.
     pub(super) fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock()
     }
 }
 

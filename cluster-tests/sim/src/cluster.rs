@@ -1,8 +1,9 @@
 //! The machines of a cluster with their network, their clients' network and their receivers. No process runs yet.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use campanile_testkit::seed::Seed;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::api_network::ApiNetwork;

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use campanile_raft::runtime::{self, watch};
@@ -17,6 +17,7 @@ use campanile_storage::log::{
 };
 use campanile_testkit::files::copy_directory;
 use campanile_testkit::seed::Rng;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::trace::Trace;
@@ -224,7 +225,7 @@ impl Disk {
         writer.set_waker(Box::new(move || waker.notify_one()));
         let shared = Arc::new(Mutex::new(SharedWriter { writer, written: None }));
         self.lock().writer = Arc::downgrade(&shared);
-        let lock = || shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || shared.lock();
         loop {
             while lock().writer.has_work() {
                 let written = lock().writer.write();
@@ -241,7 +242,7 @@ impl Disk {
 
     /// Syncs the batch that was written, if there is one. Returns whether there was.
     fn finish_batch(&self, shared: &Mutex<SharedWriter>) -> bool {
-        let SharedWriter { writer, written } = &mut *shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let SharedWriter { writer, written } = &mut *shared.lock();
         let has_batch = written.is_some();
         if has_batch {
             self.0.trace.note("sync", &[self.0.number], || format!("disk {}", self.0.number));
@@ -261,7 +262,7 @@ impl Disk {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.inner.lock()
     }
 }
 

@@ -1,13 +1,14 @@
 //! Injects faults and ends them.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Request;
 use campanile_core::primitives::format::FormatVersion;
 use campanile_core::primitives::id::{LogIndex, NodeId};
 use campanile_testkit::seed::Rng;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::disk::DiskBehavior;
@@ -46,7 +47,7 @@ impl Nemesis {
             return;
         }
         self.trace.note("fault", &[sim_node.number() as u64, fault.lasts], || format!("{fault}"));
-        *self.happened.lock().unwrap_or_else(PoisonError::into_inner).entry(fault.kind).or_default() += 1;
+        *self.happened.lock().entry(fault.kind).or_default() += 1;
         let lasts = Duration::from_millis(fault.lasts);
         match fault.kind {
             FaultKind::Kill => {
@@ -140,7 +141,7 @@ impl Nemesis {
     }
 
     fn roll(&self, bound: u64) -> u64 {
-        self.rng.lock().unwrap_or_else(PoisonError::into_inner).below(bound)
+        self.rng.lock().below(bound)
     }
 
     async fn restart(&self, sim_node: &SimNode, lasts: Duration) {
@@ -401,7 +402,7 @@ impl Nemesis {
         if sim_node.number() >= self.founders || lasts < 2 * FORMS_WITHIN {
             return;
         }
-        let rng = self.rng.lock().unwrap_or_else(PoisonError::into_inner).fork();
+        let rng = self.rng.lock().fork();
         let (earlier, _folder) = SimNode::twins(&self.sim_nodes[..self.founders], rng);
         earlier.iter().for_each(SimNode::start);
         sleep(FORMS_WITHIN).await;

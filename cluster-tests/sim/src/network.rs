@@ -8,7 +8,7 @@
 //! a ping would fail (2 s). A node without a running process refuses connections immediately.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use campanile_raft::transport::{KEEP_ALIVE, Purpose, path};
 use campanile_server::cluster::peer::forward_frame;
 use campanile_testkit::seed::Rng;
 use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -162,7 +163,7 @@ impl SimNetwork {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -7,7 +7,7 @@
 //!
 //! A node can also be started with an old copy of its disk, or with the disk of another cluster.
 
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use campanile_core::plan;
@@ -31,6 +31,7 @@ use campanile_server::run::services::{self, NodeDependencies, NodeServices};
 use campanile_server::service::restore::RestoreService;
 use campanile_storage::ledger::{MaintenanceMode, Options as LedgerOptions};
 use campanile_testkit::seed::Rng;
+use parking_lot::{Mutex, MutexGuard};
 use tempfile::TempDir;
 use tokio::sync::Notify;
 
@@ -212,7 +213,7 @@ impl SimNode {
         if state.process.is_some() || state.given_up {
             return;
         }
-        let seed = self.rng().next_u64();
+        let seed = self.0.rng.lock().next_u64();
         let process = SimProcess::seeded(seed).with_poll_slowdown(self.0.environment.settings.poll_slowdown);
         state.starts += 1;
         state.process = Some(process.clone());
@@ -413,12 +414,8 @@ impl SimNode {
         }
     }
 
-    fn rng(&self) -> MutexGuard<'_, Rng> {
-        self.0.rng.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn state(&self) -> MutexGuard<'_, NodeState> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 
     /// Returns the notifier and the cipher for a new process, which the product builds from its configuration file.
@@ -428,7 +425,7 @@ impl SimNode {
     fn configured(&self) -> (Option<Arc<Notifier>>, SecretCipher) {
         let (environment, mut config) = (&self.0.environment, CONFIG.clone());
         if environment.settings.has_secret_keys {
-            let order = self.rng().pick(&[[1, 2], [2, 1]]);
+            let order = self.0.rng.lock().pick(&[[1, 2], [2, 1]]);
             config.secrets.keys = order.map(|byte| EncryptionKey::from([byte; 32])).to_vec();
         }
         let notifier = environment.messages.clone().map(|post_json| {

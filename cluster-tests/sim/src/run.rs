@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Request;
@@ -22,6 +22,7 @@ use campanile_core::primitives::time::Timestamp;
 use campanile_raft::REMOVED;
 use campanile_server::history::read_row;
 use campanile_testkit::seed::Seed;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
@@ -363,7 +364,7 @@ impl SimRun {
     }
 
     fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock()
     }
 
     /// Records periods in which no node can have a majority.
@@ -404,7 +405,7 @@ impl SimRun {
                 let Some(response) = running.port.send(request).await else { return };
                 let status: Value = serde_json::from_slice(&response.body).unwrap_or_default();
                 let report = (asked, time.moment(), status["committing"] == true);
-                history.lock().unwrap_or_else(PoisonError::into_inner).status_reports.push(report);
+                history.lock().status_reports.push(report);
             });
         }
     }
@@ -614,7 +615,7 @@ impl SimRun {
         if !self.checker.found.is_clean() {
             self.trace.mark();
         }
-        let faults = self.nemesis.happened.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let faults = self.nemesis.happened.lock().clone();
         let mut reached = super::coverage::reached(&rows, &history, self.checker.branches());
         reached.extend(self.trace.reached());
         // Each term has at most one leader, and a leader always writes an entry.

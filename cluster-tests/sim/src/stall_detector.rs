@@ -3,8 +3,10 @@
 //! Such a run cannot be stopped from outside, so the detector prints its seed and ends the program.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// The active runs, and when each started.
 type Running = Mutex<BTreeMap<u64, Instant>>;
@@ -28,8 +30,8 @@ impl StallDetector {
         Begun { detector: self, seed }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Instant>> {
+        self.0.lock()
     }
 }
 
@@ -50,7 +52,7 @@ impl Drop for Begun<'_> {
 fn watch(running: &Weak<Running>, timeout: Duration) {
     while let Some(running) = running.upgrade() {
         let late = |(seed, since): (&u64, &Instant)| (since.elapsed() > timeout).then_some(*seed);
-        let found = running.lock().unwrap_or_else(PoisonError::into_inner).iter().find_map(late);
+        let found = running.lock().iter().find_map(late);
         drop(running);
         if let Some(seed) = found {
             eprintln!(

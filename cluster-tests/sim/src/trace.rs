@@ -4,8 +4,9 @@
 //! recorded only on request.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// Number of lines that are kept, which is enough for five simulated minutes.
@@ -97,8 +98,8 @@ impl Trace {
         self.lock().lines.iter().cloned().collect()
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.0.lock()
     }
 }
 

@@ -3,7 +3,7 @@
 //! The URL decides the behavior: `http://receiver-3.example/flaky`. Every request that a node sends is recorded in the
 //! history, with its result.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use campanile_server::dispatch::transport::{
 use campanile_testkit::seed::Rng;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 
 use super::history::{History, Message, WebhookRequest};
 use super::trace::{Trace, digest};
@@ -64,7 +65,7 @@ impl Receivers {
     }
 
     fn reaction(&self, path: &str) -> Reaction {
-        let mut rng = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rng = self.inner.lock();
         let soon = rng.between(Duration::from_millis(1), Duration::from_millis(40));
         let later = rng.between(Duration::from_millis(200), Duration::from_secs(4));
         match (path, rng.below(100)) {
@@ -85,7 +86,7 @@ impl Receivers {
     fn begin(&self, request: &OutgoingRequest) -> usize {
         let text = |name: &str| request.headers.get(name).and_then(|value| value.to_str().ok());
         let number = |name: &str| text(name).and_then(|text| text.parse().ok());
-        let mut history = self.history();
+        let mut history = self.history.lock();
         let firing = text("campanile-firing").and_then(|text| text.parse().ok());
         history.sends.push(WebhookRequest {
             node: number("campanile-node").unwrap_or_default(),
@@ -106,10 +107,6 @@ impl Receivers {
         position
     }
 
-    fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn serve(self, request: OutgoingRequest) -> Result<WebhookResponse, TransportError> {
         let position = self.begin(&request);
         let record = |history: &mut History, arrived, answered| {
@@ -128,10 +125,10 @@ impl Receivers {
     ) -> Result<(u16, Option<String>, String), String> {
         self.trace.note("message", &[digest(body)], || format!("{url}: {}", String::from_utf8_lossy(body)));
         let body = serde_json::from_slice(body).expect("a message is JSON");
-        let position = self.history().messages.len();
+        let position = self.history.lock().messages.len();
         let message =
             Message { url: url.to_owned(), body, sent: self.trace.moment(), arrived: None, answered: None };
-        self.history().messages.push(message);
+        self.history.lock().messages.push(message);
         let record = |history: &mut History, arrived, answered| {
             let message = &mut history.messages[position];
             (message.arrived, message.answered) = (Some(arrived), answered);
@@ -155,11 +152,11 @@ impl Receivers {
         }
         tokio::time::sleep(Duration::from_micros(500)).await;
         let arrived = self.trace.moment();
-        record(&mut self.history(), arrived, None);
+        record(&mut self.history.lock(), arrived, None);
         match reaction {
             Reaction::Respond(status, after) if after < timeout => {
                 tokio::time::sleep(after).await;
-                record(&mut self.history(), arrived, Some(status));
+                record(&mut self.history.lock(), arrived, Some(status));
                 Ok((status, (status == 429).then(|| "2".to_owned())))
             }
             Reaction::Break(after) => {

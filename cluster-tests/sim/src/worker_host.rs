@@ -7,7 +7,6 @@
 use std::future::pending;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::http::{Method, Request, Response};
@@ -15,6 +14,7 @@ use campanile_client::runtime::SimulatedHost;
 use campanile_testkit::seed::Rng;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::api_network::{ApiCall, ApiNetwork, Exchange};
@@ -122,7 +122,7 @@ impl WorkerHost {
         if self.api_network.moment() >= self.faulty_until {
             return LinkFault::None;
         }
-        let mut rng = self.rng.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rng = self.rng.lock();
         let delay = rng.between(Duration::from_millis(100), Duration::from_secs(12));
         match rng.below(100) {
             0..2 => LinkFault::ResponseDelayed(delay),

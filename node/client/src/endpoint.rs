@@ -5,8 +5,9 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use reqwest::Url;
 use reqwest::header::HeaderValue;
 
@@ -127,7 +128,7 @@ impl Token {
     }
 
     pub(super) fn header(&self) -> HeaderValue {
-        self.lock().clone()
+        self.header.lock().clone()
     }
 
     /// Returns the text of the token.
@@ -156,13 +157,9 @@ impl Token {
             None => self.file().and_then(|file| Self::from_file(file).ok()),
         };
         if let Some(newer) = newer {
-            *self.lock() = newer.header();
+            *self.header.lock() = newer.header();
         }
-        Ok(*self.lock() != *rejected)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HeaderValue> {
-        self.header.lock().unwrap_or_else(PoisonError::into_inner)
+        Ok(*self.header.lock() != *rejected)
     }
 }
 

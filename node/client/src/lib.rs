@@ -38,8 +38,8 @@ mod watched;
 pub mod worker;
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 pub use endpoint::{Endpoint, NewToken, Token, TokenSource};
@@ -54,6 +54,7 @@ pub use tls::ClientTls;
 pub use transport::ApiResponse;
 
 use campanile_api::ledger::hex;
+use parking_lot::Mutex;
 use route::Route;
 use runtime::{SimulatedHost, now, random_bytes};
 use tls::Pems;
@@ -107,16 +108,16 @@ impl EndpointState {
     }
 
     fn route(&self) -> Route {
-        self.route.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.route.lock().clone()
     }
 
     fn set_route(&self, route: Route) {
-        *self.route.lock().unwrap_or_else(PoisonError::into_inner) = route;
+        *self.route.lock() = route;
     }
 
     /// Moves to the next address of the name, unless another request has already left the route that has `failed`.
     fn leave(&self, failed: &Route) {
-        let mut route = self.route.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut route = self.route.lock();
         if route.is_same(failed)
             && let Some(next) = failed.alternatives().next()
         {

@@ -2,8 +2,9 @@
 //! that a simulation is repeatable.
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// Clones share the value.
@@ -16,12 +17,12 @@ impl<T> Watched<T> {
     }
 
     pub(crate) fn read<R>(&self, read: impl FnOnce(&T) -> R) -> R {
-        read(&self.lock())
+        read(&self.0.0.lock())
     }
 
     /// Changes the value, and wakes the tasks that wait.
     pub(crate) fn update<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
-        let result = change(&mut self.lock());
+        let result = change(&mut self.0.0.lock());
         self.0.1.notify_waiters();
         result
     }
@@ -37,15 +38,11 @@ impl<T> Watched<T> {
             changed.await;
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, T> {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl<T: Copy> Watched<T> {
     pub(crate) fn get(&self) -> T {
-        *self.lock()
+        *self.0.0.lock()
     }
 }
 

@@ -11,7 +11,7 @@ pub mod oidc;
 pub mod secret_cipher;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
@@ -22,6 +22,7 @@ use campanile_core::machine::Machine;
 use campanile_core::model::token::{Access, MAX_TOKENS, TokenHash};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
@@ -218,7 +219,7 @@ impl RateLimiter {
     fn admits(&self, user: &str) -> bool {
         let Some(cost) = self.cost else { return true };
         let now = Instant::now();
-        let mut users = self.used_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut users = self.used_until.lock();
         let until = users.get(user).map_or(now, |until| now.max(*until)) + cost;
         if until > now + BURST {
             return false;
@@ -309,6 +310,6 @@ mod tests {
             assert!(limiter.admits(&user.to_string()));
             tokio::time::advance(Duration::from_millis(1)).await;
         }
-        assert!(limiter.used_until.lock().expect("no panic").len() <= MAX_TOKENS);
+        assert!(limiter.used_until.lock().len() <= MAX_TOKENS);
     }
 }

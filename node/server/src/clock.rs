@@ -8,11 +8,12 @@ mod leap;
 pub mod skew;
 mod test_offset;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use campanile_core::primitives::time::{Span, Timestamp};
 use leap::LeapFilter;
+use parking_lot::Mutex;
 use rustix::time::clock_gettime;
 use test_offset::FileOffset;
 
@@ -134,7 +135,7 @@ impl Clock {
 impl Filtered {
     /// Reads both clocks, then calls `action` with the filter, the filtered time and the monotonic time.
     fn read<T>(&self, action: impl FnOnce(&mut LeapFilter, i64, i64) -> T) -> T {
-        let mut filter = self.filter.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut filter = self.filter.lock();
         // Read the monotonic clock first. A pause between the two reads then looks like a jump ahead, and not like a
         // step back.
         let monotonic = self.wall.monotonic(self.started_at);

@@ -7,10 +7,11 @@ use std::cell::RefCell;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::task::{AbortHandle, JoinHandle};
@@ -40,7 +41,7 @@ struct Inner {
 
 impl std::fmt::Debug for SimProcess {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.debug_struct("SimProcess").field("tasks", &self.lock().tasks.len()).finish_non_exhaustive()
+        out.debug_struct("SimProcess").field("tasks", &self.0.lock().tasks.len()).finish_non_exhaustive()
     }
 }
 
@@ -64,12 +65,12 @@ impl SimProcess {
     /// which would otherwise spend most of their time polling.
     #[must_use]
     pub fn with_poll_slowdown(self, times: u32) -> Self {
-        self.lock().poll_slowdown = times;
+        self.0.lock().poll_slowdown = times;
         self
     }
 
     pub(super) fn poll_slowdown(&self) -> u32 {
-        self.lock().poll_slowdown
+        self.0.lock().poll_slowdown
     }
 
     /// Returns the process whose task is polled on this thread.
@@ -106,7 +107,7 @@ impl SimProcess {
 
     /// Aborts every task of this process. Tasks that are spawned later are aborted as well.
     pub fn kill(&self) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         inner.dead = true;
         let tasks = std::mem::take(&mut inner.tasks);
         drop(inner);
@@ -115,18 +116,18 @@ impl SimProcess {
 
     /// Stops polling all tasks, like a stopped process or a suspended machine. Time continues.
     pub fn freeze(&self) {
-        self.lock().frozen.get_or_insert_default();
+        self.0.lock().frozen.get_or_insert_default();
     }
 
     /// Resumes after `freeze`.
     pub fn thaw(&self) {
-        let waiting = self.lock().frozen.take();
+        let waiting = self.0.lock().frozen.take();
         waiting.into_iter().flatten().for_each(Waker::wake);
     }
 
     /// Returns true if the process is frozen. `waker` is then woken when it resumes.
     fn is_frozen(&self, waker: &Waker) -> bool {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         inner.frozen.as_mut().is_some_and(|waiting| {
             waiting.push(waker.clone());
             true
@@ -135,11 +136,11 @@ impl SimProcess {
 
     /// Returns the message of the first panic of a task, if any. A panic is always a bug.
     pub fn panicked(&self) -> Option<String> {
-        self.lock().panic.clone()
+        self.0.lock().panic.clone()
     }
 
     pub(super) fn keep(&self, task: AbortHandle) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         if inner.dead {
             return task.abort();
         }
@@ -151,19 +152,15 @@ impl SimProcess {
     }
 
     pub(super) fn with_random<T>(&self, take: impl FnOnce(&mut StdRng) -> T) -> T {
-        take(&mut self.lock().random)
+        take(&mut self.0.lock().random)
     }
 
     fn note_panic(&self, why: &(dyn std::any::Any + Send)) {
-        self.lock().panic.get_or_insert_with(|| panic_text(why));
+        self.0.lock().panic.get_or_insert_with(|| panic_text(why));
     }
 
     fn enter(&self) -> CurrentGuard {
         CurrentGuard(CURRENT.replace(Some(self.clone())))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,11 +3,12 @@
 
 use std::ops::Deref;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use openraft::async_runtime::watch as traits;
 use openraft::{OptionalSend, OptionalSync};
+use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
 
 /// Sends values. Clones send to the same receivers.
@@ -48,7 +49,7 @@ pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
 
 impl<T> Shared<T> {
     fn read(&self) -> Ref<'_, T> {
-        Ref(self.value.read().unwrap_or_else(PoisonError::into_inner))
+        Ref(self.value.read())
     }
 
     fn version(&self) -> u64 {
@@ -95,7 +96,7 @@ impl<T> Sender<T> {
 
     /// Changes the value in place. Notifies receivers only if `modify` returns true.
     pub fn send_if_modified(&self, modify: impl FnOnce(&mut T) -> bool) -> bool {
-        let mut value = self.0.value.write().unwrap_or_else(PoisonError::into_inner);
+        let mut value = self.0.value.write();
         if !modify(&mut value) {
             return false;
         }
@@ -261,8 +262,8 @@ impl<T: OptionalSend + OptionalSync> traits::WatchReceiver<FifoWatch, T> for Rec
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use parking_lot::Mutex;
     use std::cell::RefCell;
-    use std::sync::Mutex;
 
     use super::*;
 
@@ -297,13 +298,13 @@ mod tests {
             let (mut receiver, order) = (receiver.clone(), Arc::clone(&order));
             tasks.spawn(async move {
                 receiver.changed().await.unwrap();
-                order.lock().unwrap().push(waiter);
+                order.lock().push(waiter);
             });
         }
         tokio::task::yield_now().await;
         sender.send(1).unwrap();
         tasks.join_all().await;
-        assert_eq!(*order.lock().unwrap(), (0..40).collect::<Vec<_>>());
+        assert_eq!(*order.lock(), (0..40).collect::<Vec<_>>());
     }
 
     #[tokio::test]

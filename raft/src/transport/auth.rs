@@ -6,12 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use campanile_core::model::identities::RandomId;
 use campanile_core::primitives::id::NodeId;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use hyper::{StatusCode, http};
+use parking_lot::Mutex;
 
 use crate::view::AppliedState;
 
@@ -119,7 +120,7 @@ impl PeerAuth {
 
     /// Returns the address of the last member that sent a request for another id to this node.
     pub fn misdirected_by(&self) -> Option<String> {
-        self.misdirected_by.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.misdirected_by.lock().clone()
     }
 
     /// Sets the id of this node, which never changes afterwards.
@@ -167,7 +168,7 @@ impl PeerAuth {
         self.ids.check(headers, from, address)?;
         if to != ANY_NODE && to != self.node() {
             if let Some(address) = address {
-                *self.misdirected_by.lock().unwrap_or_else(PoisonError::into_inner) = Some(address.into());
+                *self.misdirected_by.lock() = Some(address.into());
             }
             return Err(AuthError::OtherNode);
         }
@@ -218,7 +219,7 @@ impl KnownIds {
     /// Returns the clusters that this empty node has heard of, each with the addresses that have named it.
     pub fn heard(&self) -> BTreeMap<RandomId, BTreeSet<String>> {
         let mut clusters = BTreeMap::<_, BTreeSet<_>>::new();
-        for (address, cluster) in self.heard.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for (address, cluster) in self.heard.lock().iter() {
             clusters.entry(*cluster).or_default().insert(address.clone());
         }
         clusters
@@ -267,7 +268,7 @@ impl KnownIds {
     }
 
     fn hear(&self, address: &str, cluster: Option<RandomId>) {
-        let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.heard.lock();
         heard.remove(address);
         if let Some(cluster) = cluster.filter(|_| heard.len() < MAX_HEARD) {
             heard.insert(address.to_owned(), cluster);

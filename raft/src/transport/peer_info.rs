@@ -6,13 +6,14 @@
 //! differs from every earlier reading.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use campanile_core::model::identities::RandomId;
 use campanile_core::primitives::format::FormatVersion;
 use campanile_core::primitives::id::NodeId;
 use campanile_core::primitives::time::{Span, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::WINDOW;
@@ -58,8 +59,8 @@ impl PeerClock {
     /// Returns the time on the peer's clock at `moment`, assuming that the clock was not changed since.
     pub fn at(&self, moment: Instant) -> Timestamp {
         match moment.checked_duration_since(self.read_at) {
-            Some(since) => self.showed + span(since),
-            None => self.showed - span(self.read_at - moment),
+            Some(since) => self.showed + Span::from(since),
+            None => self.showed - Span::from(self.read_at - moment),
         }
     }
 
@@ -190,7 +191,7 @@ impl Peers {
     }
 
     fn lock(&self) -> MutexGuard<'_, Reports> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -331,13 +332,12 @@ impl Transfer {
 
     /// Records that about `total` bytes will be sent.
     pub(crate) fn begin(&self, total: u64) {
-        *self.counts.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(Counts { sent: 0, total, window_full: None });
+        *self.counts.lock() = Some(Counts { sent: 0, total, window_full: None });
     }
 
     /// Counts bytes that were handed to the connection.
     pub(crate) fn count(&self, bytes: usize) {
-        if let Some(counts) = &mut *self.counts.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(counts) = &mut *self.counts.lock() {
             counts.sent += bytes as u64;
             if counts.sent > u64::from(WINDOW) {
                 counts.window_full.get_or_insert((Instant::now(), counts.sent));
@@ -347,17 +347,12 @@ impl Transfer {
 
     /// Returns the progress, or `None` before the receiver has answered the offer.
     pub(crate) fn progress(&self) -> Option<TransferProgress> {
-        let Counts { sent, total, window_full } =
-            (*self.counts.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let Counts { sent, total, window_full } = (*self.counts.lock())?;
         let rate = window_full.filter(|(_, before)| sent > *before).and_then(|(since, before)| {
             ((sent - before) * 1_000).checked_div(u64::try_from(since.elapsed().as_millis()).ok()?)
         });
         Some(TransferProgress { sent_bytes: sent, total_bytes: total.max(sent), bytes_per_second: rate })
     }
-}
-
-fn span(duration: Duration) -> Span {
-    Span::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! is first needed, and again when this node has a new certificate.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
@@ -12,6 +12,7 @@ use hyper::{Request, Response};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 
 use super::handshake::{Credentials, HandshakeError};
@@ -47,7 +48,7 @@ impl HttpPool {
     }
 
     fn connection(&self, address: &str, purpose: Purpose) -> Arc<PeerConnection> {
-        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.connections.lock();
         let connection = connections.entry((address.to_owned(), purpose)).or_insert_with(|| {
             let (credentials, address) = (self.credentials.clone(), address.to_owned());
             Arc::new(PeerConnection { credentials, address, purpose, open: Arc::default() })

@@ -12,8 +12,10 @@ pub(in crate::ledger) mod table;
 
 use std::{
     ops::{Bound, RangeBounds},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
+
+use parking_lot::{Mutex, MutexGuard};
 
 use self::table::Table;
 use super::key::Key;
@@ -124,12 +126,12 @@ pub(super) enum Stage {
 impl SegmentIndex {
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         // Consistent even after a panic: rows after `through` are indexed again.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns `None` instead of waiting.
     pub(super) fn try_lock(&self) -> Option<MutexGuard<'_, State>> {
-        self.0.try_lock().ok()
+        self.0.try_lock()
     }
 }
 

@@ -8,11 +8,13 @@ use std::{
     fs::{File, OpenOptions},
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
     },
     thread::JoinHandle,
 };
+
+use parking_lot::Mutex;
 
 use super::{
     segment::Segment,
@@ -104,7 +106,7 @@ impl Maintenance {
 
     /// Removes the reserved file, because its directory is about to be replaced.
     pub(crate) fn discard_reserved(&self) {
-        if self.work.preallocated.lock().unwrap_or_else(PoisonError::into_inner).take().is_some() {
+        if self.work.preallocated.lock().take().is_some() {
             remove(&self.work.reserved_path());
         }
     }
@@ -113,16 +115,12 @@ impl Maintenance {
     pub(crate) fn new_file(&self, path: &Path) -> Result<File, StorageError> {
         // The lock is held during the rename, so that the worker cannot create a new file under the old name
         // before it. Does not wait for the lock, because the worker holds it while it reserves space.
-        let made = match self
-            .work
-            .preallocated
-            .try_lock()
-            .ok()
-            .and_then(|mut slot| slot.take().map(|file| (file, slot)))
-        {
-            Some((file, _slot)) => std::fs::rename(self.work.reserved_path(), path).map(|()| file),
-            None => create(path),
-        };
+        let made =
+            match self.work.preallocated.try_lock().and_then(|mut slot| slot.take().map(|file| (file, slot)))
+            {
+                Some((file, _slot)) => std::fs::rename(self.work.reserved_path(), path).map(|()| file),
+                None => create(path),
+            };
         made.map_err(|source| StorageError::io("starting a ledger segment", source))
     }
 }
@@ -156,7 +154,7 @@ impl Worker {
     }
 
     fn reserve(&self) {
-        let mut reserved = self.preallocated.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reserved = self.preallocated.lock();
         if reserved.is_some() {
             return;
         }

@@ -13,13 +13,11 @@ use std::{
     fs::{File, OpenOptions},
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU32, Ordering},
-    },
+    sync::atomic::{AtomicU32, Ordering},
 };
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     cursor::Cursor,
@@ -246,7 +244,7 @@ impl Segment {
 
     fn sparse(&self) -> MutexGuard<'_, Option<SparseIndex>> {
         // Every change is one assignment or push, so it is consistent even after a panic.
-        self.sparse.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sparse.lock()
     }
 }
 

@@ -8,10 +8,12 @@ use std::{
     fmt,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
+
+use parking_lot::{Mutex, RwLock};
 
 use super::{
     Options,
@@ -91,24 +93,24 @@ impl Shared {
     }
 
     pub(crate) fn view(&self) -> LedgerView {
-        self.view.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.view.read().clone()
     }
 
     pub(crate) fn head(&self) -> Head {
-        self.view.read().unwrap_or_else(PoisonError::into_inner).head
+        self.view.read().head
     }
 
     pub(crate) fn floor(&self) -> u64 {
-        self.view.read().unwrap_or_else(PoisonError::into_inner).floor
+        self.view.read().floor
     }
 
     pub(crate) fn change(&self, change: impl FnOnce(&mut LedgerView)) {
-        change(&mut self.view.write().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.view.write());
     }
 
     /// Makes everything durable that was appended before the call. Returns the durable head.
     pub(crate) fn sync(&self) -> Result<Head, StorageError> {
-        let mut syncing = self.syncing();
+        let mut syncing = self.syncing.lock();
         if let Some(error) = &syncing.failed {
             return Err(error.clone());
         }
@@ -146,7 +148,7 @@ impl Shared {
 
     /// Moves the synced position back to `to`, durably, before later rows are truncated.
     pub(crate) fn rewind_synced(&self, to: Synced) -> Result<(), StorageError> {
-        let mut syncing = self.syncing();
+        let mut syncing = self.syncing.lock();
         if to < syncing.synced {
             syncing.file.rewind(to)?;
             syncing.synced = to;
@@ -161,14 +163,10 @@ impl Shared {
         &self,
         swap: impl FnOnce() -> Result<(Synced, SyncedFile), StorageError>,
     ) -> Result<(), StorageError> {
-        let mut syncing = self.syncing();
+        let mut syncing = self.syncing.lock();
         let (synced, file) = swap()?;
         *syncing = Syncing { synced, file, failed: None };
         Ok(())
-    }
-
-    fn syncing(&self) -> MutexGuard<'_, Syncing> {
-        self.syncing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

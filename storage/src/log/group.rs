@@ -19,12 +19,13 @@ use std::{
     collections::VecDeque,
     mem,
     ops::Range,
-    sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{Bounds, Entry, Limits, LogReader, LogStore, OnDurable, Writer, entry_cache::EntryCache};
 use crate::{
@@ -86,7 +87,7 @@ impl Log {
             .name("campanile-log".into())
             .spawn(move || writer.run())
             .map_err(|error| StorageError::io("starting the log's thread", error))?;
-        *log.thread.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(thread);
+        *log.thread.0.lock() = Some(thread);
         Ok(log)
     }
 
@@ -231,7 +232,7 @@ struct Thread(Mutex<Option<JoinHandle<()>>>, Arc<Shared>);
 impl Thread {
     fn close(&self) {
         self.1.close();
-        let thread = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let thread = self.0.lock().take();
         // A callback may hold the last handle, and the writer cannot join itself.
         if let Some(thread) = thread.filter(|thread| thread.thread().id() != thread::current().id()) {
             // The writer catches panics of the store. Only a callback can panic here, and the panic hook has
@@ -315,7 +316,7 @@ impl Shared {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Releases the lock and wakes the writer.
@@ -341,13 +342,11 @@ impl Shared {
     /// everything is written.
     pub(super) fn wait(&self, timeout: Option<Duration>) -> bool {
         let is_idle = |state: &mut State| !state.has_work() && !state.is_closed();
-        let state = match timeout {
-            None => self.work.wait_while(self.lock(), is_idle).unwrap_or_else(PoisonError::into_inner),
-            Some(timeout) => {
-                let waited = self.work.wait_timeout_while(self.lock(), timeout, is_idle);
-                waited.unwrap_or_else(PoisonError::into_inner).0
-            }
-        };
+        let mut state = self.lock();
+        match timeout {
+            None => self.work.wait_while(&mut state, is_idle),
+            Some(timeout) => _ = self.work.wait_while_for(&mut state, is_idle, timeout),
+        }
         state.has_work() || !state.is_closed()
     }
 

@@ -4,14 +4,10 @@
 //! [`MemoryDisk::crash`] removes unsynced writes. It rejects everything that [`LogStore`] forbids, as the
 //! real log does.
 
-use std::{
-    collections::BTreeMap,
-    io, mem,
-    ops::Range,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, io, mem, ops::Range, sync::Arc};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Bounds, Entry, LogReader, LogStore};
 use crate::error::StorageError;
@@ -85,7 +81,7 @@ impl MemoryDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,7 +1,5 @@
 //! The ledger on a disk that becomes full.
 
-use std::sync::PoisonError;
-
 use campanile_storage::{
     StorageError,
     ledger::{Ledger, Options},
@@ -20,7 +18,7 @@ fn rows(index: u64) -> Vec<Vec<u8>> {
 #[test]
 #[ignore = "needs root"]
 fn a_full_disk_rejects_rows_and_appends_continue_when_there_is_space() {
-    let _one = RIG.lock().unwrap_or_else(PoisonError::into_inner);
+    let _one = RIG.lock();
     if let Some(why) = rig::missing() {
         return print_line(&format!("NOT TESTED: a full disk ({why})"));
     }

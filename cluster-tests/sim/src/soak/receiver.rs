@@ -1,6 +1,6 @@
 //! Receivers that respond immediately and compare each request with the true time.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use campanile_server::dispatch::transport::{
 };
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 
 use crate::clock::SimTime;
 
@@ -38,13 +39,13 @@ impl Receiver {
     }
 
     pub(super) fn seen(&self) -> Seen {
-        *self.lock()
+        *self.seen.lock()
     }
 
     fn take(&self, request: &OutgoingRequest) {
         let text = request.headers.get("campanile-firing").and_then(|value| value.to_str().ok());
         let firing: Option<FiringId> = text.and_then(|text| text.parse().ok());
-        let (now, mut seen) = (self.time.now(), self.lock());
+        let (now, mut seen) = (self.time.now(), self.seen.lock());
         seen.requests += 1;
         match firing {
             Some(firing) if firing.scheduled_at <= now => {
@@ -52,10 +53,6 @@ impl Receiver {
             }
             _ => seen.early += 1,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,7 +1,9 @@
 //! A parsed cron pattern, ready to be searched, counted and described. `cron::parser` handles the syntax.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
+
+use parking_lot::Mutex;
 
 use super::engine::Engine;
 use super::parser::{self, UnevenStep};
@@ -106,7 +108,7 @@ impl RecentSearches {
     }
 
     fn with<T>(&self, work: impl FnOnce(&mut VecDeque<(Timestamp, Occurrence)>) -> T) -> T {
-        work(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        work(&mut self.0.lock())
     }
 }
 

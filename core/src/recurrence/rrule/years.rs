@@ -8,7 +8,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::engine::{Engine, Shape};
 use super::parts::{FirstPeriod, Frequency, Phase, RuleParts};
@@ -130,7 +132,7 @@ impl YearCache {
 
     /// Returns how many years the engine has searched. Imports of unknown texts limit this number.
     pub(super) fn found(&self) -> u64 {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner).found
+        self.kept.lock().found
     }
 
     /// Returns the years that contain this range, both ends inclusive. Returns none if `from` is after `to`.
@@ -145,7 +147,7 @@ impl YearCache {
 
     fn year(&self, year: i32) -> Option<Matches> {
         let key = (Shape::for_year(year), self.origin.phase(&self.parts, year)?);
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock();
         if let Some(matches) = kept.years.get(&key) {
             return Some(Arc::clone(matches));
         }

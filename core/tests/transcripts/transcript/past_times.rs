@@ -12,7 +12,7 @@ use campanile_core::model::firing::FiringId;
 use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError};
 use campanile_core::primitives::id::{BackfillId, RerunNumber, ScheduleUid};
 use campanile_core::primitives::time::{Span, Timestamp};
-use campanile_core::{query, repair};
+use campanile_core::query::{self, repair};
 
 use super::{Runner, Words, instant, show, shown, verbs};
 

@@ -12,15 +12,16 @@ use campanile_api::firing::Firing;
 use campanile_api::page::Page;
 use campanile_client::ApiRequest;
 use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::describe;
 use campanile_core::primitives::id::LogIndex;
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::recurrence::calendar::{Calendar, parse_date};
 use campanile_core::recurrence::cron::{
     CronError, CronErrorKind, DayMatch, DstGap, DstOverlap, local_text, timestamp_text,
 };
+use campanile_core::recurrence::ical;
 use campanile_core::recurrence::occurrences::{CalendarLookup, Occurrences, ParseCache, SpecList};
 use campanile_core::recurrence::spec::{CronSpec, Exclusion, RRuleSpec, Spec, Window};
-use campanile_core::{describe, ical};
 use clap::Args;
 use serde_json::{Value, json};
 

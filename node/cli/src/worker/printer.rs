@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use campanile_api::output::grouped;
 use campanile_process::telemetry::{self, Log};
+use parking_lot::{Condvar, Mutex};
 use rustix::io::Errno;
 
 /// Maximum number of bytes that wait for the reader. Further lines are dropped until it has caught up.
@@ -61,7 +62,7 @@ impl Printer {
 
     /// Prints whole lines, or drops them. Never waits for the reader.
     pub(super) fn print(&self, lines: &[u8]) {
-        let mut state = self.0.lock();
+        let mut state = self.0.state.lock();
         if state.dropped > 0 || state.bytes >= MAX_WAITING {
             state.dropped += count_lines(lines);
             return;
@@ -76,12 +77,9 @@ impl Printer {
 
     /// Waits while the reader takes lines. Returns the number of lines that it did not get.
     pub(super) fn flush(&self) -> u64 {
-        let (mut state, started) = (self.0.lock(), Instant::now());
+        let (mut state, started) = (self.0.state.lock(), Instant::now());
         while !state.waiting.is_empty() && started.elapsed() < LAST_WRITES.1 {
-            let (next, wait) =
-                self.0.changed.wait_timeout(state, LAST_WRITES.0).unwrap_or_else(PoisonError::into_inner);
-            state = next;
-            if wait.timed_out() {
+            if self.0.changed.wait_for(&mut state, LAST_WRITES.0).timed_out() {
                 break;
             }
         }
@@ -105,16 +103,14 @@ impl Shared {
         let (stdout, stderr) = (io::stdout(), io::stderr());
         let stream = if self.is_stderr { stderr.as_fd() } else { stdout.as_fd() };
         loop {
-            let state = self.changed.wait_while(self.lock(), |state| state.waiting.is_empty());
-            let piece = state.unwrap_or_else(PoisonError::into_inner).waiting[0].clone();
+            let mut state = self.state.lock();
+            self.changed.wait_while(&mut state, |state| state.waiting.is_empty());
+            let piece = state.waiting[0].clone();
+            drop(state);
             write_all(stream, &piece);
-            self.lock().pop();
+            self.state.lock().pop();
             self.changed.notify_all();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

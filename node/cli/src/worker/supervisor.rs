@@ -6,13 +6,14 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_client::Client;
 use campanile_client::worker::Outcome;
 use campanile_client::worker::parts::{Attempt, Holder, JobResult};
 use campanile_process::signals::Signals;
+use parking_lot::Mutex;
 use rustix::process::{getpid, setsid};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -364,5 +365,5 @@ async fn with_file(
     access: impl FnOnce(&mut OwnFile) -> io::Result<()> + Send + 'static,
 ) -> io::Result<()> {
     let file = Arc::clone(file);
-    os_limits::in_thread(move || access(&mut file.lock().unwrap_or_else(PoisonError::into_inner))).await
+    os_limits::in_thread(move || access(&mut file.lock())).await
 }

@@ -7,7 +7,7 @@ pub(crate) mod machine;
 use std::ffi::OsString;
 use std::io::{Read, Write};
 use std::ops::Deref;
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::LazyLock;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};

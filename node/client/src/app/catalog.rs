@@ -1,9 +1,9 @@
 //! What an application and its clones have declared, for its tasks and its client for schedules.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use campanile_core::model::definition::ScheduleName;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
@@ -24,19 +24,19 @@ struct State {
 
 impl Catalog {
     pub(super) fn add(&self, name: ScheduleName, schedule: Value, former_names: Vec<ScheduleName>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.schedules.insert(name, schedule);
         state.former_names.extend(former_names);
     }
 
     /// Returns true if a job or task has this name, or has had it.
     pub(super) fn has(&self, name: &ScheduleName) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         state.schedules.contains_key(name) || state.former_names.contains(name)
     }
 
     pub(super) fn schedules(&self) -> BTreeMap<ScheduleName, Value> {
-        self.state().schedules.clone()
+        self.state.lock().schedules.clone()
     }
 
     /// Creates the tasks that the cluster does not have. `missed` is when the caller sent the request that did not find
@@ -59,9 +59,5 @@ impl Catalog {
             *created_at = Some(began);
         }
         Ok(())
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

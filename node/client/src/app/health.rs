@@ -1,7 +1,8 @@
 //! The state of an application in this process.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::worker::Contact;
 
@@ -70,7 +71,7 @@ impl<F: Fn()> Drop for OnDrop<F> {
 
 impl Status {
     pub(super) fn health(&self) -> Health {
-        let state = match *self.state() {
+        let state = match *self.state.lock() {
             State::Ready if !self.contact.is_up() => State::Unreachable,
             state => state,
         };
@@ -80,21 +81,17 @@ impl Status {
 
     /// Sets the state `Starting`, and `Stopped` when the result is dropped.
     pub(super) fn start(&self) -> impl Sized {
-        *self.state() = State::Starting;
-        OnDrop(|| *self.state() = State::Stopped)
+        *self.state.lock() = State::Starting;
+        OnDrop(|| *self.state.lock() = State::Stopped)
     }
 
     pub(super) fn set(&self, state: State) {
-        *self.state() = state;
+        *self.state.lock() = state;
     }
 
     /// Counts a running function until the result is dropped.
     pub(super) fn count_job(&self) -> impl Sized {
         self.running.fetch_add(1, Ordering::Relaxed);
         OnDrop(|| _ = self.running.fetch_sub(1, Ordering::Relaxed))
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,10 +1,10 @@
 //! The timers, the schedules and the clock of an application in a test.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::primitives::time::Timestamp;
+use parking_lot::Mutex;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
@@ -34,11 +34,11 @@ impl Memory {
     }
 
     pub(super) fn now(&self) -> Timestamp {
-        self.state().now
+        self.0.lock().now
     }
 
     pub(super) fn set(&self, schedule: &ScheduleName, new: &NewTimer) {
-        let State { now, timers, .. } = &mut *self.state();
+        let State { now, timers, .. } = &mut *self.0.lock();
         let at =
             new.timer.at.map_or_else(|| *now + new.timer.delay.unwrap_or_default().0, |at| at.0.max(*now));
         let id = (schedule.clone(), new.key.clone());
@@ -52,12 +52,12 @@ impl Memory {
 
     /// Returns true if the timer waited.
     pub(super) fn cancel(&self, schedule: &ScheduleName, key: &str) -> bool {
-        self.state().timers.remove(&(schedule.clone(), key.to_owned())).is_some()
+        self.0.lock().timers.remove(&(schedule.clone(), key.to_owned())).is_some()
     }
 
     /// Returns timers as a node does.
     pub(super) fn list(&self, schedule: &ScheduleName, prefix: &str) -> Vec<Box<RawValue>> {
-        let state = self.state();
+        let state = self.0.lock();
         let found =
             state.timers.iter().filter(|((owner, key), _)| owner == schedule && key.starts_with(prefix));
         found.filter_map(|(_, timer)| to_raw_value(timer).ok()).collect()
@@ -65,7 +65,7 @@ impl Memory {
 
     /// Removes the first timer that is due by `until`, and moves the clock to its time. Without one, moves it to `until`.
     pub(super) fn take_due(&self, until: Timestamp) -> Option<(ScheduleName, Timer)> {
-        let State { now, timers, .. } = &mut *self.state();
+        let State { now, timers, .. } = &mut *self.0.lock();
         let first =
             timers.iter().filter(|(_, timer)| timer.at <= Rfc3339(until)).min_by_key(|(_, timer)| timer.at);
         *now = first.map_or(until, |(_, timer)| timer.at.0);
@@ -81,7 +81,7 @@ impl Memory {
         must_be_new: bool,
     ) -> Result<Value, Error> {
         parse_definition::read(&JsonBody::from_value(fields.clone()), name).map_err(rejected)?;
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if must_be_new && state.schedules.contains_key(name) {
             let detail = format!("the schedule {name} already exists");
             return Err(rejected(problem::Problem::new(Code::AlreadyExists, detail)));
@@ -91,23 +91,19 @@ impl Memory {
     }
 
     pub(super) fn delete_schedule(&self, name: &ScheduleName) {
-        self.state().schedules.remove(name);
+        self.0.lock().schedules.remove(name);
     }
 
     /// Returns the fields of a schedule that was created while the application runs.
     pub(super) fn created_schedule(&self, name: &ScheduleName) -> Option<Value> {
-        self.state().schedules.get(name).cloned()
+        self.0.lock().schedules.get(name).cloned()
     }
 
     /// Returns the declared and the created schedules, each with a status.
     pub(super) fn schedules(&self, catalog: &Catalog) -> BTreeMap<ScheduleName, Value> {
-        let (declared, state) = (catalog.schedules(), self.state());
+        let (declared, state) = (catalog.schedules(), self.0.lock());
         let all = state.schedules.clone().into_iter().chain(declared);
         all.map(|(name, fields)| (name.clone(), state.with_status(&name, fields))).collect()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

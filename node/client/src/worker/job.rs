@@ -2,8 +2,8 @@
 
 use std::fmt::Display;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use campanile_api::lease::{
@@ -13,6 +13,7 @@ use campanile_api::output::last_lines;
 use campanile_api::payload::Payload;
 use campanile_api::time::{DurationText, Rfc3339};
 use campanile_core::primitives::time::Span;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -133,7 +134,7 @@ impl Job {
     /// # Errors
     /// Fails if the checkpoint is not a `C`.
     pub fn checkpoint<C: DeserializeOwned>(&self) -> Result<Option<C>, serde_json::Error> {
-        let Payload(text) = &*self.checkpoint.lock().unwrap_or_else(PoisonError::into_inner);
+        let Payload(text) = &*self.checkpoint.lock();
         (!text.is_empty()).then(|| serde_json::from_str(text)).transpose()
     }
 
@@ -158,7 +159,7 @@ impl Job {
                 .save_checkpoint(&self.leased.lease, &checkpoint, sequence, now() + client.timeout())
                 .await?;
         }
-        *self.checkpoint.lock().unwrap_or_else(PoisonError::into_inner) = checkpoint;
+        *self.checkpoint.lock() = checkpoint;
         Ok(())
     }
 

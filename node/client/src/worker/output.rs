@@ -1,10 +1,11 @@
 //! Collects the output of a job, and uploads it while the job runs.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -63,7 +64,7 @@ impl JobOutput {
     }
 
     fn buffer(&self) -> MutexGuard<'_, OutputBuffer> {
-        self.0.buffer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.buffer.lock()
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use campanile_core::primitives::time::Span;
 use campanile_core::state;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -80,14 +81,11 @@ pub(super) struct OptionalFeature(Mutex<Option<Instant>>);
 
 impl OptionalFeature {
     pub(super) fn is_usable(&self) -> bool {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .is_none_or(|at| at.elapsed() > FEATURE_RETRY_DELAY)
+        self.0.lock().is_none_or(|at| at.elapsed() > FEATURE_RETRY_DELAY)
     }
 
     pub(super) fn set_rejected(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.0.lock() = Some(Instant::now());
     }
 }
 
@@ -316,7 +314,7 @@ impl Poller {
     /// Adds the user agent, the session, the permanence, and the filters for namespaces and handlers to a request.
     pub(super) fn with_selection(&self, mut call: ApiRequest) -> ApiRequest {
         call.user_agent = self.user_agent;
-        let own = self.own_namespaces().first().cloned();
+        let own = self.own_namespaces.lock().first().cloned();
         let owned = if own.is_some() { "include-owned, " } else { "" };
         call.prefer = Some(format!("{owned}{ASK_AGAIN}, process={}", self.process_id));
         call.session = Some(self.session.id()).filter(|id| !id.is_empty());
@@ -345,15 +343,11 @@ impl Poller {
             self.handler_filter.set_rejected();
         } else if has_own && error.status() == Some(403) {
             let named = call.query.iter().filter(|(name, _)| name == "namespace").count();
-            self.own_namespaces().retain(|choice| choice.len() < named);
+            self.own_namespaces.lock().retain(|choice| choice.len() < named);
         } else {
             return false;
         }
         true
-    }
-
-    fn own_namespaces(&self) -> MutexGuard<'_, Vec<Vec<String>>> {
-        self.own_namespaces.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns how long a request waits for work. A lease that arrives a third of the ttl after its request needs a

@@ -1,11 +1,12 @@
 //! Renews a lease with heartbeats, and says when its work must stop.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use campanile_core::primitives::time::Span;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::StopReason;
@@ -59,7 +60,7 @@ impl LeaseRenewer {
     }
 
     pub(super) fn timer(&self) -> LeaseTimer {
-        let mut suspension = self.suspension.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut suspension = self.suspension.lock();
         let suspended = suspension.suspended();
         if !suspended.is_zero() {
             *suspension = SuspensionWatch::start();
@@ -204,7 +205,7 @@ mod tests {
         let renewer = LeaseRenewer::new(Arc::new(Client::new(options).unwrap()), &grant, Duration::ZERO);
         let suspend = async {
             sleep(Duration::from_secs(1)).await;
-            *renewer.suspension.lock().unwrap() = SuspensionWatch::after(Duration::from_secs(9));
+            *renewer.suspension.lock() = SuspensionWatch::after(Duration::from_secs(9));
         };
         tokio::join!(renewer.stop_in_time(), suspend);
         assert!(now.elapsed() <= Duration::from_secs(1) + SUSPENSION_CHECK, "{:?}", now.elapsed());

@@ -12,7 +12,7 @@ mod provider;
 mod session;
 mod sign_in;
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
@@ -25,6 +25,7 @@ use jsonwebtoken::jwk::{Jwk, JwkSet};
 use jsonwebtoken::{
     Algorithm, DecodingKey, Header, Validation, decode, decode_header, get_current_timestamp,
 };
+use parking_lot::RwLock;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use tokio::sync::{Mutex, MutexGuard};
@@ -231,7 +232,7 @@ impl Oidc {
     }
 
     fn keys(&self) -> Option<IssuerKeys> {
-        self.keys.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.keys.read().clone()
     }
 
     /// Reads the keys, unless that was tried a moment ago.
@@ -241,7 +242,7 @@ impl Oidc {
         }
         *last_fetch = Some(Instant::now());
         match self.read_keys().await {
-            Ok(keys) => *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Some(keys),
+            Ok(keys) => *self.keys.write() = Some(keys),
             Err(why) => {
                 tracing::warn!(issuer = self.options.issuer, why, "cannot read the keys of the OIDC issuer");
             }

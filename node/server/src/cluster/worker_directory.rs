@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,6 +28,7 @@ use campanile_core::state::roster::WorkerKey;
 use campanile_raft::runtime;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, join};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -316,7 +317,7 @@ impl<K: Ord + Clone, V: Clone + Send + Sync + 'static> Cache<K, V> {
     }
 
     fn get(&self, key: &K, look_up: impl FnOnce() -> BoxFuture<'static, V>) -> Lookup<V> {
-        let mut lookups = self.lookups();
+        let mut lookups = self.0.lock();
         let known = lookups.by_key.get(key).filter(|known| known.started_at.elapsed() < MAX_AGE);
         if let Some(fresh) = known.filter(|known| known.started_at.elapsed() < REFRESH_AFTER) {
             return fresh.clone();
@@ -338,12 +339,7 @@ impl<K: Ord + Clone, V: Clone + Send + Sync + 'static> Cache<K, V> {
 
     /// Returns the last result, without starting a lookup.
     fn latest(&self, key: &K) -> Option<Arc<V>> {
-        self.lookups().by_key.get(key).filter(|known| known.started_at.elapsed() < MAX_AGE)?.latest()
-    }
-
-    /// Ignores poisoning: a panic cannot leave the map in an invalid state.
-    fn lookups(&self) -> MutexGuard<'_, Lookups<K, V>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().by_key.get(key).filter(|known| known.started_at.elapsed() < MAX_AGE)?.latest()
     }
 }
 

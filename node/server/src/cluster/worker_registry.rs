@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::{Bound, Not};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::collections::fair_semaphore::FairSemaphore;
@@ -13,6 +13,7 @@ use campanile_core::model::definition::WorkerLabels;
 use campanile_core::model::queue::Namespaces;
 use campanile_core::primitives::format::Since;
 use campanile_core::state::roster::{WorkerKey, WorkerProfile};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -392,9 +393,8 @@ impl WorkerRegistry {
             .collect()
     }
 
-    /// Ignores poisoning: a panic cannot leave the map in an invalid state.
     fn workers(&self) -> MutexGuard<'_, Workers> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -12,7 +12,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use campanile_api::lease_id::LeaseId;
@@ -20,6 +20,7 @@ use campanile_api::output::{KeptRanges, Output};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_raft::runtime;
 use campanile_storage::{CodecError, Kind, codec};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::clock::Now;
@@ -127,7 +128,7 @@ impl Shared {
         file.write_all_at(&header(kept), 0)?;
         let (length, now) = (file.metadata()?.len(), (self.clock)());
         let expired = {
-            let mut index = index.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut index = index.lock();
             index.record(lease, length, now);
             index.take_expired(self.limits, now)
         };

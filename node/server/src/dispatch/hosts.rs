@@ -47,9 +47,7 @@ pub fn hosts(limiter: &DispatchLimiter, machine: &Machine, now: Timestamp) -> Ve
 
 /// Converts a time of the monotonic clock to the wall clock.
 fn to_wall_clock(at: Instant, now: Timestamp) -> Timestamp {
-    let span = |length: std::time::Duration| {
-        Span::from_millis(u64::try_from(length.as_millis()).unwrap_or(u64::MAX))
-    };
+    let span = |length: std::time::Duration| Span::from(length);
     let here = Instant::now();
     now + span(at.saturating_duration_since(here)) - span(here.saturating_duration_since(at))
 }

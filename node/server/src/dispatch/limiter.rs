@@ -7,9 +7,10 @@
 //! it is not started twice. Both are released on drop. The guard also has the signal to cancel the attempt
 //! ([`super::cancellation`]). The state machine rejects a duplicate start anyway.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 use campanile_core::collections::fair_semaphore::FairSemaphore;
@@ -499,8 +500,7 @@ impl InFlightGuard {
 
 impl SharedState {
     fn lock(&self) -> MutexGuard<'_, LimiterState> {
-        // Ignore poisoning. After a panic, at worst one permit is missing.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

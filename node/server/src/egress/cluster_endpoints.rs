@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, UdpSocket};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use url::{Host, Url};
 
@@ -91,25 +92,20 @@ impl ClusterEndpoints {
     async fn look_up(&self, name: &str, lookup: &DnsLookup) -> Vec<IpAddr> {
         match tokio::time::timeout(LOOKUP_TIMEOUT, lookup(name.to_owned())).await {
             Ok(Ok(found)) => {
-                self.lock().known.insert(name.to_owned(), found.clone());
+                self.cache.lock().known.insert(name.to_owned(), found.clone());
                 found
             }
-            _ => self.lock().known.get(name).cloned().unwrap_or_default(),
+            _ => self.cache.lock().known.get(name).cloned().unwrap_or_default(),
         }
     }
 
     fn list(&self) -> Arc<Vec<NodeEndpoint>> {
-        let mut cache = self.lock();
+        let mut cache = self.cache.lock();
         if cache.read_at.is_none_or(|at| at.elapsed() > CACHE_TTL) {
             cache.endpoints = Arc::new((self.members)().iter().filter_map(|text| endpoint(text)).collect());
             cache.read_at = Some(Instant::now());
         }
         Arc::clone(&cache.endpoints)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, EndpointCache> {
-        // Ignore poisoning. After a panic, the list is at worst a little older.
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
 
 use campanile_api::problem::Problem;
 use campanile_core::machine::Machine;
@@ -17,6 +16,7 @@ use campanile_core::model::schedule::Schedule;
 use campanile_core::primitives::id::ScheduleUid;
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_storage::history::{Entry, Order, Window};
+use parking_lot::Mutex;
 
 use super::{HistoryStore, index_keys, same_firing};
 
@@ -105,7 +105,7 @@ impl HistoryStore {
     ) -> Result<bool, Problem> {
         // Held during the whole request, so that a second one for the same schedules finds their results. A schedule is
         // removed while it is updated, so an error or a panic leaves no partial results.
-        let mut cached = self.results.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.results.0.lock();
         let mut rows_left = MAX_ROWS.min(self.scan_limit);
         let complete: Result<bool, Problem> =
             schedules.iter().enumerate().try_fold(true, |complete, (index, schedule)| {

@@ -17,7 +17,7 @@ mod write_timeout;
 
 use std::net::IpAddr;
 use std::pin::pin;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -31,6 +31,7 @@ use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use parking_lot::RwLock;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -120,7 +121,7 @@ impl Server {
     }
 
     fn router(&self) -> Router {
-        self.router.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.router.read().clone()
     }
 
     /// Serves the requests of one connection until either side closes it.

@@ -1,8 +1,8 @@
 //! Remembers whether this node has recently taken long to decide or to lease jobs, whatever the cause.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// A step of a job that takes this long makes it late.
@@ -22,7 +22,7 @@ impl Delays {
         if delay < LATE {
             return;
         }
-        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.0.lock();
         match &mut recent[1] {
             Some((ended, longest)) if ended.elapsed() < SAME_CAUSE => *longest = delay.max(*longest),
             last => *recent = [*last, Some((Instant::now(), delay))],
@@ -31,9 +31,7 @@ impl Delays {
 
     /// Returns the longest delay if jobs have been late repeatedly.
     pub fn repeated(&self) -> Option<Duration> {
-        let [Some((ended, first)), Some((_, second))] =
-            *self.0.lock().unwrap_or_else(PoisonError::into_inner)
-        else {
+        let [Some((ended, first)), Some((_, second))] = *self.0.lock() else {
             return None;
         };
         (ended.elapsed() < WINDOW).then(|| first.max(second))

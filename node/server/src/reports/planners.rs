@@ -1,11 +1,10 @@
 //! A pool of planners.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use campanile_core::model::definition::Definition;
 use campanile_core::model::describe;
 use campanile_core::plan::{self, Planner};
 use campanile_core::recurrence::occurrences::SearchBudget;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::history::cancellation;
 
@@ -45,7 +44,7 @@ impl Planners {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Planner>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock()
     }
 }
 

@@ -2,11 +2,12 @@
 //! statements.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::primitives::id::NodeId;
 use campanile_raft::{ClusterStatus, Consensus, Member, runtime};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::clock_skew::ClockSkewMonitor;
@@ -41,7 +42,7 @@ impl FitnessView {
 
     /// Records the response of a node, or that there was none.
     pub(super) fn record(&self, node: NodeId, statement: Option<Statement>) {
-        let mut cache = self.lock();
+        let mut cache = self.cache.lock();
         let last = cache.statements.entry(node).or_insert((Instant::now(), None));
         if let Some(statement) = statement {
             *last = (Instant::now(), Some(Arc::new(statement)));
@@ -50,7 +51,7 @@ impl FitnessView {
     }
 
     pub(super) fn get(&self) -> Arc<Fitness> {
-        let mut cache = self.lock();
+        let mut cache = self.cache.lock();
         if let Some((_, fitness)) = cache.result.as_ref().filter(|(at, _)| at.elapsed() < MAX_AGE) {
             return Arc::clone(fitness);
         }
@@ -87,10 +88,6 @@ impl FitnessView {
         };
         fitness.own.verdict = fitness.evaluate(&fitness.own, &facts, self.clocks.policy());
         fitness
-    }
-
-    fn lock(&self) -> MutexGuard<'_, FitnessCache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

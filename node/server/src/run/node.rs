@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::model::timer::TimerLimits;
-use campanile_core::{cron, plan};
+use campanile_core::plan;
+use campanile_core::recurrence::cron;
 use campanile_process::signals::Signals;
 use campanile_process::telemetry::LogFormat;
 use campanile_raft::tls::{CertificateStore, PeerTls};

@@ -10,7 +10,7 @@ mod rename;
 mod staged;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use campanile_api::apply::{ApplyParams, ApplyResponse};
 use campanile_api::object_reader::ValidationErrors;
@@ -24,6 +24,7 @@ use campanile_core::plan::BulkWrite;
 use campanile_core::primitives::id::{Revision, ScheduleUid};
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::recurrence::occurrences::SpecError;
+use parking_lot::Mutex;
 
 use self::changes::Changes;
 use self::deployment::{change_by, check_deployment};
@@ -312,7 +313,7 @@ fn plan(caller: &Caller, params: Arc<ApplyParams>, changes: Arc<Changes>, parts:
             return PlanOutcome::Refuse(problem);
         }
         let write = changes.write(machine, &params, request.clone());
-        *parts.lock().unwrap_or_else(PoisonError::into_inner) = part_names(&write);
+        *parts.lock() = part_names(&write);
         let puts = write.puts.clone();
         match planner.apply(machine, at, write) {
             Ok(body) => PlanOutcome::Propose(Box::new(body)),
@@ -369,5 +370,5 @@ fn schedule_pointer(params: &ApplyParams, name: Option<&ScheduleName>) -> String
 }
 
 fn names(parts: &PlannedNames) -> Vec<ScheduleName> {
-    parts.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    parts.lock().clone()
 }

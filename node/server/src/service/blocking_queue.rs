@@ -4,10 +4,11 @@
 //! switches, which would cost more than the work of a typical request.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use campanile_api::problem::{Code, Problem};
 use campanile_raft::runtime;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::team;
@@ -119,7 +120,7 @@ impl BlockingQueue {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -157,11 +158,11 @@ mod tests {
         let (queue, done) = (BlockingQueue::new(1), Arc::new(Mutex::new(String::new())));
         let call = |name: &'static str| {
             let done = Arc::clone(&done);
-            team::tests::as_team(name, queue.run(move || done.lock().expect("no panic").push_str(name)))
+            team::tests::as_team(name, queue.run(move || done.lock().push_str(name)))
         };
         // Each call adds its work when it is first polled, and starts the thread only after that.
         futures_util::future::join_all(["b", "b", "b", "b", "a", "a"].map(call)).await;
-        assert_eq!(*done.lock().expect("no panic"), "bababb");
+        assert_eq!(*done.lock(), "bababb");
     }
 
     #[tokio::test]

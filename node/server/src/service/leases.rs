@@ -195,7 +195,7 @@ impl Leases {
         self.replica.refuse_without_key()?;
         let began = Instant::now();
         let fresh_until = options.asks_again.then(|| began + FRESH_FOR);
-        let until = began + duration(request.wait.0);
+        let until = began + Duration::from(request.wait.0);
         let may_be_stale = options.asks_again && self.pauses.has_just_resumed();
         let needs_final_result = options.needs_final_result();
         let said = options.announcement(request);
@@ -350,8 +350,8 @@ impl Leases {
             })
         };
         let soon = machine.due().schedules().take(MAX_DUE_READ).chain(machine.due().next_timer());
-        let soon = soon.filter(|(at, _)| now < *at && duration(at.since(now)) < MAX_SLEEP + ASK_AHEAD);
-        let due_in = duration(soon.filter(is_for_worker).min()?.0.since(now));
+        let soon = soon.filter(|(at, _)| now < *at && Duration::from(at.since(now)) < MAX_SLEEP + ASK_AHEAD);
+        let due_in = Duration::from(soon.filter(is_for_worker).min()?.0.since(now));
         (fresh_for < due_in + ASK_AHEAD / 2).then(|| due_in.saturating_sub(ASK_AHEAD))
     }
 
@@ -402,7 +402,7 @@ impl Leases {
         let now = self.replica.now().max(view.clock());
         let take = resolve(&view, take, now);
         let opens = query::queue_opens_at(&view, &take.queue, Some(take.taker()), now)?;
-        Some(duration(opens.since(now)))
+        Some(Duration::from(opens.since(now)))
     }
 
     /// Waits for an entry after `applied`, at most for `within`, but at least for the polling delay of all waiting
@@ -582,10 +582,6 @@ impl Leases {
 /// Returns the command that leases nothing, and makes the result of a request final: its earlier leases, or none.
 fn finalizing(take: &LeaseFromQueue) -> LeaseFromQueue {
     LeaseFromQueue { most: 0, is_final: Since(true), handlers: Since::default(), ..take.clone() }
-}
-
-fn duration(span: Span) -> Duration {
-    Duration::from_millis(span.as_millis())
 }
 
 fn with_slack(ttl: Span, slack: Option<Span>) -> Span {

@@ -2,11 +2,12 @@
 //!
 //! A team is the first namespace of a user. All users without a restriction are one team.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use campanile_core::collections::fair_semaphore::FairSemaphore;
 use campanile_core::collections::fair_share::ADMIN;
 use campanile_core::model::token::Access;
+use parking_lot::Mutex;
 
 tokio::task_local! {
     static ACCESS: Option<Arc<Access>>;
@@ -39,7 +40,7 @@ impl RequestSlots {
 
     /// Returns a slot for the current request, unless its team has used up its quota.
     pub(super) fn try_acquire(&self) -> Option<Slot> {
-        let (team, mut slots) = (current(), self.lock());
+        let (team, mut slots) = (current(), self.0.lock());
         (slots.available(&team) > 0).then(|| {
             slots.acquire(&team);
             Slot(self.clone(), team)
@@ -47,17 +48,13 @@ impl RequestSlots {
     }
 
     pub(super) fn in_use(&self) -> usize {
-        self.lock().taken()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, FairSemaphore> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().taken()
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.0.lock().release(&self.1);
+        self.0.0.lock().release(&self.1);
     }
 }
 

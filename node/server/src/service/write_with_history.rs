@@ -6,12 +6,13 @@ use campanile_api::backfill::backfill_id;
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_core::machine::Machine;
 use campanile_core::model::backfill::Backfill;
+use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::reply::Reply;
 use campanile_core::model::schedule::Schedule;
 use campanile_core::plan::{FiringHistory, PlanError, Planner};
 use campanile_core::primitives::id::BackfillId;
 use campanile_core::primitives::time::Timestamp;
-use campanile_core::{definition::ScheduleName, query};
+use campanile_core::query;
 
 use super::Service;
 use super::write::{Caller, PlanOutcome, PlanWithService, WriteError, rejection_error};

@@ -4,8 +4,10 @@ use std::{
     cmp::Reverse,
     collections::{BinaryHeap, binary_heap::PeekMut},
     io,
-    sync::{Arc, MutexGuard},
+    sync::Arc,
 };
+
+use parking_lot::MutexGuard;
 
 use super::{HEADER, Segment};
 use crate::{

@@ -6,10 +6,9 @@
 //!   value   for each entry: length u32, encrypted entry ([`keys`](super::keys))
 //! ```
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::Arc};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// The size of the length before each entry.
 pub(super) const LENGTH_BYTES: usize = 4;
@@ -21,7 +20,7 @@ pub(super) struct Runs(Arc<Mutex<VecDeque<u64>>>);
 
 impl Runs {
     pub(super) fn lock(&self) -> MutexGuard<'_, VecDeque<u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the last index of the run that contains `index`, if that is stored.

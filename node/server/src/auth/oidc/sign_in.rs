@@ -10,7 +10,7 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_api::problem::{Code, Problem};
@@ -18,6 +18,7 @@ use campanile_api::sign_in::{CallbackRequest, DeviceAuthorization};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use jsonwebtoken::get_current_timestamp;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use subtle::ConstantTimeEq;
 use url::Url;
@@ -254,7 +255,7 @@ impl SignIn {
     }
 
     fn renewals(&self) -> MutexGuard<'_, HashMap<String, Renewal>> {
-        self.renewals.lock().unwrap_or_else(PoisonError::into_inner)
+        self.renewals.lock()
     }
 }
 

@@ -2,7 +2,7 @@
 //! its other nodes.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::get;
@@ -54,14 +54,12 @@ impl ApiServer {
     /// Returns a function that replaces the reason of the 503. It must not be called after [`Self::open`].
     pub fn wait_listener(&self) -> WaitListener {
         let server = Arc::clone(&self.server);
-        Arc::new(move |reason| {
-            *server.router.write().unwrap_or_else(PoisonError::into_inner) = starting(reason)
-        })
+        Arc::new(move |reason| *server.router.write() = starting(reason))
     }
 
     /// Serves `router` from now on, on open connections too.
     pub fn open(&self, router: Router) {
-        *self.server.router.write().unwrap_or_else(PoisonError::into_inner) = router;
+        *self.server.router.write() = router;
     }
 
     /// Waits until the server ends although [`Self::close`] was not called, which is a bug. Returns the reason.

@@ -9,7 +9,7 @@
 //! out all users.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -17,6 +17,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use campanile_api::problem::{Code, Problem};
 use http_body_util::BodyExt;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -104,7 +105,7 @@ impl Connections {
     }
 
     fn queue(&self) -> MutexGuard<'_, EvictionQueue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 
@@ -144,7 +145,7 @@ impl EvictionQueue {
 impl Connection {
     /// Extends the deadline after a request, with or without a valid token.
     pub(super) fn received_request(&self) {
-        self.state().deadline = Instant::now() + KEEP_ALIVE_TIMEOUT;
+        self.state.lock().deadline = Instant::now() + KEEP_ALIVE_TIMEOUT;
     }
 
     /// Waits until the connection must be closed: it was idle for too long, or a new connection replaces it.
@@ -158,7 +159,7 @@ impl Connection {
     }
 
     fn time_left(&self) -> Option<Duration> {
-        let state = self.state();
+        let state = self.state.lock();
         if state.requests > 0 {
             return Some(KEEP_ALIVE_TIMEOUT);
         }
@@ -167,7 +168,7 @@ impl Connection {
 
     /// Marks the connection as busy. Returns `None` if too many connections are busy.
     fn begin(self: &Arc<Self>) -> Option<InProgress> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.requests == 0 {
             let mut queue = self.all.queue();
             if queue.busy >= self.all.limit - self.all.limit / SPARE_DIVISOR {
@@ -178,15 +179,11 @@ impl Connection {
         state.requests += 1;
         Some(InProgress(Arc::clone(self)))
     }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        let key = self.state().key;
+        let key = self.state.lock().key;
         self.all.queue().remove(key);
     }
 }
@@ -196,7 +193,7 @@ pub(crate) struct InProgress(Arc<Connection>);
 
 impl Drop for InProgress {
     fn drop(&mut self) {
-        let mut state = self.0.state();
+        let mut state = self.0.state.lock();
         state.requests -= 1;
         if state.requests == 0 {
             state.key = self.0.all.queue().change(state.key, Rank::Idle);

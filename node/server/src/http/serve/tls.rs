@@ -7,9 +7,10 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use campanile_raft::tls::CertificateStore;
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::server::WebPkiClientVerifier;
 use rustls::sign::SingleCertAndKey;
@@ -43,7 +44,7 @@ impl ApiTls {
 
     fn acceptor(&self) -> TlsAcceptor {
         let generation = self.certificates.generation();
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         if current.0 != generation {
             current.0 = generation;
             match server_config(&self.certificates) {

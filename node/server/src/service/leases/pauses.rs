@@ -3,10 +3,11 @@
 //! A request that the node reads right after a pause can be of any age. Its worker may have repeated it on another node, and
 //! moved on.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_raft::runtime::{self, poll_interval};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -37,13 +38,13 @@ impl PauseDetector {
 
     /// Returns true if the process has just resumed. A request can be handled before the task has woken up.
     pub(super) fn has_just_resumed(&self) -> bool {
-        let wakeups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let wakeups = self.0.lock();
         wakeups.next.elapsed() > MIN_PAUSE || wakeups.resumed.is_some_and(|at| at.elapsed() < CATCH_UP)
     }
 
     /// Returns the time of the next call.
     fn wake_up(&self) -> Instant {
-        let mut wakeups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wakeups = self.0.lock();
         if wakeups.next.elapsed() > MIN_PAUSE {
             wakeups.resumed = Some(Instant::now());
         }

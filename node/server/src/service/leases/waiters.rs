@@ -5,9 +5,10 @@
 //! than 32.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::service::team::{RequestSlots, Slot};
@@ -76,9 +77,8 @@ impl LeaseWaiters {
         self.slots.in_use()
     }
 
-    /// Ignores poisoning: a panic cannot leave the map in an invalid state.
     fn groups(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, WaiterGroup>> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+        self.groups.lock()
     }
 }
 
