@@ -76,7 +76,7 @@ fn import(cluster: &Cluster, url: &str) {
     };
     let imported = run(&["import", "crontab", "--strict", "--url", url], &schedule_fixtures::crontab());
     let file = cluster.token_file().with_file_name("imported.yaml");
-    std::fs::write(&file, imported.replace("until_next: true", "until_next: false")).unwrap();
+    std::fs::write(&file, imported).unwrap();
     run(&["schedule", "apply", "-f"], &file);
 }
 

@@ -12,7 +12,7 @@ use crate::model::event::{Event, SkipReason};
 use crate::model::firing::{FiringId, FiringKind};
 use crate::model::reply::TickResult;
 use crate::model::schedule::{Schedule, ScheduleState};
-use crate::primitives::format::Needs;
+use crate::primitives::format::{Gate, Needs};
 use crate::primitives::id::{RerunNumber, Revision, ScheduleUid};
 use crate::primitives::time::Timestamp;
 
@@ -99,7 +99,12 @@ pub(super) fn fire_time(
         );
     }
     let has_unfinished = schedule.unfinished > 0;
-    let overtaken_at = if fire.kind == FiringKind::Scheduled { overtaken_at } else { None };
+    let overtaken_at = match fire.kind {
+        FiringKind::Scheduled => overtaken_at,
+        // A time that fires together with this one does not stand in for it, because `catch_up` has asked for both.
+        _ if cx.has(Gate::RetriesBesideNextRun) => overtaken_at.filter(|next| *next > cx.commit.at),
+        _ => None,
+    };
     let new = NewFiring { overtaken_at, delay: fire.delay, ..NewFiring::new(id, fire.kind) };
     if has_unfinished {
         waiting::keep_only_latest(cx, uid);

@@ -15,7 +15,7 @@ use crate::model::placement::Alternative;
 use crate::model::reply::{LeaseError, SettleResult};
 use crate::model::retry::{MAX_RETRY_AFTER, wait_after};
 use crate::model::schedule::PAUSED_AS_GONE;
-use crate::primitives::format::{ReplayGate, Since};
+use crate::primitives::format::{Gate, ReplayGate, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -254,6 +254,13 @@ fn next_attempt(
             {
                 return Err(final_result);
             }
+            // The user has asked for this end, and a deadline gives the same result with any delivery.
+            AttemptEnd::Reported(AttemptResult::TimedOut)
+                if cx.has(Gate::DeadlineIsFinal)
+                    && firing.lease().is_some_and(|it| it.until >= firing.deadline()) =>
+            {
+                return Err(final_result);
+            }
             AttemptEnd::Reported(AttemptResult::TimedOut | AttemptResult::Broken)
             | AttemptEnd::LeaseEnded => {
                 return Err(FiringResult::Unknown);
@@ -289,7 +296,9 @@ fn next_attempt(
     if at >= firing.deadline() {
         return Err(FiringResult::TimedOut);
     }
-    if policy.retry.until_next && firing.next_scheduled_at.is_some_and(|next| at >= next) {
+    // The job of a lost attempt has not failed, so the next run does not stand in for it.
+    let is_lost = end == AttemptEnd::LeaseEnded && cx.has(Gate::RetriesBesideNextRun);
+    if !is_lost && firing.yields_to_next_run(cx.commit.at, at, cx.state.format_level()) {
         return Err(final_result);
     }
     Ok(at)

@@ -2,14 +2,37 @@
 //! delay.
 
 use super::definition::RetryPolicy;
-use super::firing::FiringId;
+use super::firing::{Firing, FiringId};
+use crate::primitives::format::{FormatVersion, Gate};
 use crate::primitives::hash::mix;
 use crate::primitives::id::AttemptNumber;
-use crate::primitives::time::Span;
+use crate::primitives::time::{Span, Timestamp};
 
 /// The longest delay that a receiver or a worker may request before the next attempt. Longer ones are
 /// shortened to this.
 pub const MAX_RETRY_AFTER: Span = Span::from_secs(3600);
+
+/// The total backoff that `until_next` always allows. Otherwise a job that runs every few seconds would get no retry, and a
+/// failover would cost it a run.
+const MIN_RETRY_PERIOD: Span = Span::from_secs(15);
+
+impl Firing {
+    /// Returns true if `until_next` ends the firing, whose attempt fails at `now`, instead of a retry at `retry_at`.
+    pub fn yields_to_next_run(&self, now: Timestamp, retry_at: Timestamp, format: FormatVersion) -> bool {
+        let policy = &self.definition.policy.retry;
+        if !policy.until_next || self.next_scheduled_at.is_none_or(|next| retry_at < next) {
+            return false;
+        }
+        if !format.has(Gate::RetriesBesideNextRun) {
+            return true;
+        }
+        // Only the backoff counts, so that a slow attempt or a wait for a worker does not use up the period.
+        let earlier =
+            (1..self.counted_attempts()).map(|attempt| wait_after(policy, self.id, AttemptNumber(attempt)));
+        let backoff = earlier.fold(retry_at, |at, wait| at + wait).since(now);
+        backoff > MIN_RETRY_PERIOD
+    }
+}
 
 /// Returns the delay after the failure of `attempt`. The ceiling is `initial × factor^(attempt-1)`, at most
 /// `max`. The delay is uniformly distributed between 1 ms and the ceiling. So receivers that failed together
@@ -29,7 +52,6 @@ pub fn wait_after(policy: &RetryPolicy, firing: FiringId, attempt: AttemptNumber
 mod tests {
     use super::*;
     use crate::primitives::id::{RerunNumber, ScheduleUid};
-    use crate::primitives::time::Timestamp;
 
     fn firing(scheduled_at: i64) -> FiringId {
         FiringId {

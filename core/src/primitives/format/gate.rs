@@ -39,5 +39,11 @@ gates! {
     /// A change of behaviour that takes effect when all nodes run this release.
     pub enum Gate;
 
-    11 => {}
+    11 => {
+        /// With `at_most_once`, a request that its deadline stops ends as `timed_out` instead of `unknown`.
+        DeadlineIsFinal,
+        /// `until_next` spares the retries of the first seconds, and that of a lost attempt. It also applies to a run that
+        /// catches up.
+        RetriesBesideNextRun,
+    }
 }

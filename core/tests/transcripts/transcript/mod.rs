@@ -15,6 +15,7 @@ mod queue_limits;
 mod queues;
 mod recovery;
 mod restore;
+mod retries;
 mod rules;
 pub mod script;
 mod sessions;

@@ -51,6 +51,7 @@ impl Rules {
         self.a_period_starts_after_its_upstream(entry);
         a_firing_has_its_period(entry);
         super::tasks::check(entry);
+        super::retries::check(entry);
         self.a_ping_belongs_to_its_run(entry);
         self.a_time_in_a_freeze_stays_skipped(entry);
         a_stall_ends_no_waiting_firing(entry);

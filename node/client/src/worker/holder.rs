@@ -123,8 +123,7 @@ impl Holder {
         }
     }
 
-    /// Waits until the work must have ended, because another attempt could start. That never happens to work that may
-    /// outlive its lease.
+    /// Waits until the work must have ended, because its deadline comes or another attempt could start.
     pub async fn last_moment(&self) {
         self.renewer.reached(LeaseTimer::kill_at).await;
     }

@@ -38,7 +38,7 @@ pub struct Grant {
 pub(super) const AUTO_TTL: RangeInclusive<Duration> = Duration::from_secs(6)..=Duration::from_secs(60);
 /// Longer than any lease or deadline, and small enough to add to any `Instant`.
 const FAR_FUTURE: Duration = Duration::from_secs(366 * 86_400);
-/// Maximum time by which exclusive work ends before its lease.
+/// Maximum time by which work ends before its limit, so that its report still arrives in time.
 const MARGIN: Duration = Duration::from_secs(1);
 
 /// Tracks the end of a lease, and when its work must stop.
@@ -51,9 +51,10 @@ pub(super) struct LeaseTimer {
     deadline: Instant,
     /// Time from the start to the deadline.
     time_limit: Duration,
-    /// The grace period of exclusive work, which must have stopped before its lease ends. `None` if the work may
-    /// outlive its lease.
-    grace: Option<Duration>,
+    /// The time that the work needs to stop.
+    grace: Duration,
+    /// Whether the work must have stopped before its lease ends. Other work must only have stopped before its deadline.
+    is_exclusive: bool,
     next_heartbeat: Instant,
     /// The job can start until then. Later, it could be cancelled before it has done anything.
     latest_start: Instant,
@@ -65,10 +66,20 @@ impl LeaseTimer {
         let Grant { ref leased, ttl, has_auto_ttl, sent, received } = *grant;
         let grows_since = has_auto_ttl.then_some(received);
         let time_limit = between(leased.started_at.0, leased.deadline.0);
-        let (deadline, grace) = (received + time_limit, (!leased.may_outlive_lease).then_some(grace));
+        let deadline = received + time_limit;
+        let is_exclusive = !leased.may_outlive_lease;
         let (end, next_heartbeat, latest_start) = (deadline, sent, received);
-        let mut timer =
-            Self { ttl, grows_since, end, deadline, time_limit, grace, next_heartbeat, latest_start };
+        let mut timer = Self {
+            ttl,
+            grows_since,
+            end,
+            deadline,
+            time_limit,
+            grace,
+            is_exclusive,
+            next_heartbeat,
+            latest_start,
+        };
         timer.extend(leased.until.0 < leased.deadline.0, sent, received);
         timer
     }
@@ -113,23 +124,27 @@ impl LeaseTimer {
 
     /// Returns the time at which the work is told to stop without another heartbeat.
     pub(super) fn stop_at(&self) -> Instant {
-        self.notice().map_or(self.deadline, |notice| self.before_end(notice))
+        self.before_limit(self.notice())
     }
 
-    /// Returns the time at which the work must have ended without another heartbeat. Only exclusive work has one.
+    /// Returns the time at which the work must have ended without another heartbeat.
     pub(super) fn kill_at(&self) -> Instant {
-        self.notice().map_or(self.deadline + FAR_FUTURE, |notice| self.before_end(MARGIN.min(notice / 4)))
+        self.before_limit(MARGIN.min(self.notice() / 4))
     }
 
-    /// Returns how long before the end exclusive work is told to stop. It takes at most a quarter of a lease, or a
-    /// tenth of the time to the deadline.
-    fn notice(&self) -> Option<Duration> {
-        let notice = self.grace?.saturating_add(MARGIN).min(self.ttl / 4);
-        Some(if self.end == self.deadline { notice.min(self.time_limit / 10) } else { notice })
+    fn limit(&self) -> Instant {
+        if self.is_exclusive { self.end } else { self.deadline }
     }
 
-    fn before_end(&self, time: Duration) -> Instant {
-        self.end.checked_sub(time).unwrap_or(self.end)
+    /// Returns how long before its limit the work is told to stop. It takes at most a quarter of a lease, so that a lease
+    /// has reached the deadline by then, and a tenth of the time to the deadline.
+    fn notice(&self) -> Duration {
+        let notice = self.grace.saturating_add(MARGIN).min(self.ttl / 4);
+        if self.limit() == self.deadline { notice.min(self.time_limit / 10) } else { notice }
+    }
+
+    fn before_limit(&self, time: Duration) -> Instant {
+        self.limit().checked_sub(time).unwrap_or(self.limit())
     }
 
     /// Returns the time of the next heartbeat.
@@ -156,7 +171,7 @@ impl LeaseTimer {
 
     /// Returns why the work stops at [`LeaseTimer::stop_at`].
     pub(super) fn reason(&self) -> StopReason {
-        if self.grace.is_some() && self.ends_before_deadline() {
+        if self.is_exclusive && self.ends_before_deadline() {
             StopReason::Expired
         } else {
             StopReason::Deadline
@@ -224,8 +239,8 @@ mod tests {
         assert_eq!(times(timer(&leased, 16 * SECOND, sent, sent)), (12 * SECOND, 15 * SECOND));
         leased.may_outlive_lease = true;
         let free = timer(&leased, TTL, sent, sent);
-        assert_eq!((free.stop_at() - sent, free.reason()), (3600 * SECOND, StopReason::Deadline));
-        assert!(free.kill_at() > sent + FAR_FUTURE);
+        assert_eq!((free.stop_at() - sent, free.reason()), (3589 * SECOND, StopReason::Deadline));
+        assert_eq!(free.kill_at() - sent, 3599 * SECOND, "it has ended by its deadline");
     }
 
     #[test]

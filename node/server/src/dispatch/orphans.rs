@@ -11,6 +11,7 @@ use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::model::definition::Delivery;
 use campanile_core::model::firing::Firing;
 use campanile_core::model::retry::wait_after;
+use campanile_core::primitives::format::FormatVersion;
 use campanile_core::primitives::id::NodeId;
 use campanile_core::primitives::time::Timestamp;
 use campanile_raft::runtime::poll_interval;
@@ -71,12 +72,15 @@ fn find(context: &DispatchContext, nodes: &[NodeId]) -> Vec<(NodeId, SettleAttem
         Some((node, SettleAttempt::new(firing.id, lease.attempt, report)))
     };
     let running = state.due().leases().filter_map(|(_, id)| state.firing(id));
-    running.filter(|firing| can_retry(firing, now)).filter_map(|firing| orphan(firing)).collect()
+    running
+        .filter(|firing| can_retry(firing, now, state.format_level()))
+        .filter_map(|firing| orphan(firing))
+        .collect()
 }
 
 /// Returns true if another attempt would follow, and may run beside this one. A last attempt keeps its lease, because
 /// its node can still return with a success.
-fn can_retry(firing: &Firing, now: Timestamp) -> bool {
+fn can_retry(firing: &Firing, now: Timestamp, format: FormatVersion) -> bool {
     let policy = &firing.definition.policy;
     let retry_at = now + wait_after(&policy.retry, firing.id, firing.attempt);
     webhook_of(firing).is_some()
@@ -85,7 +89,7 @@ fn can_retry(firing: &Firing, now: Timestamp) -> bool {
         && firing.cancel_requested_at.is_none()
         && firing.attempt.0 < policy.retry.max_attempts
         && retry_at < firing.deadline()
-        && !(policy.retry.until_next && firing.next_scheduled_at.is_some_and(|next| retry_at >= next))
+        && !firing.yields_to_next_run(now, retry_at, format)
 }
 
 async fn report(context: &DispatchContext, orphans: Vec<(NodeId, SettleAttempt)>) {
