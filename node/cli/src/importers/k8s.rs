@@ -274,7 +274,7 @@ fn policies(spec: &mut ObjectReader<'_>, definition: &mut ScheduleDefinition, im
         }
     };
     definition.overlap = Some(overlap.to_owned());
-    // Kubernetes starts only the newest of several missed runs.
+    // Kubernetes starts only the newest of several missed runs. Here, a run is also missed while the worker is away.
     let window = match spec.number("startingDeadlineSeconds", import) {
         Some((seconds, _)) => Span::from_secs(seconds).to_string(),
         None => {
@@ -285,7 +285,7 @@ fn policies(spec: &mut ObjectReader<'_>, definition: &mut ScheduleDefinition, im
             "unlimited".to_owned()
         }
     };
-    definition.catch_up = Some(CatchUpFields { mode: "latest".to_owned(), window, in_queue: false });
+    definition.catch_up = Some(CatchUpFields { mode: "latest".to_owned(), window, in_queue: true });
 }
 
 fn retries(job: &mut ObjectReader<'_>, import: &mut Import) -> RetryFields {

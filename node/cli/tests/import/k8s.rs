@@ -39,11 +39,16 @@ fn each_field_of_the_spec_is_imported_or_reported() {
                 "7 Warning unknown concurrencyPolicy \"Maybe\"",
             ),
             ("  concurrencyPolicy: null", "/overlap", json!("allow"), ""),
-            ("  startingDeadlineSeconds: 90", "/catch_up", json!({"mode": "latest", "window": "1m30s"}), ""),
+            (
+                "  startingDeadlineSeconds: 90",
+                "/catch_up",
+                json!({"mode": "latest", "window": "1m30s", "in_queue": true}),
+                "",
+            ),
             (
                 "",
                 "/catch_up",
-                json!({"mode": "latest", "window": "unlimited"}),
+                json!({"mode": "latest", "window": "unlimited", "in_queue": true}),
                 "4 Info without startingDeadlineSeconds",
             ),
             ("  startingDeadlineSeconds: soon", "/catch_up/window", json!("unlimited"), "7 Warning"),
