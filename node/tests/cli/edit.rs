@@ -157,6 +157,17 @@ fn after(node: &RealNode, line: &str) -> Value {
 }
 
 #[test]
+fn an_edit_says_that_the_application_of_its_schedule_will_undo_it() {
+    let node = RealNode::start();
+    let edit = |flag| cli(&["schedule", "--endpoint", &node.url, "edit", "a", "--overlap", flag]).err;
+    after(&node, "create a --every 1h --command x");
+    assert!(!edit("skip").contains("undoes"));
+    after(&node, "edit a -l application=shop");
+    let warned = edit("allow");
+    assert!(warned.contains("the application \"shop\" declares default/a, and undoes"), "{warned}");
+}
+
+#[test]
 fn flags_change_what_they_name_and_keep_the_rest() {
     let node = RealNode::start();
     let create = "create a --cron 0_3_*_*_* --tz Europe/Berlin --exclude-weekends --command x --env A=1 \

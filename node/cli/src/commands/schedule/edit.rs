@@ -15,6 +15,7 @@ use campanile_api::diff::ScheduleDryRun;
 use campanile_api::payload::{JsonBody, Payload};
 use campanile_client::{ApiRequest, Client, Error, Precondition};
 use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::task::APPLICATION;
 use campanile_core::primitives::time::Span;
 use clap::builder::Resettable;
 use clap::{Args, Id};
@@ -62,6 +63,8 @@ pub(crate) struct EditArgs {
     pub(super) flags: DefinitionFlags,
 }
 
+/// The labels that name the application which declares a schedule. The second is for the rows of django-celery-beat.
+const OWNER_LABELS: [&str; 2] = [APPLICATION, "celery.database"];
 /// Name of the edited file in errors.
 const FILE: &str = "this file";
 /// Start of the lines that this command adds. YAML reads them as comments.
@@ -78,6 +81,12 @@ pub(super) async fn run(
     let name = &args.name;
     let response = client.send(&ApiRequest::get(path_of(name))).await?;
     check_timeout(&args.flags, given_timeout, &response.body, io)?;
+    if let Some(application) = OWNER_LABELS.iter().find_map(|label| response.body["labels"][label].as_str()) {
+        io.warn(&format!(
+            "the application {application:?} declares {name}, and undoes this edit at its next start; change the schedule in \
+             its code or its settings"
+        ));
+    }
     let condition = response.etag.map_or(Precondition::None, Precondition::Unchanged);
     if !args.flags.is_empty() {
         return edit_with_flags(client, args, &response.body, condition, format, io).await;
