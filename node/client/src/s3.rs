@@ -269,8 +269,9 @@ struct Xml {
 }
 
 /// Returns the code in the XML of an error, such as `AccessDenied`, or an empty text.
-async fn error_code(response: Response) -> String {
-    quick_xml::de::from_str::<Xml>(&response.text().await.unwrap_or_default()).unwrap_or_default().code
+async fn error_code(mut response: Response) -> String {
+    let start = response.chunk().await.ok().flatten().unwrap_or_default();
+    quick_xml::de::from_reader::<_, Xml>(&*start).unwrap_or_default().code
 }
 
 #[derive(Debug)]
