@@ -31,6 +31,7 @@ const (
 var (
 	errExited       = errors.New("the function called runtime.Goexit")
 	errNearDeadline = errors.New("the deadline is too near")
+	errCutoff       = fmt.Errorf("%w: the deadline is about to pass", ErrLeaseLost)
 )
 
 // A panicError is the panic of a job.
@@ -117,7 +118,11 @@ func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 	// Most of the lease must be left for the report.
 	uploadTime := min(w.clock.until(l.timer.end)/4, lastUploadTime)
 	if lost := context.Cause(held); stopped != nil && lost != nil {
-		stopped, uploadTime, l.timer.end = lost, lastUploadTime, w.clock.now()
+		stopped = lost
+		// The report of a job that was stopped for its deadline still counts within its lease.
+		if !errors.Is(lost, errCutoff) || uploadTime <= 0 {
+			uploadTime, l.timer.end = lastUploadTime, w.clock.now()
+		}
 	}
 	if errors.Is(stopped, ErrShutdown) {
 		// The cluster has not asked for the stop, so the result counts like any other.
@@ -237,7 +242,7 @@ func (w *worker) confirm(working, jobCtx context.Context, l *lease, cancelJob co
 			until = later(until, l.timer.end)
 		}
 		// With this preference, the node rejects a lease that has ended, even if its job may outlive it.
-		stop, err := w.sendHeartbeat(jobCtx, l, earlier(until, l.timer.deadline), limit, "starting")
+		stop, err := w.sendHeartbeat(jobCtx, l, earlier(until, l.timer.cutoff), limit, "starting")
 		if stop {
 			cancelJob(ErrCancelled)
 		}
@@ -252,7 +257,7 @@ func (w *worker) confirm(working, jobCtx context.Context, l *lease, cancelJob co
 			return nil
 		case err == nil && now.Before(l.timer.latestStart):
 			return nil
-		case err == nil && l.timer.end.Equal(l.timer.deadline), !now.Before(l.timer.deadline):
+		case err == nil && l.timer.end.Equal(l.timer.deadline), !now.Before(l.timer.cutoff):
 			return errNearDeadline
 		case working.Err() != nil:
 			return ErrShutdown
@@ -331,8 +336,8 @@ func (w *worker) sendHeartbeat(
 			return answer.Stop, nil
 		case isLeaseLost(err):
 			return false, fmt.Errorf("%w: %w", ErrLeaseLost, err)
-		case ctx.Err() != nil && until.Equal(l.timer.deadline):
-			return false, fmt.Errorf("%w: the deadline has passed", ErrLeaseLost)
+		case ctx.Err() != nil && until.Equal(l.timer.cutoff):
+			return false, errCutoff
 		case ctx.Err() != nil:
 			return false, fmt.Errorf("%w: no heartbeat succeeded in time", ErrLeaseLost)
 		}

@@ -12,7 +12,7 @@ var (
 	// ErrCancelled is the cause of a job's context if the cluster asks the job to stop, because a newer firing replaces
 	// it. The firing ends as cancelled if the job then returns an error.
 	ErrCancelled = errors.New("the job was cancelled")
-	// ErrLeaseLost is the cause of a job's context if a user cancelled the firing, its deadline has passed, or another
+	// ErrLeaseLost is the cause of a job's context if a user cancelled the firing, its deadline is near, or another
 	// worker may run it. The result does not count.
 	ErrLeaseLost = errors.New("the lease is lost")
 	// ErrShutdown is the cause of a job's context if the job still runs at the end of [App.DrainWithin]. The firing is

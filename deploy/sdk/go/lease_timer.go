@@ -12,6 +12,9 @@ const (
 	// minAutoTTL leaves a worker enough time to move from a failed node to another one.
 	minAutoTTL = 6 * time.Second
 	maxAutoTTL = time.Minute
+	// maxNotice is the most by which a job is stopped before its deadline: ten seconds for the job to end, and one for
+	// its report.
+	maxNotice = 11 * time.Second
 )
 
 // ttlAtAge returns the duration to ask for when a job has run this long. setting is a duration or [AutoTTL].
@@ -36,7 +39,9 @@ type leaseTimer struct {
 	end           time.Time
 	deadline      time.Time
 	nextHeartbeat time.Time
-	// latestStart leaves a job a quarter of the lease that the last heartbeat has asked for.
+	// cutoff is when every job must stop, so that its report arrives before the deadline.
+	cutoff time.Time
+	// latestStart leaves a job a quarter of the lease that the last heartbeat has asked for. It is never after the cutoff.
 	latestStart time.Time
 }
 
@@ -44,13 +49,20 @@ type leaseTimer struct {
 func newLeaseTimer(l *lease, ttl time.Duration, sent, received time.Time) leaseTimer {
 	left := min(max(l.Deadline.Sub(l.StartedAt), 0), longestLease)
 	timer := leaseTimer{setting: ttl, received: received, mayOutlive: l.MayOutlive, deadline: received.Add(left)}
+	timer.cutoff = timer.deadline.Add(-min(maxNotice, left/10).Truncate(time.Millisecond))
 	timer.renew(sent, 0)
 	return timer
 }
 
 // ttlAt returns the duration that a heartbeat asks for at this time. Any goroutine can call it.
 func (t *leaseTimer) ttlAt(now time.Time) time.Duration {
-	return ttlAtAge(t.setting, now.Sub(t.received))
+	ttl := ttlAtAge(t.setting, now.Sub(t.received))
+	notice := t.deadline.Sub(t.cutoff)
+	if now.Before(t.cutoff.Add(-notice)) {
+		return ttl
+	}
+	// Heartbeats end at the cutoff, so the last ones must extend even a short lease to the deadline.
+	return max(ttl, 2*notice)
 }
 
 // heartbeatLimit returns the time limit for one node to respond to a heartbeat. At first it leaves time for other nodes.
@@ -63,22 +75,22 @@ func (t *leaseTimer) renew(sent time.Time, delay time.Duration) {
 	t.ttl = t.ttlAt(sent)
 	sent = sent.Add(delay)
 	t.end = earlier(sent.Add(t.ttl), t.deadline)
-	t.latestStart = t.end.Add(-t.end.Sub(sent) / 4)
+	t.latestStart = earlier(t.end.Add(-t.end.Sub(sent)/4), t.cutoff)
 	t.nextHeartbeat = sent.Add(t.ttl / 3)
 	if t.setting == AutoTTL {
 		t.nextHeartbeat = sent.Add(t.ttl / 6)
 	}
 }
 
-// stopAt returns when the job must stop: at the end of the lease, or at the deadline if the job may outlive its lease.
+// stopAt returns when the job must stop: at the cutoff, or at an earlier end of a lease that it may not outlive.
 func (t *leaseTimer) stopAt() time.Time {
 	if t.mayOutlive {
-		return t.deadline
+		return t.cutoff
 	}
-	return t.end
+	return earlier(t.end, t.cutoff)
 }
 
-// nextCheck returns when the next heartbeat is due. If the job must stop before that, its deadline is reached.
+// nextCheck returns when the next heartbeat is due. If the job must stop before that, its cutoff is reached.
 func (t *leaseTimer) nextCheck() time.Time {
 	return earlier(t.nextHeartbeat, t.stopAt())
 }

@@ -40,11 +40,35 @@ func TestDeadlineCountsFromTheResponseAndHeartbeatsDoNotExtendIt(t *testing.T) {
 	}
 }
 
-func TestJobThatMayOutliveItsLeaseStopsAtItsDeadline(t *testing.T) {
+func TestJobThatMayOutliveItsLeaseContinuesUntilShortlyBeforeItsDeadline(t *testing.T) {
 	sent, l := time.Now(), granted(time.Hour)
 	l.MayOutlive = true
-	if timer := newLeaseTimer(l, ttl, sent, sent); !timer.stopAt().Equal(sent.Add(time.Hour)) {
+	if timer := newLeaseTimer(l, ttl, sent, sent); !timer.stopAt().Equal(sent.Add(time.Hour - 11*time.Second)) {
 		t.Errorf("the job stops after %v", timer.stopAt().Sub(sent))
+	}
+}
+
+func TestEveryJobStopsBeforeANearDeadlineByATenthOfItsTime(t *testing.T) {
+	sent := time.Now()
+	l := granted(10 * time.Second)
+	for _, l.MayOutlive = range []bool{false, true} {
+		timer := newLeaseTimer(l, ttl, sent, sent)
+		if stop := timer.stopAt().Sub(sent); stop != 9*time.Second {
+			t.Error(l.MayOutlive, stop)
+		}
+	}
+}
+
+func TestLastHeartbeatsExtendAShortLeaseToTheDeadline(t *testing.T) {
+	start := time.Now()
+	timer := newLeaseTimer(granted(2*time.Minute), 3*time.Second, start, start)
+	timer.renew(start.Add(97*time.Second), 0)
+	if end, stop := timer.end.Sub(start), timer.stopAt().Sub(start); end != 100*time.Second || stop != end {
+		t.Errorf("end %v, stop %v", end, stop)
+	}
+	timer.renew(start.Add(98*time.Second), 0)
+	if end, stop := timer.end.Sub(start), timer.stopAt().Sub(start); end != 2*time.Minute || stop != 109*time.Second {
+		t.Errorf("end %v, stop %v", end, stop)
 	}
 }
 

@@ -3,6 +3,8 @@
 import pytest
 
 from case import DAY, HOUR, MINUTE, SHORT_TTL, TASK
+from drivers import LIMIT
+from lab import wait_for
 
 with_texts = pytest.mark.only("python", "typescript")
 
@@ -102,6 +104,16 @@ def test_a_cancelled_firing_stops_its_function(case):
     # The next timer needs the only place.
     case.wait_for_success(app, app.later(task="remind", delay=0))
     assert case.admin.request("GET", path)["state"] == "cancelled"
+
+
+def test_a_job_that_its_deadline_stops_is_timed_out_although_it_runs_at_most_once(case):
+    case.start()
+    # The job is stopped a tenth of this time early, which is enough for the report on a busy machine.
+    schedule = case.put_schedule(specs=[], delivery="at_most_once", deadline="40s", payload={"hold": "polite"})
+    path = f"/v1/firings/{case.admin.request('POST', f'{schedule}/trigger', {})['id']}"
+    wait_for("the end of the run", lambda: case.admin.request("GET", path)["state"] not in ("queued", "running"), LIMIT)
+    firing = case.admin.request("GET", path)
+    assert (firing["state"], [attempt["outcome"] for attempt in firing["attempts"]]) == ("timed_out", ["timed_out"])
 
 
 @pytest.mark.test_mode

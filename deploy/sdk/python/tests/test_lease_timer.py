@@ -43,9 +43,26 @@ def test_a_lease_counts_from_its_request_and_heartbeats_extend_it() -> None:
 
 def test_a_deadline_counts_from_the_response_and_heartbeats_do_not_extend_it() -> None:
     timer = lease_until("03:00:10")
-    assert (timer.end, timer.reason()) == (130, "the deadline has passed")
+    assert (timer.end, timer.reason()) == (130, "the deadline is about to pass")
     timer.renew(125)
     assert timer.end == 130
+
+
+@pytest.mark.parametrize("may_outlive", [False, True])
+@pytest.mark.parametrize(("deadline", "stop_at"), [("03:00:10", 9), ("03:02:00", 109)])
+def test_every_job_stops_before_its_deadline(deadline: str, stop_at: int, may_outlive: bool) -> None:
+    leased = {"started_at": "2026-12-01T03:00:00Z", "deadline": f"2026-12-01T{deadline}Z"}
+    timer = LeaseTimer({**leased, "may_outlive_lease": may_outlive}, 600, 0, 0)
+    assert (timer.stop_at, timer.reason()) == (stop_at, "the deadline is about to pass")
+    assert (timer.can_start(stop_at - 1), timer.can_start(stop_at)) == (True, False)
+
+
+def test_the_last_heartbeats_extend_a_short_lease_to_the_deadline() -> None:
+    timer = lease_until("03:02:00", 3)
+    timer.renew(217)
+    assert (timer.end, timer.stop_at) == (220, 220)
+    timer.renew(218)
+    assert (timer.end, timer.stop_at) == (240, 229)
 
 
 def test_an_automatic_ttl_grows_with_the_age_of_the_job_but_only_when_a_heartbeat_succeeds() -> None:

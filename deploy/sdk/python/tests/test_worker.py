@@ -130,11 +130,11 @@ def test_a_job_without_its_lease_stops_and_does_not_succeed(fake_node: StartNode
     assert [report["outcome"] for report in node.bodies("settle")] == ["cancelled"]
 
 
-def test_a_job_that_may_outlive_its_lease_stops_at_its_deadline(fake_node: StartNode) -> None:
+def test_a_job_that_may_outlive_its_lease_stops_before_its_deadline(fake_node: StartNode) -> None:
     leased = {**LEASED, "may_outlive_lease": True, "deadline": "2026-01-01T00:00:01.500Z"}
     node = fake_node(lease=[(200, [leased]), (200, [])], heartbeat=[UNAVAILABLE])
     run_once(wait_for_stop, node, ttl=1)
-    assert node.bodies("settle") == [{"outcome": "timed_out", "output": "", "error": "the deadline has passed"}]
+    assert node.bodies("settle") == [{"outcome": "timed_out", "output": "", "error": "the deadline is about to pass"}]
 
 
 def test_a_short_job_does_not_wait_for_a_cancellation(fake_node: StartNode, monkeypatch: pytest.MonkeyPatch) -> None:

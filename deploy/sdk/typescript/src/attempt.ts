@@ -100,8 +100,7 @@ export class Attempt {
         return await upload.finish(0);
       }
       if (report.refused) hasStarted = false;
-      // Most of the lease must be left for the report.
-      await upload.finish(this.#lost ? MIN_REPORT_TIME : (this.#timer.end - leaseNow()) / 4);
+      await upload.finish(this.#uploadTime);
       await this.#settle(report, shutdown);
     } catch (error) {
       if (!hasStarted) this.session?.giveBack(this.leased.lease);
@@ -130,6 +129,13 @@ export class Attempt {
     return Math.max(0, Math.min(left, SUSPENSION_CHECK));
   }
 
+  /** Milliseconds for the rest of the output. While the report can still count, most of the lease is left for it. */
+  get #uploadTime(): number {
+    const left = this.#timer.end - leaseNow();
+    const canCount = this.#lost === undefined || (this.#lost.reason === "deadline" && left > 0);
+    return canCount ? left / 4 : MIN_REPORT_TIME;
+  }
+
   /**
    * Sends heartbeats until enough of the lease is left to start the job. Waits through an outage, unless the worker
    * stops. If it rejects, the caller must give the lease back.
@@ -141,7 +147,7 @@ export class Attempt {
     const limit = timer.heartbeatLimit(DEFAULT_TIMEOUT);
     for (;;) {
       const least = leaseNow() + Math.max(COMMAND_TIMEOUT, limit.current);
-      const until = Math.min(Math.max(least, this.leased.may_outlive_lease ? 0 : timer.end), timer.deadline);
+      const until = Math.min(Math.max(least, this.leased.may_outlive_lease ? 0 : timer.end), timer.cutoff);
       let isExtended = false;
       try {
         // With this preference, the node rejects a lease that has ended, even if its job may outlive it.
@@ -157,7 +163,7 @@ export class Attempt {
       const now = leaseNow();
       if (isExtended && now < timer.latestStart) return;
       const isLast = isExtended && timer.end === timer.deadline;
-      if (isLast || now >= timer.deadline) throw new Error("the deadline is too near to start the job");
+      if (isLast || now >= timer.cutoff) throw new Error("the deadline is too near to start the job");
       if (shutdown.aborted) throw new Error("the worker stopped before a node confirmed the lease");
     }
   }
@@ -211,7 +217,7 @@ export class Attempt {
 
   #stopIfOver(now: number): void {
     if (now < this.#timer.stopAt) return;
-    if (this.#timer.endsAtDeadline()) this.#lose("deadline", "the deadline has passed");
+    if (this.#timer.stopsForDeadline()) this.#lose("deadline", "the deadline is about to pass");
     else this.#lose("expired", "no heartbeat succeeded before the lease ended");
   }
 

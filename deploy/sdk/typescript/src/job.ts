@@ -61,7 +61,7 @@ export class Refusal extends RetryError {}
  * - `cancelled`: a newer run replaces this one.
  * - `lease_lost`: a user cancelled the run, or another worker has it.
  * - `expired`: no heartbeat succeeded in time, and the schedule forbids two runs at once. Another worker can start it.
- * - `deadline`: the deadline of the run has passed.
+ * - `deadline`: the deadline of the run is about to pass.
  * - `shutdown`: the worker stops, and its `drainWithin` has passed.
  *
  * Except after `cancelled`, the result of the job does not count.

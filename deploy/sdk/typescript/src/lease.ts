@@ -43,6 +43,8 @@ export type Ttl = number | "auto";
 /** Leaves a worker enough time to move from a failed node to another one. */
 const MIN_AUTO_TTL = 6_000;
 const MAX_AUTO_TTL = 60_000;
+/** The most by which a job is stopped before its deadline: ten seconds for the job to end, and one for its report. */
+const MAX_NOTICE = 11_000;
 
 /** Returns the milliseconds of a new lease, and the most that a heartbeat asks for. */
 export function ttlRange(ttl: Ttl): { readonly min: number; readonly max: number } {
@@ -58,15 +60,18 @@ export function ttlRange(ttl: Ttl): { readonly min: number; readonly max: number
 export class LeaseTimer {
   /** When the lease ends without another heartbeat. */
   end = 0;
-  /** When the job must stop: at the end of the lease, or at the deadline if the job may outlive its lease. */
+  /** When the job must stop: at the cutoff, or at an earlier end of a lease that it may not outlive. */
   stopAt = 0;
   nextHeartbeat = 0;
-  /** Leaves a job a quarter of the lease that the last heartbeat has asked for. */
+  /** Leaves a job a quarter of the lease that the last heartbeat has asked for. It is never after the cutoff. */
   latestStart = 0;
   /** That of the last request that has succeeded, because only that one is known to have extended the lease. */
   ttl = 0;
   /** Heartbeats cannot extend the lease beyond this time. */
   readonly deadline: number;
+  /** When every job must stop, so that its report arrives before the deadline. */
+  readonly cutoff: number;
+  readonly #notice: number;
 
   /** Starts the timer of a lease for `setting`, from the times of its request and its response. */
   constructor(
@@ -75,14 +80,19 @@ export class LeaseTimer {
     sent: number,
     private readonly received: number,
   ) {
-    this.deadline = received + Date.parse(leased.deadline) - Date.parse(leased.started_at);
+    const left = Date.parse(leased.deadline) - Date.parse(leased.started_at);
+    this.deadline = received + left;
+    this.#notice = Math.min(MAX_NOTICE, Math.floor(left / 10));
+    this.cutoff = this.deadline - this.#notice;
     this.renew(sent);
   }
 
   /** Returns the milliseconds that a heartbeat asks for at this time. */
   ttlAt(now: number): number {
     const { min, max } = ttlRange(this.setting);
-    return Math.min(Math.max(Math.floor((now - this.received) / 1_000) * 1_000, min), max);
+    const ttl = Math.min(Math.max(Math.floor((now - this.received) / 1_000) * 1_000, min), max);
+    // Heartbeats end at the cutoff, so the last ones must extend even a short lease to the deadline.
+    return now >= this.cutoff - this.#notice ? Math.max(ttl, 2 * this.#notice) : ttl;
   }
 
   /** Returns the time limit for one node to respond to a heartbeat. At first it leaves time to try other nodes. */
@@ -95,13 +105,13 @@ export class LeaseTimer {
   renew(sent: number, delay = 0): void {
     this.ttl = this.ttlAt(sent);
     this.end = Math.min(sent + delay + this.ttl, this.deadline);
-    this.stopAt = this.leased.may_outlive_lease ? this.deadline : this.end;
-    this.latestStart = this.end - (this.end - sent - delay) / 4;
+    this.stopAt = this.leased.may_outlive_lease ? this.cutoff : Math.min(this.end, this.cutoff);
+    this.latestStart = Math.min(this.end - (this.end - sent - delay) / 4, this.cutoff);
     this.nextHeartbeat = sent + delay + this.ttl / (this.setting === "auto" ? 6 : 3);
   }
 
-  /** Returns true if `stopAt` is the deadline of the firing, which heartbeats cannot extend. */
-  endsAtDeadline(): boolean {
-    return this.stopAt === this.deadline;
+  /** Returns true if `stopAt` is the cutoff before the deadline, which heartbeats cannot move. */
+  stopsForDeadline(): boolean {
+    return this.stopAt === this.cutoff;
   }
 }

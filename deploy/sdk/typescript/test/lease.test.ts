@@ -14,22 +14,37 @@ function leaseUntil(deadline: string, received: number): LeaseTimer {
 
 test("a lease is measured from the request, and heartbeats extend it", () => {
   const lease = leaseUntil("2026-12-01T04:00:00Z", 20_000);
-  assert.deepEqual([lease.end, lease.nextHeartbeat, lease.endsAtDeadline()], [60_000, 20_000, false]);
+  assert.deepEqual([lease.end, lease.nextHeartbeat, lease.stopsForDeadline()], [60_000, 20_000, false]);
   lease.renew(25_000);
   assert.deepEqual([lease.end, lease.nextHeartbeat], [85_000, 45_000]);
 });
 
 test("a deadline is measured from the response, and heartbeats do not extend it", () => {
   const lease = leaseUntil("2026-12-01T03:00:10Z", 20_000);
-  assert.deepEqual([lease.end, lease.endsAtDeadline()], [30_000, true]);
+  assert.deepEqual([lease.end, lease.stopsForDeadline()], [30_000, true]);
   lease.renew(25_000);
   assert.equal(lease.end, 30_000);
 });
 
-test("a job that may outlive its lease stops at its deadline", () => {
+test("a job that may outlive its lease continues until shortly before its deadline", () => {
   const leased = { ...START, deadline: "2026-12-01T04:00:00Z", may_outlive_lease: true };
   const lease = new LeaseTimer(leased, TTL, 0, 0);
-  assert.deepEqual([lease.end, lease.stopAt, lease.endsAtDeadline()], [60_000, 3_600_000, true]);
+  assert.deepEqual([lease.end, lease.stopAt, lease.stopsForDeadline()], [60_000, 3_589_000, true]);
+});
+
+test("every job stops before a near deadline by a tenth of its time", () => {
+  for (const may_outlive_lease of [false, true]) {
+    const lease = new LeaseTimer({ ...START, deadline: "2026-12-01T03:00:10Z", may_outlive_lease }, TTL, 0, 0);
+    assert.deepEqual([lease.stopAt, lease.stopsForDeadline()], [9_000, true]);
+  }
+});
+
+test("the last heartbeats extend a short lease to the deadline", () => {
+  const lease = new LeaseTimer({ ...START, deadline: "2026-12-01T03:02:00Z" }, 3_000, 0, 0);
+  lease.renew(97_000);
+  assert.deepEqual([lease.end, lease.stopAt], [100_000, 100_000]);
+  lease.renew(98_000);
+  assert.deepEqual([lease.end, lease.stopAt, lease.latestStart], [120_000, 109_000, 109_000]);
 });
 
 test("an automatic ttl grows with the age of the job, but only when a heartbeat succeeds", () => {

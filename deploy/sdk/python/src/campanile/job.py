@@ -70,7 +70,7 @@ class Job:
     traceparent: str = ""
     """The W3C trace context of the attempt."""
     cancelled: threading.Event = field(default_factory=threading.Event, repr=False, compare=False)
-    """Set when the job must stop: the firing was cancelled, its deadline has passed, or another worker may have it."""
+    """Set when the job must stop: the firing was cancelled, its deadline is near, or another worker may have it."""
     output: JobOutput = field(default_factory=JobOutput, repr=False, compare=False)
     timer: str | None = None
     """The key of the timer that has fired."""

@@ -26,7 +26,7 @@ from .client import (
     is_lease_lost,
 )
 from .lease_clock import CLOCK
-from .lease_timer import LeaseTimer, Ttl
+from .lease_timer import DEADLINE_REASON, LeaseTimer, Ttl
 from .output import JobOutput, OutputUpload
 
 logger = logging.getLogger("campanile")
@@ -141,14 +141,14 @@ class Lease:
     def _confirm(self, shutdown: threading.Event, can_requeue: bool) -> str | None:
         """Sends heartbeats until one leaves enough of the lease. Returns why the job must not start, if so."""
         aborted = self._confirmation_aborted
-        while (now := time.monotonic()) < self._timer.deadline:
+        while (now := time.monotonic()) < self._timer.cutoff:
             until = max(now + RESPONSE_TIMEOUT, 0 if self._timer.may_outlive else self._timer.end)
             sent = CLOCK.now()
             # An automatic ttl grows meanwhile, and so do these time limits, which lets a slow cluster respond.
             timeouts = self._timer.heartbeat_timeouts(self._timer.ttl_at(sent))
             self._confirmation = self._heartbeat_call({}, sent, timeouts, aborted, "starting")
             try:
-                must_stop = self._send_heartbeat(self._confirmation, sent, min(until, self._timer.deadline))
+                must_stop = self._send_heartbeat(self._confirmation, sent, min(until, self._timer.cutoff))
             except CampanileError as error:
                 if is_lease_lost(error):
                     return str(error)
@@ -163,7 +163,7 @@ class Lease:
                     return None
             if shutdown.is_set():
                 return "the worker stopped before a node had confirmed the lease"
-        return "the deadline has passed"
+        return DEADLINE_REASON
 
     def __enter__(self) -> None:
         """Starts the threads of the lease when the first one has work. Most jobs end before that."""
@@ -318,8 +318,10 @@ class Lease:
 
         After the lease was lost, the report only stores the output, and tells readers that it is complete.
         """
-        # Most of the lease must be left for the report.
-        left = LAST_UPLOAD if self._lost else (self._timer.end - time.monotonic()) / 4
+        # Most of the lease must be left for the report, also that of a job which was stopped for its deadline.
+        left = (self._timer.end - time.monotonic()) / 4
+        if self._lost and not (self._expired and left > 0):
+            left = LAST_UPLOAD
         with self._upload_lock:
             upload = self._upload
         if upload or not self._output.is_short():

@@ -21,6 +21,11 @@ Ttl = float | Literal["auto"]
 MIN_AUTO_TTL, MAX_AUTO_TTL = 6.0, 60.0
 """Seconds. The minimum outlasts the time in which a worker leaves a failed node."""
 
+MAX_NOTICE = 11.0
+"""Seconds by which a job is stopped before its deadline at most: ten for the job to end, and one for its report."""
+
+DEADLINE_REASON = "the deadline is about to pass"
+
 
 def parse_time(text: str) -> datetime:
     """Reads a time of the API, such as `2026-12-01T01:30:00Z`."""
@@ -46,6 +51,8 @@ class LeaseTimer:
         self.may_outlive = bool(leased.get("may_outlive_lease"))
         left = parse_time(leased["deadline"]) - parse_time(leased["started_at"])
         self._deadline = received + left.total_seconds()
+        self._notice = min(MAX_NOTICE, left.total_seconds() / 10)
+        self._cutoff = self._deadline - self._notice
         self.renew(sent)
 
     @property
@@ -55,13 +62,13 @@ class LeaseTimer:
 
     @property
     def stop_at(self) -> float:
-        """When the job must stop: at the end of the lease, or at the deadline if the job may outlive its lease."""
-        return (self._deadline if self.may_outlive else self._end) - CLOCK.suspended()
+        """When the job must stop: at the cutoff, or at an earlier end of a lease that it may not outlive."""
+        return (self._end if self._expires_first() else self._cutoff) - CLOCK.suspended()
 
     @property
-    def deadline(self) -> float:
-        """When the attempt ends, however often its lease is extended."""
-        return self._deadline - CLOCK.suspended()
+    def cutoff(self) -> float:
+        """When every job must stop, so that its report arrives before the deadline. Heartbeats do not move it."""
+        return self._cutoff - CLOCK.suspended()
 
     @property
     def next_heartbeat(self) -> float:
@@ -70,15 +77,19 @@ class LeaseTimer:
 
     def ttl_at(self, now: float) -> float:
         """Returns the seconds that a heartbeat asks for at this time."""
-        if not self._has_auto_ttl:
-            return self.ttl
-        return min(max(int(now - self._received), MIN_AUTO_TTL), MAX_AUTO_TTL)
+        ttl = self.ttl
+        if self._has_auto_ttl:
+            ttl = min(max(int(now - self._received), MIN_AUTO_TTL), MAX_AUTO_TTL)
+        if now < self._cutoff - self._notice:
+            return ttl
+        # Heartbeats end at the cutoff, so the last ones must extend even a short lease to the deadline.
+        return max(ttl, 2 * self._notice)
 
     def can_start(self, now: float) -> bool:
-        """Returns true if a quarter of the lease is left, or if the lease lasts until a deadline that is ahead."""
-        if self._end == self._deadline:
-            return now < self._deadline
-        return self._end - now >= self.ttl / 4
+        """Returns true before the cutoff, if the lease lasts until the deadline or a quarter of it is left."""
+        if now >= self._cutoff:
+            return False
+        return self._end == self._deadline or self._end - now >= self.ttl / 4
 
     def heartbeat_timeouts(self, ttl: float | None = None) -> tuple[float, float]:
         """Returns the first and the longest time limit for one node. The first leaves time to try other nodes."""
@@ -98,6 +109,7 @@ class LeaseTimer:
 
     def reason(self) -> str:
         """Returns why the job must stop at `stop_at`."""
-        if self.may_outlive or self._end == self._deadline:
-            return "the deadline has passed"
-        return "no heartbeat succeeded before the lease ended"
+        return "no heartbeat succeeded before the lease ended" if self._expires_first() else DEADLINE_REASON
+
+    def _expires_first(self) -> bool:
+        return not self.may_outlive and self._end < self._cutoff
