@@ -91,6 +91,24 @@ def test_a_row_runs_with_its_options_and_follows_edits_with_two_copies(create: C
         wait_until(lambda: not state(app, "sum"))
 
 
+def test_a_row_has_its_policies_and_runs_without_one_that_the_cluster_rejects(
+    create: Create, models: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    policy = {"overlap": "skip", "labels": {"team": "data"}, "expect_duration": "long"}
+    app = create(campanile_database_entries=True, campanile_entry_policies={"backup": policy, "later": policy})
+    add_row(models, "backup", 86400)
+    with beat(app) as scheduler:
+        wait_until(lambda: scheduler.tick() and "names 'later', but beat has no such entry" in caplog.text)
+        add_row(models, "later", 86400)
+        wait_until(lambda: state(app, "backup") and state(app, "later"))
+        for name in ("backup", "later"):
+            stored = schedules(app)[name]
+            assert (stored["overlap"], stored.get("expect_duration")) == ("skip", None)
+            assert stored["labels"] == {"team": "data", "celery.database": app.conf.campanile_application}
+    assert caplog.text.count("the entry 'backup' runs without its 'expect_duration'") == 1
+    assert "names 'backup'" not in caplog.text
+
+
 def test_the_resumed_schedule_of_a_disabled_row_is_paused_again(create: Create, models: Any) -> None:
     app = create(campanile_database_entries=True)
     add_row(models, "off", 1, enabled=False)

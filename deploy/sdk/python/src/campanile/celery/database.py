@@ -22,6 +22,7 @@ from .database_schedules import RowSchedules
 from .delivery import Delivery
 from .entries import ScheduleNames, Timing, message_of
 from .message import Message
+from .policies import EntryPolicies
 from .settings import DATABASE, TIMERS, is_scheduled
 
 logger = logging.getLogger("campanile")
@@ -48,6 +49,7 @@ class Database:
         *,
         code: Mapping[str, Any],
         entries: Mapping[str, Any],
+        policies: EntryPolicies,
     ) -> None:
         """`code` has the entries of `beat_schedule` as dictionaries, and `entries` those that can run without a row."""
         self._celery = celery
@@ -67,7 +69,7 @@ class Database:
         self._runs: deque[tuple[Row, datetime]] = deque(maxlen=MAX_UNRECORDED)
         self._last_error: str | None = None
         self._wake, self._stop = threading.Event(), threading.Event()
-        self._schedules = RowSchedules(application, self._stop)
+        self._schedules = RowSchedules(application, policies, self._stop)
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
 

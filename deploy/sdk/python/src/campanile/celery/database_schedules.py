@@ -6,6 +6,7 @@ beat stores what it has read. None prunes: with older rows, it would delete a ne
 
 from __future__ import annotations
 
+import logging
 import re
 import threading
 import time
@@ -18,7 +19,10 @@ from ..connection import Connection, schedule_path
 from ..schedule import definition
 from .database_rows import Row
 from .entries import report_invalid
+from .policies import SETTING, EntryPolicies, with_policy
 from .settings import DATABASE
+
+logger = logging.getLogger("campanile")
 
 CONFIRM = 4.0
 """Seconds after which a change is stored again, because another copy can have stored an older row and then died."""
@@ -33,8 +37,9 @@ TIMEOUT = 10.0
 class RowSchedules:
     """The schedules of one application. They have its name in the label `celery.database`."""
 
-    def __init__(self, application: Campanile, stop: threading.Event) -> None:
+    def __init__(self, application: Campanile, policies: EntryPolicies, stop: threading.Event) -> None:
         self._application = application
+        self._policies = policies
         self._connection = Connection(application.client, TIMEOUT)
         self._stop = stop
         self._known: Mapping[str, Row] = {}
@@ -45,6 +50,7 @@ class RowSchedules:
         self._unconfirmed: dict[str, float] = {}
         self._compare_at = 0.0
         self._problems: dict[str, str] = {}
+        self._logged_rejections: set[str] = set()
 
     def update(self, rows: Mapping[str, Row], load: Callable[[], Mapping[str, Row]]) -> None:
         """Stores the changes since the last call. `load` reads the rows again."""
@@ -89,17 +95,29 @@ class RowSchedules:
             if row.problem:
                 # An earlier schedule of the row stays, so that its runs fail with the reason.
                 self.report(rows.pop(row.name), row.problem)
+        policies = {name: self._policies.of(row.model.name) for name, row in rows.items()}
         while rows:
             try:
-                body = {"schedules": [self._definition(row) for row in rows.values()]}
+                body = {"schedules": [self._definition(row, policies[name]) for name, row in rows.items()]}
                 self._connection.send(Call("POST", "/v1/apply", body, aborted=self._stop))
                 break
             except ApiError as error:
                 if not (problems := _rejected(error, list(rows))):
                     raise
-                for name, problem in problems.items():
-                    self.report(rows.pop(name), problem)
-                    self._delete(name)
+                for name, (field, problem) in problems.items():
+                    if field in policies[name]:
+                        # A mistake in the settings must not delete the schedule of a valid row, with its history.
+                        del policies[name][field]
+                        self._report_rejected_field(rows[name], field, problem)
+                    else:
+                        self.report(rows.pop(name), problem)
+                        self._delete(name)
+
+    def _report_rejected_field(self, row: Row, field: str, problem: str) -> None:
+        message = f"the entry {row.model.name!r} runs without its {field!r} from {SETTING}: {problem}"
+        if message not in self._logged_rejections:
+            self._logged_rejections.add(message)
+            logger.error("%s", message)
 
     def _delete(self, name: str) -> None:
         """Deletes the schedule of a row, unless a newer copy of beat has declared it from the code by now."""
@@ -118,17 +136,18 @@ class RowSchedules:
         query = {"namespace": self._application.namespace, "label": f"{DATABASE}={self._application.name}"}
         return {schedule["name"]: schedule for schedule in self._connection.items("/v1/schedules", query)}
 
-    def _definition(self, row: Row) -> dict[str, Any]:
+    def _definition(self, row: Row, policy: Mapping[str, Any]) -> dict[str, Any]:
         application = self._application
         target = {"name": application.name, "priority": 0, "handler": DATABASE}
-        schedule = definition(f"{application.namespace}/{row.name}", application.name, target, dict(row.fields))
-        return {**schedule, "labels": {DATABASE: application.name}}
+        fields = with_policy(row.fields, policy)
+        schedule = definition(f"{application.namespace}/{row.name}", application.name, target, fields)
+        return {**schedule, "labels": {**policy.get("labels", {}), DATABASE: application.name}}
 
 
-def _rejected(error: ApiError, names: list[str]) -> dict[str, str]:
-    """Returns the problem of each schedule that an error is about."""
+def _rejected(error: ApiError, names: list[str]) -> dict[str, tuple[str, str]]:
+    """Returns a field and its problem for each schedule that an error is about. The field can be empty."""
     return {
-        names[int(index[1])]: f"{item.detail} ({item.hint})" if item.hint else item.detail
+        names[int(place[1])]: (place[2], f"{item.detail} ({item.hint})" if item.hint else item.detail)
         for item in error.errors
-        if (index := re.match(r"/schedules/(\d+)", item.pointer))
+        if (place := re.match(r"/schedules/(\d+)/?([^/]*)", item.pointer))
     }

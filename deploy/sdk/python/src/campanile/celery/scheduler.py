@@ -17,6 +17,7 @@ from ..connection import Connection, schedule_path
 from ..job import Cancelled, Job
 from .delivery import Delivery
 from .entries import ScheduleNames, Timing, message_of, report_invalid, schedule_fields
+from .policies import EntryPolicies, with_policy
 from .poller import Poller
 from .sender import publication
 from .settings import DATABASE, RETRY, application_of, declare_timers
@@ -47,6 +48,7 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
     _application: Campanile | None = None
     _delivery: Delivery
     _names: ScheduleNames | None = None
+    _policies: EntryPolicies
     _poller: Poller
     _database: Database | None = None
     _ended: Future[None] | None = None
@@ -75,9 +77,11 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
 
         Raises:
             ApiError: the cluster rejected a schedule or the token.
+            ValueError: `campanile_entry_policies` is invalid.
         """
         if not self._application:
             warn_of_unread_sources(self.app, type(self))
+            self._policies = EntryPolicies(self.app)
             self._application = application_of(self.app)
             self._delivery = Delivery(self, self._application.client)
         if not self._ended:
@@ -143,7 +147,9 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
             return
         self._has_logged_sources = True
         rows = [row.model.name for row in database._rows.values()] if database else None
-        log_sources(self.app, self.schedule.keys() | self._unread.keys(), rows)
+        entries = self.schedule.keys() | self._unread.keys()
+        log_sources(self.app, entries, rows)
+        self._policies.warn_of_unknown_entries({*entries, *(rows or ())})
 
     def _all_timings(self) -> dict[str, Timing]:
         return self._timings | (self._database.timings() if self._database else {})
@@ -158,7 +164,15 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
         keys = ("task", "schedule", "args", "kwargs", "options")
         code = {name: {key: getattr(entry, key) for key in keys} for name, entry in self.schedule.items()}
         unread = {name: fields for name, (fields, _) in self._unread.items()}
-        return Database(self.app, application, self._delivery, names, code=code | unread, entries=self.schedule)
+        return Database(
+            self.app,
+            application,
+            self._delivery,
+            names,
+            code=code | unread,
+            entries=self.schedule,
+            policies=self._policies,
+        )
 
     def _declare(self, application: Campanile, names: ScheduleNames, adopted: set[str]) -> None:
         declare_timers(
@@ -188,7 +202,8 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
 
         specs = specs_of(entry.schedule)
         self._timings[name] = Timing(entry, has_specs=bool(specs))
-        application.job(name=name, more=schedule_fields(entry, specs))(send)
+        fields = with_policy(schedule_fields(entry, specs), self._policies.of(entry.name))
+        application.job(name=name, more=fields)(send)
 
 
 def _transfer_to_row(connection: Connection, application: Campanile, name: str) -> None:
