@@ -119,7 +119,7 @@ pub(super) fn set_format_version(cx: &mut ApplyContext<'_>, level: &FormatVersio
         cx.state.version_4_until = cx.commit.index;
     }
     let opens = |gate| !from.has(gate) && level.has(gate);
-    if from.has(ReplayGate::Pings) && opens(ReplayGate::ExactBlockedCount) {
+    if opens(ReplayGate::ExactBlockedCount) {
         cx.state.recount_blocked();
     }
     if opens(ReplayGate::Problems) {

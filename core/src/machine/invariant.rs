@@ -75,7 +75,7 @@ fn schedules_are_valid(machine: &Machine) -> Result<(), String> {
         let blocked =
             machine.live_firings_of(schedule.uid).filter(|firing| firing.phase == Phase::Blocked).count();
         // See `MachineState::miscount_blocked`.
-        let may_be_higher = machine.has(ReplayGate::Pings) && !machine.has(ReplayGate::ExactBlockedCount);
+        let may_be_higher = !machine.has(ReplayGate::ExactBlockedCount);
         if blocked > schedule.held as usize || blocked < schedule.held as usize && !may_be_higher {
             return Err(format!("{name} counts {} blocked firings, but has {blocked}", schedule.held));
         }

@@ -274,8 +274,7 @@ fn take_token(cx: &mut ApplyContext<'_>, name: &Arc<str>) -> Result<(), Timestam
 pub(super) fn extend(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<LeaseExtension, LeaseError> {
     let extension = renew(cx, item)?;
     if let Some(checkpoint) = &item.checkpoint.0 {
-        let sequence = (cx.has(ReplayGate::NumberedCheckpoints) && item.sequence.0 > 0)
-            .then_some((item.attempt, item.sequence.0));
+        let sequence = (item.sequence.0 > 0).then_some((item.attempt, item.sequence.0));
         cx.state.set_checkpoint(item.firing, checkpoint, sequence);
     }
     Ok(extension)

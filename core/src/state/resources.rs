@@ -126,8 +126,7 @@ impl MachineState {
     /// a schedule would get at most 1,000 a second. It is not possible with `deliver: every_worker` or in a recovery
     /// window, because the firings for the workers and the timers of a restore already use the run numbers.
     pub(crate) fn can_share_time(&self, follow_up: &FollowUp, follower: &Schedule, at: Timestamp) -> bool {
-        self.has(ReplayGate::SharedFollowUpTimes)
-            && !matches!(follow_up.next, FollowUpAction::Join { .. })
+        !matches!(follow_up.next, FollowUpAction::Join { .. })
             && !follower.definition.target.is_for_every_worker()
             && self.gap.as_ref().is_none_or(|gap| gap.until < at)
     }

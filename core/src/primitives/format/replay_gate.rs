@@ -35,8 +35,6 @@ gates! {
         LongerPauseKept,
         /// The ledger has the payload of a trigger, so that a re-run gets it.
         PayloadsInLedger,
-        /// A job that runs elsewhere can report its start and its end.
-        Pings,
         /// A time that is skipped as too late has its own alert.
         TooLateAlerts,
         /// With `at_most_once`, a timeout that a worker reports ends as `timed_out` instead of `unknown`.
@@ -69,8 +67,6 @@ gates! {
         ProcessClaims,
         /// A queue limits the waiting firings of each namespace.
         QueueLimitPerNamespace,
-        /// Several follow-ups of one schedule can have the same millisecond.
-        SharedFollowUpTimes,
         /// Generated idempotency keys have their own table, which evicts none.
         ShortKeyTable,
         /// The reply to a tick counts the skipped times by reason.
@@ -115,8 +111,6 @@ gates! {
         HeldTimesOutlastEdits,
         /// Incidents and their pages are stored, also those about late runs.
         Incidents,
-        /// A delayed heartbeat cannot replace a newer checkpoint.
-        NumberedCheckpoints,
         /// No edit repeats a period of `after` that has started, or opens one that it has dropped.
         PeriodsOutlastEdits,
     }

@@ -17,6 +17,7 @@ use crate::machine::command::Command;
 use crate::machine::snapshot::MachineSnapshot;
 use crate::primitives::format::FormatVersion;
 use crate::primitives::id::LogIndex;
+use crate::state::capacity::Capacities;
 
 thread_local! {
     static FORCED_OPEN: Cell<Option<ReplayGate>> = const { Cell::new(None) };
@@ -51,20 +52,26 @@ fn logs(release: u16) -> Vec<Log> {
     logs
 }
 
-/// Returns true if the log has another ledger or another state when the gate is open from its start.
+/// Returns true if the log has another ledger, another state or other replies when the gate is open from its start.
 fn differs(log: &Log, gate: ReplayGate) -> bool {
     let encoded = |machine: &Machine| {
         let snapshot = MachineSnapshot::from_machine(machine);
         FormatVersion::NEWEST.scope(|| codec::encode(Kind::Snapshot, 0, &snapshot)).unwrap().unwrap()
     };
-    let mut released = Machine::at_version(log.first_version);
-    let mut forced = with_open(gate, || Machine::at_version(log.first_version));
+    // This limit is 100,000 firings, which is more than a frozen log can have.
+    let capacities = match gate {
+        ReplayGate::QueueLimitPerNamespace => Capacities { queued: 1, ..Capacities::default() },
+        _ => Capacities::default(),
+    };
+    let start = || Machine::at_version(log.first_version).with_capacities(capacities);
+    let mut released = start();
+    let mut forced = with_open(gate, start);
     for (command, index) in log.commands.iter().zip(1..) {
-        let (_, rows) = released.apply(LogIndex(index), command);
-        let (_, forced_rows) = with_open(gate, || forced.apply(LogIndex(index), command));
+        let result = released.apply(LogIndex(index), command);
+        let forced_result = with_open(gate, || forced.apply(LogIndex(index), command));
         // The encoding of the state takes most of the time.
         let compares_state = index <= 50 || index % 10 == 0;
-        if rows != forced_rows || (compares_state && encoded(&released) != encoded(&forced)) {
+        if result != forced_result || (compares_state && encoded(&released) != encoded(&forced)) {
             return true;
         }
     }
