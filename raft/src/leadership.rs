@@ -137,9 +137,10 @@ impl LeadershipTask {
         };
         // Nothing outside of `apply` knows the rules of older formats, so the switch comes before every other proposal.
         // It does not wait for absent members, because jobs would wait too.
-        if proposer.machine().format_level() < FormatVersion::PREVIOUS {
+        let format = FormatVersion::PREVIOUS.min(context.max_format);
+        if proposer.machine().format_level() < format {
             context.stop_beside_outdated_peer().map_err(|peer| peer.to_string())?;
-            let switch = |_, _: &Machine| Some(Operation::SetFormatVersion(FormatVersion::PREVIOUS));
+            let switch = |_, _: &Machine| Some(Operation::SetFormatVersion(format));
             match proposer.propose(at, switch).await.map_err(|error| error.to_string())? {
                 Some(Reply::Changed(_)) => {}
                 other => return Err(format!("unexpected reply: {other:?}")),

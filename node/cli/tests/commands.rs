@@ -314,7 +314,9 @@ fn a_transfer_succeeds_only_when_the_other_node_leads() {
     assert_eq!(transfer(&[(1, 1), (1, 1), (1, 2)], &[]), ExitStatus::Failed);
 
     let unfit = json!({"id": 3, "peer_address": "", "api_address": "", "role": "follower", "unfit": {"kind": "disk", "detail": "it stalls"}});
-    let node = Node::start(move |_| json_response(200, json!({"leader": 1, "term": 1, "nodes": [unfit]})));
+    let node = Node::start(move |_| {
+        json_response(200, complete("Cluster", json!({"leader": 1, "term": 1, "nodes": [unfit]})))
+    });
     let ran = node.cli(&["cluster", "transfer", "--to", "3"]);
     assert!(
         ran.err.contains("hand the leadership back: it stalls") && node.lines().len() == 1,

@@ -418,6 +418,7 @@ impl Format {
 
 #[cfg(test)]
 mod tests {
+    use campanile_core::primitives::format::Since;
 
     use campanile_core::machine::command::OnTime;
     use campanile_core::primitives::id::{Revision, ScheduleUid};
@@ -434,8 +435,11 @@ mod tests {
         let ticked = TickResult {
             fired: 1,
             skipped: 4,
-            backlog: 2,
-            no_worker: 1,
+            skipped_by_reason: Since(SkipReason::ALL.map(|reason| match reason {
+                SkipReason::Backlog => 2,
+                SkipReason::Overlap | SkipReason::NoWorker => 1,
+                _ => 0,
+            })),
             stale: 0,
             timers: Default::default(),
             ..TickResult::default()

@@ -5,7 +5,6 @@ use crate::cluster::{Cluster, Disk, poll, within};
 use campanile_core::machine::command::{Operation, TruncateLedger, WriteCheckpoint};
 use campanile_core::model::event::{Event, EventRow};
 use campanile_core::model::reply::Reply;
-use campanile_core::primitives::format::FormatVersion;
 use campanile_core::primitives::id::{LogIndex, NodeId};
 use campanile_core::primitives::time::Timestamp;
 use campanile_raft::versioned;
@@ -14,12 +13,7 @@ use campanile_storage::ledger::Position;
 /// Returns every row in the ledger of a node.
 fn events(cluster: &Cluster, node: usize) -> Vec<EventRow> {
     let rows = cluster.nodes[&node].ledger().read(None, usize::MAX, usize::MAX).unwrap();
-    let decode = |body: &[u8]| {
-        let (version, row) = versioned::decode_row_with_version(body).unwrap();
-        assert_eq!(version, FormatVersion::OLDEST);
-        row
-    };
-    rows.iter().map(|row| decode(&row.body)).collect()
+    rows.iter().map(|row| versioned::decode_row(&row.body).unwrap()).collect()
 }
 
 fn outages(cluster: &Cluster, node: usize) -> Vec<(Timestamp, Timestamp)> {

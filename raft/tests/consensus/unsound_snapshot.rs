@@ -27,7 +27,10 @@ fn snapshots(cluster: &Cluster) -> SnapshotDir {
 
 /// Returns a node whose state has a value that its format version cannot store.
 async fn node_with_a_bug() -> Cluster {
-    let tune = |options: &mut Options| (options.snapshot_every_entries, options.keep_entries) = (20, 0);
+    let tune = |options: &mut Options| {
+        (options.snapshot_every_entries, options.keep_entries) = (20, 0);
+        options.max_format = FormatVersion::OLDEST;
+    };
     let mut cluster = Cluster::started_with(1, Disk::Sled, tune).await;
     cluster.ticks(1).await;
     let mut machine = Machine::clone(&cluster.nodes[&0].machine());
@@ -63,9 +66,11 @@ async fn a_snapshot_that_cannot_be_loaded_replaces_nothing() {
     cluster.stop(0).await;
     assert_eq!(snapshots(&cluster).indexes().unwrap(), before);
 
+    // A release with a newer format can store the value.
+    cluster.tune = |_| ();
     cluster.start(0).await;
     cluster.agreed(last).await;
-    commit(&cluster, |_, _| Operation::SetFormatVersion(FormatVersion::NEWEST)).await;
+    cluster.leader().await;
     cluster.nodes[&0].snapshot_now().await.unwrap();
     assert_eq!(cluster.nodes[&0].unsound_snapshot(), None);
 }

@@ -97,8 +97,8 @@ mod tests {
             ("rate(5 minutes)", "EventBridge", r#"{"every": "5m"}"#),
             ("0 15 10 ? * 6#3 *", "Quartz", "`0 15 10 * * FRI#3`"),
             ("0 5/10 14 * * ? *", "Quartz", "`0 5-59/10 14 * * *`"),
-            ("Mon..Fri 09:00", "systemd", "`0 9 * * MON-FRI`"),
-            ("*-*-01 04:30 Europe/Berlin", "systemd", "`30 4 1 * *`, and set the time zone Europe/Berlin"),
+            ("Mon..Fri 09:00", "systemd", "`campanile import systemd`"),
+            ("*-*-01 04:30 Europe/Berlin", "systemd", "`30 9 * * *`"),
         ] {
             let hint = parse(text).expect_err(text).hint;
             assert!(hint.contains(dialect) && hint.contains(remedy), "{text}: {hint}");

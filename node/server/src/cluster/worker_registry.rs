@@ -460,19 +460,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn workers_are_found_by_queue_and_labels_and_in_pages() {
+    async fn workers_are_found_by_queue_and_in_pages() {
         let registry = WorkerRegistry::default();
-        let gpu = WorkerLabels::from([("gpu".into(), "yes".into())]);
-        for (queue, name, labels) in [("b", "x", &gpu), ("a", "y", &WorkerLabels::new()), ("b", "w", &gpu)] {
-            registry
-                .record(key(queue, name), Announcement { labels: labels.clone(), ..Announcement::default() });
+        for (queue, name) in [("b", "x"), ("a", "y"), ("b", "w")] {
+            registry.record(key(queue, name), Announcement::default());
         }
         assert_eq!(names(&registry, &all()), ["a/y", "b/w", "b/x"]);
         assert_eq!(names(&registry, &WorkerQuery { queue: Some("b".into()), ..all() }), ["b/w", "b/x"]);
-        let by_label = WorkerQuery { limit: 1, ..all() };
-        assert_eq!(names(&registry, &by_label), ["b/w"]);
+        let first = WorkerQuery { queue: Some("b".into()), limit: 1, ..all() };
+        assert_eq!(names(&registry, &first), ["b/w"]);
         registry.record(key("b", "w"), Announcement { has_left: true, ..Announcement::default() });
-        assert_eq!(names(&registry, &by_label), ["b/w"], "its sign-off is found");
+        assert_eq!(names(&registry, &first), ["b/w"], "its sign-off is found");
         assert_eq!(names(&registry, &WorkerQuery { after: Some(key("b", "w")), ..all() }), ["b/x"]);
     }
 

@@ -95,7 +95,10 @@ impl Client {
     /// Returns how many seconds the connection stays open.
     async fn seconds(mut self) -> u64 {
         let started = Instant::now();
-        assert_eq!(self.status().await, None);
+        // hyper refuses a request that the closing has cut short.
+        let mut last_words = String::new();
+        self.0.read_to_string(&mut last_words).await.unwrap();
+        assert!(last_words.is_empty() || last_words.starts_with("HTTP/1.1 400"), "{last_words}");
         started.elapsed().as_secs()
     }
 }

@@ -171,7 +171,7 @@ async fn a_rename_that_cannot_keep_everything_is_refused_or_reported() {
     ] {
         assert_eq!(try_apply(&api, "", &set).await.problem(), (422, "invalid_schedule"));
     }
-    apply(&api, "", &[task("trial_end")]).await;
+    apply(&api, "", &[task("remind"), task("trial_end")]).await;
     assert_eq!(warnings(&apply(&api, "", &new).await), ["not_renamed"]);
 }
 
