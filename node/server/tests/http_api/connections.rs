@@ -95,10 +95,7 @@ impl Client {
     /// Returns how many seconds the connection stays open.
     async fn seconds(mut self) -> u64 {
         let started = Instant::now();
-        // hyper refuses a request that the closing has cut short.
-        let mut last_words = String::new();
-        self.0.read_to_string(&mut last_words).await.unwrap();
-        assert!(last_words.is_empty() || last_words.starts_with("HTTP/1.1 400"), "{last_words}");
+        assert_eq!(self.status().await, None);
         started.elapsed().as_secs()
     }
 }
@@ -108,7 +105,7 @@ async fn connections_close_after_10_seconds_without_a_request_and_120_seconds_id
     let server = Server::start(10);
     assert_eq!(server.connect().seconds().await, 10);
     assert_eq!(server.connect_and_send("GET /livez HTTP/1.1\r\nHo").await.seconds().await, 10);
-    assert_eq!(server.connect_and_send("PRI * HTTP/2.0\r\n").await.seconds().await, 10);
+    assert_eq!(server.connect_and_send("PRI * HTTP/").await.seconds().await, 10);
     let mut client = server.connect_and_send(REQUEST).await;
     assert_eq!(client.status().await, Some(401));
     assert_eq!(client.seconds().await, 120);
