@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use super::fake::Queue;
 use super::library;
 use super::node::Node;
-use super::process::{Held, Process, is_root, run_one, worker};
+use super::process::{Held, is_root, run_one};
 
 const LEASE: &str = "/v1/queues/batch/lease";
 
