@@ -451,7 +451,7 @@ fn crontab_options(args: &ImportCrontabArgs, io: &Io<'_>) -> CrontabOptions {
 fn next_step_for_crontab(import: &Import, is_applied: bool) -> Option<String> {
     let worker = WorkerOptions::for_schedules(&import.schedules)?;
     let start = worker.start(is_applied, "as the owner of the crontab, in the home directory");
-    Some(format!("remove these lines from the crontab, or they run twice,\nthen {start}"))
+    Some(format!("remove the imported lines from the crontab, or they run twice,\nthen {start}"))
 }
 
 const K8S_HELP: &str = "\
