@@ -36,7 +36,12 @@ pub async fn wait_for<T>(what: &str, within: Duration, check: impl AsyncFnMut() 
 
 /// Waits until `condition` holds. Panics after [`TIMEOUT`].
 pub async fn until(condition: impl Fn() -> bool) {
-    wait_for("a condition", TIMEOUT, async || condition().then_some(())).await;
+    // Not through `wait_for`: the compiler cannot prove that the future of an async closure is `Send`, and handlers wait too.
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
+        assert!(Instant::now() < deadline, "after {TIMEOUT:?} still waiting for a condition");
+        sleep(CHECK_INTERVAL).await;
+    }
 }
 
 /// The same functions for tests without an async runtime.

@@ -99,12 +99,10 @@ pub(super) fn fire_time(
         );
     }
     let has_unfinished = schedule.unfinished > 0;
-    let overtaken_at = match fire.kind {
-        FiringKind::Scheduled => overtaken_at,
-        // A time that fires together with this one does not stand in for it, because `catch_up` has asked for both.
-        _ if cx.has(Gate::RetriesBesideNextRun) => overtaken_at.filter(|next| *next > cx.commit.at),
-        _ => None,
-    };
+    // A time that fires together with this one does not stand in for it, because `catch_up` has asked for both.
+    let overtaken_at = overtaken_at.filter(|next| {
+        fire.kind == FiringKind::Scheduled || (cx.has(Gate::RetriesBesideNextRun) && *next > cx.commit.at)
+    });
     let new = NewFiring { overtaken_at, delay: fire.delay, ..NewFiring::new(id, fire.kind) };
     if has_unfinished {
         waiting::keep_only_latest(cx, uid);

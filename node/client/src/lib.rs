@@ -346,8 +346,8 @@ fn http_client(is_encrypted: bool) -> reqwest::ClientBuilder {
     }
 }
 
-fn client_error(error: reqwest::Error) -> Error {
-    Error::InvalidConfig(format!("cannot create the HTTP client: {}", outgoing::error_chain(&error)))
+fn client_error(error: &reqwest::Error) -> Error {
+    Error::InvalidConfig(format!("cannot create the HTTP client: {}", outgoing::error_chain(error)))
 }
 
 /// Failures of one request so far.

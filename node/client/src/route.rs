@@ -66,7 +66,12 @@ impl Route {
         if let Some(tls) = &tls {
             builder = builder.tls_backend_preconfigured(ClientConfig::clone(tls));
         }
-        Ok(Self { http: builder.build().map_err(client_error)?, last_check: Arc::default(), addresses, tls })
+        Ok(Self {
+            http: builder.build().map_err(|error| client_error(&error))?,
+            last_check: Arc::default(),
+            addresses,
+            tls,
+        })
     }
 }
 

@@ -93,7 +93,7 @@ impl S3Bucket {
         let invalid =
             |why: String| Error::InvalidConfig(format!("the endpoint {endpoint:?} is invalid: {why}"));
         let url = Url::parse(&endpoint).map_err(|error| invalid(error.to_string()))?;
-        let http = client_builder(url.scheme() == "https").build().map_err(client_error)?;
+        let http = client_builder(url.scheme() == "https").build().map_err(|error| client_error(&error))?;
         let bucket =
             Bucket::new(url, style, name.to_owned(), region).map_err(|error| invalid(error.to_string()))?;
         Ok(Self { http, bucket, credentials })
@@ -182,7 +182,7 @@ impl S3Bucket {
     async fn send(&self, request: RequestBuilder) -> Result<Response, RequestFailure> {
         let response = request.send().await.map_err(|error| RequestFailure {
             // The URL has a signature, which must not be logged.
-            why: describe(error.without_url()),
+            why: describe(&error.without_url()),
             is_retryable: true,
         })?;
         let status = response.status();
@@ -214,8 +214,8 @@ fn client_builder(is_encrypted: bool) -> ClientBuilder {
 }
 
 /// Says why a request has no response.
-fn describe(error: reqwest::Error) -> String {
-    describe_certificate(&error, "the file in SSL_CERT_FILE").unwrap_or_else(|| error_chain(&error))
+fn describe(error: &reqwest::Error) -> String {
+    describe_certificate(error, "the file in SSL_CERT_FILE").unwrap_or_else(|| error_chain(error))
 }
 
 /// Describes a redirect of Amazon to another region, which has no `Location`.
@@ -351,7 +351,7 @@ enum Host {
 
 impl HttpSend for Host {
     async fn http_send(&self, request: http::Request<Bytes>) -> reqsign_core::Result<http::Response<Bytes>> {
-        let failed = |error| reqsign_core::Error::unexpected(describe(error));
+        let failed = |error| reqsign_core::Error::unexpected(describe(&error));
         let mut request = reqwest::Request::try_from(request).map_err(failed)?;
         *request.timeout_mut() = Some(CREDENTIALS_TIMEOUT);
         let builder = client_builder(request.url().scheme() == "https");

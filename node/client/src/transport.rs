@@ -146,7 +146,7 @@ impl Client {
         limit: Duration,
     ) -> Result<Response, TryError> {
         match &self.simulated_host {
-            None => request.send().await.map_err(|error| transport_error(error, limit)),
+            None => request.send().await.map_err(|error| transport_error(&error, limit)),
             Some(host) => Box::pin(execute_simulated(&**host, request, limit)).await,
         }
     }
@@ -158,7 +158,7 @@ async fn execute_simulated(
     limit: Duration,
 ) -> Result<Response, TryError> {
     let request =
-        request.build().and_then(http::Request::try_from).map_err(|error| transport_error(error, limit))?;
+        request.build().and_then(http::Request::try_from).map_err(|error| transport_error(&error, limit))?;
     let request = request.map(|body: Body| body.as_bytes().unwrap_or_default().to_vec());
     match tokio::time::timeout(limit, host.send(request)).await {
         Ok(Ok(response)) => Ok(response.into()),
@@ -183,15 +183,15 @@ fn renewal_error(error: Error) -> TryError {
 }
 
 /// Classifies an error without a response.
-fn transport_error(error: reqwest::Error, limit: Duration) -> TryError {
+fn transport_error(error: &reqwest::Error, limit: Duration) -> TryError {
     if error.is_builder() {
-        TryError::Final(Error::InvalidConfig(error_chain(&error)))
+        TryError::Final(Error::InvalidConfig(error_chain(error)))
     } else if error.is_connect() {
-        TryError::NotSent(connect_error(&error))
-    } else if let Some(why) = tls::client_rejected(&error) {
+        TryError::NotSent(connect_error(error))
+    } else if let Some(why) = tls::client_rejected(error) {
         TryError::NotSent(why)
     } else {
-        TryError::NoResponse(no_response(&error, limit))
+        TryError::NoResponse(no_response(error, limit))
     }
 }
 
