@@ -252,7 +252,8 @@ fn the_next_days_are_shown_and_a_file_without_a_usable_event_changes_nothing() {
     let fixture = Fixture::start();
     let put =
         |content: Vec<u8>| fixture.run(&["calendar", "put", "off", "-f", &fixture.file("off.ics", content)]);
-    assert_eq!(put(calendar(b"B\xfcro zu", "21300501")).err, "excluded next: 2130-05-01  Büro zu\n");
+    // A title decides nothing, so a letter in Latin-1 is no reason to refuse the days.
+    assert_eq!(put(calendar(b"B\xfcro zu", "21300501")).err, "excluded next: 2130-05-01  B\u{fffd}ro zu\n");
     let stored = fixture.done(&["calendar", "get", "off", "-o", "json"]).out;
     for (content, remedy) in [
         (calendar(b"Wrong", "tomorrow"), "line 4: `tomorrow` is not a date"),
