@@ -11,7 +11,7 @@ use campanile_cluster_tests::cluster::{Cluster, Options};
 use campanile_cluster_tests::collect_history::{check_after_delivery, collect_history};
 use campanile_cluster_tests::history_checker::{History, check_history};
 use campanile_cluster_tests::ledger_reader::{Ledger, LedgerEvent};
-use campanile_cluster_tests::receiver::{Behavior, Call, Receiver, now};
+use campanile_cluster_tests::receiver::{Behavior, Receiver, now};
 use campanile_cluster_tests::{schedule_fixtures, wait::wait_for};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::recurrence::cron::parse_timestamp;
@@ -273,23 +273,32 @@ async fn cluster_suspended_for_3h_accounts_for_missed_times() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_that_was_waiting_when_the_node_was_suspended_is_sent() {
     let receiver = Receiver::start().await;
-    receiver.set_behavior("/busy", Behavior::BusyFirst { failing: 1, status: 503, retry_after: 600 });
     let options = Options { nodes: 1, movable_clocks: true, ..Options::new(Seed::from_environment()) };
     let cluster = Cluster::start(options).await;
-    let schedule = schedule_fixtures::cron("yearly/report", "0 0 1 1 *", &receiver.url("/busy"));
-    schedule.create(&cluster.api(1)).await.unwrap();
-    let triggered = cluster.api(1).post(&format!("{}/trigger", schedule.path()), &json!({})).await.unwrap();
-    assert!(triggered.is_success(), "{}", triggered.body);
-    wait_for("the first attempt to end", WITHIN, async || {
-        let rows = ledger(&cluster, 1).await.rows;
-        rows.iter().any(|row| matches!(row.event, LedgerEvent::AttemptEnded { .. })).then_some(())
-    })
-    .await;
-
-    // A firing ends if no attempt could start for an hour, but the time asleep must not count.
-    cluster.set_both_clocks(1, 3 * HOUR);
-    wait_for("the retry", WITHIN, async || receiver.calls().iter().any(Call::is_delivered).then_some(()))
+    // The ticker and the dispatcher wake up in either order.
+    for round in 1..=20 {
+        let path = format!("/busy-{round}");
+        receiver.set_behavior(&path, Behavior::BusyFirst { failing: 1, status: 503, retry_after: 600 });
+        let name = format!("yearly/report-{round}");
+        let schedule = schedule_fixtures::cron(&name, "0 0 1 1 *", &receiver.url(&path));
+        schedule.create(&cluster.api(1)).await.unwrap();
+        let trigger = format!("{}/trigger", schedule.path());
+        let triggered = cluster.api(1).post(&trigger, &json!({})).await.unwrap();
+        assert!(triggered.is_success(), "{}", triggered.body);
+        wait_for("the first attempt to end", WITHIN, async || {
+            let rows = ledger(&cluster, 1).await.rows;
+            let ended = rows.iter().filter(|row| matches!(row.event, LedgerEvent::AttemptEnded { .. }));
+            (ended.count() == 2 * round - 1).then_some(())
+        })
         .await;
+
+        // A firing ends if no attempt could start for an hour, but the time asleep must not count.
+        cluster.set_both_clocks(1, 3 * HOUR * i64::try_from(round).unwrap());
+        wait_for("the retry", WITHIN, async || {
+            (receiver.calls().iter().filter(|call| call.is_delivered()).count() == round).then_some(())
+        })
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -223,6 +223,8 @@ impl DispatchLimiter {
                 self.collect(&state, machine, &routes, now, &takes_over, &mut found);
             }
         }
+        // A request for a lease would end an overdue run. Only the ticker knows whether a stall has earned it more time.
+        found.candidates.retain(|it| machine.firing(it.id).is_some_and(|firing| firing.begin_by > now));
         found.sort();
         let wanted = found.candidates.len();
         let round_robin =
