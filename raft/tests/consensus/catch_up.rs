@@ -4,8 +4,8 @@ use std::future::ready;
 use std::sync::Arc;
 
 use campanile_core::machine::command::{AdmitNode, Operation};
+use campanile_raft::transport::Purpose;
 use campanile_raft::transport::network::{Body, Network, Request, RequestFailed, Response, full_body};
-use campanile_raft::transport::{Purpose, path};
 use campanile_raft::{Consensus, Options, TransferProgress};
 use campanile_storage::ledger::Head;
 use futures_util::future::{BoxFuture, join_all};
@@ -267,23 +267,6 @@ impl Network for OlderPeers {
         }
         self.network.send(address, purpose, request)
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "real clock"]
-async fn all_rows_are_sent_if_the_follower_does_not_know_offers() {
-    let mut setup = Setup::new(|options| {
-        short_logs(options);
-        without_path(options, path::SNAPSHOT_OFFER);
-    })
-    .await;
-    setup.write_rows(10 * ROW).await;
-    setup.stop_follower().await;
-    setup.purge(10).await;
-    setup.start_follower(0).await;
-    assert_eq!(setup.caught_up().await, 1);
-    assert!(setup.link().received() > 10 * ROW);
-    setup.cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -10,6 +10,7 @@ use crate::cluster::tls::{Authority, HOSTS};
 use crate::cluster::{Cluster, dialer, hello, poll, request, short_lease, within};
 use bytes::Bytes;
 use campanile_core::machine::command::{AdmitNode, Operation};
+use campanile_core::primitives::id::NodeId;
 use campanile_raft::tls::{CertificateFiles, CertificateStore, PeerTls};
 use campanile_raft::transport::auth::{ANY_NODE, PeerAuth};
 use campanile_raft::transport::client::{PeerClient, Target};
@@ -17,6 +18,7 @@ use campanile_raft::transport::handshake::Credentials;
 use campanile_raft::transport::network::{Handler, Listener, Network, Request, Response, full_body};
 use campanile_raft::transport::pool::HttpPool;
 use campanile_raft::transport::{Purpose, path};
+use campanile_raft::view::AppliedState;
 use http_body_util::Full;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -105,12 +107,22 @@ async fn a_cluster_with_tls_refuses_clients_without_a_certificate_and_requests_i
     let expires_at = cluster.tls[&0].certificates.expires_at();
     assert_eq!(poll(async || expiries()).await, [expires_at; 3]);
 
+    // Disks are checked before certificates, so each client names the right one.
+    let all_recorded = || cluster.nodes.values().all(|node| node.machine().identities().disks.len() == 3);
+    let machine = poll(async || all_recorded().then(|| cluster.nodes[&leader].machine())).await;
     // The second node has the id 2.
     let (address, second) = (cluster.address(0), &cluster.tls[&1]);
-    for known in [ANY_NODE, 2] {
-        hello(&client(second.clone(), cluster.address(1), known), address, 1).await.unwrap();
-    }
-    let refused = hello(&client(second.clone(), cluster.address(1), 3), address, 1).await.unwrap_err();
+    let second_as = |from: u64| {
+        let guard = PeerAuth::new("test".into());
+        guard.become_node(from);
+        let disk = machine.identities().disks[&NodeId(from)];
+        guard.ids().set(disk, None, Arc::new(AppliedState::new((*machine).clone())));
+        let pool = HttpPool::new(credentials(Some(second.clone()), cluster.address(1)));
+        PeerClient::new(Arc::new(pool), Arc::new(guard), Arc::default())
+    };
+    hello(&client(second.clone(), cluster.address(1), ANY_NODE), address, 1).await.unwrap();
+    hello(&second_as(2), address, 1).await.unwrap();
+    let refused = hello(&second_as(3), address, 1).await.unwrap_err();
     let refused = refused.to_string();
     assert!(refused.contains("403"), "{refused}");
     assert!(refused.contains("the certificate is for 127.0.0.3, not for 127.0.0.4"), "{refused}");
