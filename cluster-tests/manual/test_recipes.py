@@ -66,18 +66,18 @@ def equal(actual, expected):
 
 @recipe("missed job after downtime")
 def only_the_latest_missed_run_starts(reader):
-    for cron, window in [("0 3 * * *", "12h"), ("0 * * * *", "30m"), ("*/5 * * * *", "1m")]:
+    for cron in ["0 3 * * *", "0 * * * *", "*/5 * * * *"]:
         reader.run(0, {"0 3 * * *": cron})
         schedule = reader.get("schedule get backup")
-        equal(schedule["catch_up"], {"mode": "latest", "window": window, "in_queue": True})
+        equal(schedule["catch_up"], {"mode": "latest", "window": "unlimited", "in_queue": True})
         equal(schedule["delivery"], "at_most_once")
-        reader.shell("campanile schedule rm backup")
+        reader.shell("campanile schedule rm backup; campanile schedule rm export")
 
-    # Both times pass during the outage, and the first one by more than the grace of 8 seconds.
+    # Both times pass during the outage, and the first one by more than the failover grace of 30 seconds.
     first = now().replace(microsecond=0) + timedelta(seconds=5)
-    second = first + timedelta(seconds=9)
-    daily = [f"--cron '{time.second} {time.minute} {time.hour} * * *'" for time in [first, second]]
-    reader.run(0, {"--cron '0 3 * * *'": " ".join(daily)})
+    second = first + timedelta(seconds=31)
+    daily = " ".join(f"--cron '{time.second} {time.minute} {time.hour} * * *'" for time in [first, second])
+    reader.run(0, {"--cron '0 3 * * *'": daily, "--cron '0 * * * *'": daily})
     reader.node.kill()
     wait_for("both scheduled times", lambda: now() > second + timedelta(seconds=1))
     reader.node.start()
@@ -85,6 +85,8 @@ def only_the_latest_missed_run_starts(reader):
     [late] = reader.wait_for_firings("backup", "succeeded")
     equal(parse(late["scheduled_at"]), second)
     equal([firing["reason"] for firing in reader.firings("backup", "skipped")], ["coalesced"])
+    every = reader.wait_for_firings("export", "succeeded", 2)
+    equal([parse(firing["scheduled_at"]) for firing in every], [second, first])
 
 
 @recipe("on all servers")
@@ -131,6 +133,7 @@ def friday_afternoon_is_followed_by_monday_morning(reader):
     reader.run(0)
     runs = next_texts(reader, "quotes", 3, "2040-01-06T16:20:00-05:00")
     equal(runs, ["2040-01-06 21:30", "2040-01-06 21:45", "2040-01-09 14:00"])
+    equal(reader.get("schedule get quotes")["catch_up"]["mode"], "none")
 
 
 @recipe("skip holidays")
@@ -220,13 +223,18 @@ def a_trigger_shows_its_output(reader):
 
 
 @recipe("prevent overlap")
-def a_run_is_skipped_while_another_is_active(reader):
+def a_run_waits_or_is_skipped_while_another_is_active(reader):
+    reader.hold("poll-orders")
+    reader.shell("campanile schedule create poll --every 1s --command poll-orders")
+    reader.wait_for_call("poll-orders")
+    reader.wait_for_firings("poll", "waiting", 2)
+    equal(reader.calls(), ["poll-orders"])
     reader.hold("sync-inventory")
     reader.run(0, {"1m": "1s"})
     skipped = reader.wait_for_firings("sync", "skipped")
     equal({firing["reason"] for firing in skipped}, {"overlap"})
     reader.wait_for_call("sync-inventory")
-    equal(reader.calls(), ["sync-inventory"])
+    equal(reader.calls(), ["poll-orders", "sync-inventory"])
 
 
 @recipe("set a timeout")
@@ -378,7 +386,7 @@ def the_lists_and_the_log_show_a_run(reader):
 
 @recipe("the scheduler works")
 def the_status_names_a_failing_job(reader):
-    reader.shell("campanile schedule create backup --manual --preset cron --command backup-db")
+    reader.shell("campanile schedule create backup --manual --command backup-db")
     reader.fail("backup-db")
     reader.run_now("backup", exit_code=8)
     output = reader.run(0, exit_code=9)
@@ -444,7 +452,7 @@ def a_paused_worker_finishes_its_job_and_gets_no_other(reader):
 @recipe("during an upgrade")
 def a_command_outlasts_a_restart_of_its_node_and_worker(reader):
     worker = reader.start_worker("web-1", "campanile worker --queue web --detach")
-    reader.shell("campanile schedule create report --manual --queue web --preset cron --command build-report")
+    reader.shell("campanile schedule create report --manual --queue web --command build-report")
     reader.hold("build-report")
     reader.trigger("report")
     reader.wait_for_call("build-report")

@@ -10,8 +10,8 @@ This example stores its state in a file and works for one process. If your job w
 and the firing there, in the same transaction as the job's data. Then both are saved, or neither is.
 
 Fencing tokens are compared per schedule. This works if the runs of the schedule do not overlap (`overlap` is `skip`,
-`queue_one`, `queue_all`, `replace` or `terminate`). With `allow`, two firings can arrive in any order. In that case, compare
-them per firing: pass the firing to `admit` instead of the schedule.
+`queue_one`, `queue_all`, `replace` or `terminate`). With the default `auto` or with `allow`, two firings can arrive in any
+order. In that case, compare them per firing: pass the firing to `admit` instead of the schedule.
 """
 
 import json

@@ -21,7 +21,7 @@ class Billing {
 }
 
 @Module({
-  imports: [ScheduleModule.forRoot(), CampanileModule.forRoot({ name: "billing", delivery: "at_most_once" })],
+  imports: [ScheduleModule.forRoot(), CampanileModule.forRoot({ name: "billing" })],
   providers: [Billing],
 })
 class AppModule {}
