@@ -31,6 +31,7 @@ const queueOf = (name) => name.replace("/", "-");
 const create = (name, fields) =>
   cluster.api("PUT", `/v1/schedules/${name}`, { specs: [], target: { queue: { name: queueOf(name) } }, ...fields });
 const nightly = { specs: [{ cron: "0 2 * * *" }], retry: { max_attempts: 1 } };
+const punctual = { catch_up: { mode: "all", window: "1m" } };
 const firingsOf = async (name) => (await cluster.get(`/v1/firings?schedule=${name}`)).items;
 const field = (page, label) => dialog(page).getByLabel(label, { exact: true });
 
@@ -163,11 +164,12 @@ describe("holds", () => {
 
   test("a freeze needs a selection, shows its effect first, and marks the times that it holds", LIMIT, async () => {
     await newDay();
-    await create("etl/load", nightly);
+    await create("etl/load", { ...nightly, ...punctual });
     await create("etl/marts", { after: ["load"] });
     await create("etl/poll", {
       specs: [{ cron: "5-55/10 * * * *" }],
       target: { webhook: { url: `${receiver.url}/ok` } },
+      ...punctual,
     });
     await create("web/noon", { specs: [{ cron: "0 12 * * *" }] });
     const input = (hours) => new Date(today + (hours + 1) * HOUR).toISOString().slice(0, 16);
@@ -246,6 +248,29 @@ describe("holds", () => {
       assert.equal(await field(page, "Namespace").inputValue(), "etl");
     });
   });
+
+  test("a freeze states its ending, and a silence has none", LIMIT, () =>
+    open("settings/maintenance", async (page) => {
+      const cases = [
+        ["freeze", undefined, [undefined, true]],
+        ["freeze", "Skip them", [false, undefined]],
+        ["silence", undefined, [undefined, undefined]],
+      ];
+      for (const [kind, choice, expected] of cases) {
+        await press(page, `New ${kind}`);
+        await field(page, "Name").fill("ending");
+        await find(page, "radio", "All schedules").check();
+        if (choice) await find(page, "radio", choice).check();
+        const [request] = await Promise.all([
+          page.waitForRequest((one) => one.method() === "PUT"),
+          confirm(page, "Save"),
+        ]);
+        const { catch_up, run_once } = request.postDataJSON();
+        assert.deepEqual([catch_up, run_once], expected);
+        await cluster.api("DELETE", `/v1/${kind}s/ending`);
+      }
+    }),
+  );
 
   test("a cluster that is held after a restore has a banner", LIMIT, () =>
     open("settings/maintenance", async (page) => {

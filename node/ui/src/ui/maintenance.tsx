@@ -85,12 +85,12 @@ type Scope = keyof typeof SILENCE_SCOPES;
 /** What a freeze does with its scheduled times, by the values of the parameter `freeze` of the preview. */
 const RULES = { run_once: "Run once at the end", catch_up: "Use catch-up rule", skip: "Skip them" };
 type Rule = keyof typeof RULES;
+const RULE_FIELDS = { run_once: { run_once: true }, catch_up: { catch_up: true }, skip: { catch_up: false } };
 const RULE_HINTS: Record<Rule, string> = {
   run_once:
     "Each held schedule runs at least once, whatever its catch-up window, unless it is set to skip missed runs.",
-  catch_up:
-    "Each schedule's catch-up rule applies at the end. By default, it skips runs that are more than a minute late.",
-  skip: "The runs are skipped, unless a schedule catches up all missed runs with an unlimited window.",
+  catch_up: "Each schedule's catch-up rule applies at the end. By default, the latest missed run starts.",
+  skip: "The runs are skipped, except for one-off jobs and schedules that catch up all missed runs, if their window is unlimited.",
 };
 
 /** The API selects all schedules if it gets no selection, so the form has its own field for that choice. */
@@ -175,8 +175,7 @@ export function MaintenanceDialog({ kind, item, namespace, onSaved, onClose }: M
     const [name, window] = [segment(draft.name), windowOf(draft)];
     if (window instanceof ApiError) throw window;
     const { note, rule } = draft;
-    const catchesUp = rule === "run_once" || rule === "catch_up";
-    const body = { ...window, note, ...(catchesUp && { [rule]: true }) };
+    const body = { ...window, note, ...(rule && RULE_FIELDS[rule]) };
     await send("PUT", `${path}/${name}`, { body, headers: item ? {} : ONLY_NEW });
     const effect = await loadEffect(window, rule).catch(() => undefined);
     const text = `Saved ${kind} ${draft.name}. ${effect ? effectText(kind, effect) : ""}`;
@@ -238,7 +237,7 @@ function Selection({ kind }: { kind: MaintenanceKind }) {
 
 function Ending() {
   const { get, set } = useForm();
-  const rule = get<Rule>("/rule") ?? "skip";
+  const rule = get<Rule>("/rule") ?? "run_once";
   return (
     <Group at="/rule" label="Runs that are due during the freeze" hint={RULE_HINTS[rule]}>
       <Choices
