@@ -6,7 +6,7 @@ import { waitFor } from "./cluster.js";
 const MINUTE = 60_000;
 /** The start of the history. The time axis shows 6 hours of the past. */
 export const HISTORY_MS = 225 * MINUTE;
-/** The length of the outage in it. Schedules run times that are missed for less than a minute. */
+/** The length of the outage in it. Most schedules skip the runs that it makes more than a minute late. */
 const OUTAGE_MS = 42 * MINUTE;
 
 /** The path is the answer: `/ok`, `/fails`, `/hangs` until the test ends. */
@@ -61,6 +61,9 @@ function endless(url) {
   };
 }
 
+/** The history needs missed runs, and a backfill with two runs at a time. */
+const POLICIES = { overlap: "allow", catch_up: { mode: "all", window: "1m" } };
+
 /** Fills a cluster that was started with `startAt`, and brings its clocks to the present. */
 export async function fill(cluster, { url }) {
   cluster.startWorker("worker-berlin-1", "--queue", "default", "--queue", "media", "--label", "zone=a");
@@ -68,7 +71,7 @@ export async function fill(cluster, { url }) {
   await waitFor("two workers", async () => (await cluster.get("/v1/workers")).items.length === 3);
   const schedules = regular(url);
   const create = async (all) => {
-    for (const [name, definition] of Object.entries(all)) await cluster.api("PUT", `/v1/schedules/${name}`, definition);
+    for (const [name, definition] of Object.entries(all)) await cluster.api("PUT", `/v1/schedules/${name}`, { ...POLICIES, ...definition });
   };
   await create(schedules);
   await pass(cluster, Date.now() - 130 * MINUTE);
@@ -86,7 +89,7 @@ export async function fill(cluster, { url }) {
 
   await create(endless(url));
   const { description, ...definition } = schedules["billing/collect-payments"];
-  await cluster.api("PUT", "/v1/schedules/billing/collect-payments", { ...definition, description: `${description}, and sends reminders` });
+  await cluster.api("PUT", "/v1/schedules/billing/collect-payments", { ...POLICIES, ...definition, description: `${description}, and sends reminders` });
   await cluster.api("POST", "/v1/schedules/shop/resize-images/trigger", {});
   const range = (from, to) => ({ after: new Date(Date.now() - from * 24 * 60 * MINUTE).toISOString(), until: new Date(Date.now() - to * 24 * 60 * MINUTE).toISOString() });
   await cluster.api("POST", "/v1/backfills", { schedule: "billing/invoice-run", ...range(14, 2) });

@@ -65,7 +65,7 @@ test("a run that no worker took is missed, and can be run again", LIMIT, async (
   await waitFor("the missed run", async () => (await cluster.get("/v1/missed?namespace=lost")).missed === 1, 90_000);
   await withPage({ path: "schedules?namespace=lost" }, async (page) => {
     await find(page, "link", "1 missed").click();
-    await page.getByText("No worker took the run in time").waitFor();
+    await page.getByText("The run waited too long for a worker").waitFor();
     await page.getByLabel("Select all").check();
     await press(page, "Run selected");
     await confirm(page, "Start 1 run");
@@ -238,6 +238,6 @@ test("a new webhook gets a retry rule that outlasts a deployment", LIMIT, async 
     await dialog(page).getByLabel("URL", { exact: true }).fill("http://127.0.0.1:1/");
     await confirm(page, "Create");
     const { max_attempts, max } = (await cluster.get("/v1/schedules/tests/lasting")).retry;
-    assert.deepEqual([max_attempts, max], [10, "2m"]);
+    assert.deepEqual([max_attempts, max], [20, "10m"]);
   });
 });

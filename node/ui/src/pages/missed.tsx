@@ -20,7 +20,7 @@ import "../styles/firings.css";
 
 const REASONS: Record<string, string> = {
   ...SKIP_REASONS,
-  not_taken: "No worker took the run in time",
+  not_taken: "The run waited too long for a worker, for the previous run or to be sent",
   timed_out: "No attempt started in time",
   replaced: "A newer run replaced it before it started",
   queue_paused: "The queue was paused",
@@ -36,7 +36,7 @@ const ADVICE: Record<string, string> = {
   superseded: "Run them now if the work is still needed.",
   backlog: "Check the host of the webhook.",
   no_worker: "Start a worker for this queue, or resume one that is paused.",
-  not_taken: "Check that a worker of this queue is running and has a free slot.",
+  not_taken: "Check that a worker is running and has a free slot, and that runs end before the next one is due.",
   frozen: "Run them now if the work is still needed.",
   namespace_limit: "Raise the quota of the namespace in Settings, or find out why its firings are waiting.",
 };

@@ -18,6 +18,7 @@ import { WithTimes } from "./explain";
 type Schedule = Api["Schedule"];
 
 const OVERLAPS: Record<string, string> = {
+  auto: "A scheduled run waits for the previous one",
   allow: "Both run at the same time",
   skip: "The new run is skipped",
   queue_one: "One run is queued, and further runs are skipped",
@@ -32,12 +33,19 @@ function catchUp({ catch_up: rule }: Schedule): string {
   return rule.window === "unlimited" ? which : `${which}, up to ${spoken(rule.window)} late`;
 }
 
-function retries({ retry, retry_on: codes, target, delivery }: Schedule): string {
+function retries({ retry, retry_on: codes, target, delivery, specs }: Schedule): string {
   const isAtMostOnce = delivery === "at_most_once";
-  if (!retry || retry.max_attempts === 1 || target.ping || (isAtMostOnce && !target.webhook)) return "One attempt";
-  const onCodes = target.command && Array.isArray(codes) ? `, only on exit code ${codes.join(", ")}` : "";
-  const after = isAtMostOnce ? ", only if the request could not be sent" : onCodes;
-  return `Up to ${plural(retry.max_attempts, "attempt")}, with exponential backoff up to ${spoken(retry.max ?? "1m")}${after}`;
+  if (!retry || retry.max_attempts === 1 || target.ping) return "One attempt";
+  const isAuto = "auto" in retry && retry.auto;
+  if (isAtMostOnce && !target.webhook && !isAuto) return "One attempt";
+  const backoff = retry.max ? ` up to ${spoken(retry.max)}` : "";
+  const parts = [`Up to ${plural(retry.max_attempts, "attempt")}`, `with exponential backoff${backoff}`];
+  if (retry.until_next && specs.length > 0) parts.push("until the next run is due");
+  if (target.command && Array.isArray(codes)) parts.push(`only on exit code ${codes.join(", ")}`);
+  else if (isAtMostOnce)
+    parts.push(target.webhook ? "only if the request could not be sent" : "only if the job asks for it");
+  else if (isAuto && target.webhook) parts.push("after a timeout only for timers");
+  return parts.join(", ");
 }
 
 function limits({ target, deadline }: Schedule): string | null {
@@ -196,7 +204,7 @@ export function Rules({ schedule }: { schedule: Schedule }) {
             [
               "Missed runs",
               schedule.specs.length > 0 &&
-                `${catchUp(schedule)}${schedule.catch_up?.in_queue ? ". This also applies to runs that are waiting for a worker" : ""}`,
+                `${catchUp(schedule)}${schedule.catch_up?.in_queue ? ". This also applies to runs that are waiting to start" : ""}`,
             ],
             ["Waits for", schedule.wait_for === "last" && "The last run of each upstream schedule in the period"],
             ["Retries", retries(schedule)],
