@@ -27,6 +27,18 @@ const callOf = (what, isWanted) => waitFor(what, () => receiver.calls.find(isWan
 /** The titles of the sections of the form that are open. */
 const unfolded = (page) => dialog(page).locator("details[open] > summary").allTextContents();
 
+async function unfoldAll(page) {
+  await dialog(page).getByText("More options").waitFor();
+  await page.locator("dialog details").evaluateAll((all) => all.map((one) => one.toggleAttribute("open", true)));
+}
+
+/** Saves the form, and returns the body of its request. */
+async function submit(page, button) {
+  const isWrite = (one) => ["PUT", "PATCH"].includes(one.method()) && !one.url().includes("dry_run");
+  const [request] = await Promise.all([page.waitForRequest(isWrite), confirm(page, button)]);
+  return request.postDataJSON();
+}
+
 /** Returns a function that tells how often the user has clicked. A choice from a list needs no click in a test. */
 async function countClicks(page) {
   await page.evaluate(() => {
@@ -43,18 +55,15 @@ test("the form opens with name, command and time, and these are enough", LIMIT, 
     const shown = await dialog(page)
       .locator("input:not([type=radio]), textarea, select")
       .evaluateAll((all) => all.filter((one) => one.checkVisibility()).map((one) => one.labels[0].textContent));
-    assert.deepEqual(shown, ["Name", "Command line", "Rule", "Cron expression", "Time zone", "Preset"]);
+    assert.deepEqual(shown, ["Name", "Command line", "Rule", "Cron expression", "Time zone"]);
     await field(page, "Name").fill("forms/plain");
     await field(page, "Command line").fill("true");
-    await confirm(page, "Create");
+    assert.deepEqual(Object.keys(await submit(page, "Create")), ["specs", "target"]);
 
     await find(page, "heading", "forms/plain").waitFor();
     await press(page, "Edit");
     await hasFocus(field(page, "Command line"));
     assert.deepEqual(await unfolded(page), []);
-
-    await field(page, "Preset").selectOption("cron");
-    await confirm(page, "Save");
     const { delivery, catch_up } = await cluster.get("/v1/schedules/forms/plain");
     assert.deepEqual([delivery, catch_up.mode, catch_up.in_queue], ["at_most_once", "latest", true]);
   }),
@@ -174,6 +183,7 @@ test("a webhook with headers and a body is created in the form, and errors are a
 
     await press(page, "More actions");
     await find(page, "menuitem", "Duplicate").click();
+    await unfold(page, "Retries");
     await field(page, "Maximum backoff").fill("soon");
     await dialog(page).getByText("Retries and deadline").click();
     await press(page, "Create");
@@ -261,37 +271,37 @@ test("an edit keeps retry_on across kinds of targets, and warns about a queue wi
   });
 });
 
-test("a choice for missed runs sets the window, and an edit keeps exit codes and events", LIMIT, async () => {
+test("missed runs are chosen and reset, and an edit keeps exit codes and events", LIMIT, async () => {
   const path = "/v1/schedules/forms/report";
   const notify = { webhook: `${receiver.url}/ok`, on: ["failed"] };
   await cluster.api("PUT", path, { specs: [], target: { command: { run: "df -h" } }, notify });
   await withPage({ path: "schedules/forms/report" }, async (page) => {
     const edit = async (change) => {
       await press(page, "Edit");
-      await field(page, "Command line").waitFor();
-      await page.locator("dialog details").evaluateAll((all) => all.map((one) => one.toggleAttribute("open", true)));
+      await unfoldAll(page);
       await change();
       await confirm(page, "Save");
       return cluster.get(path);
     };
     const missed = field(page, "Missed runs (catch-up)");
     const first = await edit(async () => {
-      assert.equal(await missed.locator(":checked").textContent(), "Run if under a minute late");
+      assert.equal(await missed.locator(":checked").textContent(), "Default");
       await field(page, "Exit codes that count as success").fill("1, 24");
       await field(page, "it prints output").check();
     });
-    assert.deepEqual(first.catch_up, { mode: "all", window: "1m" });
+    assert.deepEqual(first.catch_up, { mode: "latest", window: "unlimited", in_queue: true });
     await page.getByText("Exit code 0, 1, 24").waitFor();
     await page.getByText("if it fails, or it prints output").waitFor();
 
     const choices = {
-      "Run only the latest": { mode: "latest", window: "unlimited" },
-      "Run if under a minute late": { mode: "all", window: "1m" },
-      "Run all": { mode: "all", window: "unlimited" },
+      "Run all": { mode: "all", window: "unlimited", in_queue: true },
+      Default: first.catch_up,
+      "Skip them": { mode: "none", window: "unlimited", in_queue: true },
+      "Run only the latest": first.catch_up,
     };
     for (const [choice, rule] of Object.entries(choices))
       assert.deepEqual((await edit(() => missed.selectOption(choice))).catch_up, rule);
-    await cluster.api("PATCH", path, { catch_up: { mode: "latest", window: "1m" } });
+    await cluster.api("PATCH", path, { catch_up: { mode: "latest", window: "1m", in_queue: false } });
     const last = await edit(() => field(page, "Command line").fill("df"));
     assert.deepEqual(
       [last.catch_up, last.target.command.success_codes, last.notify.on],
@@ -304,6 +314,128 @@ test("a choice for missed runs sets the window, and an edit keeps exit codes and
     assert.equal(await field(page, "it prints output").count(), 0);
   });
 });
+
+const POLICY_FIELDS = ["overlap", "catch_up", "delivery", "retry", "retry_on", "target"];
+/** The page of a schedule is still open when a test deletes it. */
+const DELETED = /404/;
+const SPECS = [{ cron: "0 3 1 1 *" }];
+const COMMAND = { target: { command: { run: "true" } } };
+const WEBHOOK = { target: { webhook: { url: `${receiver.url}/ok` } } };
+const FUNCTION = { target: { queue: { name: "forms" } } };
+/** What release 0.4.0 stored for a definition without policies. */
+const OLD_POLICIES = {
+  overlap: "allow",
+  catch_up: { mode: "all", window: "1m" },
+  delivery: "at_least_once",
+  retry: { max_attempts: 5, initial: "1s", factor: 2, max: "1m", until_next: false },
+  retry_on: [75],
+};
+
+async function policiesOf(name) {
+  const schedule = await cluster.get(`/v1/schedules/${name}`);
+  return Object.fromEntries(POLICY_FIELDS.map((key) => [key, schedule[key]]));
+}
+
+/** Creates a schedule through the API, and returns the policies that the node has stored. */
+async function createWith(name, fields) {
+  await cluster.api("PUT", `/v1/schedules/${name}`, { specs: SPECS, ...fields });
+  return policiesOf(name);
+}
+
+/** Opens the form of a schedule by the action `Edit` or `Duplicate`. */
+async function openForm(page, name, action) {
+  await page.goto(`/#/schedules/${name}`);
+  await find(page, "heading", name, { exact: true }).waitFor();
+  if (action === "Edit") await press(page, "Edit");
+  else await press(page, "More actions").then(() => find(page, "menuitem", action).click());
+  await unfoldAll(page);
+}
+
+test("old and new policies survive saving, an edit of something else and a copy", LIMIT, () =>
+  withPage({ path: "settings", allowed: DELETED }, async (page) => {
+    const cases = [
+      COMMAND,
+      WEBHOOK,
+      { ...FUNCTION, preset: "cron" },
+      { ...COMMAND, delivery: "at_most_once", catch_up: { in_queue: false } },
+      { ...COMMAND, ...OLD_POLICIES },
+      { target: { webhook: { ...WEBHOOK.target.webhook, timeout: "30s" } }, ...OLD_POLICIES },
+    ];
+    for (const [place, fields] of cases.entries()) {
+      const name = `kept/case-${place}`;
+      const stored = await createWith(name, fields);
+      await openForm(page, name, "Edit");
+      await confirm(page, "Save");
+      assert.equal((await cluster.get(`/v1/schedules/${name}`)).revision, 1, name);
+
+      await openForm(page, name, "Edit");
+      await field(page, "Description").fill("Changed");
+      assert.deepEqual(await submit(page, "Save"), { description: "Changed" });
+      assert.deepEqual(await policiesOf(name), stored, name);
+
+      await openForm(page, name, "Duplicate");
+      await confirm(page, "Create");
+      assert.deepEqual(await policiesOf(`${name}-copy`), stored, name);
+      for (const one of [name, `${name}-copy`]) await cluster.api("DELETE", `/v1/schedules/${one}`);
+    }
+  }),
+);
+
+test(
+  "an edit or a copy with other policies or another target stores what a new schedule gets",
+  { timeout: 300_000 },
+  () =>
+    withPage({ path: "settings", allowed: DELETED }, async (page) => {
+      const type = (label, text) => () => field(page, label).fill(text);
+      const choose = (label, option) => () => field(page, label).selectOption(option);
+      const pick = (name) => () => find(dialog(page), "radio", name, { exact: true }).check();
+      const OVERLAP = "If the previous run is still active";
+      const threeAttempts = { retry: { max_attempts: 3 } };
+      const reset = [
+        () => press(page, "Reset retries and delivery to Default"),
+        choose(OVERLAP, "Default"),
+        choose("Missed runs (catch-up)", "Default"),
+      ];
+      // The stored definition, what the user does, and the definition that must give the same policies.
+      const cases = [
+        [WEBHOOK, [pick("Command"), type("Command line", "true")], COMMAND],
+        [COMMAND, [pick("Webhook"), type("URL", WEBHOOK.target.webhook.url)], WEBHOOK],
+        [COMMAND, [type("Maximum attempts", "3")], { ...COMMAND, ...threeAttempts }],
+        [{ ...COMMAND, ...threeAttempts }, [type("Maximum attempts", "")], COMMAND],
+        [COMMAND, [choose("Delivery guarantee", "At most once")], { ...COMMAND, delivery: "at_most_once" }],
+        [FUNCTION, [choose("Delivery guarantee", "At most once")], { ...FUNCTION, delivery: "at_most_once" }],
+        [WEBHOOK, [choose("Stop retrying at the next run", "No")], { ...WEBHOOK, retry: { until_next: false } }],
+        [COMMAND, [type("Catch-up window", "6h")], { ...COMMAND, catch_up: { window: "6h" } }],
+        [
+          { ...COMMAND, catch_up: { window: "1m" } },
+          [type("Catch-up window", "")],
+          { ...COMMAND, catch_up: { mode: "all" } },
+        ],
+        [
+          { ...COMMAND, overlap: "skip" },
+          [choose(OVERLAP, "Scheduled runs wait, others start")],
+          { ...COMMAND, overlap: "auto" },
+        ],
+        [{ ...COMMAND, ...OLD_POLICIES }, reset, COMMAND],
+      ];
+      for (const [place, [before, steps, after]] of cases.entries()) {
+        const name = `changed/case-${place}`;
+        const expected = await createWith(`${name}-new`, after);
+        await createWith(name, before);
+        for (const [action, button, saved] of [
+          ["Duplicate", "Create", `${name}-copy`],
+          ["Edit", "Save", name],
+        ]) {
+          await openForm(page, name, action);
+          for (const step of steps) await step();
+          await confirm(page, button);
+          await find(page, "heading", saved, { exact: true }).waitFor();
+          assert.deepEqual(await policiesOf(saved), expected, `${action} ${name}`);
+        }
+        for (const end of ["", "-copy", "-new"]) await cluster.api("DELETE", `/v1/schedules/${name}${end}`);
+      }
+    }),
+);
 
 test("the form has every field of the API, and is accessible with all of them", LIMIT, () =>
   withPage({ allowed: /422|400/ }, async (page) => {
@@ -347,7 +479,8 @@ test("the form has every field of the API, and is accessible with all of them", 
       await find(page, "radio", name, { exact: true }).check().then(look);
     assert.deepEqual(
       wanted.filter((pointer) => !seen.some((one) => `${one}/`.startsWith(`${pointer}/`))),
-      [],
+      // The delivery field does what the preset does, and `retry.auto` is set by leaving the retries alone.
+      wanted.filter((pointer) => ["/preset", "/retry/auto"].includes(pointer)),
     );
   }),
 );

@@ -14,12 +14,9 @@ import { can } from "../state";
 import { Choices } from "../ui/controls";
 import { recipientsOf, SCHEDULE_EVENTS } from "../ui/recipients";
 import { kindOf, TARGETS, type TargetKind } from "../ui/targets";
-import { Concurrency, FollowUps, keyPointer, Preset, Retries } from "./policies";
+import { Concurrency, FollowUps, keyPointer, Retries } from "./policies";
 import { EMPTY_TARGETS, TARGET_FIELDS } from "./targets";
 import { Times } from "./times";
-
-/** Outlasts a deployment of the receiver: five minutes on average. The default of the API ends within 15 seconds. */
-const LASTING_RETRY = { max_attempts: 10, initial: "5s", max: "2m" };
 
 const AUDIENCES = { inherited: "Channels of the namespace", own: "Custom channels", none: "No alerts" };
 
@@ -33,23 +30,21 @@ function Section({ title, children }: { title: string; children: ComponentChildr
 }
 
 export function DefinitionFields({ isNew, preview }: { isNew: boolean; preview: Api["Preview"] | undefined }) {
-  const { get } = useForm();
   return (
     <>
       {isNew && <Text at="/name" label="Name" placeholder="namespace/name" required />}
       <Section title="What to run">
-        <Target isNew={isNew} />
+        <Target />
       </Section>
       <Section title="When">
         <Times preview={preview} />
       </Section>
       <Section title="More options">
-        {kindOf(get("/target")) !== "ping" && <Preset />}
         <More title="Retries and deadline">
-          <Retries key={get("/preset")} />
+          <Retries />
         </More>
         <More title="Overlapping and missed runs">
-          <Concurrency key={get("/preset")} />
+          <Concurrency />
         </More>
         <More title="Alerts">
           <Alerts />
@@ -68,7 +63,7 @@ export function DefinitionFields({ isNew, preview }: { isNew: boolean; preview: 
   );
 }
 
-function Target({ isNew }: { isNew: boolean }) {
+function Target() {
   const { get, set } = useForm();
   const kind = kindOf(get("/target"));
   /** What the user has written for the other kinds. */
@@ -83,10 +78,6 @@ function Target({ isNew }: { isNew: boolean }) {
     set(keyPointer(to), key);
     if (kind === "command") retryOn.current = get("/retry_on");
     set("/retry_on", to === "command" ? retryOn.current : undefined);
-    if (to === "ping") set("/preset", undefined);
-    // Only a new schedule gets the rule, and only while the user has not set one.
-    if (isNew && !get("/preset") && (get("/retry") ?? LASTING_RETRY) === LASTING_RETRY)
-      set("/retry", to === "webhook" ? LASTING_RETRY : undefined);
   };
   // Without a content type, a text is sent with the quotes of JSON.
   const changeFormat = (format: string) => {

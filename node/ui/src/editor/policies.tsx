@@ -1,16 +1,18 @@
-/** The fields for retries, overlaps, missed runs and follow-ups. */
+/** The fields for retries, overlaps, missed runs and follow-ups. The node fills in each policy that is left out. */
 
-import { useRef } from "preact/hooks";
 import type { Api } from "../api/client";
-import { Check, Choice, Integer, Items, Row, Select, Text, toInteger } from "../form/fields";
+import { Choice, type FieldProps, Integer, Items, Row, Select, Text, toInteger } from "../form/fields";
 import { useError, useForm, useUnfold } from "../form/form";
 import { SchedulePicker } from "../form/pickers";
 import { words } from "../format";
-import { Field } from "../ui/controls";
+import { Button, Field } from "../ui/controls";
 import { actionsOf, kindOf, type TargetKind } from "../ui/targets";
 import { EMPTY_TARGETS, TARGET_FIELDS } from "./targets";
 
+const DEFAULT = "Default";
 const OVERLAPS = {
+  "": DEFAULT,
+  auto: "Scheduled runs wait, others start",
   allow: "Run both",
   skip: "Skip the new run",
   queue_one: "Queue one run",
@@ -18,14 +20,9 @@ const OVERLAPS = {
   replace: "Stop the previous run, then start",
   terminate: "Cancel the previous run",
 };
-const CATCH_UP = {
-  default: "Run if under a minute late",
-  all: "Run all",
-  latest: "Run only the latest",
-  none: "Skip them",
-};
-const DEFAULT_WINDOW = "1m";
-const DELIVERIES = { at_least_once: "At least once", at_most_once: "At most once" };
+const CATCH_UP = { "": DEFAULT, latest: "Run only the latest", all: "Run all", none: "Skip them" };
+const DELIVERIES = { "": DEFAULT, at_least_once: "At least once", at_most_once: "At most once" };
+const ANSWERS = { "": DEFAULT, true: "Yes", false: "No" };
 const ACTIONS = {
   schedule: "Run a schedule",
   webhook: "Call a webhook",
@@ -33,72 +30,75 @@ const ACTIONS = {
   queue: "Send to a queue",
 };
 
-/** With a preset, a field that is left out has the value of the preset, and not the first option. */
-const withPreset = (preset: unknown, options: Record<string, string>): Record<string, string> =>
-  preset ? { "": "From the preset", ...options } : options;
-
 /** Responses have the key of a queue target inside the target. */
 export const keyPointer = (kind: TargetKind): string =>
   kind === "queue" ? "/target/queue/concurrency_key" : "/concurrency_key";
 
-const PRESETS = { "": "None", cron: "Like cron" };
-
-/** The node expands a preset into these fields. Values that a stored schedule has would override it. */
-const PRESET_FIELDS = ["/delivery", "/catch_up", "/retry", "/retry_on"];
-
-export function Preset() {
+/** A boolean policy. A checkbox could not leave it to the node. */
+function YesOrNo({ at, label, hint }: FieldProps) {
   const { get, set } = useForm();
-  const before = useRef<unknown[]>([]);
-  const change = (to: string) => {
-    if (to) before.current = PRESET_FIELDS.map((at) => get(at));
-    for (const [place, at] of PRESET_FIELDS.entries()) set(at, to ? undefined : before.current[place]);
-    set("/preset", to || undefined);
-  };
-  const hint = "Like cron: a command never starts twice, and its latest missed run starts after an outage.";
+  const value = String(get<boolean>(at) ?? "");
+  useUnfold(value !== "");
+  const change = (to: string) => set(at, to ? to === "true" : undefined);
   return (
-    <Field label="Preset" hint={hint} error={useError("/preset")}>
-      {(ids) => (
-        <Select
-          {...ids}
-          data-pointer="/preset"
-          value={get<string>("/preset") ?? ""}
-          options={PRESETS}
-          onChange={change}
-        />
-      )}
+    <Field label={label} hint={hint} error={useError(at)}>
+      {(ids) => <Select {...ids} data-pointer={at} value={value} options={ANSWERS} onChange={change} />}
     </Field>
   );
 }
 
 export function Retries() {
-  const { get } = useForm();
+  const { get, set } = useForm();
+  const reset = () => {
+    for (const at of ["/retry", "/retry_on", "/delivery"]) set(at, undefined);
+  };
   return (
     <>
+      <p class="muted">
+        By default, webhooks and functions are retried with exponential backoff for about an hour, or until the next
+        run. A command is retried only if it exits with code 75.
+      </p>
       <Row>
-        <Integer at="/retry/max_attempts" label="Maximum attempts" placeholder="5" hint="Including the first attempt" />
+        <Integer
+          at="/retry/max_attempts"
+          label="Maximum attempts"
+          placeholder={DEFAULT}
+          hint="Including the first attempt"
+        />
         {kindOf(get("/target")) === "command" && (
           <Text
             at="/retry_on"
             label="Retry on exit codes"
-            // The default of the API depends on whether the schedule has a rule for retries.
-            placeholder={get("/retry") ? "any" : "75"}
-            initial="75"
-            hint="any, or a list such as 1, 75"
+            placeholder={DEFAULT}
+            hint="any, or a list such as 1, 75. By default any, if you set retries."
             parse={(text) => (/^\s*\d/.test(text) ? words(text).map(toInteger) : text)}
           />
         )}
       </Row>
-      <p class="muted">Retries use exponential backoff.</p>
       <Row>
-        <Text at="/retry/initial" label="Initial backoff" placeholder="1s" />
-        <Integer at="/retry/factor" label="Backoff factor" placeholder="2" />
-        <Text at="/retry/max" label="Maximum backoff" placeholder="1m" />
+        <Text at="/retry/initial" label="Initial backoff" placeholder={DEFAULT} hint="Such as 5s" />
+        <Integer at="/retry/factor" label="Backoff factor" placeholder={DEFAULT} hint="1 keeps the backoff constant." />
+        <Text at="/retry/max" label="Maximum backoff" placeholder={DEFAULT} hint="Such as 2m" />
       </Row>
-      <Check at="/retry/jitter" label="Make each delay random, between zero and the current backoff" initial />
-      <Check at="/retry/until_next" label="Stop retrying at the next scheduled time" />
+      <Row>
+        <YesOrNo at="/retry/jitter" label="Random delays" hint="By default, each is between zero and the backoff." />
+        <YesOrNo
+          at="/retry/until_next"
+          label="Stop retrying at the next run"
+          hint="By default yes, unless every run is caught up or queued."
+        />
+        <Choice
+          at="/delivery"
+          label="Delivery guarantee"
+          options={DELIVERIES}
+          hint="By default, only a command without retries starts at most once."
+        />
+      </Row>
+      <Button kind="quiet" class="add" onClick={reset}>
+        Reset retries and delivery to Default
+      </Button>
       <Row>
         <Text at="/deadline" label="Deadline for all attempts" hint="Such as 15m, or unlimited" />
-        <Choice at="/delivery" label="Delivery guarantee" options={withPreset(get("/preset"), DELIVERIES)} />
         <Integer at="/pause_after_failures" label="Pause after failures in a row" placeholder="never" />
       </Row>
     </>
@@ -110,8 +110,13 @@ export function Concurrency() {
   return (
     <>
       <Row>
-        <Choice at="/overlap" label="If the previous run is still active" options={OVERLAPS} />
-        <Integer at="/queue_limit" label="Maximum queued runs" />
+        <Choice
+          at="/overlap"
+          label="If the previous run is still active"
+          options={OVERLAPS}
+          hint="By default, the next scheduled run waits, except for pings and jobs on every worker."
+        />
+        <Integer at="/queue_limit" label="Maximum queued runs" placeholder={DEFAULT} />
       </Row>
       <Text
         at={keyPointer(kind)}
@@ -123,39 +128,30 @@ export function Concurrency() {
         <Text
           at="/catch_up/window"
           label="Catch-up window"
-          placeholder={DEFAULT_WINDOW}
-          hint="How late a missed run can start, such as 6h or unlimited"
+          placeholder={DEFAULT}
+          hint="How late a missed run can start, such as 6h. By default, unlimited."
+        />
+        <YesOrNo
+          at="/catch_up/in_queue"
+          label="Apply to waiting runs too"
+          hint="By default, a new run replaces those that still wait to start, unless you set a window."
         />
       </Row>
-      <Check at="/catch_up/in_queue" label="Apply the catch-up rule also to runs that are waiting for a worker" />
     </>
   );
 }
 
-/** A choice sets the window too, as `--catch-up` does on the command line. */
+/** "Default" resets the whole rule, because the default mode depends on the window. */
 function MissedRuns() {
   const { get, set } = useForm();
   const at = "/catch_up/mode";
-  const [mode, window] = [get<string>(at) ?? "all", get<string>("/catch_up/window") ?? DEFAULT_WINDOW];
-  const chosen = mode === "all" && window === DEFAULT_WINDOW ? "default" : mode;
-  const value = get("/preset") && !get(at) ? "" : chosen;
-  useUnfold(chosen !== "default");
-  const change = (to: string) => {
-    if (!to) return set("/catch_up", undefined);
-    set(at, to === "default" ? "all" : to);
-    set("/catch_up/window", to === "all" || to === "latest" ? "unlimited" : DEFAULT_WINDOW);
-  };
+  const value = get<string>(at) ?? "";
+  useUnfold(value !== "");
+  const change = (to: string) => (to ? set(at, to) : set("/catch_up", undefined));
+  const hint = "By default, the latest missed run starts once. If you set a window, all runs within it start.";
   return (
-    <Field label="Missed runs (catch-up)" error={useError(at)}>
-      {(ids) => (
-        <Select
-          {...ids}
-          data-pointer={at}
-          value={value}
-          options={withPreset(get("/preset"), CATCH_UP)}
-          onChange={change}
-        />
-      )}
+    <Field label="Missed runs (catch-up)" hint={hint} error={useError(at)}>
+      {(ids) => <Select {...ids} data-pointer={at} value={value} options={CATCH_UP} onChange={change} />}
     </Field>
   );
 }

@@ -88,6 +88,7 @@ function Command({ at, children }: TargetProps) {
 }
 
 function Webhook({ at, children }: TargetProps) {
+  const isFollowUp = !at.startsWith("/target/");
   return (
     <>
       <div class="field-row short-first">
@@ -100,7 +101,12 @@ function Webhook({ at, children }: TargetProps) {
         <Row>
           <Text at={`${at}/content_type`} label="Content type" placeholder="application/json" />
           <SecretPicker at={`${at}/secret_ref`} label="Signing secret" />
-          <Text at={`${at}/timeout`} label="Timeout per attempt" placeholder="30s" />
+          <Text
+            at={`${at}/timeout`}
+            label="Timeout per attempt"
+            placeholder={isFollowUp ? "30s" : "Default"}
+            hint={!isFollowUp && "By default, the time between two runs, from 1 to 10 minutes"}
+          />
         </Row>
         <Row>
           <Text at={`${at}/queue`} label="Queue" hint="Its rate and concurrency limits apply. No worker is needed." />

@@ -14,8 +14,6 @@ export interface FieldProps {
 
 export interface TextProps extends FieldProps {
   placeholder?: string;
-  /** The default of the API, if the placeholder does not show it. */
-  initial?: string;
   /** Makes it a field with several lines. */
   rows?: number;
   mono?: boolean;
@@ -30,13 +28,13 @@ export interface TextProps extends FieldProps {
 
 const textOf = (value: unknown) => (Array.isArray(value) ? value.join(", ") : String(value ?? ""));
 
-export function Text({ at, label, hint, rows, mono, required, initial, parse, suggestions, ...rest }: TextProps) {
+export function Text({ at, label, hint, rows, mono, required, parse, suggestions, ...rest }: TextProps) {
   const { get, set } = useForm();
   const list = useId();
   const [typed, setTyped] = useState<string>();
   const read = (text: string) => (text === "" && !required ? undefined : parse ? parse(text) : text);
   const stored = textOf(get(at));
-  useUnfold(stored !== "" && stored !== (initial ?? rest.placeholder));
+  useUnfold(stored !== "" && stored !== rest.placeholder);
   const props = {
     ...rest,
     "data-pointer": at,

@@ -25,7 +25,7 @@ const keysOf = (pointer: string) => pointer.split("/").slice(1);
 const contains = (outer: string, inner: string) => inner === outer || inner.startsWith(`${outer}/`);
 
 /** Returns a copy of `value` with another value at a place. */
-function write(value: unknown, [key, ...rest]: string[], to: unknown): unknown {
+export function write(value: unknown, [key, ...rest]: string[], to: unknown): unknown {
   if (key === undefined) return to;
   if (value == null && to === undefined) return value;
   const copy = (Array.isArray(value) ? [...value] : { ...Object(value) }) as Record<string, unknown>;

@@ -6,6 +6,7 @@ import { isRounded, parse } from "../api/json";
 import { nameOf, pathOf, qualified } from "../api/names";
 import { patchOf } from "../api/patch";
 import { definitionOf, toYaml } from "../copy-as";
+import { tidyPolicies, withoutDefaults } from "../editor/defaults";
 import { DefinitionFields } from "../editor/fields";
 import { firstSpec } from "../editor/times";
 import { Form, invalid, ONLY_NEW, useForm, useFormState } from "../form/form";
@@ -33,8 +34,8 @@ const unsaved = new Map<string, { base: Base; draft: Draft }>();
 
 const load = (name: string, signal?: AbortSignal) =>
   requestWithHeaders<Api["Schedule"]>("GET", pathOf(name), { signal });
-const baseOf = ([schedule, headers]: Loaded): Base => ({
-  draft: { name: nameOf(schedule), ...definitionOf(schedule) },
+const baseOf = async ([schedule, headers]: Loaded, signal?: AbortSignal): Promise<Base> => ({
+  draft: { name: nameOf(schedule), ...(await withoutDefaults(nameOf(schedule), definitionOf(schedule), signal)) },
   etag: headers.get("ETag"),
 });
 
@@ -43,15 +44,20 @@ interface ScheduleEditorProps {
   name?: string;
   /** The first values of a new schedule. */
   template?: Draft;
+  /** The schedule of which `template` is a copy. */
+  original?: string;
   onClose: () => void;
 }
 
-export function ScheduleEditor({ name, template, onClose }: ScheduleEditorProps) {
-  const fresh = () => ({
-    draft: template ?? ({ name: "", specs: [firstSpec()], target: { command: { run: "" } } } as unknown as Draft),
-    etag: null,
+export function ScheduleEditor({ name, template, original, onClose }: ScheduleEditorProps) {
+  const stored = useLoad<Base>(name ?? "", async (signal) => {
+    if (name) return baseOf(await load(name, signal), signal);
+    const draft =
+      template ?? ({ name: "", specs: [firstSpec()], target: { command: { run: "" } } } as unknown as Draft);
+    if (!original) return { draft, etag: null };
+    const { name: copy, ...definition } = draft;
+    return { draft: { name: copy, ...(await withoutDefaults(original, definition, signal)) }, etag: null };
   });
-  const stored = useLoad<Base>(name ?? "", async (signal) => (name ? baseOf(await load(name, signal)) : fresh()));
   return (
     <Dialog title={name ? `Edit ${name}` : "New schedule"} kind="side" onClose={onClose}>
       <Show of={stored}>{(base) => <Editor stored={base} onClose={onClose} />}</Show>
@@ -69,10 +75,11 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
   /** Fields keep what was typed, so they are created again when the whole draft is replaced. */
   const [starts, setStarts] = useState(0);
   const isNew = base.etag === null;
-  const { name, ...definition } = form.value;
-  // A preset replaces these fields, so the patch must have each that the user has set since, even to its stored value.
-  const { delivery, catch_up, ...withoutPolicies } = base.draft;
-  const patch = patchOf(definition.preset ? withoutPolicies : base.draft, form.value, ["payload"]);
+  const edited = tidyPolicies(form.value, base.draft);
+  const { name, ...definition } = edited;
+  const patch = patchOf(base.draft, edited, ["payload"]);
+  // The patch repeats the rest of a changed rule, or the node would let a mode that the form shows follow the window.
+  if (patch.catch_up) patch.catch_up = { ...definition.catch_up, ...patch.catch_up };
   const isChanged = Object.keys(patch).length > 0;
 
   const kept = useRef<typeof restored>(undefined);
@@ -152,7 +159,7 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
             Not saved: this schedule changed while you were editing it. It is now at revision {conflict[0].revision},
             saved by {conflict[0].updated_by}, <Ago at={conflict[0].updated_at} />.
           </span>
-          <Button onClick={() => start(baseOf(conflict))}>Use the stored version</Button>
+          <Button action={async () => start(await baseOf(conflict))}>Use the stored version</Button>
           <Button action={() => save(conflict[1].get("ETag"))}>Apply my changes to it</Button>
         </div>
       )}

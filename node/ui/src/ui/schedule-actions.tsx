@@ -150,6 +150,7 @@ function Duplicate({ schedule, onClose }: ActionProps) {
   return (
     <ScheduleEditor
       template={{ ...definitionOf(schedule), labels, name: `${nameOf(schedule)}-copy` }}
+      original={nameOf(schedule)}
       onClose={onClose}
     />
   );
@@ -247,16 +248,19 @@ function Pause({ schedule, onClose }: ActionProps) {
   };
   return (
     <Confirm title={`Pause ${nameOf(schedule)}`} confirm="Pause" action={pause} onClose={onClose}>
-      <p class="muted">Runs that are due during the pause are skipped. Active runs continue.</p>
+      <p class="muted">Recurring runs that are due during the pause are skipped, unless all missed runs are caught up. Active runs continue.</p>
       <PauseFields waiting={waitingFirings(schedule)} onChange={setChoice} />
     </Confirm>
   );
 }
 
 function Resume({ schedule, onClose }: ActionProps) {
-  const { catch_up: rule } = schedule;
+  const { catch_up: rule, specs } = schedule;
   const { held } = schedule.status;
-  const [catchUp, setCatchUp] = useState(rule?.mode === "all" && rule.window === "unlimited");
+  // The node decides, unless the user changes the checkbox.
+  const [catchUp, setCatchUp] = useState<boolean>();
+  const isOneOff = specs.length > 0 && specs.every((spec) => "at" in spec);
+  const isExpected = rule?.window === "unlimited" && (isOneOff ? rule.mode !== "none" : rule.mode === "all");
   const resume = async () => {
     await send("POST", `${pathOf(schedule)}/resume`, { body: { catch_up: catchUp } });
     toast(`Resumed ${nameOf(schedule)}`, "info", scheduleHref(nameOf(schedule)));
@@ -266,7 +270,7 @@ function Resume({ schedule, onClose }: ActionProps) {
       <p class="muted">The schedule continues with its next scheduled time.</p>
       {held ? <p>{plural(held, "held firing")} can start again.</p> : null}
       <label class="check">
-        <input type="checkbox" checked={catchUp} onChange={(event) => setCatchUp(event.currentTarget.checked)} />
+        <input type="checkbox" checked={catchUp ?? isExpected} onChange={(event) => setCatchUp(event.currentTarget.checked)} />
         Also start the missed runs, as far as the catch-up rule allows
       </label>
     </Confirm>
