@@ -124,11 +124,16 @@ func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 			uploadTime, l.timer.end = lastUploadTime, w.clock.now()
 		}
 	}
-	if errors.Is(stopped, ErrShutdown) {
+	isInterrupted := errors.Is(stopped, ErrShutdown)
+	if isInterrupted {
 		// The cluster has not asked for the stop, so the result counts like any other.
 		stopped = nil
 	}
 	report := newReport(&l.Job, err, stopped)
+	if isInterrupted {
+		// The error can be a result of the interruption, and a wait would start an at-most-once job again.
+		report.RetryAfter = ""
+	}
 	report.Refused = isRefused && report.Outcome == "retry"
 	finishUpload(uploadTime)
 	if w.drained.Err() != nil {
@@ -360,7 +365,11 @@ func newReport(job *Job, err, stopped error) settleRequest {
 	case stopped != nil:
 		report.Outcome = "cancelled"
 	case errors.As(err, &chosen):
-		report.Outcome, report.RetryAfter = chosen.outcome, durationText(min(max(chosen.wait, 0), maxRetryWait))
+		report.Outcome = chosen.outcome
+		if chosen.outcome == "retry" {
+			// Even a wait of zero asks for another attempt of a job that otherwise starts at most once.
+			report.RetryAfter = cmp.Or(durationText(min(max(chosen.wait, 0), maxRetryWait)), "0s")
+		}
 	}
 	report.Output, _ = job.output.report()
 	if err != nil {

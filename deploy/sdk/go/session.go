@@ -15,8 +15,6 @@ const (
 	reconcileInterval = 2 * time.Second
 	// missingInterval replaces it while a lease is missing.
 	missingInterval = time.Second
-	// rejectedInterval replaces it after an error that a retry cannot fix.
-	rejectedInterval = time.Minute
 	// The time for which a missing lease may still be on its way grows from firstGrace to longestGrace.
 	firstGrace   = time.Second
 	longestGrace = time.Minute
@@ -166,6 +164,9 @@ func (r *openRequest) bar(leaseIDs []string) {
 }
 
 // keepReconciling requeues missing leases until ctx is done. Its errors neither stop the worker nor change its health.
+//
+// Each list also shows the cluster that the worker is alive. After about five seconds without one, its jobs no longer hold
+// up their next runs, so the lists continue while all slots are full, during a drain, and after any error.
 func (w *worker) keepReconciling(ctx context.Context) {
 	for pause := reconcileInterval; ; {
 		sleep(ctx, pause)
@@ -177,9 +178,16 @@ func (w *worker) keepReconciling(ctx context.Context) {
 	}
 }
 
+// keepContact continues the rounds for as long as jobs outlast the drain, because these keep their leases.
+func (w *worker) keepContact() {
+	stop := startAfter(context.Background(), 0, w.keepReconciling)
+	w.jobs.Wait()
+	stop()
+}
+
 // reconcile requeues the leases that have been missing for the grace period, and returns the time until the next round.
 // That round also repeats whatever has failed.
-func (w *worker) reconcile(ctx context.Context, grace time.Duration) (pause time.Duration) {
+func (w *worker) reconcile(ctx context.Context, grace time.Duration) time.Duration {
 	if !w.session.isRecorded.Load() {
 		return reconcileInterval
 	}
@@ -187,13 +195,12 @@ func (w *worker) reconcile(ctx context.Context, grace time.Duration) (pause time
 	var list leaseList
 	path := "/v1/queues/" + url.PathEscape(w.queue) + "/sessions/" + id
 	if err := w.client.send(ctx, backgroundRequest(http.MethodGet, path, nil), &list); err != nil {
-		return pauseAfter(err, reconcileInterval)
+		return reconcileInterval
 	}
 	due, isMissing := w.session.compare(id, list, time.Now(), grace)
 	if !isMissing {
 		return reconcileInterval
 	}
-	pause = missingInterval
 	// Requests that are sent together share a commit.
 	for len(due) > 0 {
 		count := min(len(due), maxLeases)
@@ -202,11 +209,11 @@ func (w *worker) reconcile(ctx context.Context, grace time.Duration) (pause time
 			go func() { results <- w.requeue(ctx, leaseID) }()
 		}
 		for range count {
-			pause = pauseAfter(<-results, pause)
+			<-results
 		}
 		due = due[count:]
 	}
-	return pause
+	return missingInterval
 }
 
 // giveBack returns a lease whose job will never start. If the request fails, the reconciliation repeats it.
@@ -236,11 +243,4 @@ func (w *worker) requeue(ctx context.Context, leaseID string) error {
 // backgroundRequest returns a request that tries each endpoint once.
 func backgroundRequest(method, path string, body any) request {
 	return request{method: method, path: path, body: body, tryTimeout: tryTimeout, until: time.Now(), isBackground: true}
-}
-
-func pauseAfter(err error, usual time.Duration) time.Duration {
-	if err != nil && !isTemporary(err) {
-		return rejectedInterval
-	}
-	return usual
 }

@@ -88,12 +88,17 @@ type recordingNode struct {
 	leases []string
 	// requests has the method and the path of each request.
 	requests []string
+	// report is the body of the last request with a report.
+	report atomic.Pointer[string]
 }
 
 // app returns an application whose other requests go to a handler.
 func (n *recordingNode) app(t *testing.T, job Handler, others http.HandlerFunc) *App {
 	endpoint := serve(t, func(w http.ResponseWriter, r *http.Request) {
-		io.Copy(io.Discard, r.Body)
+		body, _ := io.ReadAll(r.Body)
+		if text := string(body); strings.HasSuffix(r.URL.Path, "/settle") {
+			n.report.Store(&text)
+		}
 		w.Header().Set("Campanile-Session", "true")
 		if !n.respond(w, r) {
 			others(w, r)
@@ -143,6 +148,34 @@ func TestFullWorkerRequeuesOnlyTheLeaseThatHasNotArrived(t *testing.T) {
 	}
 }
 
+func TestJobThatOutlastsTheDrainKeepsItsWorkerInContactAndAsksForNoRetry(t *testing.T) {
+	t.Parallel()
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	node, mayEnd := &recordingNode{leases: []string{"lse_1"}}, make(chan struct{})
+	var grant sync.Once
+	app := node.app(t, func(ctx context.Context, _ *Job) error {
+		stop()
+		<-mayEnd
+		return RetryAfter(ctx.Err(), time.Minute)
+	}, func(w http.ResponseWriter, _ *http.Request) {
+		grant.Do(func() {
+			io.WriteString(w, `[{"lease": "lse_1", "schedule": "team/job", "deadline": "9999-01-01T00:00:00Z"}]`)
+		})
+	})
+	app.DrainWithin = time.Millisecond
+	if err := app.Work(ctx); err != nil {
+		t.Error(err)
+	}
+	before := len(node.seen("/sessions/"))
+	Eventually(t, "a list after the end of Work", func() bool { return len(node.seen("/sessions/")) > before })
+	close(mayEnd)
+	Eventually(t, "the report", func() bool { return node.report.Load() != nil })
+	if report := *node.report.Load(); !strings.Contains(report, `"retry"`) || strings.Contains(report, "retry_after") {
+		t.Error(report)
+	}
+}
+
 func TestWorkerRequeuesBeforeItSignsOffIfTheClusterRecordsSessions(t *testing.T) {
 	for isRecorded, want := range map[bool]int{true: 1, false: 0} {
 		node := &recordingNode{leases: []string{"lse_1"}}
@@ -159,7 +192,7 @@ func TestWorkerRequeuesBeforeItSignsOffIfTheClusterRecordsSessions(t *testing.T)
 }
 
 func TestFailedRoundPausesAndLeavesTheHealthAlone(t *testing.T) {
-	for status, want := range map[int]time.Duration{503: reconcileInterval, 403: rejectedInterval} {
+	for status, want := range map[int]time.Duration{503: reconcileInterval, 403: reconcileInterval} {
 		app := &App{Client: &Client{Endpoints: []string{serve(t, func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, `{"code": "no"}`, status)
 		})}}}

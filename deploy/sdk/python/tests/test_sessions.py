@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from campanile import Campanile, Client
+from campanile import Campanile, Client, Retry
 from campanile.client import Call, Outage
 from campanile.lease import LONGEST_REPORT, ReportSender
-from campanile.session import INTERVAL, MISSING_INTERVAL, REJECTED_INTERVAL, OpenRequest, Session
+from campanile.session import INTERVAL, MISSING_INTERVAL, OpenRequest, Session
 from campanile.token_rotation import RotationClient
 from fake_node import LEASE_LOST, LEASED, NO_ROUTE, RENEWED, SETTLED, STOP, UNAVAILABLE, Answer, FakeNode
 from test_cluster import TEST_TIMEOUT, running, wait_until
@@ -96,7 +96,7 @@ def test_the_child_of_a_fork_has_its_own_session() -> None:
     assert os.waitpid(child, 0)[1] == 0
 
 
-def test_lists_neither_begin_nor_end_an_outage(fake_node: StartNode) -> None:
+def test_lists_neither_begin_nor_end_an_outage(fake_node: StartNode, caplog: pytest.LogCaptureFixture) -> None:
     node = fake_node(leases=[UNAVAILABLE])
     inner = Client([node.url])
     client = RotationClient(inner)
@@ -105,7 +105,8 @@ def test_lists_neither_begin_nor_end_an_outage(fake_node: StartNode) -> None:
     assert session._round(0, 0.3, None) == INTERVAL
     for answer in [(401, {"code": "unauthenticated"}), NO_ROUTE, (200, None)]:
         node.answers["leases"] = [answer]
-        assert check(session) == REJECTED_INTERVAL
+        assert check(session) == INTERVAL
+    assert caplog.text.count("cannot check for leases") == 1
     assert not client.outage
     outage = inner.outage = Outage(0, "no quorum")
     node.answers["leases"] = [listing()]
@@ -131,6 +132,32 @@ def test_a_worker_that_stops_requeues_what_is_missing_if_the_cluster_records_ses
     expected = {f"/v1/queues/app/sessions/{session}", "/v1/leases/lse_1/requeue"} if is_recorded else set()
     assert {path for path in node.paths if "/leases" in path or "/sessions/" in path} == expected
     assert ("requeued the lease lse_1" in caplog.text) == is_recorded
+
+
+def test_a_job_that_outlasts_the_drain_keeps_its_worker_in_contact_and_asks_for_no_retry(
+    fake_node: StartNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("campanile.session.INTERVAL", 0.05)
+    node = fake_node(lease=[(200, [LEASED]), IDLE], leases=[listing("lse_1")])
+    node.lease_headers = [RECORDED]
+    app = Campanile("app", [node.url], drain_within=0.1)
+    end = threading.Event()
+
+    @app.job(every="1m")
+    def work() -> None:
+        end.wait(TEST_TIMEOUT)
+        raise Retry("the connection is closed", "1m")
+
+    def lists() -> int:
+        return sum("/sessions/" in path for path in node.paths)
+
+    with running(app):
+        wait_until(lambda: app.health().running == 1)
+    before = lists()
+    wait_until(lambda: lists() > before + 2)
+    end.set()
+    wait_until(lambda: node.bodies("settle"))
+    assert [(report["outcome"], report.get("retry_after")) for report in node.bodies("settle")] == [("retry", None)]
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import type { IncomingHttpHeaders } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { BACKGROUND, DEFAULT_TIMEOUT, type InternalOptions, type Requester, shutdownTimeout } from "./client.js";
-import { isLeaseLost, UnavailableError } from "./errors.js";
+import { isLeaseLost } from "./errors.js";
 import type { Logger } from "./job.js";
 import type { LeasedFiring } from "./lease.js";
 
@@ -14,8 +14,6 @@ import type { LeasedFiring } from "./lease.js";
 const INTERVAL = 2_000;
 /** The same while a lease is missing. */
 const MISSING_INTERVAL = 1_000;
-/** The same after an error that a retry cannot fix. */
-const REJECTED_INTERVAL = 60_000;
 /** Milliseconds for which a missing lease may still be on its way, at first and at most. */
 const FIRST_GRACE = 1_000;
 const MAX_GRACE = 60_000;
@@ -43,6 +41,9 @@ interface LeaseList {
  *
  * A lease whose job has started, or may still start, is never requeued: in one synchronous step, a lease either enters
  * `#received` or is barred from every response that can still bring it.
+ *
+ * Each list also shows the cluster that the worker is alive. After about five seconds without one, its jobs no longer
+ * hold up their next runs, so the lists continue while all slots are full, during a drain, and after any error.
  */
 export class LeaseSession {
   /** True after a node has said that the cluster records sessions. */
@@ -133,8 +134,8 @@ export class LeaseSession {
         const requeues = due.splice(0, MAX_REQUEUES).map((lease) => this.#requeue(lease, signal, left));
         for (const result of await Promise.allSettled(requeues)) if (result.status === "rejected") throw result.reason;
       }
-    } catch (error) {
-      if (!(error instanceof UnavailableError)) return REJECTED_INTERVAL;
+    } catch {
+      // Even a rejection can be temporary, as while a token is replaced.
     }
     return this.#missingSince.size > 0 ? MISSING_INTERVAL : INTERVAL;
   }

@@ -10,6 +10,8 @@ import { type Ttl, ttlRange } from "./lease.js";
 
 /** Milliseconds after which a blocked process counts as hung, and loses its leases. */
 const MAX_BLOCKED = 600_000;
+/** Maximum milliseconds between two heartbeats. They replace the lists of the session, which show that a worker is alive. */
+const MAX_INTERVAL = 1_500;
 
 /** The last sign of life of the main thread. */
 interface Message {
@@ -25,6 +27,8 @@ interface Settings {
   readonly ttl: number;
   readonly maxTtl: number;
   readonly maxBlocked: number;
+  /** The milliseconds between two heartbeats, and the silence of the main thread after which they begin. */
+  readonly interval: number;
 }
 
 export class Watchdog {
@@ -44,7 +48,7 @@ export class Watchdog {
   protect(lease: string): () => void {
     this.#leases.set(lease, performance.now());
     this.#post();
-    this.#timer ??= setInterval(() => this.#post(), ttlRange(this.ttl).min / 10).unref();
+    this.#timer ??= setInterval(() => this.#post(), this.#interval / 2).unref();
     return () => {
       this.#leases.delete(lease);
       this.#post();
@@ -58,6 +62,10 @@ export class Watchdog {
     await this.#thread?.terminate();
   }
 
+  get #interval(): number {
+    return Math.min(ttlRange(this.ttl).min / 5, MAX_INTERVAL);
+  }
+
   #post(): void {
     if (this.#hasFailed) return;
     const { targets, tls, token } = this.client[CREDENTIALS]();
@@ -65,7 +73,7 @@ export class Watchdog {
     const now = performance.now();
     const leases = Array.from(this.#leases, ([lease, started]) => [lease, now - started] as const);
     try {
-      this.#thread ??= this.#start({ tls, ttl: min, maxTtl: max, maxBlocked: MAX_BLOCKED });
+      this.#thread ??= this.#start({ tls, ttl: min, maxTtl: max, maxBlocked: MAX_BLOCKED, interval: this.#interval });
       this.#thread.postMessage({ leases, targets, token } satisfies Message);
     } catch (error) {
       this.#fail(error);
@@ -101,7 +109,7 @@ export class Watchdog {
  */
 function extendLeases(
   port: MessagePort,
-  { tls, ttl, maxTtl, maxBlocked }: Settings,
+  { tls, ttl, maxTtl, maxBlocked, interval }: Settings,
   http: typeof import("node:http"),
   https: typeof import("node:https"),
 ): void {
@@ -113,7 +121,7 @@ function extendLeases(
   });
   setInterval(() => {
     const blocked = performance.now() - heardAt;
-    if (blocked < ttl / 5 || blocked > maxBlocked) return;
+    if (blocked < interval || blocked > maxBlocked) return;
     const headers = {
       "content-type": "application/json",
       ...(last.token && { authorization: `Bearer ${last.token}` }),
@@ -135,5 +143,5 @@ function extendLeases(
           .end(`{"ttl":"${asked}ms"}`);
       }
     }
-  }, ttl / 5);
+  }, interval);
 }

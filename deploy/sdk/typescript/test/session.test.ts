@@ -97,7 +97,7 @@ test("a full session takes a new id, and ignores the list of the old one", async
   assert.notEqual(session.begin().sessionId, old.sessionId);
 });
 
-test("a round neither begins nor ends an outage, and pauses after a rejection", LIMIT, async (t) => {
+test("a round neither begins nor ends an outage, and the next follows as usual after a rejection", LIMIT, async (t) => {
   let status = 503;
   const body = '{"code": "no", "leases": []}';
   const client = new Client({ endpoints: await serve(t, (_, response) => response.writeHead(status).end(body)) });
@@ -108,7 +108,7 @@ test("a round neither begins nor ends an outage, and pauses after a rejection", 
   status = 200;
   assert.deepEqual([await session.reconcile(), Boolean(client.outage)], [2_000, true]);
   status = 403;
-  assert.deepEqual([await session.reconcile(), Boolean(client.outage)], [MINUTE, true]);
+  assert.deepEqual([await session.reconcile(), Boolean(client.outage)], [2_000, true]);
 });
 
 for (const isRecorded of [true, false]) {

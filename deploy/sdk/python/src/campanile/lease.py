@@ -330,7 +330,8 @@ class Lease:
         if self._lost and outcome != "succeeded":
             outcome, error, delay = "timed_out" if self._expired else "cancelled", error or self._lost, None
         report = {"outcome": outcome, "output": self._output.report(), "error": error}
-        if delay:
+        # Even a delay of zero asks for another attempt of a job that otherwise starts at most once.
+        if delay is not None:
             report["retry_after"] = duration_text(delay)
         return report
 

@@ -91,6 +91,9 @@ class JobRun:
             current_job.reset(token)
         if self._is_interrupted and outcome.name == "cancelled":
             return Outcome("retry", "the worker stopped before the job had ended")
+        if self._is_interrupted:
+            # The error can be a result of the interruption, and a delay would start an `at_most_once` job again.
+            return Outcome(outcome.name, outcome.error)
         return outcome
 
     def interrupt(self) -> None:

@@ -5,6 +5,9 @@ the worker lists the leases of its session, as a kubelet lists its pods, and com
 
 A lease whose job has started, or may still start, is never requeued. A lease can only arrive in the response to an open
 request, and one lock decides whether that response or the requeue comes first.
+
+Each list also shows the cluster that the worker is alive. After about five seconds without one, its jobs no longer hold
+up their next runs, so the lists continue while all slots are full, during a drain, and after any error.
 """
 
 from __future__ import annotations
@@ -24,8 +27,8 @@ from .fork import reset_after_fork
 
 logger = logging.getLogger("campanile")
 
-INTERVAL, MISSING_INTERVAL, REJECTED_INTERVAL = 2.0, 1.0, 60.0
-"""Seconds between two rounds: usually, while a lease is missing, and after an error that a retry cannot fix."""
+INTERVAL, MISSING_INTERVAL = 2.0, 1.0
+"""Seconds between two rounds: usually, and while a lease is missing."""
 FIRST_GRACE, LONGEST_GRACE = 1.0, 60.0
 """Seconds for which a lease can be missing before it is requeued, because its response may be on its way."""
 LAST_ROUND_TIMEOUT = 2.0
@@ -54,6 +57,8 @@ class Session:
         self._queue = queue
         self._prefer = ", ".join(preferences)
         self._grace = FIRST_GRACE
+        self._has_warned = False
+        """True from a rejected round until one succeeds."""
         self._after_fork()
         reset_after_fork(self)
 
@@ -120,6 +125,12 @@ class Session:
         self._closed.set()
         self._round(0, LAST_ROUND_TIMEOUT, None)
 
+    def keep_contact(self, jobs: threading.Thread) -> None:
+        """Continues the rounds after `close` until the thread ends, because jobs that still run keep their leases."""
+        while jobs.is_alive():
+            self._round(self._grace, RESPONSE_TIMEOUT, None)
+            jobs.join(INTERVAL)
+
     def _round(self, grace: float, timeout: float, aborted: threading.Event | None) -> float:
         """Returns the seconds until the next round. Raises nothing, because jobs can run without these requests."""
         if not self.is_recorded:
@@ -133,12 +144,14 @@ class Session:
             overdue = self._compare(session, listing, grace)
             for first in range(0, len(overdue), CONCURRENT_REQUEUES):
                 self._requeue_together(overdue[first : first + CONCURRENT_REQUEUES], until, aborted)
+            self._has_warned = False
         except UnavailableError:
             # The next round lists the same leases again.
             pass
         except Exception as error:
-            logger.warning("queue %s: cannot check for leases that have not arrived: %s", self._queue, error)
-            return REJECTED_INTERVAL
+            if not self._has_warned:
+                logger.warning("queue %s: cannot check for leases that have not arrived: %s", self._queue, error)
+            self._has_warned = True
         return MISSING_INTERVAL if self._missing_since else INTERVAL
 
     def _compare(self, session: str, listing: Mapping[str, Any], grace: float) -> list[str]:

@@ -118,6 +118,7 @@ class QueueWorker:
             drain.join(INTERRUPT_GRACE)
         if drain.is_alive():
             logger.warning("queue %s: %d jobs have not ended within `drain_within`", self.queue, self.running())
+            threading.Thread(target=self._session.keep_contact, args=(drain,), daemon=True).start()
         self._session.close()
         # A worker that does not sign off leaves the list later.
         with suppress(CampanileError):
