@@ -145,6 +145,11 @@ func TestScheduleHasOnlyTheFieldsThatAreSet(t *testing.T) {
 				`"specs":[{"every":"90s0ms"}],"target":{"queue":{"name":"shop"}}}`,
 		},
 		{
+			Schedule{Name: "auto", Every: time.Second, Overlap: Auto, Retry: Retry{Auto: true}},
+			`{"labels":{"application":"shop"},"name":"auto","namespace":"default","overlap":"auto","payload":null,` +
+				`"retry":{"auto":true},"specs":[{"every":"1s0ms"}],"target":{"queue":{"name":"shop"}}}`,
+		},
+		{
 			Schedule{
 				Name: "billing/run", Cron: "0 3 * * *", TimeZone: "Europe/Berlin", Queue: "batch", Priority: 5,
 				Overlap: Skip, Payload: map[string]int{"year": 2026}, Retry: Retry{MaxAttempts: 2}, Deadline: time.Hour,

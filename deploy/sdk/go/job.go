@@ -82,7 +82,8 @@ type Job struct {
 	// Attempt is the number of the attempt, starting at 1.
 	Attempt int `json:"attempt"`
 	// FencingToken grows with each attempt of a schedule. A system that remembers the highest token can reject a worker
-	// that was stalled and has lost its lease.
+	// that was stalled and has lost its lease. Compare it per Firing, because timers and triggers run concurrently. To
+	// compare it per resource, the schedule needs a concurrency key, or an [Overlap] other than [Auto] and [Allow].
 	FencingToken uint64 `json:"fencing_token"`
 	// Kind says why the firing exists: "scheduled", "catch_up", "manual", "backfill", "rerun", "follow_up" or "timer".
 	Kind string `json:"kind"`
@@ -136,8 +137,8 @@ func Permanent(err error) error {
 	return &jobError{error: err, outcome: "failed"}
 }
 
-// RetryAfter wraps the error of a job whose next attempt must wait at least this long, up to one hour. It returns nil
-// for nil.
+// RetryAfter wraps the error of a job whose next attempt must wait at least this long, up to one hour. It also gives a
+// job with the preset "cron" another attempt, except after [ErrShutdown]. It returns nil for nil.
 func RetryAfter(err error, wait time.Duration) error {
 	if err == nil {
 		return nil

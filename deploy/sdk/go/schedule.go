@@ -13,7 +13,8 @@ import (
 // Unlimited is a [Schedule.Deadline] or a [CatchUp.Window] without an end.
 const Unlimited time.Duration = math.MaxInt64
 
-// RetryForHours outlasts an outage: its attempts take about 7 hours on average.
+// RetryForHours outlasts an outage: its attempts take about 7 hours on average. The retries of a scheduled run still end
+// when the next run is due.
 var RetryForHours = Retry{MaxAttempts: 25, Initial: 2 * time.Second, Factor: 2, Max: time.Hour}
 
 // missingText is the result of [NotEmpty] for an empty text. It is not UTF-8, so no valid key or zone equals it.
@@ -29,7 +30,9 @@ func NotEmpty(text string) string {
 type Overlap string
 
 const (
-	// Allow runs both. It is the default.
+	// Auto lets a scheduled run wait for the previous one. Timers and triggers start immediately. It is the default.
+	Auto Overlap = "auto"
+	// Allow runs both.
 	Allow Overlap = "allow"
 	// Skip skips the new firing.
 	Skip Overlap = "skip"
@@ -72,13 +75,13 @@ type Schedule struct {
 	Queue string
 	// Priority is between -100 and 100. Workers take firings with a higher priority first.
 	Priority int
-	// Overlap says what happens at a scheduled time while another firing of the schedule is active.
+	// Overlap says what happens at a scheduled time while another firing of the schedule is active. The default is [Auto].
 	Overlap Overlap
 	// Retry limits the attempts after errors.
 	Retry Retry
 	// Deadline limits a firing with all its attempts. The default is no limit.
 	Deadline time.Duration
-	// CatchUp says what happens to scheduled times that were missed while the cluster was down.
+	// CatchUp says what happens to scheduled times that were missed in an outage. By default the latest one runs.
 	CatchUp CatchUp
 	// Labels are labels to filter schedules by.
 	Labels map[string]string
@@ -101,25 +104,30 @@ func (s Schedule) IsTask() bool {
 	return s.handler != ""
 }
 
-// Retry limits the attempts of a firing and the waits between them.
+// Retry limits the attempts of a firing and the waits between them. By default they take about an hour, and end when the
+// next run is due.
 type Retry struct {
-	// MaxAttempts is the number of attempts with the first one. The default is 5.
+	// MaxAttempts is the number of attempts with the first one. The default is 20, or 5 with a fixed delay.
 	MaxAttempts int
 	// Initial is the longest wait before the second attempt. The default is one second.
 	Initial time.Duration
-	// Max is the longest wait before any attempt. The default is one minute.
+	// Max is the longest wait before any attempt. The default is ten minutes, or one with a fixed delay.
 	Max time.Duration
 	// Factor is the factor by which the longest wait grows with each attempt. The default is 2.
 	Factor int
+	// Auto lets an at-most-once job ask for another attempt with [RetryAfter]. It is on by default if the schedule sets
+	// neither Retry nor "delivery".
+	Auto bool
 }
 
 // CatchUp says what happens to scheduled times that were missed.
 type CatchUp struct {
-	// Mode is "all", "latest" or "none". The default is "all".
+	// Mode is "all", "latest" or "none". The default is "latest", or "all" if Window is set.
 	Mode string
-	// Window is how late a missed time can still run. The default is one minute.
+	// Window is how late a missed time can still run. The default is [Unlimited].
 	Window time.Duration
-	// InQueue applies the rule also to firings that wait for a worker.
+	// InQueue applies the rule also to firings that wait for a worker, or with [Auto] for the previous run. It is on by
+	// default, except with Window, [QueueAll] or "max_firings". To turn it off, set Window, which can be [Unlimited].
 	InQueue bool
 }
 
@@ -203,6 +211,7 @@ func (s Schedule) definition(application string) map[string]any {
 		set(retry, "initial", durationText(s.Retry.Initial))
 		set(retry, "max", durationText(s.Retry.Max))
 		set(retry, "factor", s.Retry.Factor)
+		set(retry, "auto", s.Retry.Auto)
 		definition["retry"] = retry
 	}
 	if s.CatchUp != (CatchUp{}) {

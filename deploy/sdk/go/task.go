@@ -30,7 +30,8 @@ type TaskOptions struct {
 	Payload  any
 	Queue    string
 	Priority int
-	// Overlap never drops a timer: with [Skip], [QueueOne] and [QueueAll], timers run one after the other.
+	// Overlap never drops a timer. By default timers run concurrently, and with [Skip], [QueueOne] and [QueueAll] one
+	// after the other.
 	Overlap  Overlap
 	Retry    Retry
 	Deadline time.Duration

@@ -29,7 +29,7 @@ export class PermanentError extends Error {
   override readonly name = "PermanentError";
 }
 
-/** Throw it to set the shortest wait before the next attempt. */
+/** Throw it to set the shortest wait before the next attempt. It also gives a job with the preset `cron` another one. */
 export class RetryError extends Error {
   override readonly name = "RetryError";
 
@@ -98,6 +98,9 @@ export class Job<Payload = unknown> {
   /**
    * A number that grows with each attempt of the schedule. Send it to the systems to which the job writes. If they
    * reject lower numbers, a worker that was suspended cannot overwrite newer work.
+   *
+   * Compare it per `idempotencyKey`, because timers and triggers run concurrently. To compare it per resource, the
+   * schedule needs a concurrency key, or an `overlap` other than `auto` and `allow`.
    */
   readonly fencingToken: number;
   /** The last value that `saveCheckpoint` has stored, in this attempt or an earlier one of the same firing. */

@@ -17,7 +17,7 @@ export type Timing =
   /** Up to 16 rules in the format of the HTTP API, such as `{ rrule: "FREQ=MONTHLY;BYDAY=-1FR", start: "…" }`. */
   | { readonly specs: readonly object[] };
 
-/** A value for `retry` that outlasts an outage: the attempts take about 7 hours on average. */
+/** A value for `retry` whose attempts take about 7 hours on average. Those of a scheduled run end at the next run. */
 export const retryForHours = Object.freeze({ maxAttempts: 25, initial: "2s", factor: 2, max: "1h" });
 
 /** Options of a job: a time, and settings. */
@@ -33,26 +33,39 @@ export type TaskOptions<Payload = unknown> = Settings<Payload> & {
 export type Settings<Payload = unknown> = {
   /** Any JSON, up to 64 KiB. The function gets it as `job.payload`. */
   readonly payload?: Payload;
-  /** What happens at a scheduled time while another run of the job is active. The default is `allow`. */
-  readonly overlap?: "allow" | "skip" | "queue_one" | "queue_all" | "replace" | "terminate";
-  /** The attempts after errors. */
+  /**
+   * What happens at a scheduled time while another run of the job is active. With the default, `auto`, the new run
+   * waits. Timers and triggers start immediately.
+   */
+  readonly overlap?: "auto" | "allow" | "skip" | "queue_one" | "queue_all" | "replace" | "terminate";
+  /** The attempts after errors. By default they take about an hour, and end when the next run is due. */
   readonly retry?: {
-    /** All attempts, including the first one. The default is 5. */
+    /** All attempts, including the first one. The default is 20, or 5 with a fixed delay. */
     readonly maxAttempts?: number;
     /** The longest wait before the second attempt. The default is `1s`. */
     readonly initial?: string;
-    /** The longest wait before any attempt. The default is `1m`. */
+    /** The longest wait before any attempt. The default is `10m`, or `1m` with a fixed delay. */
     readonly max?: string;
     /** Each longest wait is this many times the one before. The default is 2. */
     readonly factor?: number;
+    /**
+     * Lets an `at_most_once` job ask for another attempt with a `RetryError`. The default is true if the job sets
+     * neither `retry` nor `delivery`.
+     */
+    readonly auto?: boolean;
   };
-  /** Limits a run with all its attempts. By default, only the number of attempts ends it. */
+  /** Limits a run with all its attempts. The default is no limit. */
   readonly deadline?: string;
-  /** What happens to scheduled times that were missed while the cluster was down. */
+  /** What happens to scheduled times that were missed in an outage. By default the latest one runs, however late. */
   readonly catchUp?: {
-    readonly mode: "all" | "latest" | "none";
-    readonly window: string;
-    /** Applies the rule also to firings that wait for a worker. */
+    /** The default is `latest`, or `all` if `window` is set. */
+    readonly mode?: "all" | "latest" | "none";
+    /** How late a missed time can still run. The default is `unlimited`. */
+    readonly window?: string;
+    /**
+     * Applies the rule also to firings that wait for a worker, or with the overlap `auto` for the previous run. The
+     * default is true, except with `window`, the overlap `queue_all` or `max_firings`.
+     */
     readonly inQueue?: boolean;
   };
   /** The queue from which workers take the runs. The default is the name of the application. */
@@ -93,14 +106,14 @@ export function schedulePath(name: string): string {
 
 /** Returns the schedule `namespace/name`, with the label of its application. */
 export function definition(name: string, application: string, options: JobOptions, handler?: string): Definition {
-  const { queue = application, priority = 0, labels, retry = {}, catchUp, formerly, more, ...fields } = options;
-  const { maxAttempts, ...delays } = retry;
+  const { queue = application, priority = 0, labels, retry, catchUp, formerly, more, ...fields } = options;
+  const { maxAttempts, ...delays } = retry ?? {};
   const { inQueue, ...rule } = catchUp ?? {};
   const [namespace = "", shortName = ""] = name.split(/\/(.*)/s);
   return {
     ...withSpecs(fields),
-    retry: { max_attempts: maxAttempts, ...delays },
-    catch_up: catchUp && { ...(inQueue && { in_queue: true }), ...rule },
+    retry: unlessEmpty({ max_attempts: maxAttempts, ...delays }),
+    catch_up: unlessEmpty({ in_queue: inQueue, ...rule }),
     ...more,
     ...(formerly?.length && { formerly }),
     namespace,
@@ -108,6 +121,10 @@ export function definition(name: string, application: string, options: JobOption
     target: { queue: { name: queue, priority, ...(handler !== undefined && { handler }) } },
     labels: { ...labels, application },
   };
+}
+
+function unlessEmpty(policy: object): object | undefined {
+  return Object.values(policy).some((value) => value !== undefined) ? policy : undefined;
 }
 
 /** Moves the timing into `specs`. */

@@ -151,10 +151,11 @@ class Campanile:
             formerly: up to 8 earlier names, without the namespace. The job keeps their history and their pause.
             payload: any JSON, up to 64 KiB. The function gets it as `job.payload`. UUIDs, datetimes, dataclasses and
                 Pydantic models are converted to JSON.
-            overlap: what happens at a scheduled time while another run of the job is active. The default is `allow`.
-            retry: the attempts after errors. The default is 5 attempts.
+            overlap: what happens at a scheduled time while another run of the job is active. With the default,
+                `auto`, the new run waits. Timers and triggers start immediately.
+            retry: the attempts after errors. The default is 20 attempts in about an hour, until the next run is due.
             deadline: the limit for a run with all its attempts.
-            catch_up: what happens to scheduled times that were missed while the cluster was down.
+            catch_up: what happens to scheduled times that were missed in an outage. By default the latest one runs.
             queue: the queue from which workers take the runs. The default is the name of the application.
             priority: -100 to 100. Runs with a higher priority start first.
             labels: labels to filter schedules by.

@@ -28,6 +28,7 @@ class Retry(Exception):  # noqa: N818
     """Asks for another attempt, after `delay` at the earliest. Attempts are limited by `retry` of the job.
 
     `delay` is a timedelta, seconds, or a text such as `"10m"`. The cluster counts more than an hour as one hour.
+    A job with the preset `cron` and no `retry` gets another attempt only if there is a `delay`, which can be zero.
     """
 
     def __init__(self, reason: str, delay: Delay | None = None) -> None:
@@ -61,7 +62,11 @@ class Job:
     """The id of the run. It is the same in each attempt, so you can use it as an idempotency key."""
     attempt: int = 1
     fencing_token: int = 1
-    """A number that grows with each attempt of the schedule. Systems to which the job writes can reject lower ones."""
+    """A number that grows with each attempt of the schedule, so that other systems can reject writes of older attempts.
+
+    Compare it per `firing`, because timers and triggers run concurrently. To compare it per resource, the schedule
+    needs a concurrency key, or an `overlap` other than `auto` and `allow`.
+    """
     kind: str = "scheduled"
     """Why it runs, such as `scheduled`, `catch_up`, `timer`, `manual` or `backfill`."""
     deadline: datetime = NO_DEADLINE

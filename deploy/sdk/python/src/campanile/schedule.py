@@ -10,36 +10,48 @@ from .lease import duration_text
 
 Duration = timedelta | str
 """A duration, or its text in the format of the API, such as `1h30m`."""
-Overlap = Literal["allow", "skip", "queue_one", "queue_all", "replace", "terminate"]
+Overlap = Literal["auto", "allow", "skip", "queue_one", "queue_all", "replace", "terminate"]
 
 
 class RetryPolicy(TypedDict, total=False):
-    """The attempts after errors. Fields that are not set have the defaults of the cluster."""
+    """The attempts after errors. By default they take about an hour, and end when the next run is due."""
 
     max_attempts: int
-    """All attempts, including the first one."""
+    """All attempts, including the first one. The default is 20, or 5 with a fixed delay."""
     initial: Duration
-    """The longest wait before the second attempt."""
+    """The longest wait before the second attempt. The default is `1s`."""
     max: Duration
-    """The longest wait before any attempt."""
+    """The longest wait before any attempt. The default is `10m`, or `1m` with a fixed delay."""
     factor: int
-    """Each longest wait is this many times the one before."""
+    """Each longest wait is this many times the one before. The default is 2."""
     until_next: bool
-    """Ends the run if the next scheduled time would come before the next attempt."""
+    """Ends the retries when the next run is due, but not within their first 15 seconds.
+
+    The default is true, except with the catch-up mode `all`, the overlap `queue_all` or a fixed delay.
+    """
+    auto: bool
+    """Lets an `at_most_once` job ask for another attempt, by raising `Retry` with a delay.
+
+    The default is true if the job sets neither `retry` nor `delivery`.
+    """
 
 
 RETRY_FOR_HOURS: Final[RetryPolicy] = {"max_attempts": 25, "initial": "2s", "factor": 2, "max": "1h"}
-"""Tries for about 7 hours, which outlasts the outage of a database. The default rule ends within 15 seconds."""
+"""Tries for about 7 hours instead of one. The retries of a scheduled run still end when the next run is due."""
 
 
 class CatchUp(TypedDict, total=False):
-    """What happens to scheduled times that were missed while the cluster was down."""
+    """What happens to scheduled times that were missed in an outage. By default the latest one runs, however late."""
 
     mode: Literal["all", "latest", "none"]
+    """The default is `latest`, or `all` if `window` is set."""
     window: Duration
-    """How late a missed time can still run, or `unlimited`."""
+    """How late a missed time can still run. The default is `unlimited`."""
     in_queue: bool
-    """Applies the rule also to firings that wait for a worker."""
+    """Applies the rule also to firings that wait for a worker, or with the overlap `auto` for the previous run.
+
+    The default is true, except with `window`, the overlap `queue_all` or `max_firings`.
+    """
 
 
 def full_name(name: str, namespace: str) -> str:
