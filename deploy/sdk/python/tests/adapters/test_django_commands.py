@@ -57,6 +57,8 @@ for name in "ab":
     app.command("evaluate", code, name=name, cron={RARE!r}, time_zone="Asia/Tokyo")
 app.job(cron={RARE!r}, name="function")(lambda: [together.wait(), print("terminal"), together.wait()] and None)
 app.command("evaluate", "1 / 0", cron={RARE!r})
+codes = iter([75, 0])
+app.command("evaluate", "sys.exit(next(jobs.codes))", name="busy", cron={RARE!r})
 app.command("evaluate", "sys.exit(2)", name="again", every="1000d", retry={{"max_attempts": 2, "initial": "1s"}})
 """
 
@@ -111,6 +113,11 @@ def test_an_exception_fails_the_run_with_its_traceback(lab: Lab) -> None:
 def test_a_command_with_retry_runs_again(lab: Lab) -> None:
     assert [attempt["error"] for attempt in run(lab, "again")[0]["attempts"]] == ["exit code 2"] * 2
     assert "attempt 2: the command has failed with exit code 2" in (lab.folder / "worker.log").read_text()
+
+
+def test_a_command_that_exits_with_75_runs_again(lab: Lab) -> None:
+    [firing] = run(lab, "busy")
+    assert (firing["state"], [it["error"] or "" for it in firing["attempts"]]) == ("succeeded", ["exit code 75", ""])
 
 
 def test_concurrent_jobs_keep_their_output_apart(lab: Lab) -> None:

@@ -1,6 +1,6 @@
 /** Translates the arguments of `@Cron` and `@Interval` to the options of a job. Throws if they have no equivalent. */
 
-import type { JobOptions, TaskOptions } from "../schedule.js";
+import type { JobOptions } from "../schedule.js";
 import { parsePattern, patternText } from "./pattern.js";
 import { zoneOf } from "./zone.js";
 
@@ -14,13 +14,6 @@ export interface CronOptions {
   readonly waitForCompletion?: boolean;
 }
 
-const COMMON: TaskOptions = {
-  // NestJS forgets the times at which no process ran. A long outage must not end with a burst of old firings.
-  catchUp: { mode: "latest", window: "1h", inQueue: true },
-  // A retry follows the loss of a replica, so a growing delay would only block the method for longer.
-  retry: { max: "1s" },
-};
-
 export function cronJob(options: CronOptions): JobOptions {
   const { cronTime, name: _, timeZone, utcOffset, disabled, waitForCompletion, ...others } = options;
   const [other] = Object.entries(others).find(([, value]) => value) ?? [];
@@ -28,10 +21,9 @@ export function cronJob(options: CronOptions): JobOptions {
   // A date is often computed at the start, so that each replica has another one.
   if (typeof cronTime !== "string") throw new TypeError("its time is not a pattern; use a timer for a single time");
   return {
-    ...COMMON,
     cron: patternText(parsePattern(cronTime)),
     timeZone: zoneOf(timeZone, utcOffset),
-    overlap: waitForCompletion ? "skip" : "allow",
+    ...(waitForCompletion && { overlap: "skip" }),
     ...(disabled && { more: { paused: true } }),
   };
 }
@@ -41,10 +33,5 @@ export function intervalJob(millis: number): JobOptions {
   if (!(Number.isInteger(seconds) && seconds >= 1)) {
     throw new RangeError(`an interval has whole seconds, not ${millis} ms; round it`);
   }
-  return { ...COMMON, every: `${seconds}s` };
-}
-
-/** Returns the options of a job that is never retried. */
-export function atMostOnce(options: JobOptions): JobOptions {
-  return { ...options, retry: {}, more: { ...options.more, delivery: "at_most_once" } };
+  return { every: `${seconds}s` };
 }

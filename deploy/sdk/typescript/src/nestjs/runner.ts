@@ -10,7 +10,7 @@ import { fullName } from "../schedule.js";
 import { Calls } from "./calls.js";
 import { providedTwice } from "./duplicates.js";
 import type { Method, NestScheduler } from "./methods.js";
-import { atMostOnce, cronJob, intervalJob } from "./options.js";
+import { cronJob, intervalJob } from "./options.js";
 import { type CampanileModuleOptions, checkDelivery, whyDisabled } from "./settings.js";
 import { StandIn } from "./stand-in.js";
 
@@ -137,7 +137,8 @@ export class Runner {
       if (standIn?.runsLocally) dynamic.push(name);
       // The application can also replace the timer of a method with its own, under the same name.
       if (standIn?.runsLocally || (standIn && !standIn.takesFirings(true) && dynamic.includes(name))) continue;
-      const notes = `${definition.delivery ?? "at_least_once"}${definition.paused ? ", disabled" : ""}`;
+      const delivery = definition.delivery ?? (standIn ? "at_most_once" : "at_least_once");
+      const notes = `${delivery}${definition.paused ? ", disabled" : ""}`;
       this.logger.info(`${name} runs once in the cluster (${notes})`);
     }
     const local = this.#localMethods.map(({ name }) => name);
@@ -200,7 +201,8 @@ export class Runner {
   #declare(method: Method): void {
     const translated = "cron" in method ? cronJob(method.cron) : intervalJob(method.interval);
     const delivery = this.options.deliveryByMethod?.[method.name] ?? this.options.delivery;
-    const options = delivery === "at_most_once" ? atMostOnce(translated) : translated;
+    // A method was written to run once, like a command.
+    const options = { ...translated, more: { ...translated.more, preset: "cron", delivery } };
     const name = scheduleName(method);
     if (name.length > 200 || !/[a-z\d]/i.test(name)) {
       throw new RangeError("a name needs an ASCII letter or digit, and has at most 200 characters; rename it");

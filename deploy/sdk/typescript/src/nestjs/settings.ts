@@ -18,8 +18,8 @@ export interface CampanileModuleOptions extends CampanileOptions, Pick<WorkOptio
   /** Names of the methods that continue to run in every replica, such as `Prices.refreshCache`. */
   readonly local?: readonly string[];
   /**
-   * With `at_most_once`, a call is never repeated, as in NestJS. With `at_least_once`, the default, another replica repeats
-   * a call whose replica has died. Does not apply to tasks.
+   * By default a call is repeated only if the method throws a `RetryError`, and with `at_most_once` not even then. With
+   * `at_least_once`, another replica also repeats a call whose replica has died. Does not apply to tasks.
    */
   readonly delivery?: Delivery;
   /** Overrides `delivery` for the methods with these names, such as `{ "Orders.export": "at_least_once" }`. */
@@ -51,7 +51,7 @@ export function checkName({ name }: CampanileModuleOptions): string {
 
 /** Throws for a misspelled guarantee, which would otherwise let a method run twice. */
 export function checkDelivery({ delivery, deliveryByMethod = {} }: CampanileModuleOptions): void {
-  for (const value of [delivery ?? "at_least_once", ...Object.values(deliveryByMethod)]) {
+  for (const value of [delivery ?? "at_most_once", ...Object.values(deliveryByMethod)]) {
     if (!DELIVERIES.includes(value)) throw new TypeError(`delivery must be ${DELIVERIES.join(" or ")}, not "${value}"`);
   }
 }

@@ -140,7 +140,7 @@ test(
       }
     }
     const { nest, app } = await start(t, {
-      imports: scheduling("late", node.url, { drainWithin: 1_000 }),
+      imports: scheduling("late", node.url, { drainWithin: 1_000, delivery: "at_least_once" }),
       providers: [Work],
     });
     const [fails, ...returning] = await Promise.all([

@@ -1,6 +1,7 @@
 /** Tests the module in real NestJS applications, with a real node. */
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { after, test } from "node:test";
 
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from "@nestjs/schedule";
@@ -57,8 +58,12 @@ test(
       const schedules = await all(app.schedules.list({ namespace: name }));
       assert.deepEqual(
         schedules.map(({ name, state, raw }) => `${name} ${state} ${raw.overlap}`),
-        ["Jobs.fail active allow", "Jobs.off paused allow", "Jobs.poll active allow", "leap-day active skip"],
+        ["Jobs.fail active auto", "Jobs.off paused auto", "Jobs.poll active auto", "leap-day active skip"],
       );
+      for (const { raw } of schedules) {
+        assert.equal(raw.delivery, "at_most_once");
+        assert.deepEqual(raw.catch_up, { mode: "latest", window: "unlimited", in_queue: true });
+      }
       assert.match(schedules[3]?.next[0]?.toISOString() ?? "", /-02-28T22:00/);
       const registry = nest.get(SchedulerRegistry);
       assert.deepEqual(
@@ -84,7 +89,7 @@ test("a method that runs every second and succeeds logs nothing for its runs, as
   await nest.close();
   assert.deepEqual(
     lines.filter((line) => line.includes("Ticking.tick")),
-    ["Ticking.tick runs once in the cluster (at_least_once)"],
+    ["Ticking.tick runs once in the cluster (at_most_once)"],
   );
 });
 
@@ -311,7 +316,7 @@ test("the start lists where each job runs", LIMIT, async (t) => {
   const imports = scheduling("listed", node.url, {
     logger: { ...QUIET, info: (line) => void lines.push(line) },
     local: ["cache", "More.unnamed"],
-    deliveryByMethod: { "leap day": "at_most_once" },
+    deliveryByMethod: { "leap day": "at_least_once" },
   });
   await create(t, {
     imports,
@@ -321,9 +326,9 @@ test("the start lists where each job runs", LIMIT, async (t) => {
     lines.filter((line) => line.includes(" runs ")),
     [
       "remind runs once in the cluster (at_least_once)",
-      "leap day runs once in the cluster (at_most_once)",
-      "Jobs.off runs once in the cluster (at_least_once, disabled)",
-      "Jobs.poll runs once in the cluster (at_least_once)",
+      "leap day runs once in the cluster (at_least_once)",
+      "Jobs.off runs once in the cluster (at_most_once, disabled)",
+      "Jobs.poll runs once in the cluster (at_most_once)",
       "cache runs on every replica (local)",
       "More.unnamed runs on every replica (local)",
       "warm runs on every replica (@Timeout)",
@@ -333,6 +338,27 @@ test("the start lists where each job runs", LIMIT, async (t) => {
       ),
     ],
   );
+});
+
+test("by default, a method is called again if it asks for that, and not after a shutdown", LIMIT, async (t) => {
+  class Work {
+    @Cron(NEVER.cron) asks(): void {
+      if (currentJob()?.attempt === 1) throw new RetryError("busy", 0);
+    }
+    @Cron(NEVER.cron) async interrupted(): Promise<void> {
+      await once(currentJob()?.signal ?? assert.fail(), "abort");
+      throw new RetryError("aborted", 0);
+    }
+  }
+  const imports = scheduling("asking", node.url, { drainWithin: 100 });
+  const { nest, app } = await start(t, { imports, providers: [Work] });
+  const asks = await app.schedules.trigger("Work.asks");
+  await until(t, async () => /^(failed|succeeded)/.test(await progress(app, asks)));
+  assert.match(await progress(app, asks), /^succeeded,\w+,succeeded$/);
+  const interrupted = await app.schedules.trigger("Work.interrupted");
+  await until(t, async () => (await progress(app, interrupted)).startsWith("running") && app.health().running === 1);
+  await nest.close();
+  assert.match(await progress(app, interrupted), /^failed,\w+$/);
 });
 
 test("with at-most-once delivery, only a method that overrides it is called again", LIMIT, async (t) => {

@@ -43,7 +43,7 @@ class Jobs {
 }
 
 @Module({
-  imports: [ScheduleModule.forRoot(), CampanileModule.forRoot({ name: "shop", ttl: 8_000 })],
+  imports: [ScheduleModule.forRoot(), CampanileModule.forRoot({ name: "shop", ttl: 8_000, delivery: "at_least_once" })],
   providers: [Jobs],
 })
 class Application {}

@@ -23,6 +23,8 @@ logger = logging.getLogger("campanile")
 
 MAX_DESCRIPTION = 200
 """Characters of a command line that the description of its schedule shows."""
+TEMPORARY_FAILURE = 75
+"""The exit code with which a command asks for a retry, `EX_TEMPFAIL` of `sysexits.h`."""
 
 
 class DjangoCampanile(Campanile):
@@ -41,9 +43,9 @@ class DjangoCampanile(Campanile):
     ) -> None:
         """Declares a job that runs `manage.py COMMAND ARGUMENTS…` in a thread of the worker.
 
-        The job has the policies of the preset `cron`: a run starts at most once unless you set `retry`, and after an
-        outage only the latest missed run starts. What the command prints is the output of the run, and an exit code
-        other than 0 fails it. `run`, `work` and `apply` refuse an unknown command and wrong arguments.
+        The job has the preset `cron`: a run starts at most once, unless the command exits with 75 or you set `retry`.
+        What the command prints is the output of the run, and an exit code other than 0 fails it. `run`, `work` and
+        `apply` refuse an unknown command and wrong arguments.
 
         Args:
             arguments: the words of the command line, such as `"--days=30"`. Other values are converted with `str`.
@@ -129,5 +131,5 @@ class CommandLine:
             return
         reason = f"exit code {code}: {message}" if message else f"exit code {code}"
         logger.error("%s %s, attempt %d: the command has failed with %s", job.schedule, job.firing, job.attempt, reason)
-        # `Failed` would also end a job that has `retry`.
-        raise Retry(reason)
+        # `Failed` would also end a job that has `retry`. Only a delay gives one without it another attempt.
+        raise Retry(reason, 0 if code == TEMPORARY_FAILURE else None)

@@ -13,7 +13,12 @@ import { JobsService, Run } from "./jobs.service";
 
 const campanile = CampanileModule.forRootAsync({
   inject: [ConfigService],
-  useFactory: (config: ConfigService) => ({ name: "shop", namespace: config.get("APP_ENV", "production") }),
+  useFactory: (config: ConfigService) => ({
+    name: "shop",
+    namespace: config.get("APP_ENV", "production"),
+    // The events kill replicas within a method, and expect every scheduled time to complete.
+    delivery: "at_least_once",
+  }),
 });
 
 @Module({
