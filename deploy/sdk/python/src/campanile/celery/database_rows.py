@@ -21,6 +21,7 @@ from kombu.utils.json import loads
 
 from .entries import ScheduleNames, Timing, schedule_fields
 from .last_runs import latest
+from .settings import LATEST
 from .specs import cron_specs, interval_specs
 
 ONE_OFF_KEPT = timedelta(days=1)
@@ -147,7 +148,10 @@ def _read(celery: Any, model: Any, name: str, custom: Any) -> Row:
     start, end, last = (at and maybe_make_aware(at) for at in (model.start_time, model.expires, model.last_run_at))
     specs = [] if custom else _specs(model, entry.schedule, start)
     fields, timing = schedule_fields(entry, specs), None
-    if specs and not model.clocked:
+    if specs and model.clocked:
+        # The task runs even if its time has passed, which the cluster accepts only with a window that reaches it.
+        fields["catch_up"] = {**LATEST, "window": "unlimited"}
+    elif specs:
         fields |= {"start_at": start and start.replace(microsecond=0), "max_firings": 1 if model.one_off else None}
         fields |= {"end_at": end}
     if model.enabled and not (specs and model.clocked):

@@ -13,7 +13,7 @@ from celery import schedules
 
 from ..job import Job
 from .message import Message, task_id_of
-from .settings import RETRY, valid_name
+from .settings import LATEST, RETRY, valid_name
 
 logger = logging.getLogger("campanile")
 
@@ -55,17 +55,14 @@ class ScheduleNames:
 
 def schedule_fields(entry: Any, specs: list[dict[str, Any]]) -> dict[str, Any]:
     """Returns the fields of the schedule of an entry."""
+    # Beat never waits for a task. One that a worker has lost would hold up its entry until the result timeout.
+    fields = {"specs": specs, "description": f"Celery task {entry.task}", "overlap": "allow", "retry": RETRY}
     if not specs:
-        return {"specs": [], "description": f"Celery task {entry.task}, when beat finds it due", "retry": RETRY}
+        return {**fields, "description": f"Celery task {entry.task}, when beat finds it due"}
     deadline = entry.app.conf.get("beat_cron_starting_deadline")
-    is_limited = deadline is not None and isinstance(entry.schedule, schedules.crontab)
-    # After a pause of any length, beat runs an entry once.
-    catch_up = {
-        "mode": "latest",
-        "window": f"{max(int(deadline), 1)}s" if is_limited else "unlimited",
-        "in_queue": True,
-    }
-    return {"specs": specs, "description": f"Celery task {entry.task}", "retry": RETRY, "catch_up": catch_up}
+    if deadline is not None and isinstance(entry.schedule, schedules.crontab):
+        fields["catch_up"] = {**LATEST, "window": f"{max(int(deadline), 1)}s"}
+    return fields
 
 
 def report_invalid(name: str, reason: str) -> None:

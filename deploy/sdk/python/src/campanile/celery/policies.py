@@ -7,7 +7,7 @@ import logging
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from .settings import DATABASE
+from .settings import DATABASE, LATEST
 
 logger = logging.getLogger("campanile")
 
@@ -86,7 +86,7 @@ def with_policy(fields: Mapping[str, Any], policy: Mapping[str, Any]) -> dict[st
     """Returns the fields of an entry's schedule with those of its policy. `catch_up` changes only in its given keys."""
     merged = {**fields, **policy}
     if isinstance(policy.get("catch_up"), Mapping):
-        merged["catch_up"] = {**fields.get("catch_up", {}), **policy["catch_up"]}
+        merged["catch_up"] = {**LATEST, **fields.get("catch_up", {}), **policy["catch_up"]}
     return merged
 
 

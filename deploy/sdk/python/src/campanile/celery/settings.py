@@ -9,15 +9,20 @@ from typing import Any
 
 from ..application import Campanile
 from ..job import Job
-from ..schedule import RetryPolicy
+from ..schedule import CatchUp, RetryPolicy
 from ..task import Task
 
 MAX_SENDING = 20
 """Firings of one process whose tasks are being sent. Those that wait for a result do not count."""
 TTL = 15.0
 """Seconds after which another process continues the firings of one that has died."""
-RETRY: RetryPolicy = {"max_attempts": 1000, "initial": "1s", "max": "1m"}
-"""Outlasts hours without a broker. A task that has failed is not sent again."""
+RETRY: RetryPolicy = {"max_attempts": 1000, "initial": "1s", "max": "1m", "until_next": False}
+"""Outlasts hours without a broker. A task that has failed is not sent again.
+
+Attempts also pass a sent task on to another copy of beat, so the next run must not end them.
+"""
+LATEST: CatchUp = {"mode": "latest", "in_queue": True}
+"""Beat runs an entry once after an outage. A `window` without these fields would run every missed time in it."""
 DUE_AFTER = "due-after-"
 """Starts the key of the timer for a run that `is_due` has asked for. The time of the run before follows."""
 TIMERS = "celery.timers"
