@@ -55,8 +55,8 @@ def options(fields: Fields) -> Fields:
     """Returns the arguments of a job, a task or a schedule."""
     given = pick(fields, "name", "cron", "time_zone", "formerly", "follow", "payload")
     given |= {name: value * MILLISECOND for name, value in pick(fields, "every", "fixed_delay").items()}
-    if "paused" in fields:
-        given["more"] = pick(fields, "paused")
+    if more := pick(fields, "paused", "preset"):
+        given["more"] = more
     if "catch_up" in fields:
         given["catch_up"] = {"mode": fields["catch_up"]}
     if "max_attempts" in fields:

@@ -78,8 +78,8 @@ def test_a_schedule_runs_its_task(case):
 
 @pytest.mark.test_mode
 def test_a_schedule_gets_the_catch_up_rule_of_its_task(case):
-    app = case.stored({**TASK, "catch_up": "latest"})
-    assert app.put(name="ada", task="remind", **DAILY)["catch_up"]["mode"] == "latest"
+    app = case.stored({**TASK, "catch_up": "none"})
+    assert app.put(name="ada", task="remind", **DAILY)["catch_up"]["mode"] == "none"
 
 
 @pytest.mark.test_mode

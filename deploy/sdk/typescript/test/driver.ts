@@ -30,6 +30,7 @@ interface Declaration {
   max_attempts?: number;
   retry_for_hours?: boolean;
   catch_up?: "all" | "latest" | "none";
+  preset?: string;
   cron?: string;
   time_zone?: string;
   every?: number;
@@ -170,7 +171,7 @@ function optionsOf(given: Declaration): JobOptions & TaskOptions {
   const retry = given.retry_for_hours ? { ...retryForHours, ...attempts } : attempts;
   const every = given.every === undefined ? undefined : `${given.every}ms`;
   const fixedDelay = given.fixed_delay === undefined ? undefined : `${given.fixed_delay}ms`;
-  const more = given.paused ? { paused: true } : undefined;
+  const more = present({ paused: given.paused, preset: given.preset });
   return present({ formerly, retry, catchUp: catch_up && { mode: catch_up }, cron, timeZone, every, fixedDelay, more });
 }
 

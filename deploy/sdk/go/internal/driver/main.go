@@ -44,6 +44,7 @@ type declaration struct {
 	MaxAttempts   int    `json:"max_attempts"`
 	RetryForHours bool   `json:"retry_for_hours"`
 	CatchUp       string `json:"catch_up"`
+	Preset        string
 	Cron          string
 	TimeZone      *string `json:"time_zone"`
 	Every         millis
@@ -194,7 +195,9 @@ func open(r request) (err error) {
 	tasks = map[string]*campanile.Task{}
 	for _, task := range r.Tasks {
 		settings := task.schedule()
-		options := campanile.TaskOptions{Formerly: task.Formerly, Retry: settings.Retry, CatchUp: settings.CatchUp}
+		options := campanile.TaskOptions{
+			Formerly: task.Formerly, Retry: settings.Retry, CatchUp: settings.CatchUp, Extra: settings.Extra,
+		}
 		tasks[task.Name] = app.Task(task.Name, options, handler(task.Name))
 	}
 	for _, job := range r.Jobs {
@@ -223,8 +226,12 @@ func (d declaration) schedule() campanile.Schedule {
 	if d.MaxAttempts != 0 {
 		schedule.Retry.MaxAttempts = d.MaxAttempts
 	}
+	schedule.Extra = object{}
 	if d.Paused {
-		schedule.Extra = object{"paused": true}
+		schedule.Extra["paused"] = true
+	}
+	if d.Preset != "" {
+		schedule.Extra["preset"] = d.Preset
 	}
 	schedule.CatchUp.Mode = d.CatchUp
 	return schedule
