@@ -205,7 +205,7 @@ describe("holds", () => {
       const choices = [
         ["Run once at the end", { catch_up: true, run_once: true }, /^Runs late: freeze db until .* 06:00$/],
         ["Use catch-up rule", { catch_up: true }, /^Skipped: freeze db/],
-        ["Skip them", {}, /^Skipped: freeze db/],
+        ["Skip them", { catch_up: false }, /^Skipped: freeze db/],
       ];
       const edit = async (choice) => {
         await page.goto("/#/settings/maintenance");
