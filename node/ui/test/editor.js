@@ -401,10 +401,9 @@ test(
         [WEBHOOK, [pick("Command"), type("Command line", "true")], COMMAND],
         [COMMAND, [pick("Webhook"), type("URL", WEBHOOK.target.webhook.url)], WEBHOOK],
         [COMMAND, [type("Maximum attempts", "3")], { ...COMMAND, ...threeAttempts }],
-        [{ ...COMMAND, ...threeAttempts }, [type("Maximum attempts", "")], COMMAND],
         [COMMAND, [choose("Delivery guarantee", "At most once")], { ...COMMAND, delivery: "at_most_once" }],
         [FUNCTION, [choose("Delivery guarantee", "At most once")], { ...FUNCTION, delivery: "at_most_once" }],
-        [WEBHOOK, [choose("Stop retrying at the next run", "No")], { ...WEBHOOK, retry: { until_next: false } }],
+        [WEBHOOK, [choose("Stop at the next run", "No")], { ...WEBHOOK, retry: { until_next: false } }],
         [COMMAND, [type("Catch-up window", "6h")], { ...COMMAND, catch_up: { window: "6h" } }],
         [
           { ...COMMAND, catch_up: { window: "1m" } },
@@ -417,6 +416,7 @@ test(
           { ...COMMAND, overlap: "auto" },
         ],
         [{ ...COMMAND, ...OLD_POLICIES }, reset, COMMAND],
+        [{ ...COMMAND, ...threeAttempts }, [type("Maximum attempts", "")], COMMAND],
       ];
       for (const [place, [before, steps, after]] of cases.entries()) {
         const name = `changed/case-${place}`;

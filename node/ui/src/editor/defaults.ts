@@ -56,3 +56,29 @@ export function tidyPolicies<T extends Definition>(edited: T, before: Definition
   const emptied = (["retry", "catch_up"] as const).filter((key) => isSame(chosen[key], {})).map((key) => `/${key}`);
   return without(chosen, emptied);
 }
+
+const UNSET_CATCH_UP = { mode: null, window: null, in_queue: null };
+const UNSET_RETRY = {
+  max_attempts: null,
+  initial: null,
+  factor: null,
+  max: null,
+  jitter: null,
+  until_next: null,
+  auto: null,
+};
+
+/**
+ * Returns a patch that states the catch-up rule or the retries in full if it changes a part of them. A field that the
+ * form shows as "Default" is `null` then, because it would otherwise keep its stored value.
+ */
+export function withWholeRules(patch: Record<string, unknown>, edited: Definition): Record<string, unknown> {
+  const whole = { ...patch };
+  if (patch.catch_up) whole.catch_up = { ...UNSET_CATCH_UP, ...edited.catch_up };
+  if (["retry", "retry_on", "delivery"].some((key) => key in patch)) {
+    whole.retry = edited.retry ? { ...UNSET_RETRY, ...edited.retry } : null;
+    whole.retry_on = edited.retry_on ?? null;
+    whole.delivery = edited.delivery ?? null;
+  }
+  return whole;
+}

@@ -84,7 +84,7 @@ export function Retries() {
         <YesOrNo at="/retry/jitter" label="Random delays" hint="By default, each is between zero and the backoff." />
         <YesOrNo
           at="/retry/until_next"
-          label="Stop retrying at the next run"
+          label="Stop at the next run"
           hint="By default yes, unless every run is caught up or queued."
         />
         <Choice

@@ -6,7 +6,7 @@ import { isRounded, parse } from "../api/json";
 import { nameOf, pathOf, qualified } from "../api/names";
 import { patchOf } from "../api/patch";
 import { definitionOf, toYaml } from "../copy-as";
-import { tidyPolicies, withoutDefaults } from "../editor/defaults";
+import { tidyPolicies, withWholeRules, withoutDefaults } from "../editor/defaults";
 import { DefinitionFields } from "../editor/fields";
 import { firstSpec } from "../editor/times";
 import { Form, invalid, ONLY_NEW, useForm, useFormState } from "../form/form";
@@ -77,9 +77,7 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
   const isNew = base.etag === null;
   const edited = tidyPolicies(form.value, base.draft);
   const { name, ...definition } = edited;
-  const patch = patchOf(base.draft, edited, ["payload"]);
-  // The patch repeats the rest of a changed rule, or the node would let a mode that the form shows follow the window.
-  if (patch.catch_up) patch.catch_up = { ...definition.catch_up, ...patch.catch_up };
+  const patch = withWholeRules(patchOf(base.draft, edited, ["payload"]), edited);
   const isChanged = Object.keys(patch).length > 0;
 
   const kept = useRef<typeof restored>(undefined);
