@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from case import DAY, SECOND, SHORT_TTL, SOON, milliseconds, now
+from case import DAY, SECOND, SHORT_TTL, SOON, TASK, milliseconds, now
 from drivers import LIMIT
 from lab import wait_for
 from traffic import UNFINISHED, Traffic
@@ -46,8 +46,10 @@ def test_a_removed_task_stays_while_it_is_in_use(case):
 def test_a_timer_that_kills_its_process_does_not_fail_its_neighbours(case):
     healthy = [{"key": f"healthy-{number}", "delay": 0, "payload": {"sleep": 1500}} for number in range(8)]
     killer = {"key": "killer", "delay": 0, "payload": {"sleep": 300, "end": "exit"}}
-    case.stored().later_many(task="remind", timers=[killer, *healthy])
-    app = case.launch(ttl=SHORT_TTL)
+    # The case lasts until the killer has used up its attempts, which by default takes an hour.
+    task = {**TASK, "max_attempts": 5}
+    case.stored(task).later_many(task="remind", timers=[killer, *healthy])
+    app = case.launch(task, ttl=SHORT_TTL)
 
     def ends():
         nonlocal app
@@ -58,7 +60,7 @@ def test_a_timer_that_kills_its_process_does_not_fail_its_neighbours(case):
         are_due = all(milliseconds(firing["waits_until"]) < now() for firing in firings if firing.get("waits_until"))
         # The worst case is a process that starts when all retries are due, so that it can take them together.
         if app.running.done() and "running" not in unfinished and are_due:
-            app = case.launch(ttl=SHORT_TTL)
+            app = case.launch(task, ttl=SHORT_TTL)
         return states if len(states) == 9 and not unfinished else None
 
     states = wait_for("the end of all timers", ends, 3 * LIMIT)

@@ -15,7 +15,7 @@ from test_worker import StartNode, raise_error, run_once
 
 @pytest.mark.parametrize(
     ("delay", "sent"),
-    [("10m", "600s"), (600, "600s"), (1.5, "1500ms"), (timedelta(seconds=-5), None), (timedelta.max, "604800s")],
+    [("10m", "600s"), (600, "600s"), (1.5, "1500ms"), (timedelta(seconds=-5), "0s"), (timedelta.max, "604800s")],
 )
 def test_a_retry_takes_each_form_of_a_delay(fake_node: StartNode, delay: Any, sent: str | None) -> None:
     node = fake_node()

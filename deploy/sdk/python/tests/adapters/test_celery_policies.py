@@ -4,7 +4,6 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
-from celery.schedules import crontab
 from in_process import RARE, Create, beat, create_fixture, ended, next_message, schedules, trigger  # noqa: F401
 
 from campanile import ApiError
@@ -21,13 +20,13 @@ POLICY = {
 
 
 def test_an_entry_differs_from_the_defaults_only_where_celery_does(create: Create) -> None:
-    entries = {**ENTRIES, "nightly": {"task": "add", "schedule": crontab(0, 3)}}
+    entries = {"crontab": {"task": "add", "schedule": RARE}, "other": {"task": "add", "schedule": timedelta(days=1000)}}
     app = create(beat_schedule=entries, beat_cron_starting_deadline=90)
     with beat(app):
         stored = schedules(app)
     assert (stored["other"]["overlap"], stored["other"]["retry"].get("until_next", False)) == ("allow", False)
     assert stored["other"]["catch_up"] == {"mode": "latest", "window": "unlimited", "in_queue": True}
-    assert stored["nightly"]["catch_up"] == {"mode": "latest", "window": "1m30s", "in_queue": True}
+    assert stored["crontab"]["catch_up"] == {"mode": "latest", "window": "1m30s", "in_queue": True}
 
 
 def test_an_entry_has_its_policies_after_each_start_until_they_are_removed(create: Create) -> None:
