@@ -16,18 +16,26 @@ def record(name: str, job: Job) -> None:
         file.write(f"{job.firing} {job.attempt} {machine} {time.time_ns() // 1_000_000}\n")
 
 
-@app.job(every="1s", overlap="skip")
-def exclusive(job: Job) -> None:
-    record(f"python-{kind}", job)
+def run(name: str, job: Job) -> None:
+    record(name, job)
     while Path(f"{machine}.hold").exists():
         time.sleep(0.1)
         job.check()
-        record(f"python-{kind}", job)
+        record(name, job)
+
+
+@app.job(every="1s", overlap="skip")
+def exclusive(job: Job) -> None:
+    run(f"python-{kind}", job)
 
 
 if kind == "default":
 
-    @app.job(every="1s", more={"delivery": "at_most_once"})
+    @app.job(every="1s")
+    def plain(job: Job) -> None:
+        run("python-plain", job)
+
+    @app.job(every="1s", overlap="allow", more={"delivery": "at_most_once"})
     def once(job: Job) -> None:
         record("python-once", job)
 

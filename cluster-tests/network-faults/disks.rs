@@ -9,7 +9,7 @@ use campanile_cluster_tests::slow_disk;
 use reqwest::Method;
 
 use crate::failover::latest_starts;
-use crate::jobs::{Jobs, KINDS, REPLACED};
+use crate::jobs::{GAUGE, Jobs, KINDS};
 use crate::lab::Lab;
 use crate::network::OWN_IP;
 use crate::proxy::Route;
@@ -106,10 +106,7 @@ pub(crate) async fn measure(fault: Fault, victims: Victims) -> String {
     // After longer delays, the catch-up policies of the jobs decide what runs.
     if is_supported {
         // A lease whose response came too late is retried when it has expired.
-        let has_gaps = |jobs: &Jobs| {
-            let mut complete = KINDS.into_iter().filter(|kind| !REPLACED.contains(kind));
-            complete.any(|kind| (first..end).any(|second| jobs.delays(kind, second).is_empty()))
-        };
+        let has_gaps = |jobs: &Jobs| (first..end).any(|second| jobs.delays(GAUGE, second).is_empty());
         while has_gaps(&jobs) && now().as_millis() < (end + 120) * 1_000 {
             jobs.observe_until(&lab, now().as_millis() + 1_000).await;
         }

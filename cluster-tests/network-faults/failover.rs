@@ -7,7 +7,7 @@ use std::time::Duration;
 use campanile_cluster_tests::receiver::now;
 use campanile_testkit::seed::{Seed, env_number};
 
-use crate::jobs::{Jobs, KINDS, REPLACED};
+use crate::jobs::{GAUGE, Jobs, KINDS};
 use crate::lab::Lab;
 use crate::network::OWN;
 use crate::proxy::Route;
@@ -131,9 +131,9 @@ pub(crate) async fn latest_starts(lab: &Lab, jobs: &mut Jobs, seconds: Range<i64
         let runs: Vec<Vec<f64>> = seconds.clone().map(|second| jobs.delays(kind, second)).collect();
         // A webhook that was in flight is retried.
         let max = if kind == "webhook" { 2 } else { 1 };
-        let is_backlogged =
-            seconds.clone().flat_map(|second| jobs.delays("command", second)).any(|it| it >= 8.0);
-        let min = usize::from(!REPLACED.contains(&kind) || !is_backlogged);
+        // While each commit takes seconds, a job that does not overlap cannot keep up, and its runs are merged.
+        let is_backlogged = seconds.clone().flat_map(|second| jobs.delays(GAUGE, second)).any(|it| it >= 8.0);
+        let min = usize::from(kind == GAUGE || !is_backlogged);
         assert!(
             runs.iter().all(|starts| (min..=max).contains(&starts.len())),
             "{kind}: {runs:?}\n{}",

@@ -21,9 +21,9 @@ use serde_json::json;
 use crate::lab::{Lab, WITHIN};
 
 pub(crate) const KINDS: [&str; 9] =
-    ["webhook", "command", "crontab", "python", "typescript", "go", "rust", "celery", "nestjs"];
-/// The kinds whose catch-up policy replaces a run that has waited for 8 seconds by a newer one.
-pub(crate) const REPLACED: [&str; 3] = ["crontab", "celery", "nestjs"];
+    ["webhook", "command", GAUGE, "python", "typescript", "go", "rust", "celery", "nestjs"];
+/// The only job with a policy. It runs for each time and beside itself, so it shows how far behind the cluster is.
+pub(crate) const GAUGE: &str = "gauge";
 /// The drivers of the conformance suite, which print each job that starts.
 const DRIVERS: [(&str, &str); 4] = [
     ("python", r#""$VENV/python" "$SDK/conformance/driver.py""#),
@@ -153,12 +153,12 @@ async fn create_schedules(lab: &Lab, folder: &Path) {
         schedule.body["target"] = json!({"command": {"run": run}});
         schedule
     };
-    let imported =
-        json!({"delivery": "at_most_once", "catch_up": {"mode": "latest", "window": "1m", "in_queue": true}});
+    let each_time = json!({"overlap": "allow", "delivery": "at_least_once", "catch_up": {"mode": "all"}});
     for schedule in [
-        every("t/webhook", "1s", &lab.receiver.url("/")),
+        every("t/webhook", "1s", &lab.receiver.url("/"))
+            .with(&json!({"target": {"webhook": {"timeout": null}}})),
         command("command"),
-        command("crontab").with(&imported),
+        command(GAUGE).with(&each_time),
     ] {
         schedule.create(&lab.cluster.api(1)).await.unwrap();
     }

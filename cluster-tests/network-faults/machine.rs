@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::lab::{Lab, WITHIN, wait, wait_until_millisecond};
 use crate::network::OWN;
 use crate::proxy::Route;
-use crate::workers::{AT_MOST_ONCE, EXCLUSIVE, Workers, create_commands};
+use crate::workers::{AT_MOST_ONCE, EXCLUSIVE, PLAIN, Record, Workers, create_commands};
 
 /// The node of the machine that fails. All workers use node 1, so their requests still wait there afterwards.
 const VICTIM: usize = 2;
@@ -31,7 +31,7 @@ pub(crate) async fn fail(failure: Failure, is_leader: bool) -> String {
     let (_, endpoints) = Route::Direct.open(&lab.cluster, folder.path());
     let place = (&*endpoints, folder.path());
     lab.cluster.make_leader(if is_leader { VICTIM } else { 3 }).await;
-    create_commands(&lab, folder.path(), &[&EXCLUSIVE[..], &AT_MOST_ONCE].concat()).await;
+    create_commands(&lab, folder.path(), &[&EXCLUSIVE[..], &AT_MOST_ONCE, &PLAIN].concat()).await;
 
     // The good workers are paused until the exclusive jobs run on the other machine.
     let good = Workers::start(&lab, "good", || Command::new("sh"), place, &EXCLUSIVE).await;
@@ -41,7 +41,7 @@ pub(crate) async fn fail(failure: Failure, is_leader: bool) -> String {
     let are_listed = async || (worker_paths(&lab).await.len() == 2 * EXCLUSIVE.len()).then_some(());
     wait_for("the workers of both machines", WITHIN, are_listed).await;
     post_to_each(&lab, &names, "pause").await;
-    bad.hold(&EXCLUSIVE).await;
+    bad.hold(&[&EXCLUSIVE[..], &PLAIN].concat()).await;
     post_to_each(&lab, &names, "resume").await;
 
     wait_until_millisecond(500).await;
@@ -90,10 +90,29 @@ pub(crate) async fn fail(failure: Failure, is_leader: bool) -> String {
         assert!(latest <= 3.0, "{job} starts {latest} s late\n{}", good.logs());
         measured.push(format!("{job}={latest:.1}"));
     }
+    for job in PLAIN {
+        let latest = longest_delay(&good, job, silent_at, seconds.end);
+        assert!(latest <= 8.0, "{job} starts {latest} s late\n{}", good.logs());
+        measured.push(format!("{job}={latest:.1}"));
+    }
     if failure == Failure::Suspend {
         measured.push(format!("after-wake={:.1}", wake(&bad).await));
     }
     measured.join(" ")
+}
+
+/// Asserts that each run of a job after the one that has died with the machine has started once, up to a second. Returns the
+/// longest delay in seconds. Until the machine was silent, they waited for a run that was alive.
+fn longest_delay(workers: &Workers, job: &str, silent_at: i64, end: i64) -> f64 {
+    let (records, second_of) =
+        (workers.records(job), |it: &Record| it.attempt.0.scheduled_at.as_millis() / 1_000);
+    let lost = records.iter().filter(|it| it.machine == "bad").map(second_of).max().unwrap();
+    let delay_of = |second| match records.iter().filter(|it| second_of(it) == second).collect::<Vec<_>>()[..]
+    {
+        [run] => (run.at - silent_at.max(second * 1_000)) as f64 / 1e3,
+        ref runs => panic!("{job}, {} s after its lost run: {runs:?}\n{}", second - lost, workers.logs()),
+    };
+    (lost + 1..end).map(delay_of).fold(0.0, f64::max)
 }
 
 /// Continues the workers, still without a network. Returns for how many seconds their jobs run on.

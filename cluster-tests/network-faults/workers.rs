@@ -19,7 +19,9 @@ use crate::lab::{Lab, WITHIN};
 
 /// The exclusive jobs. Their workers have the default lease duration, or `auto`.
 pub(crate) const EXCLUSIVE: [&str; 4] = ["command-auto", "python-auto", "command-default", "python-default"];
-/// The jobs with `at_most_once` that start every second.
+/// The jobs without policies. They start every second, and can be held like the exclusive ones.
+pub(crate) const PLAIN: [&str; 2] = ["command-plain", "python-plain"];
+/// The jobs with `at_most_once` that start every second, whatever else runs.
 pub(crate) const AT_MOST_ONCE: [&str; 2] = ["command-once", "python-once"];
 
 const PROGRAMS: [(&str, &str); 4] = [
@@ -116,9 +118,12 @@ pub(crate) async fn create_commands(lab: &Lab, folder: &Path, jobs: &[&str]) {
             "echo $CAMPANILE_FIRING $CAMPANILE_ATTEMPT $MACHINE $(date +%s%3N) >> {folder}/{job}.runs"
         );
         let held = format!("{record}; while [ -e {folder}/$MACHINE.hold ]; do sleep 0.1; {record}; done");
-        let (run, queue, policy) = match EXCLUSIVE.contains(job) {
-            true => (held, *job, json!({"overlap": "skip"})),
-            false => (record, "command-default", json!({"delivery": "at_most_once"})),
+        let (run, queue, policy) = match job {
+            _ if EXCLUSIVE.contains(job) => {
+                (held, *job, json!({"overlap": "skip", "delivery": "at_least_once"}))
+            }
+            _ if PLAIN.contains(job) => (held, "command-default", json!({})),
+            _ => (record, "command-default", json!({"overlap": "allow", "delivery": "at_most_once"})),
         };
         let mut schedule = every(&format!("t/{job}"), "1s", "").with(&policy);
         schedule.body["target"] = json!({"command": {"run": run, "queue": queue}});

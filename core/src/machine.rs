@@ -26,7 +26,9 @@
 //!              extend_lease ┌─▶│         │───────────────────────┘
 //!                           └──└─────────┘
 //! ```
-//! The arrows are the functions of `phase`. A pause can also hold a firing that does not run; that keeps its phase.
+//! The arrows are the functions of `phase`. With `overlap: auto`, `block` returns a firing that is about to start to
+//! `Blocked` if another one has taken its `lock`, and `unblock` makes it `Waiting` if it has had an attempt.
+//! A pause can also hold a firing that does not run; that keeps its phase.
 //! [`crate::query::hold`] has all reasons to wait. Times and timers can wait before they have a firing (`defer`).
 //!
 //! | it ends, in `finish` | from | as |
@@ -65,6 +67,7 @@ mod join;
 mod late_report;
 mod lease;
 mod lifecycle;
+mod lock;
 mod maintenance;
 mod manual;
 mod namespace;

@@ -21,10 +21,10 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::machine::command::{Decision, OnTime, PauseEnd, Tick};
-use crate::model::definition::{CatchUp, Definition, Jitter};
+use crate::model::definition::{CatchUp, Definition, FAILOVER_GRACE, Jitter};
 use crate::model::firing::MayHaveRun;
 use crate::model::schedule::{Schedule, ScheduleState};
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -97,7 +97,7 @@ impl Planner {
         taken: &BTreeSet<ScheduleUid>,
     ) -> Option<Tick> {
         let all = self.options.instants_per_tick;
-        let mut tick = Tick { rules_at: state.rules_at(), ..Tick::default() };
+        let mut tick = self.empty_tick(state);
         let ended = state.due().leases().take_while(|(at, _)| *at <= now).take((all / LEASE_SHARE).max(1));
         tick.lease_ends
             .extend(ended.filter_map(|(_, id)| state.firing(id).map(|firing| (id, firing.attempt))));
@@ -127,9 +127,15 @@ impl Planner {
         now: Timestamp,
         taken: &BTreeSet<ScheduleUid>,
     ) -> Option<Tick> {
-        let mut tick = Tick { rules_at: state.rules_at(), ..Tick::default() };
+        let mut tick = self.empty_tick(state);
         self.plan_schedules(state, now, self.options.instants_per_tick, taken, &mut tick);
         (!tick.is_empty()).then_some(tick)
+    }
+
+    fn empty_tick(&self, state: &MachineState) -> Tick {
+        let grace = self.options.failover_grace;
+        let is_new = state.has(Gate::OneGrace) && state.failover_grace() != grace;
+        Tick { rules_at: state.rules_at(), failover_grace: Since(is_new.then_some(grace)), ..Tick::default() }
     }
 
     fn plan_schedules(
@@ -388,7 +394,7 @@ pub struct PlannerOptions {
 impl Default for PlannerOptions {
     fn default() -> Self {
         Self {
-            failover_grace: Span::from_secs(30),
+            failover_grace: FAILOVER_GRACE,
             max_catch_up: 1_000,
             instants_per_tick: 3_000,
             lacks_zone: None,

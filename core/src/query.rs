@@ -7,6 +7,7 @@
 
 pub mod health;
 pub mod hold;
+pub mod lock;
 pub mod owner;
 pub mod repair;
 pub mod start_estimate;
@@ -258,7 +259,7 @@ pub fn longest_waiting<'a>(
 /// Returns since when no worker has taken the firings of a schedule. Those that `catch_up` has cancelled count.
 pub fn waiting_since(state: &MachineState, schedule: &Schedule, now: Timestamp) -> Option<Timestamp> {
     let ready = longest_waiting(state, schedule, now).map(|(at, _)| at);
-    if schedule.definition.target.queued_webhook().is_some() {
+    if schedule.definition.target.host().is_some() {
         return ready;
     }
     ready.into_iter().chain(state.roster().missed_since(schedule.uid)).min()

@@ -42,6 +42,7 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::collections::fair_share::{Named, Recent, TableQuota};
 use crate::model::backfill::Backfill;
+use crate::model::definition::FAILOVER_GRACE;
 use crate::model::definition::{Definition, ScheduleName, Target};
 use crate::model::firing::{Firing, FiringId};
 use crate::model::follow_up::FollowUps;
@@ -57,8 +58,10 @@ use crate::model::task::{Callers, FormerNames, TaskIndex};
 use crate::model::timer::TimerSet;
 use crate::model::token::Token;
 use crate::primitives::format::{FormatVersion, ReplayGate};
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::{BackfillId, Epoch, LogIndex, NodeId, RerunNumber, ScheduleUid, Term};
 use crate::primitives::mutant::{self, Mutant};
+use crate::primitives::time::Span;
 use crate::primitives::time::Timestamp;
 use crate::recurrence::spec::Exclusion;
 use capacity::Capacities;
@@ -113,6 +116,8 @@ pub struct MachineState {
     pub(crate) calendars: Named<CalendarEntry>,
     pub(crate) queues: Named<Queue>,
     pub(crate) throttles: Throttles,
+    /// `cluster.failover_grace`, as a tick has last given it.
+    pub(crate) failover_grace: Option<Span>,
     pub(crate) secrets: Named<Secret>,
     pub(crate) removed_secrets: RemovedSecrets,
     pub(crate) tokens: OrdMap<Arc<str>, Arc<Token>>,
@@ -193,6 +198,8 @@ pub struct Leader {
     pub term: Term,
     /// When its epoch began, in the log's time.
     pub since: Timestamp,
+    /// Until when workers may still be looking for it, after an outage or a stall.
+    pub workers_back_by: Since<11, Timestamp>,
 }
 
 impl Default for MachineState {
@@ -216,6 +223,7 @@ impl Default for MachineState {
             calendars: Named::default(),
             queues: Named::default(),
             throttles: Throttles::default(),
+            failover_grace: None,
             secrets: Named::default(),
             removed_secrets: RemovedSecrets::default(),
             tokens: OrdMap::new(),
@@ -377,6 +385,21 @@ impl MachineState {
     /// Returns the hosts that have asked a queue to wait.
     pub const fn throttles(&self) -> &Throttles {
         &self.throttles
+    }
+
+    /// Returns how long a schedule can be behind before `catch_up` merges the runs that wait.
+    pub fn failover_grace(&self) -> Span {
+        // The value with which the logs before `OneGrace` were written.
+        const REPLACE_AFTER: Span = Span::from_secs(8);
+        let configured = self.failover_grace.unwrap_or(FAILOVER_GRACE);
+        if self.has(Gate::OneGrace) { configured } else { REPLACE_AFTER }
+    }
+
+    /// Returns how long `catch_up` lets a run wait to start, unless its window is shorter.
+    pub fn queue_grace(&self) -> Span {
+        // The value with which the logs before `OneGrace` were written.
+        const QUEUE_GRACE: Span = Span::from_secs(60);
+        if self.has(Gate::OneGrace) { self.failover_grace() } else { QUEUE_GRACE }
     }
 
     /// Returns the permanent workers, and the schedules that wait for a worker.

@@ -18,6 +18,7 @@ use campanile_core::primitives::time::Timestamp;
 use serde_json::Value;
 
 use super::backup::OpenedBackup;
+use super::fault::Fault;
 
 /// Virtual milliseconds since the start of the run.
 pub type SimMillis = u64;
@@ -92,6 +93,8 @@ pub struct WebhookRequest {
     pub arrived: Option<SimMillis>,
     /// The status that the receiver returned, even if the response was lost.
     pub answered: Option<u16>,
+    /// When it did.
+    pub answered_at: Option<SimMillis>,
 }
 
 /// An alert that a node sent to a notification channel.
@@ -231,6 +234,10 @@ pub struct History {
     pub quorum_syncs: Vec<(SimMillis, Option<u64>)>,
     /// The periods of all faults other than slow disks: from, to.
     pub disturbances: Vec<(SimMillis, SimMillis)>,
+    /// The faults of the nodes and their network.
+    pub faults: Vec<Fault>,
+    /// The periods in which a real worker could reach no node: its name, from, to.
+    pub partitions: Vec<(&'static str, SimMillis, SimMillis)>,
     /// Whether a node has said that jobs run, with the moments of the question and of its response. The nodes are asked only
     /// while nothing is committed.
     pub status_reports: Vec<(SimMillis, SimMillis, bool)>,

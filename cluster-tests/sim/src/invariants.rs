@@ -13,6 +13,7 @@ mod begin_before_send;
 mod catch_up_policy;
 mod chained_firings;
 mod clock_gain;
+mod defaults;
 mod dropped_keys;
 mod durable_settles;
 mod durable_writes;
@@ -180,6 +181,10 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
         Box::new(begin_before_send::BeginBeforeSend::new(bounds)),
         Box::new(at_least_once::AtLeastOnce::default()),
         Box::new(at_most_once::AtMostOnce::default()),
+        Box::new(defaults::CommandsStartOnce),
+        Box::new(defaults::NoRunBesideItself),
+        Box::new(defaults::LastTimeRuns),
+        Box::new(defaults::FailuresSkipNothing::default()),
         Box::new(leased_jobs_start::LeasedJobsStart::new(bounds)),
         Box::new(queue_limits::QueueLimits::default()),
         Box::new(chained_firings::ChainedFirings::default()),

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use campanile_core::primitives::id::NodeId;
 use campanile_testkit::seed::Rng;
 
-use super::fault::FaultKind;
+use super::fault::{Fault, FaultKind, Target};
 use super::nemesis::Nemesis;
 use super::node::SimNode;
 
@@ -38,6 +38,16 @@ impl PermanentFault {
             _ => return None,
         };
         kinds.contains(&drawn.1).then_some(drawn.0)
+    }
+
+    /// Returns it as a fault that begins at this moment, and never ends.
+    pub(super) const fn as_fault(self, at: u64) -> Fault {
+        let (kind, node) = match self {
+            Self::Dead(node) => (FaultKind::Kill, node),
+            Self::OneWay(node, _) => (FaultKind::LinkOneWay, node),
+            Self::Link(node, _) => (FaultKind::Link, node),
+        };
+        Fault { at, lasts: u64::MAX - at, kind, target: Target::Node(node) }
     }
 
     /// Returns its name in tables.

@@ -233,6 +233,7 @@ impl SimRun {
             let moment = self.time.moment();
             while let Some(fault) = plan.next_if(|fault| fault.at <= moment) {
                 clients.announce_fault();
+                self.history().faults.push(fault.clone());
                 if fault.kind != FaultKind::DisksSlow {
                     self.history().disturbances.push((moment, moment + fault.lasts));
                 }
@@ -255,8 +256,11 @@ impl SimRun {
                 self.watch_logs();
                 self.ask_for_status();
             }
-            if is_healed && moment > healed + PERMANENT_FAULT_AFTER {
-                self.permanent = self.permanent.take().filter(|permanent| !permanent.inject(&self.nemesis));
+            if is_healed
+                && moment > healed + PERMANENT_FAULT_AFTER
+                && let Some(permanent) = self.permanent.take_if(|permanent| permanent.inject(&self.nemesis))
+            {
+                self.history().faults.push(permanent.as_fault(moment));
             }
             if !self.checker.found.is_clean() {
                 self.trace.mark();

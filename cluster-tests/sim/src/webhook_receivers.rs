@@ -71,6 +71,8 @@ impl Receivers {
         match (path, rng.below(100)) {
             ("/ok", _) => Reaction::Respond(200, soon),
             ("/slow", _) => Reaction::Respond(200, later),
+            // Longer than the first lease of a request.
+            ("/long", _) => Reaction::Respond(200, later + Duration::from_secs(45)),
             ("/bad", 0..60) => Reaction::Respond(500, soon),
             ("/gone", _) => Reaction::Refuse,
             ("/flaky", 0..25) => Reaction::Respond(503, soon),
@@ -97,6 +99,7 @@ impl Receivers {
             sent: self.trace.moment(),
             arrived: None,
             answered: None,
+            answered_at: None,
         });
         let position = history.sends.len() - 1;
         let send = &history.sends[position];
@@ -109,8 +112,9 @@ impl Receivers {
 
     async fn serve(self, request: OutgoingRequest) -> Result<WebhookResponse, TransportError> {
         let position = self.begin(&request);
-        let record = |history: &mut History, arrived, answered| {
+        let record = |history: &mut History, arrived, answered: Option<u16>| {
             let send = &mut history.sends[position];
+            send.answered_at = answered.map(|_| self.trace.moment());
             (send.arrived, send.answered) = (Some(arrived), answered);
         };
         let (status, retry_after) = self.react(request.url.path(), request.timeout, record).await?;

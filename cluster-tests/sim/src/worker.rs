@@ -15,7 +15,7 @@ use super::api_network::ApiNetwork;
 use super::fault_schedule::FOUNDERS;
 use super::history::{JobEnd, JobRun};
 use super::worker_host::WorkerHost;
-use super::workload::{Phases, names, pool};
+use super::workload::{Phases, names, plain, pool};
 
 /// The queue of the schedules in `definitions`, and their namespace.
 pub const QUEUE: &str = "real";
@@ -35,8 +35,9 @@ pub struct RealWorker {
     pub is_killed: bool,
 }
 
-/// The last two share their queues with bad workers, and run the schedules that clients edit, pause and cancel.
-pub const REAL_WORKERS: [RealWorker; 5] = {
+/// `shared` and `killed` share their queues with bad workers, and run the schedules that clients edit, pause and cancel. The
+/// last three run the jobs without policies.
+pub const REAL_WORKERS: [RealWorker; 8] = {
     let fixed = RealWorker {
         name: "fixed",
         queue: QUEUE,
@@ -44,6 +45,14 @@ pub const REAL_WORKERS: [RealWorker; 5] = {
         ttl: Some(12),
         has_faulty_link: true,
         is_killed: false,
+    };
+    let steady = RealWorker {
+        name: "steady",
+        queue: plain::QUEUE,
+        concurrency: 8,
+        ttl: Some(60),
+        has_faulty_link: false,
+        ..fixed
     };
     [
         fixed,
@@ -57,6 +66,9 @@ pub const REAL_WORKERS: [RealWorker; 5] = {
         },
         RealWorker { name: "shared", queue: names::QUEUES[1], ttl: Some(6), ..fixed },
         RealWorker { name: "killed", queue: names::QUEUES[0], ttl: Some(5), is_killed: true, ..fixed },
+        steady,
+        RealWorker { name: "failing", has_faulty_link: true, is_killed: true, ..steady },
+        RealWorker { name: "late", queue: plain::LATE_QUEUE, ..steady },
     ]
 };
 
@@ -80,6 +92,12 @@ impl RealWorker {
     /// Works until the run ends. `number` is that of the worker among the clients.
     pub(super) async fn run(self, number: usize, mut rng: Rng, api_network: ApiNetwork, phases: Phases) {
         sleep(rng.between(Duration::from_secs(1), Duration::from_secs(5))).await;
+        if self.queue == plain::LATE_QUEUE {
+            sleep(Duration::from_millis(
+                rng.below(phases.quiet_from.saturating_sub(phases.time.moment()).max(1)),
+            ))
+            .await;
+        }
         while !phases.is_over() {
             let lifetime = rng.between(Duration::from_secs(3), Duration::from_secs(60));
             let process = Box::pin(self.run_process(number, rng.fork(), &api_network, &phases));
@@ -95,6 +113,10 @@ impl RealWorker {
         let faulty_until =
             if self.has_faulty_link { phases.quiet_from.saturating_sub(LINKS_HEAL_BEFORE) } else { 0 };
         let host = WorkerHost::new(number, api_network.clone(), rng.fork(), faulty_until);
+        let partitions =
+            host.partitions().iter().map(|partition| (self.name, partition.start, partition.end));
+        api_network.history().partitions.extend(partitions);
+        let host = if self.queue == plain::QUEUE { host.without_request_faults() } else { host };
         let endpoint =
             |node| Endpoint::parse(&WorkerHost::endpoint((number + node) % FOUNDERS)).expect("a URL");
         let endpoints = (0..FOUNDERS).map(endpoint).collect();
@@ -130,7 +152,8 @@ impl RealWorker {
     /// Works on a job. Some outlast their first lease, and some fail.
     async fn handle(self, job: Job, mut rng: Rng, api_network: ApiNetwork, phases: Phases) -> Outcome {
         let mut run = RunningJob::start(&job, api_network);
-        let longest = if rng.percent(15) && !phases.is_quiet() { 15_000 } else { 300 };
+        let long = if self.queue == plain::QUEUE { plain::LONGEST_JOB } else { 15_000 };
+        let longest = if rng.percent(15) && !phases.is_quiet() { long } else { 300 };
         let work = sleep(rng.between(Duration::from_millis(10), Duration::from_millis(longest)));
         tokio::select! {
             biased;

@@ -69,6 +69,15 @@ impl WorkerHost {
         }
     }
 
+    /// Keeps the partitions, but lets the requests between them succeed.
+    pub(super) fn without_request_faults(self) -> Self {
+        Self { faulty_until: 0, ..self }
+    }
+
+    pub(super) fn partitions(&self) -> &[Range<SimMillis>] {
+        &self.partitions
+    }
+
     /// Returns the address under which the worker knows the node with this number.
     pub(super) fn endpoint(node: usize) -> String {
         format!("http://machine:{}", 7700 + node)

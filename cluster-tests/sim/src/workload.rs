@@ -16,6 +16,7 @@ pub mod generators;
 pub mod names;
 mod operations;
 mod pings;
+pub mod plain;
 pub mod pool;
 
 use std::sync::Arc;
@@ -88,6 +89,7 @@ pub fn start(seed: Seed, api_network: &ApiNetwork, time: SimTime, quiet_from: u6
     for (number, worker) in (first + 2..).zip(REAL_WORKERS) {
         tasks.spawn(worker.run(number, seed.rng(worker.name), api_network.clone(), phases.clone()));
     }
+    tasks.spawn(plain::create(client(first + 2 + REAL_WORKERS.len(), "plain"), phases.clone()));
     tasks.spawn(take_backups(seed.rng("backups"), api_network.clone(), phases));
     Workload { tasks, over, fault_announced }
 }

@@ -97,6 +97,22 @@ fn long_runs_with_slow_disks_violate_no_invariant() {
     }
 }
 
+/// Drawn faults rarely come alone, and only then do the defaults promise that no run is skipped.
+#[test]
+fn long_runs_with_single_failures_violate_no_invariant() {
+    let plans = [
+        "30, kill, leader, 20; 100, pause past lease, 1, 12",
+        "30, pause past lease, leader, 12; 100, kill, 2, 6",
+    ];
+    let reports = each(0..env_number("SINGLE_SEEDS", 6), |seed| {
+        let (kinds, plan) = (FaultKind::ALL.to_vec(), Some(plans[seed as usize % 2].parse().unwrap()));
+        run(&RunConfig { seed, minutes: MINUTES, verbose: false, kinds, plan, mutant: None })
+    });
+    for (seed, report) in reports {
+        assert!(report.found.is_clean(), "seed {seed} finds {:#?}\n{}", report.found.details, report.plan);
+    }
+}
+
 /// A sweep runs all its seeds in one process, which can have only so many open files.
 #[cfg(target_os = "linux")]
 #[test]

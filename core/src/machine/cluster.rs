@@ -11,6 +11,7 @@ use crate::model::firing::Firing;
 use crate::model::idempotency::{IdempotencyCache, RequestMeta};
 use crate::model::identities::RandomId;
 use crate::model::reply::Reply;
+use crate::primitives::format::Gate;
 use crate::primitives::format::{FormatVersion, Needs, ReplayGate};
 use crate::primitives::id::{Epoch, NodeId, Term};
 use crate::primitives::mutant::{self, Mutant};
@@ -56,7 +57,13 @@ pub(super) fn start_epoch(cx: &mut ApplyContext<'_>, command: &LeaderEpoch) -> R
         command.term >= cx.state.current_leader.term,
         "a leader has a lower term than the previous one (Raft §5.1)"
     );
-    cx.state.current_leader = Leader { epoch, node: command.node, term: command.term, since: cx.commit.at };
+    cx.state.current_leader = Leader {
+        epoch,
+        node: command.node,
+        term: command.term,
+        since: cx.commit.at,
+        ..cx.state.current_leader
+    };
     // Staged sets are dropped, because the leader that was staging them is gone.
     cx.state.staged = StagedSets::default();
     if mutant::is_on(Mutant::KeysForgottenAtFailover) {
@@ -133,6 +140,9 @@ pub(super) fn set_format_version(cx: &mut ApplyContext<'_>, level: &FormatVersio
         cx.state.reindex_firings(is_webhook, |due| due.set_format(level));
     }
     cx.state.format_level = level;
+    if !from.has(Gate::RetriesLeaveRoom) {
+        cx.state.timers.clone().keys().for_each(|uid| cx.state.index_timers(*uid));
+    }
     cx.emit(Event::FormatVersionSet { from, level });
     Reply::Changed(true)
 }

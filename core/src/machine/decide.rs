@@ -104,12 +104,10 @@ pub(super) fn fire_time(
         fire.kind == FiringKind::Scheduled || (cx.has(Gate::RetriesBesideNextRun) && *next > cx.commit.at)
     });
     let new = NewFiring { overtaken_at, delay: fire.delay, ..NewFiring::new(id, fire.kind) };
-    if has_unfinished {
-        waiting::keep_only_latest(cx, uid);
-    }
+    let replaced_since = has_unfinished.then(|| waiting::keep_only_latest(cx, uid)).flatten();
     match admit_and_start(cx, new, overlap) {
         Ok(()) => {
-            waiting::keep_position(cx, id);
+            waiting::keep_position(cx, id, replaced_since);
             ticked.fired += 1;
         }
         Err(not_admitted) => {

@@ -84,7 +84,8 @@ fn times_held_until(cx: &ApplyContext<'_>, uid: ScheduleUid) -> Option<Timestamp
     if cx.state.windows.is_empty() {
         return None;
     }
-    held_until(cx, uid, |hold, schedule| hold.kind().times_of(&schedule.definition) == Times::CatchUp)
+    let format = cx.state.format_level();
+    held_until(cx, uid, |hold, schedule| hold.kind().times_at(&schedule.definition, format) == Times::CatchUp)
 }
 
 fn times_until(cx: &ApplyContext<'_>, uid: ScheduleUid) -> Option<Timestamp> {

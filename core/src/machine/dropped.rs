@@ -11,6 +11,7 @@ use super::alerts::{missed_work, notice};
 pub use crate::model::decision::Skip;
 use crate::model::event::{BY_CATCH_UP, BY_EARLY_PING, BY_RESTORE, DropReason, Event, SkipReason};
 use crate::model::firing::Firing;
+use crate::model::firing::{Lock, Phase};
 use crate::model::follow_up::{FollowUp, FollowUpAction};
 use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::{Revision, ScheduleUid};
@@ -22,7 +23,7 @@ pub(super) enum Canceller<'a> {
     User(&'a str),
     /// A newer firing, with `overlap: replace` or `terminate`.
     Overlap,
-    /// `catch_up`, because no worker has taken the firing.
+    /// `catch_up`, because the firing has waited for too long.
     CatchUp,
     /// A restore, for a ping or a backup of the past.
     Restore,
@@ -63,13 +64,24 @@ pub(super) fn firing(cx: &mut ApplyContext<'_>, firing: &Firing, canceller: Canc
     let (by, loss) = match canceller {
         Canceller::User(name) => (name, None),
         Canceller::Overlap => ("campanile", Some(Reason::Replaced)),
-        Canceller::CatchUp if firing.is_queued_webhook.0 => (BY_CATCH_UP, Some(Reason::QueueLimit)),
-        Canceller::CatchUp => (BY_CATCH_UP, Some(Reason::Waiting)),
+        Canceller::CatchUp => (BY_CATCH_UP, Some(reason_for_wait(firing))),
         Canceller::Restore => (BY_RESTORE, None),
         Canceller::EarlyPing => (BY_EARLY_PING, None),
     };
     cx.emit(Event::Cancelled { firing: firing.id, by: by.into() });
     loss.into_iter().for_each(|reason| missed_work::firing_cancelled(cx, firing, reason));
+}
+
+fn reason_for_wait(firing: &Firing) -> Reason {
+    if firing.phase == Phase::Blocked && firing.lock.0 != Lock::Ignored {
+        Reason::Stuck
+    } else if !firing.is_queued_webhook.0 {
+        Reason::Waiting
+    } else if firing.definition.target.limiting_queue().is_some() {
+        Reason::QueueLimit
+    } else {
+        Reason::Unsent
+    }
 }
 
 /// Asks the holder of a running firing to stop, so that a newer one can start.

@@ -11,8 +11,8 @@ use super::dropped::{self, Canceller};
 use super::{ApplyContext, lifecycle, release};
 use crate::model::attempt::{AttemptReport, Holder, MAX_STORED_TEXT, lost_contact, tail};
 use crate::model::definition::{
-    Action, AfterCompletion, CatchUp, Deadline, Definition, LEASE_WITHIN, Overlap, Policy, RetryPolicy,
-    SEND_WITHIN, ScheduleName, Target,
+    Action, AfterCompletion, CatchUp, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, Policy,
+    RetryPolicy, SEND_WITHIN, ScheduleName, Target,
 };
 use crate::model::event::{AfterAttempt, Event};
 use crate::model::firing::{
@@ -57,7 +57,10 @@ pub(super) fn finish_firing(
         if cx.has(ReplayGate::WorkerSessions) && firing.may_have_run.0 == MayHaveRun::No {
             match firing.cancel_requested_at {
                 Some(_) => lost.is_cancel_requested = Since(true),
-                None => lost.start_by = Since(Some(firing.requeued().start_limit(cx.commit.at))),
+                None => {
+                    lost.start_by =
+                        Since(Some(firing.requeued().start_limit(cx.commit.at, cx.state.queue_grace())))
+                }
             }
         }
         cx.state.add_lost(lost);
@@ -266,7 +269,13 @@ pub(super) fn add_follow_up(
 /// schedule-related ones.
 fn notification_definition(definition: &Definition, target: Target) -> Definition {
     let policy = &definition.policy;
+    let delivery = match target.command() {
+        _ if !policy.retry.is_auto.0 => policy.delivery,
+        Some(_) => Delivery::AtMostOnce,
+        None => Delivery::AtLeastOnce,
+    };
     let policy = Policy {
+        delivery,
         overlap: Overlap::Allow,
         after_completion: AfterCompletion::Keep,
         catch_up: CatchUp::default(),

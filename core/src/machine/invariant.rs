@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Machine;
 use crate::model::backfill::{Backfill, BackfillState};
+use crate::model::firing::Lock;
 use crate::model::firing::{FiringKind, Phase};
 use crate::primitives::format::ReplayGate;
 use crate::primitives::id::{BackfillId, ScheduleUid};
@@ -121,6 +122,9 @@ fn firings_are_valid(machine: &Machine) -> Result<(), String> {
             }
             Phase::Ready if firing.attempt.0 != 0 => {
                 return Err(format!("{id:?} is ready after an attempt"));
+            }
+            Phase::Blocked if firing.attempt.0 != 0 && firing.lock.0 != Lock::Claimed => {
+                return Err(format!("{id:?} is blocked after an attempt, but not by the lock"));
             }
             Phase::Ready | Phase::Waiting { .. } | Phase::Running(_) | Phase::Blocked => {}
         }

@@ -14,9 +14,11 @@
 use std::sync::Arc;
 
 use super::alerts::notice;
+use super::lock;
 use super::{ApplyContext, finish, lifecycle, phase};
 use crate::model::attempt::{AttemptReport, AttemptResult, tail};
 use crate::model::event::{Correction, Event};
+use crate::model::firing::Firing;
 use crate::model::firing::{
     FiringId, FiringKind, FiringResult, MAX_ERROR_BYTES, MayHaveRun, Phase, UpstreamResult,
 };
@@ -36,12 +38,13 @@ pub(super) fn heartbeat(
 ) -> Option<Timestamp> {
     let deadline = cx.state.continues_until(id, attempt)?;
     let until = Some(requested.min(deadline)).filter(|until| *until > cx.commit.at)?;
-    if cx
-        .state
-        .firing(id)
-        .is_some_and(|firing| matches!(firing.phase, Phase::Waiting { until: at } if at < until))
-    {
+    if cx.state.firing(id).is_some_and(|firing| firing.phase == Phase::Blocked) {
+        phase::unblock(cx, id);
+    }
+    let is_early = |firing: &&Arc<Firing>| matches!(firing.phase, Phase::Waiting { until: at } if at < until);
+    if let Some(firing) = cx.state.firing(id).filter(is_early).cloned() {
         phase::postpone(cx, id, until, phase::Wait::Own);
+        lock::give_up(cx, &firing);
     }
     Some(until)
 }

@@ -14,15 +14,15 @@ use serde::{Deserialize, Serialize};
 use super::phase::{self, Wait, grant};
 use super::settle::{self, SettleAttempt};
 use super::timers::{self, ChangeTimers};
-use super::{ApplyContext, late_report, maintenance, restore, workers};
-use crate::model::attempt::{Holder, Lease};
+use super::{ApplyContext, late_report, lock, maintenance, restore, workers};
+use crate::model::attempt::{Holder, Lease, UNRENEWED_TIMEOUT};
 use crate::model::definition::WorkerLabels;
 use crate::model::event::MIN_OUTAGE;
 use crate::model::firing::{Firing, FiringId, Phase};
 use crate::model::idempotency::RequestMeta;
 use crate::model::queue::{LEASE_TTL, MAX_LEASES, Namespaces, Queue};
 use crate::model::reply::{LeaseError, LeaseExtension, LeaseOpsResult, LeasedFiring, Rejection, Reply};
-use crate::primitives::format::{ReplayGate, Since};
+use crate::primitives::format::{Gate, ReplayGate, Since};
 use crate::primitives::id::{AttemptNumber, SessionId};
 use crate::primitives::time::{Span, Timestamp};
 use crate::query::worker::Job;
@@ -184,6 +184,9 @@ fn begin_one(cx: &mut ApplyContext<'_>, holder: &Holder, item: &BeginAttempt) ->
     if settle::end_overdue(cx, firing.id) {
         return Err(LeaseError::NotLive);
     }
+    if lock::hold(cx, &firing) {
+        return Err(LeaseError::Held);
+    }
     if let Some(queue) = firing.definition.target.limiting_queue() {
         if query::free_slots(cx.state, queue) == 0 {
             return Err(LeaseError::Held);
@@ -228,7 +231,7 @@ fn lease_next(cx: &mut ApplyContext<'_>, command: &LeaseFromQueue) -> Vec<Leased
             break;
         }
         let Some(firing) = next_firing(cx, command) else { break };
-        if maintenance::hold(cx, &firing) || settle::end_overdue(cx, firing.id) {
+        if maintenance::hold(cx, &firing) || settle::end_overdue(cx, firing.id) || lock::hold(cx, &firing) {
             continue;
         }
         // A worker runs one suspect at a time. Otherwise a firing that crashes the worker would use up the attempts of
@@ -308,7 +311,7 @@ fn renew(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<LeaseExtension
     Ok(LeaseExtension { until, stop: firing.cancel_requested_at.is_some() })
 }
 
-/// Extends the leases of all workers by a time without a leader, in which they could not do so themselves.
+/// Extends leases by a time without a leader, in which their holders could not do so themselves.
 pub(super) fn extend_all_by(cx: &mut ApplyContext<'_>, gap: Span) {
     // The backoff of workers grows with the outage. After an election, a longer time would only delay the jobs of a
     // worker that has died together with the leader.
@@ -320,10 +323,21 @@ pub(super) fn extend_all_by(cx: &mut ApplyContext<'_>, gap: Span) {
         false => Span::ZERO,
     };
     let at_least = cx.commit.at + grace.min(AFTER_OUTAGE);
-    let is_of_worker =
-        |id| cx.state.firing(id).is_some_and(|firing| firing.definition.target.queue().is_some());
-    for (until, id) in cx.state.due().leases().filter(|(_, id)| is_of_worker(*id)).collect::<Vec<_>>() {
-        phase::extend_lease(cx, id, (until + gap).max(at_least));
+    let has_renewals = cx.has(Gate::RenewalsAfterOutage);
+    if has_renewals {
+        cx.state.current_leader.workers_back_by =
+            Since(at_least.max(cx.state.current_leader.workers_back_by.0));
+    }
+    let extended = |(until, id): (Timestamp, FiringId)| {
+        let target = &cx.state.firing(id)?.definition.target;
+        match target.host() {
+            // Nodes find a leader at once, and their attempts are retried when a lease ends. So they get only the grace.
+            Some((_, timeout)) => (has_renewals && timeout > UNRENEWED_TIMEOUT).then_some((id, at_least)),
+            None => target.queue().map(|_| (id, (until + gap).max(at_least))),
+        }
+    };
+    for (id, until) in cx.state.due().leases().filter_map(extended).collect::<Vec<_>>() {
+        phase::extend_lease(cx, id, until);
     }
 }
 

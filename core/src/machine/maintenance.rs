@@ -180,7 +180,7 @@ pub(super) fn skips(
     let present = (!cx.state.windows.is_empty()).then(|| hold::planned(cx.state, schedule));
     let skipping = present.into_iter().flatten().chain(removed.map(Hold::Freeze)).filter_map(|hold| {
         let Hold::Freeze(freeze) = hold else { return None };
-        let skips = match hold.kind().times_of(&schedule.definition) {
+        let skips = match hold.kind().times_at(&schedule.definition, cx.state.format_level()) {
             Times::Skipped => true,
             Times::Wait => schedule.unfinished >= cx.capacities().unfinished,
             Times::CatchUp | Times::Overlap => false,

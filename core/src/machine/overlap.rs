@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use super::dropped::{self, Canceller};
 use super::release::is_idle;
-use super::{ApplyContext, finish, lifecycle};
+use super::start::NewFiring;
+use super::{ApplyContext, finish, lifecycle, lock};
 use crate::model::definition::Overlap;
-use crate::model::firing::{ConcurrencyGroup, Firing, Phase};
+use crate::model::firing::{ConcurrencyGroup, Firing, FiringKind, Phase};
 use crate::primitives::id::ScheduleUid;
 
 /// What happens to a new firing.
@@ -23,10 +24,14 @@ pub(super) enum Admission {
 
 /// Applies the overlap rule to a new firing. `Replace` and `Terminate` end or cancel earlier firings. They
 /// never delete the schedule itself, because it is about to get another firing.
-pub(super) fn admit(cx: &mut ApplyContext<'_>, uid: ScheduleUid, mode: Overlap) -> Admission {
-    let Some(definition) = cx.state.schedule(uid).map(|schedule| schedule.definition.clone()) else {
-        return Admission::Skip;
-    };
+pub(super) fn admit(cx: &mut ApplyContext<'_>, new: &mut NewFiring, mode: Overlap) -> Admission {
+    let uid = new.id.uid;
+    let Some(schedule) = cx.state.schedule(uid) else { return Admission::Skip };
+    // A backfill runs one time after another. With the lock, it would hold up the present ones.
+    if mode == Overlap::AUTO && !matches!(new.kind, FiringKind::Backfill(_)) {
+        return lock::admit(cx.state, schedule, new);
+    }
+    let definition = schedule.definition.clone();
     let group = ConcurrencyGroup::of(uid, &definition);
     if mode == Overlap::Allow || is_idle(cx, uid, &group) {
         return Admission::Start;
@@ -35,7 +40,7 @@ pub(super) fn admit(cx: &mut ApplyContext<'_>, uid: ScheduleUid, mode: Overlap) 
         Overlap::Allow => Admission::Start,
         Overlap::Skip => Admission::Skip,
         Overlap::QueueOne => hold_up_to(cx, &group, 1),
-        Overlap::QueueAll => hold_up_to(cx, &group, definition.policy.max_blocked()),
+        Overlap::QueueAll | Overlap::Auto(_) => hold_up_to(cx, &group, definition.policy.max_blocked()),
         Overlap::Replace => {
             replace(cx, uid, &group);
             if is_idle(cx, uid, &group) { Admission::Start } else { Admission::Hold }

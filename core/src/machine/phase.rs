@@ -7,7 +7,7 @@ use super::ApplyContext;
 use super::alerts::notice;
 use crate::model::attempt::{AttemptEnd, Holder, Lease};
 use crate::model::event::Event;
-use crate::model::firing::{Firing, FiringId, Phase};
+use crate::model::firing::{Firing, FiringId, Lock, Phase};
 use crate::model::placement::Placement;
 use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::{AttemptNumber, FencingToken};
@@ -24,23 +24,42 @@ pub(super) enum Wait {
     Hold,
 }
 
-/// `Blocked` to `Ready`: the firings before it have ended.
+/// `Blocked` to `Ready`, or to `Waiting` if it has had an attempt: the firings before it have ended.
 pub(super) fn unblock(cx: &mut ApplyContext<'_>, id: FiringId) {
-    let now = cx.commit.at;
+    let (now, grace) = (cx.commit.at, cx.state.queue_grace());
     cx.state.change_firing(id, |firing| {
         assert_eq!(firing.phase, Phase::Blocked, "{id:?} is released, but is not blocked");
+        if firing.attempt.0 > 0 {
+            return wait(firing, now, true, grace);
+        }
         firing.phase = Phase::Ready;
-        firing.begin_by = firing.begin_by_from(now);
+        firing.begin_by = firing.begin_by_from(now, grace);
+    });
+}
+
+/// `Ready` or `Waiting` to `Blocked`: another firing has taken the lock.
+pub(super) fn block(cx: &mut ApplyContext<'_>, id: FiringId) {
+    let (now, grace) = (cx.commit.at, cx.state.queue_grace());
+    cx.state.change_firing(id, |firing| {
+        let can_start = matches!(firing.phase, Phase::Ready | Phase::Waiting { .. });
+        assert!(
+            can_start && firing.lock.0 != Lock::Ignored,
+            "{id:?} is blocked while it is {:?}",
+            firing.phase
+        );
+        (firing.phase, firing.has_own_wait, firing.lock) =
+            (Phase::Blocked, Since(false), Since(Lock::Claimed));
+        firing.begin_by = firing.start_limit(now, grace);
     });
 }
 
 /// `Ready` or `Waiting` to `Waiting`: the next attempt cannot start before `until`.
 pub(super) fn postpone(cx: &mut ApplyContext<'_>, id: FiringId, until: Timestamp, why: Wait) {
-    let is_own = why == Wait::Own && cx.has(ReplayGate::OwnWaits);
+    let (is_own, grace) = (why == Wait::Own && cx.has(ReplayGate::OwnWaits), cx.state.queue_grace());
     cx.state.change_firing(id, |firing| {
         let can_start = matches!(firing.phase, Phase::Ready | Phase::Waiting { .. });
         assert!(can_start, "{id:?} is postponed while it is {:?}", firing.phase);
-        wait(firing, until, is_own);
+        wait(firing, until, is_own, grace);
     });
 }
 
@@ -57,6 +76,9 @@ pub(super) fn start_attempt(cx: &mut ApplyContext<'_>, id: FiringId, lease: Leas
         assert!(can_start, "{id:?} starts an attempt while it is {:?}", firing.phase);
         (firing.attempt, firing.has_own_wait) = (lease.attempt, Since(false));
         firing.phase = Phase::Running(lease);
+        if firing.lock.0 == Lock::Yielded {
+            firing.lock = Since(Lock::Claimed);
+        }
     });
     if let Some(held) = held.filter(|held| {
         *held > 0 && (!cx.has(ReplayGate::ExactBlockedCount) || mutant::is_on(Mutant::BlockedCountKept))
@@ -82,19 +104,19 @@ pub(super) fn await_retry(
     until: Timestamp,
     placement: Option<Box<Placement>>,
 ) {
-    let is_own = cx.has(ReplayGate::OwnWaits);
+    let (is_own, grace) = (cx.has(ReplayGate::OwnWaits), cx.state.queue_grace());
     cx.state.change_firing(id, |firing| {
         assert!(firing.lease().is_some(), "{id:?} ends an attempt while it is {:?}", firing.phase);
         firing.last_end = Some(end);
         firing.placement = Since(placement);
-        wait(firing, until, is_own);
+        wait(firing, until, is_own, grace);
     });
 }
 
-fn wait(firing: &mut Firing, until: Timestamp, is_own: bool) {
+fn wait(firing: &mut Firing, until: Timestamp, is_own: bool, grace: Span) {
     firing.phase = Phase::Waiting { until };
     firing.has_own_wait = Since(is_own);
-    firing.begin_by = firing.begin_by_from(until);
+    firing.begin_by = firing.begin_by_from(until, grace);
 }
 
 /// Grants a lease on the next attempt of a waiting firing.

@@ -9,11 +9,15 @@
 //! one at the same time.
 
 use super::ApplyContext;
+use super::lock;
 use super::phase::unblock;
+use crate::model::firing::Lock;
 use crate::model::firing::{ConcurrencyGroup, Firing, Phase};
+use crate::primitives::format::Since;
 use crate::primitives::id::ScheduleUid;
+use crate::query::lock::holder_for;
 
-/// Releases the next firing that was blocked by one that has ended: in its concurrency group, and of its
+/// Releases the next firing that was blocked by one that has ended or has yielded its lock: in its concurrency group, and of its
 /// schedule in any group.
 pub(super) fn release_after(cx: &mut ApplyContext<'_>, ended: &Firing) {
     release(cx, &ended.concurrency_group());
@@ -23,12 +27,17 @@ pub(super) fn release_after(cx: &mut ApplyContext<'_>, ended: &Firing) {
         if let Some(group) = first.map(|firing| firing.concurrency_group()) {
             release(cx, &group);
         }
+        lock::pass_on(cx, ended);
     }
 }
 
 /// Releases all blocked firings of a schedule, because its firings may now run at the same time. A firing
 /// that needs all others to end could otherwise wait forever.
 pub(super) fn release_all_of(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+    let locked = cx.state.live_firings_of(uid).filter(|firing| firing.lock.0 != Lock::Ignored);
+    for id in locked.map(|firing| firing.id).collect::<Vec<_>>() {
+        cx.state.change_firing(id, |firing| firing.lock = Since(Lock::Ignored));
+    }
     let blocked =
         cx.state.live_firings_of(uid).filter(|firing| firing.phase == Phase::Blocked).map(|firing| firing.id);
     for id in blocked.collect::<Vec<_>>() {
@@ -38,9 +47,15 @@ pub(super) fn release_all_of(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
 
 /// Releases the next firing of a concurrency group, unless another one still blocks it.
 fn release(cx: &mut ApplyContext<'_>, group: &ConcurrencyGroup) {
-    let Some(next) = cx.state.due().blocked_in(group).next() else { return };
-    if !is_blocked(cx, next.uid, group) {
-        unblock(cx, next);
+    let Some(next) = cx.state.due().blocked_in(group).next().and_then(|id| cx.state.firing(id)) else {
+        return;
+    };
+    let must_wait = match next.lock.0 {
+        Lock::Ignored => is_blocked(cx, next.id.uid, group),
+        Lock::Claimed | Lock::Yielded => holder_for(cx.state, next).is_some(),
+    };
+    if !must_wait {
+        unblock(cx, next.id);
     }
 }
 

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use super::alerts::notice;
 use super::dropped::Canceller;
 use super::finish::{self, emit_attempt_ended, end_firing};
-use super::{ApplyContext, late_report, lifecycle, phase, restore, waiting, workers};
+use super::{ApplyContext, late_report, lifecycle, lock, phase, restore, waiting, workers};
 use crate::model::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
-use crate::model::definition::Delivery;
+use crate::model::definition::{Delivery, Target};
 use crate::model::event::AfterAttempt;
 use crate::model::firing::{Firing, FiringId, FiringResult, MayHaveRun, Phase};
 use crate::model::placement::Alternative;
@@ -158,6 +158,10 @@ pub(super) fn end_attempt(
         Ok(at) => {
             phase::await_retry(cx, id, end, at, firing.next_placement(alternative, is_refusal, at));
             emit_attempt_ended(cx, &firing, report, AfterAttempt::Retry { at });
+            if !is_refusal {
+                lock::give_up(cx, &firing);
+                notice::attempt_failed(cx, &firing);
+            }
             SettleResult::Retry(at)
         }
         Err(state) => {
@@ -197,7 +201,7 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
     }
     // Without a leader, nothing can start. So the default time limit (without a `deadline`) counts from the
     // last change of leaders at the earliest.
-    let begin_by = firing.begin_by_from(cx.state.current_leader.since);
+    let begin_by = firing.begin_by_from(cx.state.current_leader.since, cx.state.queue_grace());
     if begin_by > now {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
         return false;
@@ -207,7 +211,7 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
         lifecycle::remove_if_done(cx, id.uid);
     } else if let Some(target) = firing.definition.target.ping() {
         return fail(cx, &firing, &ping::absence(cx.state, &firing, target.grace));
-    } else if firing.missed_at(now).is_some() && firing.deadline() > now {
+    } else if firing.missed_at(now, cx.state.queue_grace()).is_some() && firing.deadline() > now {
         waiting::cancel_missed(cx, &firing);
         lifecycle::remove_if_done(cx, id.uid);
     } else {
@@ -241,8 +245,23 @@ fn next_attempt(
     if firing.definition.target.ping().is_some() {
         return Err(final_result);
     }
+    // The receiver may still be at work. The next run makes up for a scheduled time, but nothing does for a timer.
+    if policy.retry.is_auto.0
+        && end == AttemptEnd::Reported(AttemptResult::TimedOut)
+        && matches!(firing.definition.target, Target::Webhook(_))
+        && firing.timer.0.is_none()
+        && !firing.is_notification()
+    {
+        return Err(final_result);
+    }
     if policy.delivery == Delivery::AtMostOnce {
         match end {
+            // Only a job that asks for a retry names a time. A worker reports a retry also for a job that it has stopped.
+            AttemptEnd::Reported(AttemptResult::Retry { not_before: Some(_) })
+                if policy.retry.is_auto.0
+                    && firing.definition.target.queue().is_some()
+                    && firing.may_have_run.0 == MayHaveRun::No => {}
+            AttemptEnd::LeaseEnded if mutant::is_on(Mutant::LostCommandRetried) => {}
             // A cluster that was lost before a restore may have had this report too, and made the next attempt.
             AttemptEnd::Reported(AttemptResult::NotSent) if firing.may_have_run.0 != MayHaveRun::No => {
                 return Err(final_result);

@@ -16,6 +16,7 @@ use crate::collections::fair_share::{Recent, StoredTenant, TableQuota};
 use crate::model::attempt::AttemptEnd;
 use crate::model::backfill::Backfill;
 use crate::model::definition::{Definition, ScheduleName};
+use crate::model::firing::Lock;
 use crate::model::firing::{
     CommitPoint, Firing, FiringId, FiringKind, Followers, MayHaveRun, Phase, RunsFor, UpstreamResult,
 };
@@ -35,7 +36,7 @@ use crate::model::trace::TraceContext;
 use crate::primitives::format::{FormatVersion, ReplayGate, Since};
 use crate::primitives::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleUid, SessionId};
 use crate::primitives::mutant::{self, Mutant};
-use crate::primitives::time::Timestamp;
+use crate::primitives::time::{Span, Timestamp};
 use crate::state::dead_letter::DeadLetterRecord;
 use crate::state::deployment::{Applications, Deployments, Generations, Processes};
 use crate::state::due::{DueIndex, Turns};
@@ -110,6 +111,7 @@ pub struct MachineSnapshot<const KEEPS: bool = true> {
     turns: Since<10, OrdMap<Arc<str>, Turns>>,
     throttles: Since<10, Throttles>,
     last_ends: Since<10, OrdMap<ScheduleUid, Timestamp>>,
+    failover_grace: Since<11, Option<Span>>,
 }
 
 /// How many entries each table of history has dropped.
@@ -152,6 +154,7 @@ struct LiveFiring {
     placement: Since<9, Option<Box<Placement>>>,
     queued_since: Since<10, Option<Box<Timestamp>>>,
     is_queued_webhook: Since<10, bool>,
+    lock: Since<11, Lock>,
     phase: Phase,
 }
 
@@ -219,6 +222,7 @@ impl MachineSnapshot {
             turns: Since(state.due.queued().turns().clone()),
             throttles: Since(state.throttles.clone()),
             last_ends: Since(state.last_ends.clone()),
+            failover_grace: Since(state.failover_grace),
             former_names: Since(state.former_names.of_tasks.clone()),
             dropped: Since(Dropped {
                 letters: state.dead_letters.dropped,
@@ -308,6 +312,7 @@ impl MachineSnapshot {
             sessions: self.sessions.0.into_iter().collect(),
             throttles: self.throttles.0,
             last_ends: self.last_ends.0,
+            failover_grace: self.failover_grace.0,
             due: DueIndex::new(self.format_level, self.turns.0),
             roster: Roster::restore(self.roster.0),
             version_4_until: self.version_4_until.0,
@@ -415,6 +420,7 @@ impl LiveFiring {
             placement: firing.placement.clone(),
             queued_since: firing.queued_since.clone(),
             is_queued_webhook: firing.is_queued_webhook,
+            lock: firing.lock,
             phase: firing.phase.clone(),
         }
     }
@@ -455,6 +461,7 @@ impl LiveFiring {
             placement: self.placement,
             queued_since: self.queued_since,
             is_queued_webhook: self.is_queued_webhook,
+            lock: self.lock,
             phase,
         }
     }

@@ -8,9 +8,9 @@ use super::workers::{self, Recipients};
 use super::{ApplyContext, finish, maintenance, restore};
 use crate::model::definition::{Definition, Overlap};
 use crate::model::event::Event;
-use crate::model::firing::{Firing, FiringId, FiringKind, Phase, RunsFor, UpstreamResult};
+use crate::model::firing::{Firing, FiringId, FiringKind, Lock, Phase, RunsFor, UpstreamResult};
 use crate::model::trace::TraceContext;
-use crate::primitives::format::{Needs, ReplayGate, Since};
+use crate::primitives::format::{Gate, Needs, ReplayGate, Since};
 use crate::primitives::id::{AttemptNumber, Revision};
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::recovery_window::WorkOrigin;
@@ -32,6 +32,8 @@ pub(super) struct NewFiring {
     pub(super) trace: Option<TraceContext>,
     /// The origin of a follow-up, which its kind does not tell.
     pub(super) origin: Option<WorkOrigin<'static>>,
+    /// The overlap rule sets it.
+    pub(super) lock: Lock,
 }
 
 impl NewFiring {
@@ -49,6 +51,7 @@ impl NewFiring {
             runs_for: RunsFor::default(),
             trace: None,
             origin: None,
+            lock: Lock::Ignored,
         }
     }
 }
@@ -57,7 +60,7 @@ impl NewFiring {
 /// consecutive run numbers. Returns the reason if there is none.
 pub(super) fn admit_and_start(
     cx: &mut ApplyContext<'_>,
-    new: NewFiring,
+    mut new: NewFiring,
     mode: Overlap,
 ) -> Result<(), NotAdmitted> {
     let uid = new.id.uid;
@@ -70,7 +73,7 @@ pub(super) fn admit_and_start(
     let is_for_all =
         cx.state.schedule(uid).is_some_and(|schedule| schedule.definition.target.is_for_every_worker());
     if !is_for_all || new.timer.is_some() {
-        let admission = overlap::admit(cx, uid, mode);
+        let admission = overlap::admit(cx, &mut new, mode);
         if admission == Admission::Skip {
             return Err(NotAdmitted::Overlap);
         }
@@ -112,7 +115,9 @@ pub(super) fn start_as(
     definition: Arc<Definition>,
 ) {
     let may_have_run = Since(restore::classify_new(cx, new.id, new.kind, new.origin));
-    let NewFiring { id, kind, payload, cause, overtaken_at, delay, worker, timer, runs_for, trace, .. } = new;
+    let NewFiring {
+        id, kind, payload, cause, overtaken_at, delay, worker, timer, runs_for, trace, lock, ..
+    } = new;
     let followers = Since(cx.state.followers_of(&definition));
     let runs_for = Some(runs_for).filter(|it| *it != RunsFor::default() && cx.has(ReplayGate::LogicalTimes));
     let now = cx.commit.at;
@@ -125,7 +130,8 @@ pub(super) fn start_as(
         Admission::Start => Phase::Ready,
     };
     let recorded = Since(payload.clone().filter(|_| cx.has(ReplayGate::PayloadsInLedger)));
-    let is_queued_webhook = definition.target.queued_webhook().is_some() && cx.has(ReplayGate::SharedQueues);
+    let is_queued_webhook = definition.target.queued_webhook().is_some() && cx.has(ReplayGate::SharedQueues)
+        || definition.target.host().is_some() && cx.has(Gate::OneGrace);
     let mut firing = Firing {
         id,
         kind,
@@ -153,6 +159,7 @@ pub(super) fn start_as(
         placement: Since(None),
         queued_since: Since(None),
         is_queued_webhook: Since(is_queued_webhook),
+        lock: Since(lock),
         phase,
     };
     let mut from = now.max(id.scheduled_at + delay);
@@ -161,9 +168,11 @@ pub(super) fn start_as(
     {
         (from, firing.phase, firing.has_own_wait) = (until, Phase::Waiting { until }, Since(false));
     }
+    let grace = cx.state.queue_grace();
     firing.begin_by = match firing.phase {
-        Phase::Blocked => firing.deadline(),
-        Phase::Ready | Phase::Waiting { .. } | Phase::Running(_) => firing.begin_by_from(from),
+        Phase::Blocked if lock == Lock::Ignored => firing.deadline(),
+        Phase::Blocked => firing.start_limit(now, grace),
+        Phase::Ready | Phase::Waiting { .. } | Phase::Running(_) => firing.begin_by_from(from, grace),
     };
     cx.state.add_firing(firing);
     cx.emit(Event::Fired { firing: id, revision, kind, payload: recorded, timer: Since(timer) });

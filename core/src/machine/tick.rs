@@ -45,6 +45,8 @@ pub struct Tick {
     pub timers: Since<5, u32>,
     /// For each of `lease_ends`, which other worker could run the next attempt. The list can be shorter.
     pub alternatives: Since<9, Vec<Alternative>>,
+    /// `cluster.failover_grace` of the leader, if the state has another one.
+    pub failover_grace: Since<11, Option<Span>>,
 }
 
 impl Tick {
@@ -95,6 +97,7 @@ const LONGEST_IDLE: Span = Span::from_secs(2 * 60 * 60);
 
 pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
     let mut ticked = TickResult::default();
+    cx.state.failover_grace = command.failover_grace.0.or(cx.state.failover_grace);
     if command.is_empty() && cx.commit.at.since(cx.before) > LONGEST_IDLE {
         problem::outage_ended(cx, cx.before);
     }
@@ -150,7 +153,8 @@ fn extend_start_limits(cx: &mut ApplyContext<'_>, stalled_for: Span) {
     let overdue = cx.state.due().deadlines().take_while(|(at, _)| *at <= now);
     let waiting = overdue.filter_map(|(_, id)| cx.state.firing(id)).filter(|firing| firing.lease().is_none());
     let waiting = waiting.filter(|it| !(mutant::is_on(Mutant::StallCancelsQueued) && it.can_be_missed()));
-    let limits: Vec<_> = waiting.map(|firing| (firing.id, firing.begin_by_from(now).min(at_most))).collect();
+    let grace = cx.state.queue_grace();
+    let limits: Vec<_> = waiting.map(|it| (it.id, it.begin_by_from(now, grace).min(at_most))).collect();
     for (id, begin_by) in limits {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
     }

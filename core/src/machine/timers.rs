@@ -177,13 +177,14 @@ pub(super) fn fire_due(cx: &mut ApplyContext<'_>, max: u32) -> u32 {
     while fired.max(deferred) < max
         && bytes < BYTES_PER_TICK
         && let Some((_, uid)) = cx.state.due().next_timer().filter(|(at, _)| *at <= now)
-        && let Some(unfinished) = cx.state.schedule(uid).map(|schedule| schedule.unfinished)
+        && let Some(room) = cx.state.schedule(uid).map(|schedule| cx.state.room_for_timers(schedule))
     {
         if defer::timers(cx, uid) {
             deferred += 1;
             continue;
         }
-        let mut slots = 0..(max - fired).min(cx.capacities().unfinished - unfinished);
+        assert!(room > 0, "the timers of a full schedule are due");
+        let mut slots = 0..(max - fired).min(room);
         let is_due = |timer: &Timer<'_>| {
             let is_due = timer.at <= now && bytes < BYTES_PER_TICK && slots.next().is_some();
             bytes += if is_due { timer.payload.len() } else { 0 };
@@ -212,12 +213,13 @@ fn fire(
         None => None,
     };
     let mode = cx.state.schedule(uid).map(|schedule| schedule.definition.policy.overlap).unwrap_or_default();
+    let new = NewFiring::new(id.unwrap_or(id_of(ordinal)), FiringKind::Timer(Needs));
+    let mut new = NewFiring { payload, timer: Some(key), trace, ..new };
     // Where the overlap rule would skip a scheduled time, a timer's firing is blocked instead, because timers are never
     // skipped.
-    let admission = match overlap::admit(cx, uid, mode) {
+    let admission = match overlap::admit(cx, &mut new, mode) {
         Admission::Skip => Admission::Hold,
         admission @ (Admission::Start | Admission::Hold) => admission,
     };
-    let new = NewFiring::new(id.unwrap_or(id_of(ordinal)), FiringKind::Timer(Needs));
-    start::start(cx, NewFiring { payload, timer: Some(key), trace, ..new }, admission);
+    start::start(cx, new, admission);
 }

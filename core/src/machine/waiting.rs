@@ -8,10 +8,10 @@ use super::alerts::missed_work;
 use super::dropped::Canceller;
 use super::phase::{self, Wait};
 use super::{ApplyContext, finish};
-use crate::model::definition::CatchUp;
-use crate::model::firing::{Firing, FiringId, Phase};
-use crate::primitives::format::{ReplayGate, Since};
+use crate::model::firing::{Firing, FiringId, Lock, Phase};
+use crate::primitives::format::{Gate, ReplayGate, Since};
 use crate::primitives::id::ScheduleUid;
+use crate::primitives::time::Timestamp;
 
 /// What a pause does with the firings that wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -59,41 +59,60 @@ pub(super) fn resume(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     }
 }
 
-/// Cancels the firings that no worker has taken, if only the latest one is to run and the schedule has waited for longer
-/// than a failover takes. Call it before a new one is created.
-pub(super) fn keep_only_latest(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
-    if !cx.state.schedule(uid).is_some_and(|schedule| schedule.definition.policy.catch_up.replaces_waiting())
-    {
-        return;
+/// Cancels the runs that wait to start, if only the latest one is to run and the schedule has waited for longer than a
+/// failover takes. Call it before a new one is created. Returns since when the cancelled ones had waited.
+pub(super) fn keep_only_latest(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> Option<Timestamp> {
+    if !cx.state.schedule(uid)?.definition.catch_up_at(cx.state.format_level()).replaces_waiting() {
+        return None;
     }
-    let now = cx.commit.at;
+    let (now, inherits) = (cx.commit.at, cx.has(Gate::OneGrace));
     // A firing of this log entry has not waited yet.
-    let waiting =
-        idle(cx, uid, |firing| firing.can_be_missed() && firing.ready_at().is_some_and(|at| at < now));
-    let since =
-        waiting.iter().filter_map(|firing| firing.ready_at()).chain(cx.state.roster.missed_since(uid)).min();
-    if !cx.has(ReplayGate::FailoverKeepsQueuedRun)
-        || since.is_some_and(|since| now.since(since) > CatchUp::REPLACE_AFTER)
-    {
-        waiting.iter().for_each(|firing| cancel_missed(cx, firing));
+    let mut waiting =
+        idle(cx, uid, |firing| firing.can_be_missed() && waits_from(firing).is_some_and(|at| at < now));
+    let own = waiting.iter().filter_map(|firing| waits_from(firing));
+    let inherited =
+        waiting.iter().filter_map(|firing| firing.queued_since.0.as_deref().copied()).filter(|_| inherits);
+    let since = own.chain(inherited).chain(cx.state.roster.missed_since(uid)).min()?;
+    if cx.has(ReplayGate::FailoverKeepsQueuedRun) && now.since(since) <= cx.state.failover_grace() {
+        return None;
     }
+    // Blocked firings first, so that cancelling the others does not release them.
+    waiting.sort_by_key(|firing| firing.phase != Phase::Blocked);
+    for id in waiting.iter().map(|firing| firing.id) {
+        let firing = cx.state.firing(id).cloned().expect("a cancellation ends no other firing");
+        cancel_missed(cx, &firing);
+    }
+    Some(since).filter(|_| inherits && !waiting.is_empty())
 }
 
-/// Gives a new firing the position in the queue of those that `catch_up` has cancelled before it. At the end of the queue,
-/// no firing of the schedule would ever start while the queue is longer than its interval.
-pub(super) fn keep_position(cx: &mut ApplyContext<'_>, id: FiringId) {
-    let Some(since) = cx.state.roster.missed_since(id.uid) else { return };
-    let is_ready =
-        cx.state.firing(id).is_some_and(|firing| firing.phase == Phase::Ready && firing.can_be_missed());
-    if is_ready && cx.has(ReplayGate::ReplacementKeepsPosition) {
+/// Returns from when on a firing could start, if it did not wait for a worker, a node or the lock. A strict overlap rule
+/// has its own way with the firings that it blocks.
+fn waits_from(firing: &Firing) -> Option<Timestamp> {
+    let waits_for_lock =
+        firing.phase == Phase::Blocked && firing.lock.0 != Lock::Ignored && !firing.is_on_hold.0;
+    if waits_for_lock { Some(firing.decided.at) } else { firing.ready_at() }
+}
+
+/// Gives a new firing the position of those that `catch_up` has cancelled before it. At the end of the queue, no firing of
+/// the schedule would ever start while the queue is longer than its interval.
+pub(super) fn keep_position(cx: &mut ApplyContext<'_>, id: FiringId, replaced_since: Option<Timestamp>) {
+    let Some(since) = replaced_since.or(cx.state.roster.missed_since(id.uid)) else { return };
+    let is_in_line = cx.state.firing(id).is_some_and(|firing| {
+        firing.can_be_missed()
+            && !matches!(firing.phase, Phase::Waiting { .. })
+            && waits_from(firing).is_some()
+    });
+    if is_in_line && cx.has(ReplayGate::ReplacementKeepsPosition) {
         let since = since.min(cx.commit.at);
         cx.state.change_firing(id, |firing| firing.queued_since = Since(Some(Box::new(since))));
     }
 }
 
-/// Cancels a firing that no worker has taken. The schedule still counts as waiting.
+/// Cancels a firing that has not started. If nobody took it, the schedule still counts as waiting.
 pub(super) fn cancel_missed(cx: &mut ApplyContext<'_>, firing: &Firing) {
-    cx.state.roster.add_missed(firing.id.uid, firing.ready_at().unwrap_or(cx.commit.at));
+    if firing.phase != Phase::Blocked || firing.lock.0 == Lock::Ignored {
+        cx.state.roster.add_missed(firing.id.uid, firing.ready_at().unwrap_or(cx.commit.at));
+    }
     finish::cancel(cx, firing, Canceller::CatchUp);
 }
 

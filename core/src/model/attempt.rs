@@ -16,6 +16,9 @@ pub const MAX_OUTPUT: usize = 2 * 1024;
 /// write the same rows for the same entry.
 pub(crate) const MAX_STORED_TEXT: usize = 16 * 1024;
 
+/// The longest timeout of a request that its first lease covers. For a longer one, the node renews the lease.
+pub const UNRENEWED_TIMEOUT: Span = Span::from_secs(30);
+
 /// Returns the last `max` bytes of a text, or slightly fewer to start at a character boundary.
 pub fn tail(text: &str, max: usize) -> &str {
     let mut start = text.len().saturating_sub(max);

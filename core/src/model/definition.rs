@@ -15,7 +15,7 @@ use std::sync::Arc;
 use litemap::LiteMap;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::primitives::format::Since;
+use crate::primitives::format::{FormatVersion, Gate, Since};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::occurrences::{CalendarLookup, Occurrences, ParseCache, SpecError};
 use crate::recurrence::spec::{Exclusion, Spec, Window};
@@ -24,8 +24,8 @@ pub use check::{MAX_PAYLOAD, MAX_PAYLOAD_DEPTH, ValidationError, check_payload, 
 pub use name::{NameError, ScheduleName, check_segment};
 pub use notify::{Channel, MAX_ADDRESSES, NoticeKind, NotifySettings};
 pub use policy::{
-    After, AfterCompletion, CatchUp, CatchUpMode, Deadline, Delivery, Jitter, LEASE_WITHIN, MAX_DEPENDENTS,
-    MAX_UPSTREAM, Overlap, Policy, RetryOn, RetryPolicy, SEND_WITHIN,
+    After, AfterCompletion, CatchUp, CatchUpMode, Deadline, Delivery, FAILOVER_GRACE, Jitter, LEASE_WITHIN,
+    MAX_DEPENDENTS, MAX_UPSTREAM, Overlap, Policy, RetryOn, RetryPolicy, SEND_WITHIN,
 };
 pub use target::{
     Action, Backup, Command, DeliverTo, MAX_ACTIONS, MAX_PRIORITY, MAX_WORKER_LABELS, Ping, QueueTarget,
@@ -143,9 +143,20 @@ impl Definition {
         if let [Spec::FixedDelay(delay, _)] = *self.specs { Some(delay) } else { None }
     }
 
-    /// Returns the rule for its missed times. A fixed delay has only one time, which runs however late it is.
+    /// Returns the rule for its missed times. No later run makes up for a one-off time, so without a window each of them runs,
+    /// however late it is. So does the only time of a fixed delay.
     pub fn catch_up(&self) -> CatchUp {
-        if self.fixed_delay().is_some() { CatchUp::UNLIMITED } else { self.policy.catch_up }
+        self.catch_up_at(FormatVersion::NEWEST)
+    }
+
+    /// Like [`Definition::catch_up`], for a log of this format version.
+    pub(crate) fn catch_up_at(&self, format: FormatVersion) -> CatchUp {
+        let rule = self.policy.catch_up;
+        let is_one_off = || !self.specs.is_empty() && self.single_times().count() == self.specs.len();
+        let keeps_all = rule.window.is_none()
+            && format.has(Gate::OneOffsOutlastHolds)
+            && (rule.mode == CatchUpMode::All || rule.mode == CatchUpMode::Latest && is_one_off());
+        if keeps_all || self.fixed_delay().is_some() { CatchUp::UNLIMITED } else { rule }
     }
 
     /// Returns it with this as its only time, or without times.

@@ -118,6 +118,11 @@ impl FiringKind {
         }
     }
 
+    /// Returns true if the firing is for a time of the specs.
+    pub const fn is_scheduled(self) -> bool {
+        matches!(self, Self::Scheduled | Self::CatchUp)
+    }
+
     /// Returns true if the firing was due at its scheduled time, so that a later start is a delay.
     pub const fn has_own_time(self) -> bool {
         matches!(self, Self::Scheduled | Self::CatchUp | Self::Timer(_))
@@ -233,20 +238,33 @@ pub struct Firing {
     pub checkpoint_sequence: Since<8, (AttemptNumber, u32)>,
     /// The workers that its next attempt avoids.
     pub placement: Since<9, Option<Box<Placement>>>,
-    /// Its position in the queue while it is `Ready`, if it has taken that over from a firing that it replaces.
+    /// Its position among the firings that wait, if it has taken that over from a firing that it replaces.
     pub queued_since: Since<10, Option<Box<Timestamp>>>,
-    /// Whether it is a webhook in a queue that `catch_up.in_queue` can cancel, as it can the firings of workers.
+    /// Whether it waits for a node to send it, and `catch_up.in_queue` can cancel it as it can the firings of workers.
     pub is_queued_webhook: Since<10, bool>,
+    pub lock: Since<11, Lock>,
     pub phase: Phase,
 }
 
-/// How long a firing with `catch_up.in_queue` can wait after it became ready, if its window is not shorter.
-const QUEUE_GRACE: Span = Span::from_secs(60);
+/// The part of a firing in the lock of `overlap: auto`, which a schedule or a concurrency key has.
+///
+/// Unlike the strict overlap rules, the lock prefers starting the next run to waiting for one that makes no progress.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Lock {
+    /// It does not wait for the lock. If it is a scheduled run or has the key, it still holds up those that do.
+    #[default]
+    Ignored,
+    /// It holds the lock, or waits for it while it is `Blocked`.
+    Claimed,
+    /// Others can go ahead, because it waits for a retry, or its node or worker is out of contact.
+    Yielded,
+}
 
 impl CatchUp {
-    /// Returns how long a firing can wait for a worker until it is cancelled.
-    pub fn window_in_queue(self) -> Option<Span> {
-        let window = if self.mode == CatchUpMode::None { Some(QUEUE_GRACE) } else { self.window };
+    /// Returns how long a firing can wait to start until it is cancelled. `grace` is the limit for the mode `none`.
+    pub fn window_in_queue(self, grace: Span) -> Option<Span> {
+        let expires = self.mode == CatchUpMode::None || mutant::is_on(Mutant::LatestRunExpires);
+        let window = if expires { Some(grace) } else { self.window };
         window.filter(|_| self.in_queue.0)
     }
 }
@@ -403,9 +421,10 @@ impl Firing {
         self.runs_for.0.as_ref()?.period
     }
 
-    /// Returns the value of [`Firing::begin_by`] if the next attempt can start at `from`.
-    pub(crate) fn begin_by_from(&self, from: Timestamp) -> Timestamp {
-        if let Some(at) = self.missed_at(from) {
+    /// Returns the value of [`Firing::begin_by`] if the next attempt can start at `from`. `grace` is
+    /// [`MachineState::queue_grace`](crate::state::MachineState::queue_grace).
+    pub(crate) fn begin_by_from(&self, from: Timestamp, grace: Span) -> Timestamp {
+        if let Some(at) = self.missed_at(from, grace) {
             return at.min(self.deadline());
         }
         match (self.definition.policy.deadline, &self.definition.target) {
@@ -422,20 +441,20 @@ impl Firing {
     pub(crate) fn can_be_missed(&self) -> bool {
         self.definition.policy.catch_up.in_queue.0
             && self.counted_attempts() == 0
-            && matches!(self.kind, FiringKind::Scheduled | FiringKind::CatchUp)
+            && self.kind.is_scheduled()
             && (self.definition.target.queue().is_some() || self.is_queued_webhook.0)
     }
 
     /// Returns when `catch_up` cancels the firing if it is ready from `from` on, and does not start.
-    pub(crate) fn missed_at(&self, from: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn missed_at(&self, from: Timestamp, grace: Span) -> Option<Timestamp> {
         let catch_up = Some(self.definition.policy.catch_up).filter(|_| self.can_be_missed())?;
-        let window = catch_up.window_in_queue()?;
-        Some((self.id.scheduled_at + window).max(from + window.min(QUEUE_GRACE)))
+        let window = catch_up.window_in_queue(grace)?;
+        Some((self.id.scheduled_at + window).max(from + window.min(grace)))
     }
 
     /// Returns when its deadline or its window ends, if it is ready from `from` on.
-    pub(crate) fn start_limit(&self, from: Timestamp) -> Timestamp {
-        self.missed_at(from).unwrap_or(Timestamp::NEVER).min(self.deadline())
+    pub(crate) fn start_limit(&self, from: Timestamp, grace: Span) -> Timestamp {
+        self.missed_at(from, grace).unwrap_or(Timestamp::NEVER).min(self.deadline())
     }
 
     /// Returns from when on its next attempt can start. `None` if it runs, or if another firing or a pause holds it.
@@ -448,11 +467,27 @@ impl Firing {
         }
     }
 
-    /// Returns true if a worker continues when it cannot extend its lease. Either no other attempt follows, or
+    /// Returns true if it holds up the firings that wait for its [`Lock`].
+    pub fn holds_lock(&self) -> bool {
+        self.phase != Phase::Blocked && self.lock.0 != Lock::Yielded
+    }
+
+    /// Returns its position among the firings that wait for their first attempt.
+    pub(crate) fn queued_since(&self) -> Timestamp {
+        self.queued_since.0.as_deref().copied().unwrap_or(self.decided.at)
+    }
+
+    /// Returns true if it is a timer, and an attempt of it has ended.
+    pub(crate) const fn is_retried_timer(&self) -> bool {
+        matches!(self.kind, FiringKind::Timer(_)) && self.last_end.is_some()
+    }
+
+    /// Returns true if a worker or a node continues when it cannot extend its lease. Either no other attempt follows, or
     /// attempts can run at the same time.
     pub fn may_outlive_lease(&self) -> bool {
         let Definition { policy, concurrency_key, .. } = &*self.definition;
-        let can_overlap = policy.overlap == Overlap::Allow && concurrency_key.is_none();
+        let can_overlap =
+            policy.overlap == Overlap::AUTO || policy.overlap == Overlap::Allow && concurrency_key.is_none();
         policy.delivery == Delivery::AtMostOnce
             || can_overlap
             || mutant::is_on(Mutant::ExclusiveOutlivesLease)

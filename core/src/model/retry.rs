@@ -14,9 +14,18 @@ pub const MAX_RETRY_AFTER: Span = Span::from_secs(3600);
 
 /// The total backoff that `until_next` always allows. Otherwise a job that runs every few seconds would get no retry, and a
 /// failover would cost it a run.
-const MIN_RETRY_PERIOD: Span = Span::from_secs(15);
+pub(crate) const MIN_RETRY_PERIOD: Span = Span::from_secs(15);
+
+/// With automatic retries, a run that has failed this often is reported, although its retries go on for an hour.
+pub const REPORTED_FAILURES: u32 = 5;
 
 impl Firing {
+    /// Returns true if it is still retried, but has failed so often that somebody should know.
+    pub fn keeps_failing(&self) -> bool {
+        let failed = self.counted_attempts() - u32::from(self.lease().is_some());
+        self.definition.policy.retry.is_auto.0 && failed >= REPORTED_FAILURES && !self.is_notification()
+    }
+
     /// Returns true if `until_next` ends the firing, whose attempt fails at `now`, instead of a retry at `retry_at`.
     pub fn yields_to_next_run(&self, now: Timestamp, retry_at: Timestamp, format: FormatVersion) -> bool {
         let policy = &self.definition.policy.retry;

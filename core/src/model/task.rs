@@ -9,6 +9,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use smol_str::SmolStr;
 
+use super::definition::CatchUp;
 use super::definition::{Definition, Policy, QueueTarget, ScheduleName, Target, WorkerSelection};
 use crate::primitives::format::Since;
 use crate::primitives::id::ScheduleUid;
@@ -61,12 +62,18 @@ pub fn with_handler(definition: &Definition, handler: &str) -> Definition {
 pub(crate) struct Settings {
     target: QueueTarget,
     policy: Policy,
+    /// Whether the schedule has a fixed delay, with which it cannot take `catch_up` and `until_next`.
+    pub(crate) has_fixed_delay: bool,
 }
 
 impl Settings {
-    pub(crate) fn from_definition(definition: &Definition) -> Option<Self> {
+    pub(crate) fn from_definition(definition: &Definition, has_fixed_delay: bool) -> Option<Self> {
         let target = definition.target.queue_target()?.clone();
-        Some(Self { target, policy: followed(&definition.policy, &Policy::default()) })
+        let mut policy = followed(&definition.policy, &Policy::default());
+        if has_fixed_delay {
+            (policy.catch_up, policy.retry.until_next) = (CatchUp::default(), false);
+        }
+        Some(Self { target, policy, has_fixed_delay })
     }
 
     /// Returns the definition with these settings.
@@ -154,7 +161,7 @@ fn call_of(name: &ScheduleName, definition: &Definition) -> Option<Call> {
     let follows = definition.about.labels.get(FOLLOWS.0).is_some_and(|value| &**value == FOLLOWS.1);
     Some((
         ScheduleName::new(name.namespace(), handler).ok()?,
-        follows.then(|| Settings::from_definition(definition)).flatten(),
+        follows.then(|| Settings::from_definition(definition, definition.fixed_delay().is_some())).flatten(),
     ))
 }
 

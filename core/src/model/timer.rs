@@ -22,6 +22,8 @@ pub const MAX_CHANGES: usize = 10_000;
 /// While a schedule has this many unfinished firings, its timers wait. A firing takes several times the memory of a
 /// timer.
 pub const MAX_UNFINISHED: u32 = 10_000;
+/// A schedule can have this many times more timers that are being retried.
+pub(crate) const RETRIED_PER_UNFINISHED: u32 = 9;
 /// The bytes that count for a schedule with timers, beside those of the timers.
 const SET_BYTES: u64 = 2_048;
 /// Marks a stored timer whose payload is preceded by a trace context. UTF-8 never contains this byte, so timers without

@@ -134,10 +134,8 @@ fn apply_rule(
     }
     skip.all(too_old, from, lost);
 
-    let outage =
-        if rule.replaces_waiting() { missed.max(before(now, CatchUp::REPLACE_AFTER)) } else { missed };
     let keeps_newest = ends_with_one_run(rule, &holding)
-        || rule.mode == CatchUpMode::Latest && last_of(series, from, outage).is_some();
+        || rule.mode == CatchUpMode::Latest && last_of(series, from, missed).is_some();
     if keeps_newest {
         let Some(run) = newest().filter(|at| *at > lost).or_else(|| last_of(series, lost, now)) else {
             return outcome;
@@ -168,7 +166,7 @@ fn runs_once(freezes: &[Deferral]) -> bool {
 
 /// Returns true if one run stands for all times that these freezes have held.
 fn ends_with_one_run(rule: CatchUp, freezes: &[Deferral]) -> bool {
-    // A window beyond the default one asks for every run in it.
+    // A window of more than a minute asks for every run in it.
     let wants_each = rule.window.is_none() || rule.window > CatchUp::default().window;
     match rule.mode {
         CatchUpMode::Latest => !freezes.is_empty(),

@@ -217,9 +217,8 @@ impl Planner {
     /// Returns true if the time of an `at` spec would still fire: it is in the future, or within the catch-up window or the
     /// failover grace. Beside other specs, whose times since then fire too, it must be [recent](RECENT).
     pub fn reaches(&self, definition: &Definition, scheduled_at: Timestamp, now: Timestamp) -> bool {
-        let window = definition.policy.catch_up.window;
         let reached = scheduled_at + self.options.failover_grace >= now
-            || window.is_none_or(|window: Span| scheduled_at + window >= now);
+            || definition.policy.catch_up.reach().is_none_or(|reach| scheduled_at + reach >= now);
         scheduled_at > now || reached && (definition.specs.len() == 1 || scheduled_at + RECENT >= now)
     }
 }

@@ -84,10 +84,18 @@ pub enum Mutant {
     StallCancelsQueued,
     /// An edit moves the watermark of a paused schedule without a row for the times that it passes.
     PausedTimesUnrecorded,
+    /// An `at_most_once` job is retried when its lease ends.
+    LostCommandRetried,
+    /// With `overlap: auto`, scheduled runs do not wait for each other.
+    AutoTakesNoLock,
+    /// A run that has waited for the failover grace is cancelled, although no newer one replaces it.
+    LatestRunExpires,
+    /// A run whose node or worker is out of contact holds up the next ones until its lease ends.
+    SilentRunKeepsLock,
 }
 
 impl Mutant {
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 34] = [
         Self::NoDuplicateRefusal,
         Self::NoEpochCheck,
         Self::MarkBeforeCommit,
@@ -118,6 +126,10 @@ impl Mutant {
         Self::FollowUpByName,
         Self::StallCancelsQueued,
         Self::PausedTimesUnrecorded,
+        Self::LostCommandRetried,
+        Self::AutoTakesNoLock,
+        Self::LatestRunExpires,
+        Self::SilentRunKeepsLock,
     ];
 
     /// Returns the name on command lines and in reports.
@@ -153,6 +165,10 @@ impl Mutant {
             Self::LateBatchLeases => "late-batch-leases",
             Self::StallCancelsQueued => "stall-cancels-queued",
             Self::PausedTimesUnrecorded => "paused-times-unrecorded",
+            Self::LostCommandRetried => "lost-command-retried",
+            Self::AutoTakesNoLock => "auto-takes-no-lock",
+            Self::LatestRunExpires => "latest-run-expires",
+            Self::SilentRunKeepsLock => "silent-run-keeps-lock",
         }
     }
 

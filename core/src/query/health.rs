@@ -6,7 +6,7 @@
 //!
 //! | since the last success | unhealthy |
 //! |---|---|
-//! | a firing failed, a run was too late to start, or an `expect_…` of the definition was missed | immediately |
+//! | a firing failed or keeps failing, a run was too late to start, or an `expect_…` of the definition was missed | immediately |
 //! | work could start and has not, or was missed and no other run is pending | after [`GRACE_PERIOD`] |
 //! | three misses: skipped runs, failed attempts, or a backlog | after [`GRACE_PERIOD`], or twice its usual duration |
 //! | one miss | after [`LONG_GRACE_PERIOD`] |
@@ -280,6 +280,7 @@ impl HealthContext<'_> {
             .or_else(|| self.not_started(schedule, &firings))
             .or_else(|| self.lost(schedule, missed?.loss?, is_idle).filter(is_new))
             .or_else(|| self.delayed(schedule, &firings, missed).filter(|it| is_new(it) || has_old_firing()))
+            .or_else(|| keeps_failing(&firings).filter(|_| failed_at.is_none()))
     }
 
     /// Returns the oldest unfinished firings, and the newest whose grace period can have passed, by scheduled time. The
@@ -434,6 +435,11 @@ fn is_lost_after(failed_at: Timestamp, schedule: &Schedule, condition: &Conditio
         && (condition.since > failed_at || has_lost_last_time)
 }
 
+fn keeps_failing(firings: &[&Firing]) -> Option<Condition> {
+    let firing = firings.iter().find(|firing| firing.keeps_failing())?;
+    Some(Condition { firing: Some(firing.id), ..Condition::new(Reason::Retrying, firing.decided.at) })
+}
+
 fn slow(firings: &[&Firing]) -> Option<Condition> {
     let firing = firings.iter().find(|firing| firing.is_slow.0)?;
     let started_at = firing.lease().map_or(firing.decided.at, |lease| lease.started_at);
@@ -456,7 +462,7 @@ fn failed_attempts(firing: &Firing) -> u64 {
 /// Returns true for one firing of each scheduled time. Triggers and timers are left out, because it is normal for them
 /// to run concurrently.
 const fn is_first_of_its_time(firing: &Firing) -> bool {
-    matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp) && firing.id.run.0 == 0
+    firing.kind.is_scheduled() && firing.id.run.0 == 0
 }
 
 impl HealthContext<'_> {

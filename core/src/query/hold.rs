@@ -14,6 +14,7 @@ use crate::model::definition::{CatchUp, Definition, ScheduleName};
 use crate::model::firing::{ConcurrencyGroup, Firing, FiringId, Phase};
 use crate::model::maintenance::{Maintenance, MaintenanceKind};
 use crate::model::schedule::{Schedule, ScheduleState};
+use crate::primitives::format::FormatVersion;
 use crate::primitives::time::Timestamp;
 use crate::query;
 use crate::state::MachineState;
@@ -104,7 +105,12 @@ impl Kind {
     /// Returns what becomes of a time of this definition. With unlimited catch-up, a pause or a freeze skips nothing. A
     /// job that only sends pings runs elsewhere, so it cannot be made to wait.
     pub fn times_of(self, definition: &Definition) -> Times {
-        let keeps_all = definition.catch_up() == CatchUp::UNLIMITED;
+        self.times_at(definition, FormatVersion::NEWEST)
+    }
+
+    /// Like [`Kind::times_of`], for a log of this format version.
+    pub(crate) fn times_at(self, definition: &Definition, format: FormatVersion) -> Times {
+        let keeps_all = definition.catch_up_at(format) == CatchUp::UNLIMITED;
         match self {
             Self::Freeze | Self::FreezeWithCatchUp if definition.target.ping().is_some() => Times::Skipped,
             Self::Pause if keeps_all => Times::CatchUp,
@@ -226,6 +232,9 @@ fn queue_pause<'a>(state: &'a MachineState, definition: &'a Definition) -> Optio
 }
 
 fn blocker<'a>(state: &MachineState, blocked: &Firing) -> Hold<'a> {
+    if let Some(holder) = query::lock::holder_for(state, blocked) {
+        return if holder.uid == blocked.id.uid { Hold::Overlap(Some(holder)) } else { Hold::Key(holder) };
+    }
     let mut own = state.live_firings_of(blocked.id.uid).take(SEARCHED);
     match (own.find(|live| live.phase != Phase::Blocked), blocked.concurrency_group()) {
         (None, ConcurrencyGroup::Key(key)) => {

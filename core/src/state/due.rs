@@ -65,10 +65,12 @@ pub struct DueIndex {
     queued_webhooks: OrdMap<(ScheduleUid, Arc<str>, SmolStr), WaitingCounts>,
     /// Whether webhooks count towards the limits of their key and their namespace in a queue (`ReplayGate::SharedQueues`).
     shares_limits: bool,
-    /// Firings that are blocked by earlier ones, in the order of their decision.
-    blocked: OrdSet<(ConcurrencyGroup, LogIndex, FiringId)>,
-    /// Unfinished, unblocked firings of schedules with a concurrency key.
-    keyed: OrdSet<(Arc<str>, FiringId)>,
+    /// Firings that are blocked by earlier ones, in the order of their decision, or of those that they replace.
+    blocked: OrdSet<(ConcurrencyGroup, Timestamp, LogIndex, FiringId)>,
+    /// Unfinished, unblocked firings of schedules with a concurrency key. Those that have yielded its lock come last.
+    keyed: OrdSet<(Arc<str>, bool, FiringId)>,
+    /// The number of timers of each schedule that are being retried.
+    retried_timers: OrdMap<ScheduleUid, u32>,
     /// For workers: their running firings that [may have crashed a worker](Firing::is_suspect) before.
     suspects: OrdSet<(Arc<str>, FiringId)>,
     /// For the leader: when each backfill can create more firings.
@@ -105,6 +107,7 @@ impl DueIndex {
     /// Adds a firing to the index of its phase.
     pub(crate) fn enter_firing(&mut self, firing: &Firing, schedules: &Schedules) {
         let id = firing.id;
+        self.count_retried_timer(firing, 1);
         if let Some(at) = deadline_of(firing) {
             self.deadlines.insert((at, id));
         }
@@ -113,7 +116,7 @@ impl DueIndex {
         }
         match &firing.phase {
             Phase::Blocked => {
-                self.blocked.insert((firing.concurrency_group(), firing.decided.index, id));
+                self.blocked.insert(blocked_entry(firing));
                 return;
             }
             Phase::Running(lease) => {
@@ -135,14 +138,13 @@ impl DueIndex {
                 }
             }
         }
-        if let Some(key) = concurrency_key(firing) {
-            self.keyed.insert((key, id));
-        }
+        self.keyed.extend(keyed_entry(firing));
     }
 
     /// Removes a firing. Its state must be the same as when it was added.
     pub(crate) fn leave_firing(&mut self, firing: &Firing, schedules: &Schedules) {
         let id = firing.id;
+        self.count_retried_timer(firing, -1);
         if let Some(at) = deadline_of(firing) {
             self.deadlines.remove(&(at, id));
         }
@@ -151,7 +153,7 @@ impl DueIndex {
         }
         match &firing.phase {
             Phase::Blocked => {
-                self.blocked.remove(&(firing.concurrency_group(), firing.decided.index, id));
+                self.blocked.remove(&blocked_entry(firing));
                 return;
             }
             Phase::Running(lease) => {
@@ -172,9 +174,21 @@ impl DueIndex {
                 }
             }
         }
-        if let Some(key) = concurrency_key(firing) {
-            self.keyed.remove(&(key, id));
+        keyed_entry(firing).iter().for_each(|entry| _ = self.keyed.remove(entry));
+    }
+
+    fn count_retried_timer(&mut self, firing: &Firing, by: i32) {
+        if firing.is_retried_timer() {
+            match self.retried_timers(firing.id.uid).strict_add_signed(by) {
+                0 => self.retried_timers.remove(&firing.id.uid),
+                count => self.retried_timers.insert(firing.id.uid, count),
+            };
         }
+    }
+
+    /// Returns the number of timers of a schedule that are being retried.
+    pub(crate) fn retried_timers(&self, uid: ScheduleUid) -> u32 {
+        self.retried_timers.get(&uid).copied().unwrap_or(0)
     }
 
     /// Returns what decides where a waiting firing is in its queue. `None` if it is in none.
@@ -362,9 +376,9 @@ impl DueIndex {
     /// Returns the blocked firings of a concurrency group, in the order of their decision.
     pub fn blocked_in<'a>(&'a self, group: &'a ConcurrencyGroup) -> impl Iterator<Item = FiringId> + 'a {
         self.blocked
-            .range((group.clone(), LogIndex(0), FIRST)..)
-            .take_while(move |(other, _, _)| other == group)
-            .map(|(_, _, id)| *id)
+            .range((group.clone(), FIRST.scheduled_at, LogIndex(0), FIRST)..)
+            .take_while(move |(other, ..)| other == group)
+            .map(|(.., id)| *id)
     }
 
     /// Returns the firings that a freeze with this end can hold.
@@ -384,7 +398,13 @@ impl DueIndex {
 
     /// Returns the unblocked firings of all schedules with this concurrency key.
     pub fn keyed<'a>(&'a self, key: &'a Arc<str>) -> impl Iterator<Item = FiringId> + 'a {
-        self.keyed.range((key.clone(), FIRST)..).take_while(move |(other, _)| other == key).map(|(_, id)| *id)
+        let from_key = self.keyed.range((key.clone(), false, FIRST)..);
+        from_key.take_while(move |(other, ..)| other == key).map(|(.., id)| *id)
+    }
+
+    /// Like [`DueIndex::keyed`], without the firings that have yielded the lock.
+    pub(crate) fn key_holders(&self, key: &Arc<str>) -> impl Iterator<Item = FiringId> {
+        self.keyed.range((key.clone(), false, FIRST)..(key.clone(), true, FIRST)).map(|(.., id)| *id)
     }
 
     /// Returns when each backfill can create more firings, the earliest first.
@@ -451,14 +471,18 @@ const fn wait_of(firing: &Firing) -> Option<Timestamp> {
     }
 }
 
-fn concurrency_key(firing: &Firing) -> Option<Arc<str>> {
-    firing.definition.concurrency_key.clone()
+fn keyed_entry(firing: &Firing) -> Option<(Arc<str>, bool, FiringId)> {
+    Some((firing.definition.concurrency_key.clone()?, !firing.holds_lock(), firing.id))
+}
+
+fn blocked_entry(firing: &Firing) -> (ConcurrencyGroup, Timestamp, LogIndex, FiringId) {
+    (firing.concurrency_group(), firing.queued_since(), firing.decided.index, firing.id)
 }
 
 fn earliest_start(firing: &Firing) -> Timestamp {
     match firing.phase {
         Phase::Waiting { until } => until,
-        _ => firing.queued_since.0.as_deref().copied().unwrap_or(firing.decided.at),
+        _ => firing.queued_since(),
     }
 }
 

@@ -32,7 +32,7 @@ impl MachineState {
     /// Inserts a firing that was just decided.
     pub(crate) fn add_firing(&mut self, firing: Firing) {
         // Counts the scheduled time once, also if it has a firing for each worker.
-        if firing.id.run.0 == 0 && matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp) {
+        if firing.id.run.0 == 0 && firing.kind.is_scheduled() {
             self.update_unindexed(firing.id.uid, |schedule| schedule.fired += 1);
         }
         self.insert_firing(firing);
@@ -53,6 +53,9 @@ impl MachineState {
         change(firing);
         self.due.enter_firing(firing, &self.schedules);
         let by = i32::from(firing.phase == Phase::Blocked) - i32::from(was_blocked);
+        if firing.is_retried_timer() {
+            self.index_timers(id.uid);
+        }
         if by != 0 {
             self.update_unindexed(id.uid, |schedule| add(&mut schedule.held, by));
         }
@@ -127,7 +130,7 @@ impl MachineState {
             add(&mut schedule.live_notifications, by * i32::from(firing.is_notification()));
             was_full != (schedule.unfinished >= max)
         });
-        if crosses_limit == Some(true) {
+        if crosses_limit == Some(true) || firing.is_retried_timer() || self.due.retried_timers(uid) > 0 {
             self.index_timers(uid);
         }
         if let FiringKind::Backfill(id) = firing.kind {

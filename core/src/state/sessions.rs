@@ -46,6 +46,11 @@ impl FromIterator<(AttemptKey, SessionId)> for Sessions {
 }
 
 impl MachineState {
+    /// Returns the session to which an attempt was leased.
+    pub fn session_of(&self, firing: FiringId, attempt: AttemptNumber) -> Option<SessionId> {
+        self.sessions.by_attempt.get(&(firing, attempt)).copied()
+    }
+
     /// Returns the attempts that were leased to a session and have no report, also those that have ended without one.
     pub fn leases_of(&self, session: SessionId) -> impl Iterator<Item = (FiringId, AttemptNumber)> {
         let first = FiringId {

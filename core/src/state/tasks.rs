@@ -64,7 +64,9 @@ impl MachineState {
     pub fn outdated_callers(&self) -> impl Iterator<Item = (&Arc<Schedule>, Definition)> {
         let outdated = self.callers.iter().filter_map(|((name, copy), uids)| {
             let task = self.named_now_or_before(name).filter(|task| task.is_task())?;
-            let settings = copy.as_ref().and_then(|_| Settings::from_definition(&task.definition));
+            let settings = copy
+                .as_ref()
+                .and_then(|copy| Settings::from_definition(&task.definition, copy.has_fixed_delay));
             (task.name != *name || settings != *copy).then_some((task, settings, uids))
         });
         outdated.flat_map(move |(task, settings, uids)| {

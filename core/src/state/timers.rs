@@ -6,7 +6,10 @@ use imbl::OrdMap;
 
 use super::MachineState;
 use crate::model::firing::Firing;
+use crate::model::schedule::Schedule;
+use crate::model::timer::RETRIED_PER_UNFINISHED;
 use crate::model::timer::{TimerLimits, TimerSet};
+use crate::primitives::format::Gate;
 use crate::primitives::format::ReplayGate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::mutant::{self, Mutant};
@@ -124,17 +127,26 @@ impl MachineState {
         result
     }
 
-    /// Updates when the next timer of a schedule fires. Call it when the schedule is paused or resumed, and when its
-    /// number of unfinished firings crosses `capacities.unfinished`, because its timers wait while it is at that limit.
-    pub(super) fn index_timers(&mut self, uid: ScheduleUid) {
+    /// Updates when the next timer of a schedule fires. Call it when the schedule is paused or resumed, and when it
+    /// can have run out of [room](Self::room_for_timers), or have got some.
+    pub(crate) fn index_timers(&mut self, uid: ScheduleUid) {
         self.due.set_next_timer(uid, self.next_timer_of(uid));
+    }
+
+    /// Returns how many more timers of a schedule can fire before one of its firings has to end. Those that are being
+    /// retried do not count up to a further limit, so that some bad ones do not hold up the others for an hour.
+    pub(crate) fn room_for_timers(&self, schedule: &Schedule) -> u32 {
+        let max = self.capacities.unfinished;
+        let retried =
+            if self.has(Gate::RetriesLeaveRoom) { self.due.retried_timers(schedule.uid) } else { 0 };
+        (max + retried.min(max * RETRIED_PER_UNFINISHED)).saturating_sub(schedule.unfinished)
     }
 
     /// Returns when the next timer of a schedule fires. `None` while its timers must wait.
     pub(crate) fn next_timer_of(&self, uid: ScheduleUid) -> Option<Timestamp> {
         let (first, schedule) = (self.timers.get(&uid)?.first()?, self.schedules.get(&uid)?);
         let at = self.timers_deferred_until(uid).map_or(first.at, |until| until.max(first.at));
-        let can_fire = !schedule.is_paused() && schedule.unfinished < self.capacities.unfinished;
+        let can_fire = !schedule.is_paused() && self.room_for_timers(schedule) > 0;
         (can_fire && at != Timestamp::NEVER).then_some(at)
     }
 }

@@ -21,7 +21,7 @@ pub use targets::{action, backup, command, ping, queue, secret, sign, target, we
 
 // When a schedule runs, and what happens if its runs overlap, are late or fail.
 mod rules;
-pub use rules::{after, exclusion, policy, preset, spec};
+pub use rules::{after, defaults, exclusion, interval, policy, spec};
 
 // Firings, the timers and backfills that create them, and the leases and outputs of their attempts.
 mod firings;
@@ -30,7 +30,7 @@ pub use firings::{backfill, firing, lease, lease_batch, lease_id, mask, output, 
 // Whole schedules: their definition and status, the requests that change them, and their holds and alerts.
 mod schedules;
 pub use schedules::{
-    advice, apply, calendar, definition, deployment, diff, health, hold, incident, maintenance, notify,
+    advice, apply, calendar, definition, deployment, diff, edit, health, hold, incident, maintenance, notify,
     parse_definition, preview, schedule, schedule_commands, watermark,
 };
 

@@ -6,6 +6,7 @@ pub mod calendar;
 pub mod definition;
 pub mod deployment;
 pub mod diff;
+pub mod edit;
 pub mod health;
 pub mod hold;
 pub mod incident;

@@ -22,10 +22,9 @@ use std::collections::BTreeMap;
 
 use campanile_api::parse_definition;
 use campanile_api::payload::JsonBody;
-use campanile_api::policy::RetryFields;
-use campanile_api::preset;
 use campanile_client::draft::NewSchedule;
 use campanile_core::model::definition::{ScheduleName, check_payload};
+use campanile_core::primitives::format::FormatVersion;
 use campanile_core::primitives::text::NotText;
 use campanile_core::primitives::time::{Span, Timestamp};
 
@@ -57,11 +56,6 @@ pub enum CommandTarget {
 
 /// Maximum duration of a request to a webhook. `core` rejects more.
 const MAX_ATTEMPT_TIME: Span = Span::from_secs(3600);
-
-/// Returns the retries of the preset `cron` for a webhook, without the default factor.
-fn lasting_retry() -> RetryFields {
-    RetryFields { factor: None, ..(&preset::cron_on_node(&[]).retry).into() }
-}
 
 /// Result of an import.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -207,7 +201,9 @@ impl Import {
 
 /// Checks a schedule as nodes do. Returns the first error and its hint.
 fn check(draft: &NewSchedule) -> Result<(), (String, String)> {
-    let Err(problem) = parse_definition::read(&JsonBody::from_value(draft.to_json()), &draft.name) else {
+    let Err(problem) =
+        parse_definition::read(&JsonBody::from_value(draft.to_json()), &draft.name, FormatVersion::NEWEST)
+    else {
         return Ok(());
     };
     Err(match problem.errors.into_iter().next() {

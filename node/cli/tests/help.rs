@@ -154,9 +154,3 @@ fn the_help_of_the_worker_has_each_variable_of_a_command() {
         assert!(help.contains(&format!("\n  {} ", variable.name)), "{help}");
     }
 }
-
-#[test]
-fn the_help_of_catch_up_says_that_a_file_has_another_window() {
-    let help = cli(&["schedule", "create", "--help"]).out;
-    assert!(help.contains("`{mode: latest, window: unlimited}`"), "{help}");
-}

@@ -178,6 +178,7 @@ fn definition(fields: &Value) -> Definition {
             "max_attempts" => definition.with_max_attempts(value.as_u64().expect("a number") as u32),
             "retry_for_hours" if *value == true => definition.with_retry_for_hours(),
             "paused" => definition.with_fields(json!({ "paused": value })),
+            "preset" => definition.with_fields(json!({ "preset": value })),
             "catch_up" => definition.with_fields(json!({ "catch_up": { "mode": value } })),
             "follow" if *value == true => definition.follow_task(),
             _ => definition,

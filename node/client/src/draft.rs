@@ -57,8 +57,9 @@ fn remove_defaults(fields: &mut Map<String, Value>) {
             !items.is_empty() || name == "specs"
         }
         Value::Null => false,
-        // The only flag that is true by default.
         Value::Bool(flag) if name == "shell" => !*flag,
+        // Its default depends on other fields.
+        Value::Bool(_) if name == "until_next" => true,
         Value::Bool(flag) => *flag,
         Value::Number(number) => number.as_u64() != Some(0),
         Value::String(text) => !text.is_empty(),

@@ -13,6 +13,7 @@
 //! [`crate::lease_commands`] forwards commands to the leader. If a node dies, `orphans` ends its attempts or their
 //! leases expire, and any node can make the next attempt.
 //!
+//! `renewal` extends the lease of a long request, so that its timeout does not delay the retry after the death of a node.
 //! `cancellation` aborts the requests of runs that were cancelled or have ended. For a backup target, `backup` writes a
 //! backup instead of sending a request.
 
@@ -26,6 +27,7 @@ pub mod hosts;
 mod lease_recovery;
 mod limiter;
 mod orphans;
+mod renewal;
 pub mod response_verdict;
 pub mod transport;
 pub mod webhook;
@@ -51,6 +53,7 @@ use tokio_util::task::TaskTracker;
 pub use limiter::{DispatchLimiter, DispatchLimits};
 
 use crate::clock::Clock;
+use crate::cluster::contact::ContactLog;
 use crate::cluster::handle::{ClusterHandle, NotCommitted};
 use crate::disk::backup::BackupService;
 use crate::lease_commands::LeaseCommands;
@@ -58,6 +61,7 @@ use crate::metrics::Metrics;
 use crate::progress::rounded;
 use affinity::ScheduleAffinity;
 use attempt::Attempt;
+use campanile_core::model::attempt::UNRENEWED_TIMEOUT;
 use cancellation::CancellationWatcher;
 use limiter::{ReadyFiring, Selection};
 
@@ -97,6 +101,8 @@ pub struct DispatchContext {
     pub cluster: Arc<dyn ClusterHandle>,
     /// Sends lease commands to the leader.
     pub lease_commands: LeaseCommands,
+    /// Tells the leader which requests this node is still sending.
+    pub contacts: Arc<ContactLog>,
 }
 
 /// Runs the dispatcher until `stop`. After `drain` no new attempts start, but running ones continue.
@@ -302,10 +308,11 @@ fn next_attempt(firing: &Firing) -> AttemptNumber {
     AttemptNumber(firing.attempt.0 + 1)
 }
 
-/// Returns the duration of a lease: the timeout of the target, and 10 seconds to report the result. With slow disks,
-/// the commit of the lease needs the `allowance` too.
+/// Returns the duration of a lease: the timeout of the target or the time until a renewal, and 10 seconds to report the
+/// result. With slow disks, the commit of the lease needs the `allowance` too.
 fn lease_duration(firing: &Firing, allowance: Duration) -> Span {
-    let timeout = firing.definition.target.host().map_or(Span::ZERO, |(_, timeout)| timeout);
+    let timeout =
+        firing.definition.target.host().map_or(Span::ZERO, |(_, timeout)| timeout.min(UNRENEWED_TIMEOUT));
     Span::from_millis(timeout.as_millis() + REPORT_MARGIN.as_millis() + rounded(allowance).as_millis())
 }
 

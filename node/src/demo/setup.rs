@@ -15,6 +15,7 @@ use campanile_api::payload::JsonBody;
 use campanile_api::time::DurationText;
 use campanile_cli::importers::{CommandTarget, Import, crontab};
 use campanile_client::draft::NewSchedule;
+use campanile_core::primitives::format::FormatVersion;
 
 /// The sample crontab, used if none is given.
 const SAMPLE: &[u8] = include_bytes!("crontab");
@@ -113,7 +114,11 @@ pub(super) fn import(file: Option<&Path>, url: &str, now: Timestamp) -> Result<I
 /// Returns the scheduled times of a schedule, for the scoreboard.
 pub(super) fn series(schedule: &NewSchedule) -> Result<Occurrences> {
     let name = &schedule.name;
-    let definition = match parse_definition::read(&JsonBody::from_value(schedule.to_json()), name) {
+    let definition = match parse_definition::read(
+        &JsonBody::from_value(schedule.to_json()),
+        name,
+        FormatVersion::NEWEST,
+    ) {
         Ok(definition) => definition,
         Err(problem) => bail!("{name}: {}", problem.detail),
     };

@@ -173,6 +173,7 @@ fn flags_change_what_they_name_and_keep_the_rest() {
     let create = "create a --cron 0_3_*_*_* --tz Europe/Berlin --exclude-weekends --command x --env A=1 \
         --queue night --priority 5 -l team=db --payload {\"a\":1} --on-failure http://127.0.0.1:9/ --paused";
     let mut expected = after(&node, create);
+    let retry = json!({"max_attempts": 3, "initial": "1s", "max": "10m", "factor": 2, "until_next": true});
     for (flags, changes) in [
         ("--cron 0_4_*_*_*", json!({"/specs/0/cron": "0 4 * * *"})),
         (
@@ -188,11 +189,11 @@ fn flags_change_what_they_name_and_keep_the_rest() {
         ("--attempt-timeout 1h", json!({"/target/command/timeout": "1h"})),
         ("-l tier=1", json!({"/labels": {"team": "db", "tier": "1"}})),
         ("--payload {\"b\":null}", json!({"/payload": {"b": null}})),
-        ("--retry 3", json!({"/retry/max_attempts": 3, "/retry_on": "any"})),
+        ("--retry 3", json!({"/retry": retry, "/retry_on": "any", "/delivery": "at_least_once"})),
         ("--retry-on 2", json!({"/retry_on": [2]})),
         ("--retry 4", json!({"/retry/max_attempts": 4})),
-        ("--catch-up latest", json!({"/catch_up": {"mode": "latest", "window": "unlimited"}})),
-        ("--catch-up none", json!({"/catch_up/mode": "none"})),
+        ("--catch-up none", json!({"/catch_up": {"mode": "none", "window": "1m"}})),
+        ("--catch-up latest", json!({"/catch_up/mode": "latest"})),
         ("--on-failure other", json!({"/on_failure": {"schedule": "default/other"}})),
         ("--every 1m", json!({"/specs": [{"every": "1m", "anchor": "1970-01-01T00:00:00Z"}]})),
         ("--manual", json!({"/specs": []})),
@@ -290,57 +291,13 @@ fn flags_keep_the_text_of_the_payload() {
 }
 
 #[test]
-fn a_risky_default_is_noted_once_with_its_remedy() {
-    let node = RealNode::start();
-    let file = node.folder.path().join("d.yaml");
-    std::fs::write(&file, "{name: d, specs: [{every: 1d}], target: {queue: {name: q}}}").unwrap();
-    let apply = format!("apply -f {}", file.display());
-    let file = node.folder.path().join("changed.yaml");
-    let changed = "{name: d, specs: [{every: 1d}], target: {queue: {name: q}}, catch_up: {mode: latest}}";
-    std::fs::write(&file, changed).unwrap();
-    let apply_changed = format!("apply -f {}", file.display());
-    let put_changed = format!("put -f {}", file.display());
-    let file = node.folder.path().join("crontab");
-    std::fs::write(&file, "PATH=/bin\n0 3 * * * /opt/dump\n").unwrap();
-    let import = format!("import crontab {} --tz UTC --apply", file.display());
-    for (line, remedy) in [
-        ("create a --every 1d --command true", Some("--preset cron")),
-        ("create p --every 1d --command true --preset cron --attempt-timeout 1h --overlap skip", None),
-        ("create w --every 1d --url https://jobs.example/", Some("--catch-up latest")),
-        ("create b --every 1d --command true --catch-up latest --expect-duration 1h", None),
-        (
-            "create c --every 10m --command true --overlap skip --attempt-timeout 1m --retry 1",
-            Some("at_most_once"),
-        ),
-        ("edit b --attempt-timeout 1h", Some("--delivery at_most_once")),
-        ("edit b --attempt-timeout 2h", None),
-        ("create m --manual --command true", None),
-        ("edit m --every 1d", Some("--preset cron")),
-        ("edit m --every 2d", None),
-        ("edit m --overlap skip", Some("--delivery at_most_once")),
-        ("edit m --every 1m --preset cron", None),
-        (import.as_str(), Some("import with --attempt-timeout")),
-        (import.as_str(), None),
-        ("create z --manual --backup-to /no/such/folder", Some("create it on all nodes")),
-        (apply.as_str(), Some("window: 12h")),
-        (apply.as_str(), None),
-        (apply_changed.as_str(), Some("without a window")),
-        (apply_changed.as_str(), None),
-        (put_changed.as_str(), Some("without a window")),
-    ] {
-        let command = if line == import { line.to_owned() } else { format!("schedule {line}") };
-        let err = node.run(&command.split(' ').collect::<Vec<_>>()).err;
-        assert_eq!(err.contains(remedy.unwrap_or("note:")), remedy.is_some(), "{line}: {err}");
-    }
-}
-
-#[test]
 fn an_edit_warns_of_kept_exit_codes_and_of_a_retry_beside_a_remote_job() {
     let node = RealNode::start();
     let create =
         ["schedule", "create", "a", "--manual", "--command", "ssh db dump", "--attempt-timeout", "1h"];
-    assert!(node.run(&create).err.contains("ssh -tt"));
+    assert!(!node.run(&create).err.contains("ssh -tt"), "a command is not retried after a timeout");
     for (flags, remedy, warns) in [
+        ("--retry 2", "ssh -tt", true),
         ("--retry 1 --retry-on 75", "ssh -tt", false),
         ("--retry 3", "--retry-on any", true),
         ("--success-codes 1", "ssh -tt", true),

@@ -10,9 +10,9 @@ use crate::cli_support::cli_reading;
 #[test]
 fn with_the_suggested_worker_a_hanging_line_does_not_block_the_others() {
     let node = RealNode::start();
-    // Each firing of the first line runs until the folder is deleted. Three of them are more than there are lines.
-    let crontab = "# campanile: seconds\n* * * * * * echo >> hung; while [ -e hung ]; do sleep 1; done\n\
-                   # campanile: seconds\n* * * * * * [ $(cat hung | wc -l) -lt 3 ] || touch ran\n";
+    // The first line runs until the folder is deleted.
+    let crontab = "# campanile: seconds\n* * * * * * touch hung; while [ -e hung ]; do sleep 1; done\n\
+                   # campanile: seconds\n* * * * * * [ ! -e hung ] || touch ran\n";
     let imported = cli_reading(&["import", "crontab", "-", "--apply", "--endpoint", &node.url], crontab);
     let suggested = imported.err.lines().last().unwrap().strip_prefix("  campanile ").unwrap();
     let _worker = start_in(suggested.split(' ').chain(["--endpoint", &node.url]), &node.folder);

@@ -119,9 +119,9 @@ fn a_freeze_says_what_it_changes_and_warns_if_it_holds_nothing() {
 fn the_next_times_and_the_agenda_name_a_planned_freeze() {
     let node = RealNode::start();
     let shown = |line: &str| node.run(&line.split(' ').collect::<Vec<_>>()).out;
-    shown("schedule create shop/a --at 2099-01-01T01:00:00Z --command true");
+    shown("schedule create shop/a --every 1d --start-at 2099-01-01T00:00:00Z --command true");
     for (times, effect) in [("skip", "skipped by the freeze up"), ("once", "held by the freeze up")] {
-        shown(&format!("freeze put up -n shop --from 2099-01-01T00:00:00Z --for 2h --times {times}"));
+        shown(&format!("freeze put up -n shop --from 2099-01-01T12:00:00Z --for 1d --times {times}"));
         for line in ["schedule next shop/a", "schedule get shop/a", "agenda --after 2099-01-01T00:00:00Z"] {
             assert!(shown(line).contains(effect), "{line}: {}", shown(line));
         }

@@ -66,11 +66,10 @@ async fn a_directory_is_compared_applied_and_pruned() {
     let differs = run(&["diff"]).await;
     assert_eq!(differs.exit, ExitStatus::Failed);
     let lines: Vec<&str> = differs.out.lines().collect();
-    assert_eq!(
-        lines[..3],
-        ["~ a/one changed", "    /specs/0/every: \"1m\" -> \"1m30s\"", "    Every 90 seconds"]
-    );
-    assert_eq!(lines[3], "    scheduled times until 2026-12-01T00:50:00Z: 34 removed, 17 added, 16 kept");
+    let fields =
+        ["/specs/0/every", "/target/webhook/timeout"].map(|it| format!("    {it}: \"1m\" -> \"1m30s\""));
+    assert_eq!(lines[..4], ["~ a/one changed", &fields[0], &fields[1], "    Every 90 seconds"]);
+    assert_eq!(lines[4], "    scheduled times until 2026-12-01T00:50:00Z: 34 removed, 17 added, 16 kept");
     assert!(
         lines[4..].contains(&"- a/two pruned") && lines[4..].contains(&"      … 43 more"),
         "{}",

@@ -8,6 +8,7 @@ mod machine;
 mod teams;
 mod values;
 mod version_10;
+mod version_11;
 mod version_5;
 mod version_6;
 mod version_7;
@@ -44,7 +45,7 @@ impl Samples {
             8 => (version_8::commands(), version_8::rows()),
             9 => (version_9::commands(), version_9::rows()),
             10 => (version_10::commands(), Vec::new()),
-            11 => (Vec::new(), Vec::new()),
+            11 => (version_11::commands(), Vec::new()),
             _ => panic!("version {version} has no samples: add a module for them"),
         };
         Self { commands, rows, machine: None }

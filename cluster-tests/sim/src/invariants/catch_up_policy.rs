@@ -82,7 +82,7 @@ impl CatchUpPolicy {
         let Some(rule) = step.before.schedule(schedule).map(|it| it.definition.catch_up()) else {
             return false;
         };
-        let failover = if rule.in_queue.0 { Span::from_secs(8) } else { self.bounds.failover_grace };
+        let failover = self.bounds.failover_grace;
         rule.mode == CatchUpMode::Latest
             && step.rows.iter().any(|row| {
                 matches!(row.event, Event::Skipped { uid, from, .. } if uid == schedule && row.at.since(from) > failover)

@@ -38,6 +38,7 @@ impl ExclusiveAttempts {
 fn is_exclusive(firing: &Firing) -> bool {
     let policy = &firing.definition.policy;
     policy.delivery == Delivery::AtLeastOnce
+        && policy.overlap != Overlap::AUTO
         && (policy.overlap != Overlap::Allow || firing.definition.concurrency_key.is_some())
 }
 

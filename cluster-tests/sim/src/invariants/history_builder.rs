@@ -275,6 +275,7 @@ impl HistoryBuilder {
             sent: self.moment,
             arrived: Some(self.moment + 2),
             answered: Some(status),
+            answered_at: None,
         });
         self.moment += 5;
     }

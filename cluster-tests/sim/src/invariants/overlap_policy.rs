@@ -53,6 +53,10 @@ fn firing_violation(step: &CommittedEntry<'_>, id: FiringId) -> Option<String> {
     if firing.phase == Phase::Blocked {
         return too_many_wait(step, firing);
     }
+    // Runs without contact hold up nothing. `defaults` checks this mode against the faults.
+    if mode == Overlap::AUTO {
+        return None;
+    }
     // The counters of the schedule are usually enough to decide without reading all firings.
     let schedule = step.after.schedule(id.uid)?;
     if schedule.unfinished <= schedule.held + schedule.live_notifications + 1 {
@@ -72,7 +76,7 @@ fn too_many_wait(step: &CommittedEntry<'_>, firing: &Firing) -> Option<String> {
     let policy = &firing.definition.policy;
     let max = match policy.overlap {
         Overlap::QueueOne => 1,
-        Overlap::QueueAll => policy.max_blocked() as usize,
+        Overlap::QueueAll | Overlap::Auto(_) => policy.max_blocked() as usize,
         Overlap::Allow | Overlap::Skip | Overlap::Replace | Overlap::Terminate => return None,
     };
     let uid = firing.id.uid;

@@ -15,7 +15,7 @@ const ZONES: [&str; 6] =
     ["UTC", "Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Asia/Kathmandu", NEW_ZONE];
 /// Paths of the receivers. At most of them, requests succeed in time.
 const RECEIVER_PATHS: [&str; 8] = ["ok", "ok", "ok", "slow", "slow", "flaky", "bad", "gone"];
-const OVERLAPS: [&str; 6] = ["allow", "skip", "queue_one", "queue_all", "replace", "terminate"];
+const OVERLAPS: [&str; 7] = ["auto", "allow", "skip", "queue_one", "queue_all", "replace", "terminate"];
 
 /// Generates a complete definition that is valid at `now`.
 pub fn draw(rng: &mut Rng, now: Timestamp) -> Value {

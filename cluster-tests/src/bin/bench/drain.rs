@@ -74,6 +74,7 @@ async fn fill(api: &Api, each: usize) -> Result<()> {
         Schedule { name: name.clone(), body }.create(api).await?;
         let backfill = json!({
             "schedule": name, "after": timestamp_text(after), "until": timestamp_text(until), "max_in_flight": each,
+            "overlap": "allow",
         });
         let reply = api.post("/v1/backfills", &backfill).await?;
         ensure!(reply.is_success(), "{} {}", reply.status, reply.body);

@@ -45,7 +45,7 @@ pub(in crate::machine) fn time_frozen(
     next: Option<Timestamp>,
 ) {
     let Some(definition) = cx.state.schedule(id.uid).map(|schedule| &schedule.definition) else { return };
-    let CatchUp { mode, window, .. } = definition.catch_up();
+    let CatchUp { mode, window, .. } = definition.catch_up_at(cx.state.format_level());
     let was_wanted = mode != CatchUpMode::None
         && window.is_none_or(|window| freeze_end.since(id.scheduled_at) <= window)
         && definition.target.ping().is_none();

@@ -16,6 +16,7 @@ use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
 use crate::model::follow_up::FollowUp;
 use crate::model::maintenance::{Maintenance, MaintenanceKind};
 use crate::model::reply::Reply;
+use crate::model::retry::{MIN_RETRY_PERIOD, REPORTED_FAILURES};
 use crate::model::schedule::{Schedule, ScheduleState};
 use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::{RerunNumber, ScheduleUid};
@@ -87,6 +88,27 @@ pub(in crate::machine) fn firing_ended(
             }
         }
     }
+}
+
+/// Reports a firing as failed once it [keeps failing](Firing::keeps_failing), unless its schedule has such an alert, or
+/// the next run is about to end its retries.
+pub(in crate::machine) fn attempt_failed(cx: &mut ApplyContext<'_>, before: &Firing) {
+    let uid = before.id.uid;
+    let ends_soon = before.definition.policy.retry.until_next
+        && before.next_scheduled_at.is_some_and(|next| next <= cx.commit.at + MIN_RETRY_PERIOD);
+    if before.counted_attempts() != REPORTED_FAILURES
+        || ends_soon
+        || !cx.state.firing(before.id).is_some_and(|firing| firing.keeps_failing())
+        || cx.state.problems.of(uid).is_some_and(|problem| problem.events.contains(&NoticeKind::Failed))
+    {
+        return;
+    }
+    let Some(notice) = problem::notice_of(cx, uid, NoticeKind::Failed) else { return };
+    let failures = cx.state.schedule(uid).map_or(0, |schedule| schedule.consecutive_failures);
+    let (workers, in_a_row) =
+        (problem::workers(cx, before.worker.as_deref()), Since(failures.saturating_add(1)));
+    let notice = Notice { firing: Some(before.id), workers, in_a_row, ..notice };
+    problem::open(cx, notice, Reason::Retrying, cx.commit.at);
 }
 
 /// Adds a notice for a firing that has printed something, if its schedule asks for that.

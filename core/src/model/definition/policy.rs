@@ -1,12 +1,15 @@
-//! The policies of a schedule, with their defaults, and its dependencies on other schedules.
+//! The policies of a schedule, and its dependencies on other schedules.
+//!
+//! `Default` gives the policies of a ping, which are also what format version 10 assumes. `node/api` chooses the defaults of
+//! other jobs when it reads a definition.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::notify::NotifySettings;
-use super::{Definition, ScheduleName};
-use crate::primitives::format::Since;
+use super::{Definition, MAX_QUEUE, ScheduleName};
+use crate::primitives::format::{Needs, Since};
 use crate::primitives::time::Span;
 use crate::recurrence::cron::CronSpec;
 use crate::recurrence::spec::Spec;
@@ -17,6 +20,9 @@ pub const SEND_WITHIN: Span = Span::from_secs(3_600);
 /// How long a firing can wait for its only worker (`deliver: every_worker`) if the definition has no deadline. The
 /// firing then times out.
 pub const LEASE_WITHIN: Span = Span::from_secs(600);
+
+/// How late a run can be before it counts as missed, unless `cluster.failover_grace` says otherwise.
+pub const FAILOVER_GRACE: Span = Span::from_secs(30);
 
 /// The maximum number of schedules that one schedule runs after.
 pub const MAX_UPSTREAM: usize = 16;
@@ -57,10 +63,10 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Returns how many firings can wait for the active one with [`Overlap::QueueAll`]. More are skipped as `overlap`.
-    /// The default is 1,000.
+    /// Returns how many firings can wait for the active one. More are skipped as `overlap`. The default is 1,000, and the
+    /// highest limit with [`Overlap::Auto`].
     pub fn max_blocked(&self) -> u32 {
-        self.queue_limit.unwrap_or(1_000)
+        self.queue_limit.unwrap_or(if self.overlap == Overlap::AUTO { MAX_QUEUE } else { 1_000 })
     }
 
     /// Returns how many on-time firings can wait for the host of a webhook with [`Overlap::Allow`]. More scheduled
@@ -88,16 +94,21 @@ pub enum Overlap {
     Replace,
     /// The active firing ends as `cancelled` at once, its fencing token becomes invalid, and the new one starts.
     Terminate,
+    /// A scheduled run waits while another one holds the [lock](crate::model::firing::Lock). Other firings start at once,
+    /// unless they have a concurrency key. Nothing is stopped.
+    Auto(Needs<11>),
 }
 
 impl Overlap {
+    pub const AUTO: Self = Self::Auto(Needs);
+
     /// All modes, in the order of the documentation.
-    pub const ALL: [Self; 6] =
-        [Self::Allow, Self::Skip, Self::QueueOne, Self::QueueAll, Self::Replace, Self::Terminate];
+    pub const ALL: [Self; 7] =
+        [Self::AUTO, Self::Allow, Self::Skip, Self::QueueOne, Self::QueueAll, Self::Replace, Self::Terminate];
 
     /// The names of [`Overlap::ALL`].
-    pub const NAMES: [&'static str; 6] = {
-        let mut names = [""; 6];
+    pub const NAMES: [&'static str; 7] = {
+        let mut names = [""; 7];
         let mut index = 0;
         while index < names.len() {
             names[index] = Self::ALL[index].as_str();
@@ -115,6 +126,7 @@ impl Overlap {
             Self::QueueAll => "queue_all",
             Self::Replace => "replace",
             Self::Terminate => "terminate",
+            Self::Auto(_) => "auto",
         }
     }
 }
@@ -154,7 +166,7 @@ pub struct CatchUp {
     pub mode: CatchUpMode,
     /// Older scheduled times are skipped as `too_late`. `None` means no limit.
     pub window: Option<Span>,
-    /// Whether the rule also applies to firings that wait for a worker. Those that it would skip are cancelled.
+    /// Whether the rule also applies to firings that wait to start. Those that it would skip are cancelled.
     pub in_queue: Since<5, bool>,
 }
 
@@ -175,17 +187,20 @@ impl CatchUp {
     /// also calls it `automatic_backfill`.
     pub const UNLIMITED: Self = Self::new(CatchUpMode::All, None);
 
-    /// How late a run may be before `latest` with `in_queue` replaces it. Workers need up to 3 s to leave a silent
-    /// node, and distant nodes as long to elect a leader. It is no usual interval, because the outcome would then
-    /// depend on milliseconds.
-    pub(crate) const REPLACE_AFTER: Span = Span::from_secs(8);
-
     /// Returns a rule that applies only to the decision.
     pub const fn new(mode: CatchUpMode, window: Option<Span>) -> Self {
         Self { mode, window, in_queue: Since(false) }
     }
 
-    /// Returns true if a newer run can replace one that waits for a worker.
+    /// Returns how far in the past a one-off time can be when it is defined. `None` means no limit.
+    ///
+    /// A definition without a window gets an unlimited one with `in_queue`. That is meant for outages, and must not run a
+    /// mistyped year, or the finished jobs of an export.
+    pub fn reach(self) -> Option<Span> {
+        self.window.or(Self::default().window.filter(|_| self.in_queue.0))
+    }
+
+    /// Returns true if a newer run can replace one that waits to start.
     pub fn replaces_waiting(self) -> bool {
         self.in_queue.0 && self.mode == CatchUpMode::Latest
     }
@@ -236,6 +251,10 @@ pub struct RetryPolicy {
     pub until_next: bool,
     /// Whether each wait is its maximum, and not a random part of it.
     pub lacks_jitter: Since<10, bool>,
+    /// Whether the target decides what is safe to repeat, because nobody has asked for retries or for a delivery. A job of a
+    /// worker can then ask for a retry even with `at_most_once`, a webhook that has timed out is sent again only for a timer,
+    /// and a notification is delivered as its own target would be.
+    pub is_auto: Since<11, bool>,
 }
 
 /// Which failed commands are tried again. Webhooks do not use it: there, the response decides.
@@ -275,6 +294,7 @@ impl Default for RetryPolicy {
             factor: 2,
             until_next: false,
             lacks_jitter: Since(false),
+            is_auto: Since(false),
         }
     }
 }

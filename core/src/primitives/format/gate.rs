@@ -45,5 +45,15 @@ gates! {
         /// `until_next` spares the retries of the first seconds, and that of a lost attempt. It also applies to a run that
         /// catches up.
         RetriesBesideNextRun,
+        /// `catch_up.in_queue` also applies to webhooks and backups, and waits for the failover grace of the cluster.
+        OneGrace,
+        /// An unlimited window keeps one-off times, and all times with the mode `all`, through a pause or a freeze.
+        OneOffsOutlastHolds,
+        /// Timers that are being retried leave room for further ones of their schedule.
+        RetriesLeaveRoom,
+        /// After an outage, nodes too get time to renew their leases, and the state says until when.
+        RenewalsAfterOutage,
+        /// Definitions get the safe defaults for the fields that they leave out.
+        SafeDefaults,
     }
 }

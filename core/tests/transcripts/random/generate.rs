@@ -104,7 +104,18 @@ const LINES: &[(u64, &str)] = &[
     (1, "discard <dead-letter><request>"),
     (2, "dismiss <known><request>"),
     (6, "ping <schedule> (start|ok|fail)[ rid=(1|2|3)]<request>"),
+    (
+        2,
+        "put <name> (every=2s|every=5s|at=<soon>) (url=http://one|backup|queue=q|queue=q command at-most-once)[ lane=k] \
+        overlap=auto catch-up=latest window=unlimited in-queue attempts=20 until-next auto-retry<actions>",
+    ),
+    (
+        1,
+        "put a/z every=2s queue=p command at-most-once[ auto-retry]\ntrigger a/z\ntake p\n\n\
+        settle <last-attempt> retry[ not-before=<later>]",
+    ),
     // Attempts
+    (5, "contact (<attempt>|<attempt>|<old-attempt>) (lost|lost|regained)"),
     (2, "begin (<next-attempt>|<old-attempt>)[ lease=1s]"),
     (2, "settle <old-attempt> <result>[ output=text]"),
     (2, "extend (<attempt>|<old-attempt>) ttl=(5s|30s)<progress>"),
@@ -207,7 +218,7 @@ const PARTS: &[(&str, &str)] = &[
     ("subject", "(<known>|<known>|late:<known>|worker:(w|v))"),
     ("owned", "(a|a|b|c).(x|y|z)"),
     ("queue", "(q|q|q|p|r)"),
-    ("overlap", "(allow|skip|queue_one|queue_all|replace|terminate)"),
+    ("overlap", "(auto|auto|allow|skip|queue_one|queue_all|replace|terminate)"),
     ("overrides", "[ overlap=<overlap>][ payload=1]"),
     ("condition", "[ (if-absent|if-match=<tag>)]"),
     ("request", "[ key=<key>[ keep=30s][ by=bob]][ origin=host/1]"),
@@ -248,7 +259,7 @@ const PARTS: &[(&str, &str)] = &[
     (
         "policy",
         "[ overlap=<overlap>][ lane=(k|l)][ queue-limit=(1|2)][ catch-up=(all|latest|none)][ window=(unlimited|8s)]\
-        [ in-queue][ at-most-once][ attempts=(1|2)][ until-next][ pause-after=(1|2)][ deadline=(2s|10s|unlimited)]\
+        [ in-queue][ at-most-once][ attempts=(1|2)][ until-next][ auto-retry][ pause-after=(1|2)][ deadline=(2s|10s|unlimited)]\
         [ expect=(3s|30s)][ takes=1s][ delete-when-done][ paused=yes][ label=app][ notify=(failed|late,skipped|failed,output)[ notify-secret=s][ inherit]]",
     ),
     (

@@ -24,6 +24,7 @@ use strum::VariantNames;
 use super::alerts::Alerts;
 use super::attempt_input::AttemptInput;
 use super::latest::Latest;
+use super::locks::Locks;
 use super::placement::Placements;
 use super::queue_limits::QueueLimits;
 use super::recovery::Recovery;
@@ -53,6 +54,7 @@ pub struct Audit {
     follow_up_targets: FollowUpTargets,
     attempt_input: AttemptInput,
     latest: Latest,
+    locks: Locks,
     placements: Placements,
     sessions: Sessions,
     queue_limits: QueueLimits,
@@ -140,6 +142,7 @@ impl Audit {
         self.follow_up_targets.check(entry);
         self.attempt_input.check(entry);
         self.latest.check(entry);
+        self.locks.check(entry);
         self.placements.check(entry);
         self.sessions.check(entry);
         self.queue_limits.check(entry);

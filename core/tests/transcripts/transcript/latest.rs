@@ -1,4 +1,5 @@
-//! The promise of `latest` with `in_queue`: runs are replaced if and only if the schedule is more than 8 seconds behind.
+//! The promise of `latest` with `in_queue`: runs are replaced if and only if the schedule is further behind than the
+//! failover grace.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +9,8 @@ use campanile_core::model::firing::{Firing, FiringId, FiringKind, Phase};
 use campanile_core::primitives::time::Span;
 
 use super::audit::Entry;
-
-const FAILOVER: Span = Span::from_secs(8);
+use campanile_core::model::firing::Lock;
+use campanile_core::recurrence::spec::Spec;
 
 #[derive(Default, Clone)]
 pub struct Latest {
@@ -19,12 +20,13 @@ pub struct Latest {
 
 impl Latest {
     pub fn check(&mut self, entry: &Entry<'_>) {
+        let grace = entry.after.failover_grace();
         for row in entry.rows {
             match &row.event {
                 Event::Fired { firing, kind, .. } => {
                     self.unserved.insert(*firing);
                     if *kind == FiringKind::Scheduled {
-                        leaves_no_backlog(entry, *firing);
+                        leaves_no_backlog(entry, *firing, grace);
                     }
                 }
                 Event::AttemptStarted { firing, .. } => self.unserved.retain(|id| {
@@ -33,7 +35,7 @@ impl Latest {
                 Event::Cancelled { firing, by } if &**by == BY_CATCH_UP => {
                     let window =
                         entry.before.firing(*firing).and_then(|it| it.definition.policy.catch_up.window);
-                    let limit = window.unwrap_or(FAILOVER).min(FAILOVER);
+                    let limit = window.unwrap_or(grace).min(grace);
                     let mut own = self.unserved.iter().filter(|id| id.uid == firing.uid).chain([firing]);
                     let is_behind = own.any(|id| row.at.since(id.scheduled_at) >= limit);
                     assert!(is_behind, "a failover could have replaced {firing:?}");
@@ -44,20 +46,22 @@ impl Latest {
     }
 }
 
-fn leaves_no_backlog(entry: &Entry<'_>, new: FiringId) {
+fn leaves_no_backlog(entry: &Entry<'_>, new: FiringId, grace: Span) {
     let keeps_latest = |firing: &Firing| {
         let rule = firing.definition.policy.catch_up;
         let is_in_queue = firing.definition.target.queue().is_some() || firing.is_queued_webhook.0;
-        rule.mode == CatchUpMode::Latest && rule.in_queue.0 && is_in_queue
+        let is_one_off = firing.definition.specs.iter().all(|spec| matches!(spec, Spec::At(_)));
+        rule.mode == CatchUpMode::Latest && rule.in_queue.0 && is_in_queue && !is_one_off
     };
     if !entry.after.firing(new).is_some_and(|firing| keeps_latest(firing)) {
         return;
     }
     for old in entry.before.live_firings().filter(|it| it.id.uid == new.uid && keeps_latest(it)) {
         let has_waited = old.kind == FiringKind::Scheduled
-            && old.phase == Phase::Ready
+            && (old.phase == Phase::Ready
+                || old.phase == Phase::Blocked && old.lock.0 != Lock::Ignored && old.attempt.0 == 0)
             && !old.is_on_hold.0
-            && entry.after.clock().since(old.decided.at) > FAILOVER;
+            && entry.after.clock().since(old.decided.at) > grace;
         assert!(
             !has_waited || entry.after.firing(old.id).is_none(),
             "{:?} still waits beside {new:?}",

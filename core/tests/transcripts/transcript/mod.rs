@@ -7,6 +7,7 @@ mod drain;
 pub mod health;
 mod incidents;
 mod latest;
+mod locks;
 mod notices;
 mod orders;
 mod past_times;

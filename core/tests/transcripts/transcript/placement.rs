@@ -153,8 +153,12 @@ impl Placements {
         match outcome {
             AfterAttempt::Retry { at } => {
                 assert!(is_refusal || *counted < policy.retry.max_attempts, "a firing has too many attempts");
-                let may_repeat =
-                    policy.delivery == Delivery::AtLeastOnce || result == Some(AttemptResult::NotSent);
+                // "Exit code 75 still asks for a retry", unless the user has chosen `at_most_once`.
+                let has_asked = policy.retry.is_auto.0
+                    && matches!(result, Some(AttemptResult::Retry { not_before: Some(_) }));
+                let may_repeat = policy.delivery == Delivery::AtLeastOnce
+                    || result == Some(AttemptResult::NotSent)
+                    || has_asked;
                 assert!(may_repeat, "at most once work is retried");
                 // With a time limit, the wait is shorter.
                 let has_limit = matches!(policy.deadline, Deadline::After(_)) || policy.retry.until_next;

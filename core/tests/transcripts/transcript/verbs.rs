@@ -7,7 +7,7 @@ use campanile_core::machine::command::RecordIdentities;
 use campanile_core::machine::command::WaitingFirings;
 use campanile_core::machine::command::{
     AdmitNode, BeginAttempt, IdempotencyKey, LeaseOps, Operation, Precondition, RequestMeta, RequestOrigin,
-    SettleAttempt, Tick, TruncateLedger, WriteCheckpoint,
+    SettleAttempt, Tick, TruncateLedger, UpdateContact, WriteCheckpoint,
 };
 use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::model::definition::{
@@ -53,6 +53,12 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
             let [id, node] = [1, 2].map(|index| words.word(index).parse().expect("a number"));
             let disks = [(NodeId(node), RandomId(id))].into();
             Some(Operation::RecordIdentities(RecordIdentities { cluster: RandomId(id), disks, needs: Needs }))
+        }
+        // `contact NAME scheduled_at=… [attempt=…] lost|regained`
+        "contact" => {
+            let attempts = vec![(firing(runner, words), attempt(words))];
+            let (lost, regained) = if words.flag("lost") { (attempts, vec![]) } else { (vec![], attempts) };
+            Some(Operation::UpdateContact(UpdateContact { lost, regained, needs: Needs }))
         }
         "idle-tick" => Some(Operation::Tick(Tick::default())),
         "put" => {
@@ -231,6 +237,7 @@ fn policy(words: &Words) -> Policy {
             max_attempts: words.number("attempts").unwrap_or(5) as u32,
             until_next: words.flag("until-next"),
             lacks_jitter: Since(words.flag("no-retry-jitter")),
+            is_auto: Since(words.flag("auto-retry")),
             ..RetryPolicy::default()
         },
         pause_after_failures: words.number("pause-after").map(|n| n as u32),
@@ -247,9 +254,7 @@ fn policy(words: &Words) -> Policy {
 }
 
 pub fn overlap(text: &str) -> Overlap {
-    use Overlap::{Allow, QueueAll, QueueOne, Replace, Skip, Terminate};
-    let modes = [Allow, Skip, QueueOne, QueueAll, Replace, Terminate];
-    modes
+    Overlap::ALL
         .into_iter()
         .find(|mode| mode.as_str() == text)
         .unwrap_or_else(|| panic!("unknown overlap policy {text}"))

@@ -1,6 +1,4 @@
-//! The rules for scheduling and delivery as JSON.
-//!
-//! All defaults come from `campanile_core`.
+//! The rules for scheduling and delivery as JSON. [`super::defaults`] has the values of fields that are left out.
 
 use campanile_core::model::definition::{
     AfterCompletion, CatchUp, CatchUpMode, Deadline, Delivery, Jitter, Overlap, RetryOn, RetryPolicy,
@@ -19,45 +17,52 @@ use crate::wire::time::DurationText;
 /// What happens to scheduled times that were missed for longer than the failover grace (30 seconds by default).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CatchUpFields {
-    /// `all` runs each missed time in order, `latest` runs only the newest one, `none` skips all.
-    #[schema(default = "all", pattern = "^(all|latest|none)$")]
+    /// `all` runs each missed time in order, `latest` runs only the newest one, `none` skips all. The default is
+    /// `latest`, or `all` if there is a `window`.
+    #[schema(default = "latest", pattern = "^(all|latest|none)$")]
     pub mode: String,
     /// How late a missed time can still run: a duration or `unlimited`. Older times are skipped as `too_late`.
     #[schema(
-        default = "1m",
+        default = "unlimited",
         min_length = 2,
         pattern = "^(unlimited|([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,9}ms)?)$"
     )]
     pub window: String,
-    /// Applies the rule also to firings that wait in a queue. They are cancelled when they are older than the window,
-    /// or than a minute with `none`. With `latest`, a newer firing replaces them after 8 seconds.
+    /// Applies the rule also to runs that wait for a worker, a node or the previous run. They are cancelled when they are older
+    /// than the window, or than the failover grace with `none`. With `latest`, a newer run replaces them after that grace. The
+    /// default is `true`, unless there is a `window`, `max_firings` or `overlap: queue_all`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[schema(default = false)]
     pub in_queue: bool,
 }
 
 /// The rules for retrying failed attempts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RetryFields {
-    /// The maximum number of attempts, including the first one.
-    #[schema(default = 5, minimum = 1, maximum = 1000)]
+    /// The maximum number of attempts, including the first one. With a fixed delay, the default is 5.
+    #[schema(default = 20, minimum = 1, maximum = 1000)]
     pub max_attempts: u32,
     /// The maximum delay before the second attempt, `1s` by default. Each delay is random, between zero and its maximum.
     #[schema(nullable = false)]
     pub initial: Option<DurationText>,
-    /// The upper limit for all delays. The default is `1m`, or `initial` if that is longer.
+    /// The upper limit for all delays. The default is `10m` (`1m` with a fixed delay), or `initial` if that is longer.
     #[schema(nullable = false)]
     pub max: Option<DurationText>,
     /// The factor by which the maximum delay grows with each attempt.
     #[schema(required, nullable = false, default = 2, minimum = 1, maximum = 100)]
     pub factor: Option<u32>,
-    /// Ends the firing if the next attempt would not start before the next scheduled time.
-    #[schema(default = false)]
-    pub until_next: bool,
+    /// Ends the firing if the next attempt would not start before the next scheduled time, but not within the first 15
+    /// seconds of delays. The default is `true`, unless each run is wanted: with the catch-up mode `all`, `overlap: queue_all` or a
+    /// fixed delay.
+    #[schema(required, nullable = false)]
+    pub until_next: Option<bool>,
     /// `false` makes each delay its maximum. With `factor: 1`, all delays are then `initial`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, default = true)]
     pub jitter: Option<bool>,
+    /// The target decides what is safe to repeat: a command that runs at most once is retried after exit code 75, and a webhook
+    /// that has timed out is sent again only for a timer. The default is `true` unless `delivery`, `retry` or `retry_on` is set.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto: bool,
 }
 
 /// Which failed commands are tried again.
@@ -155,7 +160,8 @@ impl From<&RetryPolicy> for RetryFields {
             initial: Some(DurationText(retry.initial)),
             max: Some(DurationText(retry.max)),
             factor: Some(retry.factor),
-            until_next: retry.until_next,
+            until_next: Some(retry.until_next),
+            auto: retry.is_auto.0,
             jitter: retry.lacks_jitter.0.then_some(false),
         }
     }
@@ -181,27 +187,17 @@ impl FromJson for Jitter {
     }
 }
 
-impl FromJson for CatchUp {
-    fn from_json(json: Json<'_>) -> Option<Self> {
-        catch_up_or(json, Self::default())
-    }
-}
-
-/// Reads a catch-up rule. The fields that it leaves out come from `defaults`.
+/// Reads a catch-up rule. The fields that it leaves out come from `defaults`, unless it has a window: that alone means each
+/// time inside it, and only when they are decided.
 fn catch_up_or(json: Json<'_>, defaults: CatchUp) -> Option<CatchUp> {
     json.object(|fields| {
+        let defaults = if fields.get("window").is_some() { CatchUp::default() } else { defaults };
         Some(CatchUp {
             mode: fields.enum_value("mode", &MODES).unwrap_or(defaults.mode),
             window: fields.read_with("window", span_or_unlimited).unwrap_or(defaults.window),
             in_queue: Since(fields.read("in_queue").unwrap_or(defaults.in_queue.0)),
         })
     })
-}
-
-impl FromJson for RetryPolicy {
-    fn from_json(json: Json<'_>) -> Option<Self> {
-        retry_or(json, Self::default())
-    }
 }
 
 /// Reads a retry policy. The fields that it leaves out come from `defaults`.
@@ -216,12 +212,13 @@ pub(crate) fn retry_or(json: Json<'_>, defaults: RetryPolicy) -> Option<RetryPol
             factor: fields.read("factor").unwrap_or(defaults.factor),
             until_next: fields.read("until_next").unwrap_or(defaults.until_next),
             lacks_jitter: Since(fields.read("jitter") == Some(false)),
+            is_auto: Since(fields.read("auto").unwrap_or(defaults.is_auto.0)),
         })
     })
 }
 
-/// Reads the field `retry_on`. Its default depends on the field `retry`.
-pub(crate) fn read_retry_on(fields: &mut ObjectReader<'_>, has_no_worker: bool) -> RetryOn {
+/// Reads the field `retry_on`. Its default depends on whether the definition `has_retry`.
+pub(crate) fn read_retry_on(fields: &mut ObjectReader<'_>, has_workers: bool, has_retry: bool) -> RetryOn {
     const HINT: &str = "\"any\", or a list of exit codes such as [1, 75]";
     let given = fields.read_with("retry_on", |json| match json.value() {
         Value::String(word) if word == "any" => Some(RetryOn::Any),
@@ -242,9 +239,9 @@ pub(crate) fn read_retry_on(fields: &mut ObjectReader<'_>, has_no_worker: bool) 
     });
     match given {
         // A patch can replace a command by a webhook, and leave this field.
-        _ if has_no_worker => RetryOn::default(),
+        _ if !has_workers => RetryOn::default(),
         Some(retry_on) => retry_on,
-        None if fields.get("retry").is_some() => RetryOn::Any,
+        None if has_retry => RetryOn::Any,
         None => RetryOn::default(),
     }
 }
@@ -256,15 +253,14 @@ pub(crate) fn read_catch_up(fields: &mut ObjectReader<'_>, defaults: CatchUp) ->
         return given.unwrap_or(defaults);
     }
     // This field exists for users of the scheduler that Campanile replaces.
-    let all = CatchUp::new(CatchUpMode::All, None);
-    if given.is_some_and(|given| given != all) {
+    if given.is_some_and(|given| (given.mode, given.window) != (CatchUpMode::All, None)) {
         fields.add_error(
             "automatic_backfill",
             "means {\"mode\": \"all\", \"window\": \"unlimited\"}, but catch_up has other values",
             "keep one of the two",
         );
     }
-    all
+    CatchUp::UNLIMITED
 }
 
 /// Reads a duration or `unlimited`. Returns `Some(None)` for `unlimited`.

@@ -21,6 +21,7 @@ use super::schedule::Warning;
 use crate::wire::object_reader::{Json, ObjectReader, ValidationErrors};
 use crate::wire::payload::{JsonBody, compact, count_values, too_large};
 use crate::wire::problem::{Code, Problem};
+use campanile_core::primitives::format::FormatVersion;
 
 /// The namespace of a name that has none.
 const DEFAULT_NAMESPACE: &str = "default";
@@ -151,10 +152,11 @@ pub enum PartialApply {
 ///
 /// # Errors
 /// `unknown_field` or `invalid_schedule` with the errors of all schedules. `payload_too_large` if the set has too many.
-pub fn read_apply(bytes: &[u8]) -> Result<ApplyParams, Problem> {
+pub fn read_apply(bytes: &[u8], format: FormatVersion) -> Result<ApplyParams, Problem> {
     let (body, items) = split(bytes)?;
     let errors = ValidationErrors::default();
-    let params = Json::new(&body, "", &errors).object(|fields| Some(read_fields(fields, &items, &errors)));
+    let params =
+        Json::new(&body, "", &errors).object(|fields| Some(read_fields(fields, &items, &errors, format)));
     errors.finish(params)
 }
 
@@ -202,7 +204,12 @@ fn parse_part(part: &RawValue) -> Result<JsonBody, Problem> {
     }
 }
 
-fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &ValidationErrors) -> ApplyParams {
+fn read_fields(
+    fields: &mut ObjectReader<'_>,
+    items: &[&RawValue],
+    errors: &ValidationErrors,
+    format: FormatVersion,
+) -> ApplyParams {
     let dry_run = fields.read("dry_run").unwrap_or(false);
     let prune = fields.read_with("prune_label", read_label);
     if fields.get("schedules").is_none() {
@@ -229,7 +236,7 @@ fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &Vali
         if !names.insert(name.clone()) {
             json.add_error_inside("/name", format!("{name} is in the set twice"), "keep one of them");
         }
-        if let Some(definition) = parse_definition::read_definition(json, &name, &["formerly"]) {
+        if let Some(definition) = parse_definition::read_definition(json, &name, &["formerly"], format) {
             require_prune_label(&definition, prune.as_ref(), json);
             for former in read_former_names(json, &name) {
                 if formerly.insert(former.clone(), name.clone()).is_some() {
@@ -331,7 +338,7 @@ mod tests {
             ),
             schedule_json(r#""namespace": "b", "name": "c", "labels": {"app": "x=y"}, "payload": null"#),
         );
-        let params = read_apply(text.as_bytes()).unwrap();
+        let params = read_apply(text.as_bytes(), FormatVersion::NEWEST).unwrap();
         let names: Vec<String> = params.schedules.iter().map(|(name, _)| name.to_string()).collect();
         assert_eq!(names, ["default/a", "b/c"]);
         assert_eq!(&*params.schedules[0].1.payload, r#"{"n":12345678901234567890123}"#);
@@ -341,15 +348,18 @@ mod tests {
     #[test]
     fn a_set_has_at_most_100_000_schedules() {
         let list = |count: usize| format!(r#"{{"schedules": [{}0]}}"#, "0,".repeat(count - 1));
-        let problem = read_apply(list(MAX_SET + 1).as_bytes()).unwrap_err();
+        let problem = read_apply(list(MAX_SET + 1).as_bytes(), FormatVersion::NEWEST).unwrap_err();
         assert_eq!(
             (problem.code, problem.detail.as_str()),
             (Code::PayloadTooLarge, "100001 schedules are too many for one apply: at most 100000")
         );
-        assert_eq!(read_apply(list(MAX_SET).as_bytes()).unwrap_err().code, Code::InvalidSchedule);
+        assert_eq!(
+            read_apply(list(MAX_SET).as_bytes(), FormatVersion::NEWEST).unwrap_err().code,
+            Code::InvalidSchedule
+        );
         let wrong = [("[]", Code::InvalidSchedule), ("{", Code::BadRequest), ("", Code::InvalidSchedule)];
         for (text, code) in wrong {
-            assert_eq!(read_apply(text.as_bytes()).unwrap_err().code, code, "{text}");
+            assert_eq!(read_apply(text.as_bytes(), FormatVersion::NEWEST).unwrap_err().code, code, "{text}");
         }
     }
 
@@ -362,7 +372,7 @@ mod tests {
             schedule_json(r#""name": "a b""#),
             schedule_json(r#""name": "a", "labels": {}"#),
         );
-        let problem = read_apply(text.as_bytes()).unwrap_err();
+        let problem = read_apply(text.as_bytes(), FormatVersion::NEWEST).unwrap_err();
         let pointers: Vec<&str> = problem.errors.iter().map(|error| error.pointer.as_str()).collect();
         assert_eq!(
             pointers,
@@ -379,7 +389,11 @@ mod tests {
         );
         for label in ["5", "\"app\"", "\"=x\"", "{}", r#"{"a": 1}"#, r#"{"a": "1", "b": "2"}"#] {
             let text = format!(r#"{{"schedules": [], "prune_label": {label}}}"#);
-            assert_eq!(read_apply(text.as_bytes()).unwrap_err().errors[0].pointer, "/prune_label", "{label}");
+            assert_eq!(
+                read_apply(text.as_bytes(), FormatVersion::NEWEST).unwrap_err().errors[0].pointer,
+                "/prune_label",
+                "{label}"
+            );
         }
     }
 }

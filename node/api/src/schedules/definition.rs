@@ -8,19 +8,19 @@ use std::sync::Arc;
 use campanile_core::model::definition::{
     Deadline, Definition as CoreDefinition, Policy, ScheduleName, Target as CoreTarget,
 };
-use campanile_core::primitives::format::Since;
+use campanile_core::primitives::format::{FormatVersion, Since};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::notify::Notify;
 use super::parse_definition::{read_concurrency_key, read_metadata};
 use crate::rules::after::read_after;
+use crate::rules::defaults::{read_policy, set_timeout};
 use crate::rules::exclusion::{Exclusion, if_excluded_name, read_window};
 use crate::rules::policy::{
-    COMPLETIONS, CatchUpFields, DELIVERIES, RetryFields, RetryOnCodes, completion_name, deadline_text,
-    delivery_name, jitter_text, read_catch_up, read_retry_on, retry_or, span_or_unlimited,
+    COMPLETIONS, CatchUpFields, RetryFields, RetryOnCodes, completion_name, deadline_text, delivery_name,
+    jitter_text, span_or_unlimited,
 };
-use crate::rules::preset::read_defaults;
 use crate::rules::spec::{Spec, read_specs};
 use crate::targets::action::{Action, read_action};
 use crate::targets::target::{KeyedTarget, TARGET_HINT, Target};
@@ -91,16 +91,17 @@ pub struct ScheduleDefinition {
     /// Any JSON, at most 64 KiB. It is sent with each firing.
     #[serde(default)]
     pub payload: Payload,
-    /// `cron` gives `delivery`, `catch_up` and `retry` the values of an imported crontab line, unless the definition sets
-    /// them. It is expanded when the schedule is written, so responses show those fields instead.
+    /// `cron` gives a function the policies of a command, so that it starts at most once. It is expanded when the schedule is
+    /// written, so responses show `delivery` instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(pattern = "^cron$")]
     pub preset: Option<String>,
-    /// The concurrency policy: what happens at a scheduled time while an earlier firing is still active. It is `allow`,
-    /// `skip`, `queue_one`, `queue_all`, `replace` or `terminate`.
-    #[schema(default = "allow", pattern = "^(allow|skip|queue_one|queue_all|replace|terminate)$")]
+    /// The concurrency policy: what happens at a scheduled time while an earlier firing is still active. It is `auto` (the run
+    /// waits, while timers and triggers do not), `allow`, `skip`, `queue_one`, `queue_all`, `replace` or `terminate`. Pings and
+    /// `deliver: every_worker` have the default `allow`.
+    #[schema(default = "auto", pattern = "^(auto|allow|skip|queue_one|queue_all|replace|terminate)$")]
     pub overlap: Option<String>,
-    /// The maximum number of waiting firings. With overlap `queue_all` the default is 1,000, and further times are
+    /// The maximum number of waiting firings. The default is 10,000 with overlap `auto` and 1,000 with `queue_all`, and further times are
     /// skipped as `overlap`. With `allow` and a webhook the default is 100, and further times are skipped as `backlog`.
     #[schema(minimum = 1, maximum = 10000)]
     pub queue_limit: Option<u32>,
@@ -110,8 +111,9 @@ pub struct ScheduleDefinition {
     /// What happens to scheduled times that were missed.
     #[schema(nullable = false)]
     pub catch_up: Option<CatchUpFields>,
-    /// The delivery guarantee for the receiver: `at_least_once` or `at_most_once`.
-    #[schema(default = "at_least_once", pattern = "^(at_least_once|at_most_once)$")]
+    /// The delivery guarantee for the receiver: `at_least_once` or `at_most_once`. The default is `at_most_once` for a
+    /// command that has no `retry` and no `retry_on`, and otherwise `at_least_once`.
+    #[schema(pattern = "^(at_least_once|at_most_once)$")]
     pub delivery: Option<String>,
     /// The time after which an unfinished firing ends as `timed_out`, counted from its decision. No attempt starts
     /// later, and no lease lasts longer. `unlimited` disables it. By default, a webhook times out if no attempt could
@@ -147,14 +149,17 @@ pub struct ScheduleDefinition {
 }
 
 /// Reads the fields of the definition. `schedule` is its name.
-pub(super) fn read_fields(fields: &mut ObjectReader<'_>, schedule: &ScheduleName) -> Option<CoreDefinition> {
+pub(super) fn read_fields(
+    fields: &mut ObjectReader<'_>,
+    schedule: &ScheduleName,
+    format: FormatVersion,
+) -> Option<CoreDefinition> {
     let is_dependent = fields.get("specs").is_none() && fields.get("after").is_some();
     let specs = if is_dependent { Some(Vec::new()) } else { read_specs(fields) };
-    let target: Option<KeyedTarget> = fields.required("target", "a schedule needs a target", TARGET_HINT);
+    let mut target: Option<KeyedTarget> = fields.required("target", "a schedule needs a target", TARGET_HINT);
+    let times = specs.as_deref().unwrap_or_default();
+    target.iter_mut().for_each(|it| set_timeout(fields, times, &mut it.target, format));
     let key = target.as_ref().and_then(|target| target.concurrency_key.as_deref());
-    let has_no_worker = target.as_ref().is_some_and(|target| target.target.queue().is_none());
-    let defaults =
-        read_defaults(fields, specs.as_deref().unwrap_or_default(), target.as_ref().map(|it| &it.target));
     Some(CoreDefinition {
         about: Arc::new(read_metadata(fields)),
         paused: fields.read("paused").unwrap_or(false),
@@ -165,26 +170,20 @@ pub(super) fn read_fields(fields: &mut ObjectReader<'_>, schedule: &ScheduleName
         payload: fields.payload().into(),
         concurrency_key: read_concurrency_key(fields, key),
         policy: Arc::new(Policy {
-            after_completion: fields
-                .enum_value("after_completion", &COMPLETIONS)
-                .unwrap_or(defaults.after_completion),
-            jitter: fields.read("jitter").unwrap_or(defaults.jitter),
-            overlap: fields.read("overlap").unwrap_or(defaults.overlap),
+            after_completion: fields.enum_value("after_completion", &COMPLETIONS).unwrap_or_default(),
+            jitter: fields.read("jitter").unwrap_or_default(),
             queue_limit: fields.read("queue_limit"),
-            catch_up: read_catch_up(fields, defaults.catch_up),
-            delivery: fields.enum_value("delivery", &DELIVERIES).unwrap_or(defaults.delivery),
             deadline: match fields.read_with("deadline", span_or_unlimited) {
                 None => Deadline::Unset,
                 Some(None) => Deadline::Unlimited,
                 Some(Some(after)) => Deadline::After(after),
             },
-            retry_on: read_retry_on(fields, has_no_worker),
-            retry: fields.read_with("retry", |json| retry_or(json, defaults.retry)).unwrap_or(defaults.retry),
             pause_after_failures: fields.read("pause_after_failures"),
             notify: fields.read("notify").map(Arc::new),
             expect_success_within: fields.read("expect_success_within"),
             expect_duration: Since(fields.read("expect_duration")),
             after: Since(read_after(fields, schedule)),
+            ..read_policy(fields, times, target.as_ref().map(|it| &it.target), format)
         }),
         on_failure: fields.read_with("on_failure", |json| read_action(json, schedule)).map(Box::new),
         on_success: fields.read_with("on_success", |json| read_action(json, schedule)).map(Box::new),

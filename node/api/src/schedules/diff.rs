@@ -1,5 +1,7 @@
 //! The changes that a write would make: fields and scheduled times.
 
+use std::sync::Arc;
+
 use campanile_core::model::definition::Definition as CoreDefinition;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -8,6 +10,7 @@ use utoipa::ToSchema;
 use super::definition::ScheduleDefinition;
 use super::preview::UpcomingRun;
 use super::schedule::Warning;
+use crate::rules::defaults::default_policy;
 use crate::wire::object_reader::escape;
 use crate::wire::payload::Payload;
 use crate::wire::time::Rfc3339;
@@ -89,7 +92,9 @@ pub fn fields(old: Option<&CoreDefinition>, new: &CoreDefinition) -> Vec<FieldCh
 
 /// Returns the fields that differ from their defaults.
 fn non_default_fields(new: &CoreDefinition) -> Vec<FieldChange> {
-    let usual = to_json_map(&CoreDefinition::new(Vec::new(), new.target.clone()));
+    let policy = Arc::new(default_policy(&new.specs, &new.target));
+    let usual =
+        to_json_map(&CoreDefinition { policy, ..CoreDefinition::new(Vec::new(), new.target.clone()) });
     let changed = |name: &str, value: &Value| name == "target" || usual.get(name) != Some(value);
     let fields = to_json_map(new);
     let kept = fields.iter().filter(|(name, value)| changed(name, value));
@@ -151,6 +156,7 @@ mod tests {
         parse_definition::read(
             &JsonBody::parse(text.as_bytes()).unwrap(),
             &ScheduleName::new("a", "b").unwrap(),
+            campanile_core::primitives::format::FormatVersion::NEWEST,
         )
         .unwrap()
     }
@@ -174,7 +180,7 @@ mod tests {
                 ["/labels/a", "1", null],
                 ["/payload/x/1", 2, 3],
                 ["/payload/x/2", null, 4],
-                ["/overlap", "allow", "skip"],
+                ["/overlap", "auto", "skip"],
             ])
         );
         assert_eq!(changes(&new, &new), json!([]));
@@ -192,7 +198,7 @@ mod tests {
     #[test]
     fn a_new_schedule_reports_only_fields_that_differ_from_the_default() {
         let pointers: Vec<String> =
-            fields(None, &definition(r#", "overlap": "skip", "catch_up": {"window": "1m"}"#))
+            fields(None, &definition(r#", "overlap": "skip", "catch_up": {"mode": "latest"}"#))
                 .into_iter()
                 .map(|change| change.pointer)
                 .collect();

@@ -13,6 +13,7 @@ use crate::wire::label::check_label;
 use crate::wire::object_reader::{FromJson, Json};
 use crate::wire::suggest::check_printable;
 use crate::wire::time::Rfc3339;
+use campanile_core::model::maintenance::MaintenanceKind;
 
 /// The maximum length of a note, in characters.
 const MAX_NOTE: usize = 1024;
@@ -38,9 +39,11 @@ pub struct MaintenanceRequest {
     pub from: Option<Rfc3339>,
     /// The end, exclusive. At most 366 days after the start.
     pub until: Rfc3339,
-    /// If true, a freeze skips no time. It ends like an outage: the `catch_up` of each schedule decides what runs.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub catch_up: bool,
+    /// If true, a freeze skips no time. It ends like an outage: the `catch_up` of each schedule decides what runs. Without this
+    /// field and `run_once`, a freeze has both.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub catch_up: Option<bool>,
     /// If true, each schedule that a freeze has held runs at least once at its end, whatever its catch-up window. Only the
     /// mode `none` does not. It implies `catch_up`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -85,7 +88,7 @@ impl From<&CoreMaintenance> for MaintenanceRequest {
             note: window.note.to_string(),
             from: Some(Rfc3339(window.from)),
             until: Rfc3339(window.until),
-            catch_up: window.catch_up.0,
+            catch_up: Some(window.catch_up.0).filter(|_| window.kind == MaintenanceKind::Freeze),
             run_once: window.run_once.0,
         }
     }
@@ -107,7 +110,8 @@ impl MaintenanceRequest {
     #[must_use]
     pub fn deferral(&self) -> Option<Deferral> {
         let from = self.from.map_or(Timestamp::EPOCH, |from| from.0);
-        self.catch_up.then_some(Deferral { from, until: self.until.0, run_once: self.run_once })
+        let run_once = self.run_once || self.catch_up.is_none();
+        self.catch_up.unwrap_or(true).then_some(Deferral { from, until: self.until.0, run_once })
     }
 }
 
@@ -142,11 +146,11 @@ impl FromJson for MaintenanceRequest {
             if let Err(why) = check_printable(&note, MAX_NOTE, false) {
                 fields.add_error("note", why, "shorten it to one line");
             }
-            let (catch_up, run_once) = (fields.read("catch_up"), fields.read("run_once").unwrap_or(false));
-            if run_once && catch_up == Some(false) {
+            let (catch_up, run_once) = (fields.read("catch_up"), fields.read("run_once"));
+            if run_once == Some(true) && catch_up == Some(false) {
                 fields.add_error("run_once", "needs a freeze that catches up", "leave out catch_up");
             }
-            let catch_up = catch_up.unwrap_or(run_once);
+            let (catch_up, run_once) = (catch_up.or(run_once), run_once.unwrap_or(false));
             let until =
                 fields.required("until", "is missing", "the end, such as \"2027-01-09T06:00:00Z\"")?;
             Some(Self { namespace, schedule, labels, note, from, until, catch_up, run_once })

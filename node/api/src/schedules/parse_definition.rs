@@ -16,6 +16,7 @@ use crate::wire::payload::JsonBody;
 use crate::wire::problem::Problem;
 use crate::wire::suggest::check_printable;
 use crate::wire::time::Rfc3339;
+use campanile_core::primitives::format::FormatVersion;
 
 /// The maximum length of a display name, in characters.
 const MAX_DISPLAY_NAME: usize = 200;
@@ -25,13 +26,13 @@ const MAX_DESCRIPTION: usize = 4 * 1024;
 /// Read-only fields of responses.
 const READ_ONLY: [&str; 6] = ["uid", "revision", "created_at", "updated_at", "updated_by", "status"];
 
-/// Reads the definition of the schedule `name`.
+/// Reads the definition of the schedule `name`, for a cluster that writes this `format`.
 ///
 /// # Errors
 /// `unknown_field` or `invalid_schedule`, with every error.
-pub fn read(body: &JsonBody, name: &ScheduleName) -> Result<Definition, Problem> {
+pub fn read(body: &JsonBody, name: &ScheduleName, format: FormatVersion) -> Result<Definition, Problem> {
     let errors = ValidationErrors::default();
-    let definition = read_definition(Json::new(body, "", &errors), name, &[]);
+    let definition = read_definition(Json::new(body, "", &errors), name, &[], format);
     errors.finish(definition)
 }
 
@@ -40,6 +41,7 @@ pub(super) fn read_definition(
     json: Json<'_>,
     name: &ScheduleName,
     others: &[&'static str],
+    format: FormatVersion,
 ) -> Option<Definition> {
     let mut has_key_beside = false;
     let definition = json.object(|fields| {
@@ -48,7 +50,7 @@ pub(super) fn read_definition(
         fields.ignore(others);
         check_name(fields, name);
         check_status(fields);
-        read_fields(fields, name)
+        read_fields(fields, name, format)
     })?;
     for error in definition.check().err().into_iter().flatten() {
         let is_key = error.pointer == "/concurrency_key" && matches!(definition.target, Target::Queue(_));
@@ -132,7 +134,10 @@ pub fn reject_past_times(
 ) -> Result<(), Problem> {
     let errors = ValidationErrors::default();
     let (why, hint) = match definition.specs.len() {
-        1 => ("outside of the catch-up window", "use a time in the future, or increase catch_up.window"),
+        1 => (
+            "outside of the catch-up window",
+            "use a time in the future, or set a catch_up.window that reaches it",
+        ),
         _ => (
             "stands beside other specs",
             "use a time in the future; a new schedule can also have one of the last minute",

@@ -30,7 +30,8 @@ pub struct Webhook {
     /// Headers with the names of the secrets that are their values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secret_headers: BTreeMap<String, String>,
-    /// The time limit of one attempt. The default is `30s`.
+    /// The time limit of one attempt. The default is the time until the next run, at least `1m` and at most `10m`. In
+    /// `on_success` and `on_failure` it is `30s`.
     #[schema(nullable = false)]
     pub timeout: Option<DurationText>,
     /// The name of the secret that signs the requests. `null` sends them without a signature.
@@ -56,6 +57,7 @@ pub struct Webhook {
     pub priority: Option<i8>,
 }
 
+/// For notifications. The target of a schedule gets [another one](crate::defaults).
 const DEFAULT_TIMEOUT: Span = Span::from_secs(30);
 const METHODS: [(&str, &str); 5] =
     [("POST", "POST"), ("PUT", "PUT"), ("PATCH", "PATCH"), ("GET", "GET"), ("DELETE", "DELETE")];

@@ -44,6 +44,7 @@ use crate::terminal::format::{self, escape_control, plural, shown};
 use crate::terminal::io::Io;
 use crate::terminal::print::Format;
 use crate::terminal::table::{Column, TablePrinter, TableSpec};
+use campanile_core::primitives::format::FormatVersion;
 
 /// Arguments of `campanile agenda`.
 #[derive(Debug, Args)]
@@ -335,14 +336,14 @@ impl<'a> Agenda<'a> {
             if held > last || at >= window.until.0 {
                 return None;
             }
-            let times = Kind::of_freeze(window.catch_up).times_of(definition);
+            let times = Kind::of_freeze(window.deferral().is_some()).times_of(definition);
             let is_dropped = series.filter(|_| times == Times::CatchUp).is_some_and(|series| {
                 let mut freezes = Freezes::default();
                 for Maintenance { window, .. } in own() {
                     let from = window.from.map_or(Timestamp::EPOCH, |from| from.0);
                     freezes.add(definition, from..window.until.0, window.deferral());
                 }
-                let (rule, first) = (definition.policy.catch_up, series.next(held - Span::from_millis(1)));
+                let (rule, first) = (definition.catch_up(), series.next(held - Span::from_millis(1)));
                 first.is_some_and(|it| {
                     it.at
                         < freezes.first_run(&PlannerOptions::default(), rule, series, Timestamp::EPOCH, held)
@@ -399,8 +400,8 @@ impl<'a> Agenda<'a> {
         if self.start_of(&schedule).is_none() {
             return Ok(None);
         }
-        let definition =
-            parse_definition::read(&JsonBody::from_value(schedule), name).map_err(problem_to_error)?;
+        let definition = parse_definition::read(&JsonBody::from_value(schedule), name, FormatVersion::NEWEST)
+            .map_err(problem_to_error)?;
         for calendar in definition.exclude.iter().filter_map(Exclusion::calendar) {
             self.fetch_calendar(calendar).await?;
         }
@@ -544,7 +545,8 @@ fn name_of(schedule: &Value) -> String {
 fn definition_of(schedule: &Value) -> Result<(ScheduleName, Definition), CliError> {
     let name = args::name(&name_of(schedule)).map_err(|why| CliError::usage(why, ""))?;
     let definition =
-        parse_definition::read(&JsonBody::from_value(schedule.clone()), &name).map_err(problem_to_error)?;
+        parse_definition::read(&JsonBody::from_value(schedule.clone()), &name, FormatVersion::NEWEST)
+            .map_err(problem_to_error)?;
     Ok((name, definition))
 }
 

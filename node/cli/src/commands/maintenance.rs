@@ -105,7 +105,7 @@ pub(super) struct MaintenancePutArgs {
     #[arg(long)]
     postpone: bool,
     /// What happens to the runs that are due during a freeze: skip them, run each schedule once at the end, or apply
-    /// the catch-up policy of each schedule [default: skip]
+    /// the catch-up policy of each schedule [default: once]
     #[arg(long, value_name = "CHOICE", value_parser = ["skip", "once", "catch-up"])]
     times: Option<String>,
     /// Reason for the window, shown in lists
@@ -296,7 +296,7 @@ async fn print_effect(client: &Client, kind: MaintenanceKind, new: Maintenance, 
             Err(_) => io.warn(&format!("it is {state}, but its schedule cannot be read")),
         };
     }
-    let rule = match (window.catch_up, window.run_once) {
+    let rule = match (window.catch_up == Some(true), window.run_once) {
         (false, _) => "skip",
         (true, false) => "catch_up",
         (true, true) => "run_once",

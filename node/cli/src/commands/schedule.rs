@@ -2,7 +2,6 @@
 
 pub(super) mod apply;
 mod create;
-mod defaults;
 mod edit;
 mod flags;
 mod put;

@@ -19,20 +19,18 @@ use std::collections::BTreeMap;
 use campanile_api::command::{Command, check_variable_name};
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::notify::{Notify, is_address};
-use campanile_api::policy::delivery_name;
-use campanile_api::preset::{self, cron_spec};
 use campanile_api::spec::Spec;
 use campanile_api::webhook::Webhook;
 use campanile_client::draft::NewSchedule;
-use campanile_core::model::definition::CatchUp;
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::primitives::text::{self, NotText};
 use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::CronSpec;
 use campanile_core::recurrence::cron::{Cron, CronError, CronErrorKind, known_zone, open_ended_step};
 use serde_json::{Value, json};
 
 use super::names::UniqueNames;
-use super::{CommandTarget, DerivedName, Import, ImportedSchedule, Severity, SourceLocation, lasting_retry};
+use super::{CommandTarget, DerivedName, Import, ImportedSchedule, Severity, SourceLocation};
 use crate::terminal::local_time::wall_clock;
 use line::{Entry, FieldCount, Line, TimeFields};
 
@@ -490,7 +488,7 @@ impl Reader<'_> {
         let chosen = random_range::resolve_ranges(entry.when.text(), &seed);
         let is_random = chosen.is_some();
         let text = &ending_on_sunday(chosen.as_deref().unwrap_or(entry.when.text()));
-        match Cron::parse(&cron_spec(text, &zone)) {
+        match Cron::parse(&CronSpec::new(text, &zone)) {
             Ok(cron) => {
                 self.advise(&cron, entry.when.text(), is_random.then_some(text));
                 Some(Spec::cron(text, &zone))
@@ -585,15 +583,9 @@ impl Reader<'_> {
             CommandTarget::Webhook(url) => {
                 definition.target = Webhook::new(url).into();
                 definition.payload = payload(&command, stdin, user).into();
-                let catch_up = preset::cron_on_node(&definition.specs).catch_up;
-                definition.catch_up = (catch_up != CatchUp::default()).then(|| (&catch_up).into());
-                definition.retry = Some(lasting_retry());
             }
             CommandTarget::Queue(queue) => {
                 definition.target = self.command(&command, stdin, user, queue).into();
-                let policy = preset::cron_on_worker(&definition.specs);
-                definition.catch_up = Some((&policy.catch_up).into());
-                definition.delivery = Some(delivery_name(policy.delivery).to_owned());
                 if let Some(overlap) = exit_code::overlap_for_lock(&command) {
                     definition.overlap = Some(overlap.to_owned());
                     let detail = format!(

@@ -23,7 +23,7 @@ use campanile_core::recurrence::cron::{parse_timestamp, timestamp_text};
 use super::go_cron::{self, Dialect};
 use super::names::{UniqueNames, segment_from};
 use super::spanned::{Entry, Kind, ObjectReader, SpannedValue, Unreadable};
-use super::{Import, ImportOptions, ImportedSchedule, Severity, SourceLocation, labels, lasting_retry};
+use super::{Import, ImportOptions, ImportedSchedule, Severity, SourceLocation, labels};
 use follow_up::ConvertedJob;
 
 const HINT_MACHINE: &str = "set it where the commands run";
@@ -263,12 +263,13 @@ fn policies(job: &mut ObjectReader<'_>, definition: &mut ScheduleDefinition, imp
     let backoff = match definition.target.webhook.is_some() && max_attempts > 1 {
         true => RetryFields {
             initial: Some(DurationText(Span::from_secs(60))),
-            until_next: false,
-            ..lasting_retry()
+            max: Some(DurationText(Span::from_secs(120))),
+            ..RetryFields::default()
         },
         false => RetryFields::default(),
     };
-    definition.retry = Some(RetryFields { max_attempts, ..backoff });
+    definition.retry =
+        Some(RetryFields { max_attempts, until_next: Some(false).filter(|_| max_attempts > 1), ..backoff });
 }
 
 /// Converts the settings that begin and end a job.

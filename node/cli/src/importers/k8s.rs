@@ -299,6 +299,7 @@ fn retries(job: &mut ObjectReader<'_>, import: &mut Import) -> RetryFields {
         max_attempts: u32::try_from(attempts.min(MAX_ATTEMPTS)).unwrap_or(u32::MAX),
         initial: Some(DurationText(BACKOFF.0)),
         max: Some(DurationText(BACKOFF.1)),
+        until_next: Some(false),
         ..RetryFields::default()
     }
 }

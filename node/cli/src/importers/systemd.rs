@@ -19,7 +19,6 @@ use std::collections::BTreeSet;
 
 use campanile_api::command::service::syntax;
 use campanile_api::definition::ScheduleDefinition;
-use campanile_api::policy::CatchUpFields;
 use campanile_api::spec::Spec;
 use campanile_client::draft::NewSchedule;
 use campanile_core::model::definition::MAX_JITTER;
@@ -28,7 +27,6 @@ use campanile_core::primitives::time::Span;
 use super::names::{UniqueNames, segment_from};
 use super::spanned::Unreadable;
 use super::{CommandTarget, Import, ImportOptions, ImportedSchedule, Severity};
-use campanile_api::preset;
 use files::{Units, split};
 use name::Name;
 use unit::{NOWHERE, Unit};
@@ -116,13 +114,8 @@ impl Job<'_> {
         let mut service = service?;
         let specs = self.specs(&mut timer)?;
         let target = service::convert(&mut timer, &mut service, self)?.into();
-        let catch_up = match timer.flag("Timer", "Persistent")? {
-            _ if matches!(*specs, [Spec::FixedDelay(_)]) => None,
-            Some(_) => {
-                Some(CatchUpFields { mode: "latest".into(), window: "unlimited".into(), in_queue: true })
-            }
-            None => specs.get(..1).map(|first| (&preset::cron_on_worker(first).catch_up).into()),
-        };
+        // It asks for the default, and without it, systemd says nothing about outages of several machines.
+        timer.flag("Timer", "Persistent")?;
         let descriptions = [&mut timer, &mut service].map(|unit| {
             let text = unit.last("Unit", "Description")?;
             Some(unit.resolve(&text).unwrap_or(text.value))
@@ -144,10 +137,8 @@ impl Job<'_> {
             specs,
             target,
             jitter: self.jitter(&mut timer)?,
-            catch_up,
-            // systemd starts a service that is still active again when it has ended, and never repeats a start.
+            // systemd starts a service that is still active again when it has ended.
             overlap: Some("queue_one".to_owned()),
-            delivery: Some("at_most_once".to_owned()),
             ..ScheduleDefinition::default()
         };
         // A timer and its service become one schedule, so neither depends on another unit through the other.

@@ -346,7 +346,12 @@ fn stopped(cause: StopCause, left: usize, retry_on: Option<&RetryOnCodes>) -> Ou
 fn failure(code: i32, why: String, retry_on: Option<&RetryOnCodes>) -> Outcome {
     let code = u8::try_from(code).unwrap_or(u8::MAX);
     let is_retried = retry_on.map_or(code == RetryOn::TEMPORARY_FAILURE, |codes| codes.includes(code));
-    if is_retried { Outcome::retry(why) } else { Outcome::failed(why) }
+    match is_retried {
+        // A time marks the retry as the wish of the command, which is granted even if it otherwise runs at most once.
+        true if code == RetryOn::TEMPORARY_FAILURE => Outcome::retry(why).retry_after(Duration::ZERO),
+        true => Outcome::retry(why),
+        false => Outcome::failed(why),
+    }
 }
 
 /// Reads `from` to its end, adds it to `output` and `archive`, and passes it to `print`. That gets whole lines, so that
@@ -406,6 +411,7 @@ mod tests {
             outcome(ExitStatus::from_raw(status), &[9, 24], retry_on)
         };
         let failed = |why: &str, is_retried: bool| match is_retried {
+            true if why == "exit code 75" => Outcome::retry(why).retry_after(Duration::ZERO),
             true => Outcome::retry(why),
             false => Outcome::failed(why),
         };

@@ -434,48 +434,19 @@ fn suggested_concurrency(crontab: &str) -> usize {
 }
 
 #[test]
-fn a_line_runs_at_most_once_and_catches_up_for_half_of_its_interval() {
-    for (times, window) in [
-        ("* * * * *", "1m"),
-        ("*/30 * * * *", "1m"),
-        ("0,5 3 * * *", "1m"),
-        ("17 * * * *", "30m"),
-        ("0 9-17 * * mon-fri", "30m"),
-        ("0 6,12,22 * * *", "3h"),
-        ("# campanile: every 90m\n", "45m"),
-        ("30 2 * * *", "12h"),
-        ("0 8 * * mon-fri", "12h"),
-        ("@weekly", "1d"),
-        ("0 0 29 2 *", "1d"),
-    ] {
-        let schedule = schedule(&format!("{times} job\n"), &[]);
-        let catch_up = json!({"mode": "latest", "window": window, "in_queue": true});
-        assert_eq!(
-            (&schedule["catch_up"], &schedule["delivery"]),
-            (&catch_up, &json!("at_most_once")),
-            "{times}"
-        );
+fn a_line_sets_no_policy() {
+    for flags in [&[][..], &["--url", "http://h/"]] {
+        let schedule = schedule("@daily job\n", flags);
+        for policy in ["preset", "overlap", "catch_up", "delivery", "retry"] {
+            assert_eq!(schedule[policy], Value::Null, "{policy}");
+        }
     }
 }
 
 #[test]
-fn a_webhook_keeps_its_retries_and_catches_up_only_if_it_is_rare() {
-    let daily = schedule("@daily job\n", &["--url", "http://h/"]);
-    assert_eq!(daily["catch_up"], json!({"mode": "latest", "window": "12h"}));
-    assert_eq!(daily["delivery"], Value::Null);
-    assert_eq!(schedule("* * * * * job\n", &["--url", "http://h/"])["catch_up"], Value::Null);
-}
-
-#[test]
-fn the_suggested_worker_has_the_default_concurrency_or_what_slow_commands_need() {
-    assert_eq!(suggested_concurrency("@daily one\n@hourly two\n"), 20);
-    assert_eq!(suggested_concurrency(&"@daily job\n".repeat(35)), 35);
-    assert_eq!(suggested_concurrency(&"* * * * * job\n".repeat(3)), 30);
-    // The first line alone takes 20 slots.
-    let hanging =
-        "# campanile: seconds\n*/5 * * * * * sleep 100\n# campanile: seconds\n*/10 * * * * * date\n";
-    assert_eq!(suggested_concurrency(hanging), 180);
-    assert_eq!(suggested_concurrency(&"# campanile: every 1s\njob\n".repeat(2)), 1000);
+fn the_suggested_worker_has_a_slot_for_each_line() {
+    assert_eq!(suggested_concurrency("@daily one\n* * * * * two\n"), 20);
+    assert_eq!(suggested_concurrency(&"* * * * * job\n".repeat(35)), 35);
 }
 
 #[test]

@@ -47,7 +47,12 @@ fn each_field_of_a_job_is_imported_or_reported() {
                 json!({"team": "a"}),
                 "3 Warning the metadata \"a b\"",
             ),
-            ("\"retries\": 2,", "/retry", json!({"max_attempts": 3, "initial": "1m", "max": "2m"}), ""),
+            (
+                "\"retries\": 2,",
+                "/retry",
+                json!({"max_attempts": 3, "initial": "1m", "max": "2m", "until_next": false}),
+                "",
+            ),
             ("", "/retry", json!({"max_attempts": 1}), ""),
             (
                 "\"retries\": 1000000000000,",

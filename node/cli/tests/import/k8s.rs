@@ -64,7 +64,8 @@ fn each_field_of_the_spec_is_imported_or_reported() {
 
 #[test]
 fn each_field_of_the_job_is_imported_or_reported() {
-    let retry = |attempts: u32| json!({"max_attempts": attempts, "initial": "10s", "max": "6m"});
+    let retry =
+        |attempts: u32| json!({"max_attempts": attempts, "initial": "10s", "max": "6m", "until_next": false});
     check_table(
         &[
             ("", "/retry", retry(7), ""),

@@ -38,7 +38,7 @@ fn each_setting_of_a_timer_is_imported_or_reported() {
         ),
         ("OnCalendar=daily\nRandomizedDelaySec=600\nRandomizedDelaySec=", "/jitter", json!("10m"), ""),
         ("OnCalendar=daily\nRandomizedDelaySec=1w", "/jitter", json!("1d"), "is limited to 1d"),
-        ("OnCalendar=daily\nPersistent=y", "/catch_up/window", json!("unlimited"), ""),
+        ("OnCalendar=daily\nPersistent=y", "/catch_up", Value::Null, ""),
         ("OnCalendar=daily\nUnit=a@.service\nUnit=other.service", "/name", json!("a-b"), ""),
         ("OnCalendar=daily\n[Unit]\nDescription=Dump of %i", "/description", json!("Dump of b"), ""),
         (
@@ -114,7 +114,7 @@ fn each_setting_of_a_service_is_imported_or_reported() {
         (
             "Nice=19\nProtectSystem=strict",
             "/delivery",
-            json!("at_most_once"),
+            Value::Null,
             "Warning a@.service: Nice, ProtectSystem",
         ),
         run(

@@ -87,19 +87,17 @@ impl Definition {
         self.with_fields(json!({ "labels": { key: value } }))
     }
 
-    /// Sets what happens while another firing of the schedule is active. The default is [`Overlap::Allow`].
+    /// Sets what happens while another firing of the schedule is active. By default, the next scheduled run waits.
     pub fn with_overlap(self, overlap: Overlap) -> Self {
         self.with_fields(json!({ "overlap": overlap.as_str() }))
     }
 
-    /// Sets the number of attempts, including the first one. The default is 5.
+    /// Sets the number of attempts, including the first one. The default is 20, which take about an hour.
     pub fn with_max_attempts(self, attempts: u32) -> Self {
         self.with_fields(json!({ "retry": { "max_attempts": attempts } }))
     }
 
     /// Retries for about 7 hours: 25 attempts, with random waits whose limit doubles from 2 s to 1 h.
-    ///
-    /// The default rule gives up within seconds, which is too soon for most tasks.
     pub fn with_retry_for_hours(self) -> Self {
         self.with_fields(
             json!({ "retry": { "max_attempts": 25, "initial": "2s", "factor": 2, "max": "1h" } }),

@@ -12,8 +12,11 @@ use super::lease_timer::{Grant, LeaseTimer};
 use super::output::OutputUpload;
 use super::renew::LeaseRenewer;
 use super::report::{Attempt, JobResult, deliver, requeue};
+use super::session::LIST_INTERVAL;
 use super::{Job, Outcome, StopReason};
 use crate::Client;
+use crate::runtime::now;
+use campanile_api::lease::HeartbeatRequest;
 use campanile_api::lease::LeasedFiring;
 
 /// Maximum time for uploading the rest of the output before the outcome is reported.
@@ -120,6 +123,17 @@ impl Holder {
             biased;
             done = work => done,
             never = self.renewer.run() => match never {},
+        }
+    }
+
+    /// Sends frequent heartbeats in place of a worker that no longer lists its session. Otherwise the cluster would take the
+    /// machine for dead, and start the next run of the job beside this one.
+    pub async fn keep_in_contact(&self) -> Infallible {
+        loop {
+            let (request, until) = (HeartbeatRequest::default(), now() + LIST_INTERVAL);
+            let heartbeat = self.renewer.client.heartbeat(&self.job.leased().lease, &request, until);
+            // The regular heartbeats find out whether the lease is lost.
+            let _ = tokio::join!(heartbeat, tokio::time::sleep(LIST_INTERVAL));
         }
     }
 

@@ -22,8 +22,8 @@ use crate::lease::{read, session_call};
 use crate::runtime::now;
 use crate::{Client, Error};
 
-/// Time between two lists.
-const INTERVAL: Duration = Duration::from_secs(2);
+/// Time between two lists. They also tell the cluster that the jobs of this worker are alive.
+pub(super) const LIST_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a listed lease gets to arrive at first, and at most.
 const FIRST_GRACE: Duration = Duration::from_secs(1);
 const MAX_GRACE: Duration = Duration::from_secs(60);
@@ -93,7 +93,7 @@ impl Session {
     pub(super) async fn run(&self, client: &Client, queue: &str) -> Infallible {
         self.is_recorded.cancelled().await;
         loop {
-            let interval = if self.state().missing.is_empty() { INTERVAL } else { FIRST_GRACE };
+            let interval = if self.state().missing.is_empty() { LIST_INTERVAL } else { FIRST_GRACE };
             sleep(interval).await;
             let grace = self.state().grace;
             if let Err(error) = self.reconcile(client, queue, grace).await {

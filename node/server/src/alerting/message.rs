@@ -219,16 +219,27 @@ fn with_firing(mut event: NotifyEvent, firing: Firing, is_dead_letter: bool) -> 
     let status = || Some(format!("HTTP status {}", last?.status?));
     // The cluster has re-run it by itself, or somebody has decided about it.
     let is_handled = !is_dead_letter && last.is_some_and(|attempt| attempt.requeued);
-    // It has run after all, or may have.
-    if firing.state == "succeeded" || firing.is_unreported() || is_handled {
+    let is_retried = event.health.as_deref() == Some(Reason::Retrying.as_str())
+        && matches!(&*firing.state, "queued" | "waiting" | "running");
+    // It has run after all, or may have, or still can.
+    if firing.state == "succeeded" || firing.is_unreported() || is_handled || is_retried {
         event.rerun = None;
     }
     let reason = match event.kind.as_str() {
+        "failed"
+            if firing.state == "succeeded" && event.health.as_deref() == Some(Reason::Retrying.as_str()) =>
+        {
+            Some("a retry has since succeeded".into())
+        }
         "failed" if firing.state == "succeeded" => {
             Some("its worker was out of contact, and has since reported a success".into())
         }
         "failed" if is_handled => {
             Some("it had not started, and has since been run again or discarded".into())
+        }
+        "failed" if is_retried => {
+            let why = firing.error.clone().or_else(status).map(|why| format!(": {why}")).unwrap_or_default();
+            Some(format!("it is still being retried{why}"))
         }
         "failed" => firing.reason.clone().or_else(status),
         "skipped" => firing.reason.clone(),

@@ -1,4 +1,4 @@
-//! What the nodes send to each other besides consensus. Seven protocols share one channel, and the first byte of a
+//! What the nodes send to each other besides consensus. Eight protocols share one channel, and the first byte of a
 //! request selects one: see [`FrameType`].
 //!
 //! Nodes of different releases run side by side. So the bytes and the JSON names of a frame never change.
@@ -16,6 +16,8 @@ pub enum FrameType {
     Forward = 1,
     /// An action of a user, for the audit log.
     Action = 0x41,
+    /// Asks from which running attempts a node has heard.
+    Contact = 0x43,
     /// Asks how many workers wait for work on a node.
     IdleWorkers = 0x49,
     /// Asks for the free disk space of a node, its keys for secrets, and whether it is fit.
@@ -34,6 +36,7 @@ impl FrameType {
         let all = [
             Self::Forward,
             Self::Action,
+            Self::Contact,
             Self::IdleWorkers,
             Self::NodeReport,
             Self::Output,
@@ -46,7 +49,7 @@ impl FrameType {
 
 #[cfg(test)]
 mod tests {
-    use super::FrameType::{self, Action, Forward, IdleWorkers, Lease, NodeReport, Output, Workers};
+    use super::FrameType::{self, Action, Contact, Forward, IdleWorkers, Lease, NodeReport, Output, Workers};
 
     #[test]
     fn the_first_bytes_of_requests_are_stable() {
@@ -55,6 +58,7 @@ mod tests {
         let released = [
             (1, Forward),
             (0x41, Action),
+            (0x43, Contact),
             (0x49, IdleWorkers),
             (0x4e, NodeReport),
             (0x4f, Output),

@@ -32,11 +32,13 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::contact::{ContactLog, Report, Sign};
 use super::handle::ClusterHandle;
 use super::peer::{self, FrameType, forward_frame};
 use super::presence::KnownWorker;
 use super::worker_registry::{Announcement, IdleWorkers, SeenWorker, WorkerQuery, WorkerRegistry};
 use crate::clock::Now;
+use campanile_core::primitives::id::NodeId;
 
 /// How long an answer of the other nodes is used before they are asked again.
 const REFRESH_AFTER: Duration = Duration::from_secs(1);
@@ -63,6 +65,8 @@ pub(crate) struct QueueWorkers {
 pub struct WorkerDirectory {
     /// The workers of this node.
     pub(crate) local: WorkerRegistry,
+    /// The signs of life that this node has had from running attempts.
+    pub(crate) contacts: Arc<ContactLog>,
     cluster: Arc<dyn ClusterHandle>,
     by_queue: Cache<Arc<str>, QueueWorkers>,
     idle_elsewhere: Cache<(), Vec<IdleWorkers>>,
@@ -77,9 +81,9 @@ impl fmt::Debug for WorkerDirectory {
 impl WorkerDirectory {
     /// Starts its task in the current runtime.
     pub(crate) fn start(cluster: Arc<dyn ClusterHandle>, clock: Now) -> Arc<Self> {
-        let local = WorkerRegistry::default();
+        let (local, contacts) = Default::default();
         let directory =
-            Arc::new(Self { local, cluster, by_queue: Cache::new(), idle_elsewhere: Cache::new() });
+            Arc::new(Self { local, contacts, cluster, by_queue: Cache::new(), idle_elsewhere: Cache::new() });
         runtime::spawn(look_up_waiting_queues(Arc::downgrade(&directory), clock));
         directory
     }
@@ -87,6 +91,15 @@ impl WorkerDirectory {
     /// Returns how long a worker keeps a lease that has expired, because commits are slow.
     pub(crate) fn lease_grace(&self) -> Duration {
         self.cluster.latencies().lease_grace()
+    }
+
+    /// Asks all nodes about signs of life. The report of a node that does not respond is `None`.
+    pub(crate) async fn contact_reports(&self, signs: &[Sign]) -> Vec<(NodeId, Option<Report>)> {
+        let request = peer::request::encode(FrameType::Contact, &signs);
+        let responses = peer::request::ask_others_within(&*self.cluster, &request, PLACEMENT_TIMEOUT).await;
+        let decode = |response: Option<Bytes>| Some(forward_frame::decode(&response?).ok()?.0);
+        let others = responses.into_iter().map(|(node, response)| (node, decode(response)));
+        others.chain([(self.cluster.node(), Some(self.contacts.report(signs)))]).collect()
     }
 
     /// Asks all nodes for workers.

@@ -16,10 +16,11 @@ use super::breaker::RequestResult;
 use super::cancellation::StopKind;
 use super::limiter::ReadyFiring;
 use super::webhook::{SendResult, WebhookRequest};
+use super::{REPORT_MARGIN, renewal};
 use super::{backup, lease_recovery};
 
 /// Time of the lease that is reserved for the report after the request. At most a quarter of the lease.
-const REPORT_RESERVE: Duration = Duration::from_secs(2);
+pub(super) const REPORT_RESERVE: Duration = Duration::from_secs(2);
 /// Minimum timeout for a request. If less time is left, it is not sent.
 const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -34,7 +35,8 @@ pub(super) struct Attempt {
 impl Attempt {
     /// Sends the request and reports the result.
     pub(super) async fn run(mut self, context: DispatchContext) {
-        let Some(SendResult { report, host }) = self.report(&context).await else {
+        let mut ends_at = self.ends_at();
+        let Some(SendResult { report, host }) = self.report(&context, &mut ends_at).await else {
             return self.abort(&context).await;
         };
         context.metrics.record_attempt(report.result);
@@ -42,7 +44,10 @@ impl Attempt {
         if host == RequestResult::NoResponse && context.cluster.status().nodes.len() > 1 {
             context.limiter.note_unanswered(self.ready.firing.id, self.lease.attempt);
         }
-        let ends_at = self.ends_at();
+        if self.is_renewed() {
+            // The request can have outlasted an outage, after which the new leader extends its lease.
+            ends_at = ends_at.max(Instant::now() + Duration::from(REPORT_MARGIN));
+        }
         let ReadyFiring { firing, permit, guard, name } = self.ready;
         drop(permit);
         tracing::debug!(
@@ -69,10 +74,11 @@ impl Attempt {
     }
 
     /// Sends the request and returns its result. Returns `None` if the run has already ended and no report is needed.
-    /// Closes the connection if the run is cancelled meanwhile.
-    async fn report(&self, context: &DispatchContext) -> Option<SendResult> {
+    /// Closes the connection if the run is cancelled meanwhile. `ends_at` follows the renewals of the lease.
+    async fn report(&self, context: &DispatchContext, ends_at: &mut Instant) -> Option<SendResult> {
         let Some(within) = self.request_timeout() else { return Some(self.too_late(context)) };
-        let (signal, sent_at) = (self.ready.guard.stop_signal(), context.clock.now());
+        let (firing, signal, sent_at) =
+            (&self.ready.firing, self.ready.guard.stop_signal(), context.clock.now());
         tokio::select! {
             biased;
             report = self.send(context, within) => Some(report),
@@ -80,7 +86,13 @@ impl Attempt {
                 StopKind::Cancel => Some(SendResult { report: stopped(sent_at), host: RequestResult::NotAttempted }),
                 StopKind::Obsolete => None,
             },
+            () = renewal::renew(firing, &self.lease, ends_at, context), if self.is_renewed() => None,
+            never = renewal::keep_in_contact(firing, &self.lease, context) => match never {},
         }
+    }
+
+    fn is_renewed(&self) -> bool {
+        renewal::is_needed(&self.ready.firing, &self.lease)
     }
 
     /// Ends without a report, because it would be rejected.
@@ -104,13 +116,15 @@ impl Attempt {
         Duration::from_millis(self.lease.until.since(self.lease.started_at).as_millis())
     }
 
-    /// Returns the timeout for the request: that of the webhook, or less if the lease is shorter. Returns `None` if the
+    /// Returns the timeout for the request: that of the webhook, or less if the lease cannot last as long. Returns `None` if the
     /// lease is about to end.
     fn request_timeout(&self) -> Option<Duration> {
         let timeout = Duration::from_millis(self.ready.firing.definition.target.host()?.1.as_millis());
         let reporting = REPORT_RESERVE.min(self.lease_duration() / 4);
         let left = self.ends_at().saturating_duration_since(Instant::now()).checked_sub(reporting)?;
-        (left >= MIN_TIMEOUT.min(timeout)).then(|| timeout.min(left))
+        let until_deadline = Duration::from(self.ready.firing.deadline().since(self.lease.until));
+        let renewable = if self.is_renewed() { until_deadline } else { Duration::ZERO };
+        (left >= MIN_TIMEOUT.min(timeout)).then(|| timeout.min(left.saturating_add(renewable)))
     }
 
     /// Returns a result for a request that was not sent. It can always be retried, even with `at_most_once`.

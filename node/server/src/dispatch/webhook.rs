@@ -22,7 +22,7 @@ use url::Url;
 use super::breaker::RequestResult;
 use super::response_verdict::RequestFailure;
 use super::transport::{ClientBuildError, HttpTransport, OutgoingRequest, TransportError, WebhookTransport};
-use super::{response_verdict, webhook_of};
+use super::{REPORT_MARGIN, response_verdict, webhook_of};
 use crate::auth::secret_cipher::SecretCipher;
 use crate::clock::Clock;
 use crate::disk::output_store::OutputStore;
@@ -112,6 +112,10 @@ impl WebhookSender {
         };
         let mut response = match self.transport.send(outgoing).await {
             Ok(response) => response,
+            Err(lost) if lost.failure == RequestFailure::TimedOut => {
+                let why = format!("{} {}", lost.why, limit_of(request));
+                return failure(TransportError::new(lost.failure, why), sent_at);
+            }
             Err(lost) => return failure(lost, sent_at),
         };
         let status = response.status;
@@ -173,6 +177,18 @@ fn build_request(
     let body = text.unwrap_or(body);
     let headers = headers::build(request, webhook, keys, sent_at.as_millis().div_euclid(1_000), &body)?;
     Ok(OutgoingRequest { method, url, headers, body: body.into(), timeout: request.within })
+}
+
+/// Names the limit that has ended a request, and the flag that sets it.
+fn limit_of(request: WebhookRequest<'_>) -> String {
+    let timeout = request.firing.definition.target.host().map(|(_, timeout)| timeout).unwrap_or_default();
+    if request.within < Duration::from(timeout)
+        && request.firing.deadline() < request.lease.started_at + timeout + REPORT_MARGIN
+    {
+        "at the deadline of its run (--deadline)".into()
+    } else {
+        format!("after {timeout} (--attempt-timeout)")
+    }
 }
 
 fn failure(TransportError { failure, why }: TransportError, sent_at: Timestamp) -> SendResult {

@@ -26,6 +26,7 @@ use campanile_api::firing::{
 use campanile_api::payload::Payload;
 use campanile_api::schedule::end_state_name;
 use campanile_api::time::Rfc3339;
+use campanile_core::model::definition::Overlap;
 
 /// The user name that is recorded when Campanile itself cancels a firing.
 pub(super) const SYSTEM_USER: &str = "campanile";
@@ -284,10 +285,14 @@ impl FiringBuilder {
         let text = match (state, &self.cancelled_by) {
             ("cancelled", Some(by)) if &**by == SYSTEM_USER => Some("replaced by a newer firing".to_owned()),
             ("cancelled", Some(by)) if &**by == BY_CATCH_UP => {
-                let is_webhook = machine
-                    .schedule(id.uid)
-                    .is_some_and(|it| it.definition.target.queued_webhook().is_some());
-                let why = if is_webhook { "its queue did not start it" } else { "no worker took it" };
+                let definition = machine.schedule(id.uid).map(|schedule| &schedule.definition);
+                let why = match definition {
+                    // The ledger does not say whether it waited for the previous run.
+                    Some(it) if it.policy.overlap == Overlap::AUTO => "it could not start",
+                    Some(it) if it.target.queued_webhook().is_some() => "its queue did not start it",
+                    Some(it) if it.target.host().is_some() => "no node sent it",
+                    _ => "no worker took it",
+                };
                 Some(format!("{why} in time (catch_up)"))
             }
             ("cancelled", Some(by)) if &**by == BY_EARLY_PING => Some(

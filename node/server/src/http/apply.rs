@@ -68,7 +68,8 @@ pub(crate) async fn apply(
     let namespaces = principal.namespaces();
     let user_namespaces = namespaces.clone();
     let set = app.service.run_blocking_for_write(move |service| {
-        let mut set = ApplyParams { deployment, environment, only, ..read_apply(&body)? };
+        let format = service.cluster_handle().state().format_level();
+        let mut set = ApplyParams { deployment, environment, only, ..read_apply(&body, format)? };
         let warnings = service.prepare_set(&mut set, &user_namespaces);
         Ok((set, warnings))
     });

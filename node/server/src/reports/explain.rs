@@ -605,7 +605,10 @@ fn late_start_reason(record: &OccurrenceRecord, attempt: &Attempt) -> Option<Str
         return Some("it waited for a ping of the job".into());
     }
     if let Some((other, at)) = record.held_by
-        && matches!(definition.policy.overlap, Overlap::QueueOne | Overlap::QueueAll | Overlap::Replace)
+        && matches!(
+            definition.policy.overlap,
+            Overlap::Auto(_) | Overlap::QueueOne | Overlap::QueueAll | Overlap::Replace
+        )
     {
         let rule = definition.policy.overlap.as_str();
         return Some(format!("it waited for {other}, which settled at {} (overlap {rule})", format_time(at)));

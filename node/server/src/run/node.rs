@@ -357,7 +357,7 @@ fn greeting(args: &ServeArgs, config: &Config, listening: SocketAddr) -> Option<
     if let Some((_, file)) = generated {
         text += &format!("  export CAMPANILE_TOKEN_FILE={}\n", file.display());
     }
-    text += "  campanile schedule create hello --every 10s --preset cron --command 'echo hello'\n";
+    text += "  campanile schedule create hello --every 10s --command 'echo hello'\n";
     text += if args.worker { "  campanile logs hello --follow\n" } else { "  campanile worker\n" };
     Some(text + "\n")
 }

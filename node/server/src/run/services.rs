@@ -356,6 +356,7 @@ fn new_dispatch_context(
         metrics: Arc::clone(metrics),
         cluster,
         lease_commands,
+        contacts: Arc::clone(&service.workers.contacts),
     }
 }
 

@@ -235,7 +235,7 @@ pub(super) fn check_webhook_key(definition: &Definition) -> Option<Warning> {
     }
     let message = format!(
         "without a queue, the requests with the key {key:?} can overlap; give the webhook a queue (--webhook-queue), or set \
-         `overlap` to `queue_all` or `skip`"
+         `overlap` to `auto`"
     );
     Some(warning("no_effect", "/concurrency_key", message))
 }
@@ -317,7 +317,7 @@ fn runs_now(definition: &Definition, current: Option<&Schedule>, now: Timestamp)
     let [Spec::At(at)] = &*definition.specs else { return false };
     match current {
         Some(current) => current.next_at == Some(*at),
-        None => definition.policy.catch_up.window.is_none_or(|window| *at + window >= now),
+        None => definition.policy.catch_up.reach().is_none_or(|reach| *at + reach >= now),
     }
 }
 

@@ -44,7 +44,7 @@ impl Service {
         condition: Precondition,
         request: &MaintenanceRequest,
     ) -> Result<WrittenResource<Maintenance>, WriteError> {
-        if request.catch_up && kind == MaintenanceKind::Silence {
+        if request.catch_up == Some(true) && kind == MaintenanceKind::Silence {
             let (pointer, detail) = ("/catch_up".into(), "a silence holds no job".into());
             let error =
                 FieldError { pointer, detail, hint: "leave it out, or use a freeze".into(), column: None };
@@ -66,6 +66,7 @@ impl Service {
                 "this freeze holds the cluster after a restore; end it with `campanile cluster release`";
             return Err(Problem::new(Code::Conflict, why).into());
         }
+        let deferral = request.deferral().filter(|_| kind == MaintenanceKind::Freeze);
         let command = PutMaintenance {
             kind,
             name: name.into(),
@@ -73,8 +74,8 @@ impl Service {
             note: request.note.as_str().into(),
             from: request.from.map(|from| from.0),
             until: request.until.0,
-            catch_up: Since(request.catch_up),
-            run_once: Since(request.run_once),
+            catch_up: Since(deferral.is_some()),
+            run_once: Since(deferral.is_some_and(|it| it.run_once)),
             condition,
             request: caller.request(),
             needs: Needs,

@@ -64,8 +64,8 @@ impl Service {
         let keeps_one = matches!(policy.overlap, Overlap::Skip | Overlap::Replace | Overlap::Terminate);
         let losses = [
             (Some(first).filter(|_| definition.target.is_for_every_worker()), "deliver"),
-            (policy.catch_up.window_in_queue().map(|window| first + window), "catch_up"),
-            (second.filter(|_| policy.catch_up.replaces_waiting()), "catch_up"),
+            (policy.catch_up.window_in_queue(machine.queue_grace()).map(|window| first + window), "catch_up"),
+            (second.filter(|_| definition.catch_up().replaces_waiting()), "catch_up"),
             (deadline, "deadline"),
             (second.filter(|_| keeps_one), "overlap"),
             (times.next().filter(|_| policy.overlap == Overlap::QueueOne), "overlap"),

@@ -11,10 +11,10 @@ use campanile_api::payload::{JsonBody, Payload};
 use campanile_api::problem::{Code, Problem};
 use campanile_api::schedule::Warning;
 use campanile_api::schedule_commands::{TriggerRequest, overrides};
-use campanile_api::{merge_patch, parse_definition, preset};
+use campanile_api::{edit, merge_patch, parse_definition};
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{DismissFailure, Operation, Precondition, PutSchedule};
-use campanile_core::model::definition::{CatchUp, CatchUpMode, Definition, ScheduleName};
+use campanile_core::model::definition::{CatchUp, Definition, ScheduleName};
 use campanile_core::model::reply::{DecidedFiring, Reply, WriteResult};
 use campanile_core::model::schedule::Schedule;
 use campanile_core::model::task::{APPLICATION, ENVIRONMENT, OWNER, is_task};
@@ -142,9 +142,10 @@ impl Service {
             }
             let current = machine.named(&name).ok_or_else(|| schedule_not_found(&name))?;
             let (old, change, schedule_name) = (current.clone(), change.clone(), name.clone());
+            let format = machine.format_level();
             let definition = self
                 .run_blocking_for_write(move |_| {
-                    parse_definition::read(&merge(&old, &change), &schedule_name)
+                    parse_definition::read(&merge(&old, &change), &schedule_name, format)
                 })
                 .await?;
             let expected = match condition {
@@ -332,11 +333,10 @@ fn is_replay(machine: &Machine, wanted: &WriteTarget) -> bool {
     matches!(machine.requests().lookup(&wanted.request), Ok(Some(_)))
 }
 
-/// Catch-up `all` without a window means `automatic_backfill`: a resume then continues from the watermark.
+/// A schedule that wants each of its times, such as a one-off job, continues from the watermark.
 fn default_resume(machine: &Machine, name: &ScheduleName) -> ResumeFrom {
-    const AUTOMATIC: CatchUp = CatchUp::new(CatchUpMode::All, None);
     match machine.named(name) {
-        Some(schedule) if schedule.definition.catch_up() == AUTOMATIC => ResumeFrom::Mark,
+        Some(schedule) if schedule.definition.catch_up() == CatchUp::UNLIMITED => ResumeFrom::Mark,
         _ => ResumeFrom::Now,
     }
 }
@@ -347,9 +347,7 @@ fn merge(current: &Schedule, change: &JsonBody) -> JsonBody {
     shown.paused &= current.definition.paused;
     // A struct of strings, numbers and lists always serializes.
     let mut value = serde_json::to_value(&shown).unwrap_or_default();
-    if change.value["preset"].is_string() {
-        preset::clear_fields(&mut value);
-    }
+    edit::prepare(&mut value, &current.name, change.value["preset"].is_string());
     merge_patch::merge_definition(value, &Payload(current.definition.payload.clone()), change)
 }
 

@@ -257,6 +257,11 @@ pub(crate) fn minutely_with(fields: &Value) -> Value {
     merged(minutely(), fields)
 }
 
+/// Returns the definition with policies that merge no runs: they overlap, and those of the last minute catch up.
+pub(crate) fn unmerged(definition: Value) -> Value {
+    merged(definition, &serde_json::json!({"overlap": "allow", "catch_up": {"mode": "all", "window": "1m"}}))
+}
+
 /// Returns the object with these fields added or changed.
 pub(crate) fn merged(mut object: Value, fields: &Value) -> Value {
     object.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());

@@ -77,7 +77,10 @@ async fn a_dry_run_reports_changed_fields_and_times_and_stores_nothing() {
     assert_eq!(diffs, [("a/one", "changed", 0, 25), ("a/new", "created", 50, 0), ("a/two", "pruned", 0, 50)]);
     assert_eq!(
         dry_run.body["diffs"][0]["fields"],
-        json!([{"pointer": "/specs/0/every", "from": "1m", "to": "2m"}])
+        json!([
+            {"pointer": "/specs/0/every", "from": "1m", "to": "2m"},
+            {"pointer": "/target/webhook/timeout", "from": "1m", "to": "2m"},
+        ])
     );
     assert_eq!(api.log.committed(), 1);
     let real = api.post("/v1/apply", &set(&[named("one", "2m"), named("new", "1h")])).await;
@@ -254,17 +257,18 @@ async fn a_preset_is_expanded_and_explicit_fields_win() {
     assert_eq!(api.post("/v1/apply", &set).await.body["unchanged"], json!(["a/plain", "a/own", "a/hook"]));
     let policies =
         |it: Value| json!([it["preset"], it["delivery"], it["catch_up"], it["retry"]["max_attempts"]]);
-    let plain = json!([null, "at_most_once", {"mode": "latest", "window": "12h", "in_queue": true}, 5]);
+    let plain =
+        json!([null, "at_most_once", {"mode": "latest", "window": "unlimited", "in_queue": true}, 20]);
     for (name, expected) in [
         ("plain", plain.clone()),
-        ("own", json!([null, "at_least_once", {"mode": "latest", "window": "1h", "in_queue": true}, 3])),
-        ("hook", json!([null, "at_least_once", {"mode": "latest", "window": "12h"}, 10])),
+        ("own", json!([null, "at_least_once", {"mode": "all", "window": "1h"}, 3])),
+        ("hook", json!([null, "at_least_once", plain[2], 20])),
     ] {
         assert_eq!(policies(api.get(&format!("/v1/schedules/a/{name}")).await.body), expected, "{name}");
     }
     let headers = [("content-type", "application/merge-patch+json")];
     let patched = api.send("PATCH", "/v1/schedules/a/own", &headers, r#"{"preset": "cron"}"#).await;
-    assert_eq!(policies(patched.body), json!([null, "at_least_once", plain[2], 3]), "chosen retries stay");
+    assert_eq!(policies(patched.body), plain);
     let ping = json!({"schedules": [job("ping", json!({"ping": {"grace": "1m"}}))]});
     assert_eq!(api.post("/v1/apply", &ping).await.problem(), (422, "invalid_schedule"));
 }

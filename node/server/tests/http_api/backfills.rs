@@ -11,7 +11,7 @@ use crate::fake_api::{Api, merged, minutely};
 async fn an_hour_missed() -> Api {
     let api = Api::leader();
     let mut body = minutely();
-    body["catch_up"] = json!({"mode": "none", "window": "1s"});
+    (body["catch_up"], body["overlap"]) = (json!({"mode": "none", "window": "1s"}), json!("allow"));
     api.put("/v1/schedules/a/b", &body).await;
     api.advance(Span::from_secs(3_600));
     api.log.work(AttemptResult::Succeeded);

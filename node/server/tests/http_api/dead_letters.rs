@@ -4,7 +4,7 @@ use campanile_core::model::attempt::AttemptResult;
 use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake_api::{Api, Fault, minutely};
+use crate::fake_api::{Api, Fault, minutely, unmerged};
 
 /// Returns a cluster with `count` failed firings of `a/b`. The last one has just failed.
 async fn cluster(count: u64) -> Api {
@@ -116,7 +116,7 @@ async fn discarding_many_dead_letters_needs_a_filter_or_all() {
 #[tokio::test]
 async fn a_discard_larger_than_a_log_entry_uses_one_idempotency_key() {
     let api = Api::leader();
-    let mut body = minutely();
+    let mut body = unmerged(minutely());
     body["specs"] = json!([{"every": "1s"}]);
     api.put("/v1/schedules/a/b", &body).await;
     for _ in 0..90 {

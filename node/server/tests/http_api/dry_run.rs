@@ -57,7 +57,7 @@ async fn a_dry_run_of_an_edit_reports_changed_fields_and_times() {
         dry_run.body["fields"],
         json!([
             {"pointer": "/specs/0/cron", "from": "30 2 * * MON,TUE", "to": "30 2 * * TUE,WED"},
-            {"pointer": "/overlap", "from": "allow", "to": "skip"},
+            {"pointer": "/overlap", "from": "auto", "to": "skip"},
         ])
     );
     let times = &dry_run.body["times"];

@@ -5,7 +5,7 @@ use campanile_core::model::attempt::AttemptResult;
 use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake_api::{Api, merged, minutely, minutely_with, schedule};
+use crate::fake_api::{Api, merged, minutely, minutely_with, schedule, unmerged};
 
 /// Returns a leader with the minutely schedule `a/b`.
 async fn with(change: Value) -> Api {
@@ -115,7 +115,7 @@ async fn retries_and_their_delays_are_reported() {
 
 #[tokio::test]
 async fn a_firing_in_progress_is_reported_with_its_current_state() {
-    let api = with(json!({})).await;
+    let api = with(json!({"retry": {"until_next": false}})).await;
     api.next_minute();
     let due = "a/b was due at 2026-12-01T00:01:00Z and has not started: no node has sent it yet.";
     explain(&api, "a/b", &minute(1), "fired", &[due]).await;
@@ -276,7 +276,7 @@ async fn a_firing_delayed_by_jitter_names_the_jitter() {
 
 #[tokio::test]
 async fn a_time_skipped_as_too_late_names_the_catch_up_window_and_the_outage() {
-    let api = with(json!({})).await;
+    let api = with(unmerged(json!({}))).await;
     api.log.pass(Span::from_secs(30));
     api.change_leader(2, Span::from_secs(3570));
     api.advance(Span::ZERO);
@@ -354,7 +354,7 @@ async fn a_time_skipped_by_overlap_names_the_running_firing() {
 
 #[tokio::test]
 async fn a_time_skipped_by_a_full_backlog_names_the_host_and_the_limit() {
-    let api = with(json!({"queue_limit": 2})).await;
+    let api = with(unmerged(json!({"queue_limit": 2}))).await;
     (0..3).for_each(|_| api.next_minute());
     let backlog = [
         "skipped (backlog)",
@@ -418,7 +418,7 @@ async fn a_skipped_time_that_a_backfill_ran_later_reports_both() {
     drop(leader);
     let sentences = [
         "It belongs to backfill bkf_",
-        "Before that it had been skipped (too_late) at 2026-12-01T01:00:00Z.",
+        "Before that it had been skipped (coalesced) at 2026-12-01T01:00:00Z.",
     ];
     explain(&api, "a/b", &minute(5), "fired", &sentences).await;
 }

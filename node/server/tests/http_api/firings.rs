@@ -85,7 +85,7 @@ async fn skipped_times_are_listed_with_their_reason() {
     let item = &skipped.body["items"][0];
     assert_eq!(
         (&item["reason"], &item["state"]),
-        (&json!("too_late"), &json!("skipped")),
+        (&json!("coalesced"), &json!("skipped")),
         "{}",
         skipped.text
     );

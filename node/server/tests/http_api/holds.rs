@@ -3,12 +3,12 @@
 use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake_api::{Api, schedule};
+use crate::fake_api::{Api, schedule, unmerged};
 
 /// A job at 02:00, one that runs after it, and a freeze from 01:00 to 03:00.
 async fn frozen_night(catch_up: bool) -> Api {
     let api = Api::leader();
-    api.put("/v1/schedules/a/night", &schedule(&json!([{"cron": "0 2 * * *"}]))).await;
+    api.put("/v1/schedules/a/night", &unmerged(schedule(&json!([{"cron": "0 2 * * *"}])))).await;
     let mut report = schedule(&json!([]));
     report["after"] = json!(["night"]);
     api.put("/v1/schedules/a/report", &report).await;
@@ -30,7 +30,7 @@ async fn a_planned_freeze_is_in_every_answer_with_what_it_does() {
         let status = api.get("/v1/schedules/a/night").await.body["status"].clone();
         assert_eq!((&status["holds"], &status["dependents"]), (&json!([hold]), &json!(["a/report"])));
 
-        // The default window of a minute will not reach this time.
+        // The window of a minute will not reach this time.
         hold["times"] = "skipped".into();
         let upcoming = api.get("/v1/upcoming").await.body;
         let first = &upcoming["items"][0];
@@ -51,7 +51,7 @@ async fn a_preview_names_what_a_freeze_would_run_late_and_what_it_would_skip() {
     api.put("/v1/schedules/a/hourly", &schedule(&json!([{"cron": "30 * * * *"}]))).await;
     api.put("/v1/schedules/a/noon", &schedule(&json!([{"cron": "0 12 * * *"}]))).await;
     let range = "from=2026-12-01T01:00:00Z&to=2026-12-01T04:00:00Z";
-    for (freeze, late, skipped) in [("skip", 0, 3), ("catch_up", 0, 3), ("run_once", 1, 2)] {
+    for (freeze, late, skipped) in [("skip", 0, 3), ("catch_up", 1, 2), ("run_once", 1, 2)] {
         let frozen = api.get(&format!("/v1/upcoming?{range}&freeze={freeze}")).await.body["frozen"].clone();
         assert_eq!(frozen, json!([{"schedule": "a/hourly", "late": late, "skipped": skipped}]), "{freeze}");
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake_api::{Api, Fault, Response, merged, schedule};
+use crate::fake_api::{Api, Fault, Response, merged, schedule, unmerged};
 
 /// Returns a schedule that puts a firing into the queue `batch` each minute.
 fn queued() -> Value {
@@ -289,7 +289,7 @@ async fn a_lease_request_waits_for_work_and_returns_none_after_its_timeout() {
 #[tokio::test]
 async fn each_firing_is_leased_to_one_of_many_waiting_workers() {
     let leader = cluster().await;
-    let mut every_second = queued();
+    let mut every_second = unmerged(queued());
     every_second["specs"] = json!([{"every": "1s"}]);
     leader.put("/v1/schedules/a/b", &every_second).await;
     let follower = Api::follower_of(&leader);
@@ -312,7 +312,8 @@ async fn each_firing_is_leased_to_one_of_many_waiting_workers() {
 
 #[tokio::test]
 async fn a_repeated_lease_request_with_the_same_key_returns_the_same_leases() {
-    let leader = cluster().await;
+    let leader = Api::leader();
+    leader.put("/v1/schedules/a/b", &unmerged(queued())).await;
     let follower = Api::follower_of(&leader);
     leader.next_minute();
     leader.next_minute();
@@ -518,7 +519,8 @@ async fn a_lease_says_whether_the_work_may_outlive_it() {
         (json!({}), true),
         (json!({"delivery": "at_most_once", "overlap": "skip"}), true),
         (json!({"overlap": "skip"}), false),
-        (json!({"concurrency_key": "db"}), false),
+        (json!({"concurrency_key": "db"}), true),
+        (json!({"concurrency_key": "db", "overlap": "allow"}), false),
     ] {
         let (api, leased) = lost(Api::leader(), settings.clone()).await;
         assert_eq!(leased["may_outlive_lease"], may_outlive, "{settings}");

@@ -90,5 +90,5 @@ async fn a_freeze_misses_nothing_even_after_it_is_deleted_but_an_outage_does() {
 
     assert!(api.send("DELETE", "/v1/freezes/upgrade", &[], "").await.status.is_success());
     api.advance(Span::from_secs(330));
-    assert_eq!(summary(&api).await, json!([4, 4, "too_late"]));
+    assert_eq!(summary(&api).await, json!([5, 4, "coalesced"]));
 }

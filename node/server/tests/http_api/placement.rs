@@ -209,7 +209,8 @@ async fn the_pause_of_a_host_outlasts_its_processes_and_cannot_be_forgotten_whil
 #[tokio::test(start_paused = true)]
 async fn a_refused_firing_waits_for_a_paused_worker_and_the_skips_behind_it_say_so() {
     let api = Api::leader();
-    put(&api, "b", &json!({"delivery": "at_most_once", "overlap": "skip"})).await;
+    put(&api, "b", &json!({"delivery": "at_most_once", "overlap": "skip", "catch_up": {"mode": "all"}}))
+        .await;
     lease(&api, "able").await;
     api.post("/v1/queues/q/workers/able/pause", &json!({})).await;
     api.next_minute();
@@ -366,8 +367,8 @@ async fn a_worker_that_never_asks_again_gets_its_share_of_single_firings() {
 #[tokio::test(start_paused = true)]
 async fn the_pause_of_the_last_worker_names_the_runs_at_risk_and_their_wait_names_it() {
     let api = Api::leader();
-    put(&api, "patient", &json!({})).await;
-    put(&api, "skips", &json!({"overlap": "skip"})).await;
+    put(&api, "patient", &json!({"catch_up": {"mode": "all"}})).await;
+    put(&api, "skips", &json!({"overlap": "skip", "catch_up": {"mode": "all"}})).await;
     put(&api, "hurried", &json!({"deadline": "10s"})).await;
     let pause = async |worker: &str| {
         lease(&api, worker).await;

@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 
-use crate::fake_api::{Api, schedule};
+use crate::fake_api::{Api, schedule, unmerged};
 
 const PATH: &str = "/v1/queues/batch";
 
 async fn cluster() -> Api {
     let api = Api::leader();
-    let mut body = schedule(&json!([{"every": "1m"}]));
+    let mut body = unmerged(schedule(&json!([{"every": "1m"}])));
     body["target"] = json!({"queue": {"name": "batch"}});
     assert_eq!(api.put("/v1/schedules/a/b", &body).await.status, 201);
     api

@@ -98,7 +98,7 @@ async fn schedule_writes_check_their_preconditions() {
         let response = api.send(method, "/v1/schedules/a/b", &[("if-match", &tag)], body).await;
         assert_eq!(response.problem(), (412, "version_conflict"), "{method}");
     }
-    assert_eq!(api.get("/v1/schedules/a/b").await.body["overlap"], "allow");
+    assert_eq!(api.get("/v1/schedules/a/b").await.body["overlap"], "auto");
     let absent = api.send("PUT", "/v1/schedules/a/none", &[("if-match", &tag)], &other).await;
     assert_eq!(absent.problem(), (412, "version_conflict"));
 }
@@ -116,7 +116,7 @@ async fn a_patch_changes_only_its_fields_and_null_restores_the_default() {
     assert_eq!(patched.body["labels"], json!({"team": "a", "tier": "1"}));
     assert_eq!(
         (&patched.body["overlap"], &patched.body["target"]["webhook"]["timeout"]),
-        (&json!("allow"), &json!("5s"))
+        (&json!("auto"), &json!("5s"))
     );
     let wrong = api.send("PATCH", "/v1/schedules/a/b", &[], "{\"overlp\": 1}").await;
     assert_eq!(wrong.problem(), (422, "unknown_field"));

@@ -4,7 +4,7 @@ use campanile_core::model::attempt::AttemptResult;
 use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake_api::{Api, minutely, schedule};
+use crate::fake_api::{Api, minutely, schedule, unmerged};
 
 /// Runs two schedules in two namespaces for 10 minutes: one succeeds, one fails in the last minutes. Then 10 minutes
 /// without a tick follow.
@@ -13,8 +13,8 @@ pub(crate) async fn twenty_minutes() -> Api {
 }
 
 pub(crate) async fn twenty_minutes_of(api: Api) -> Api {
-    api.put("/v1/schedules/a/fine", &minutely()).await;
-    let mut once = schedule(&json!([{"every": "2m"}]));
+    api.put("/v1/schedules/a/fine", &unmerged(minutely())).await;
+    let mut once = unmerged(schedule(&json!([{"every": "2m"}])));
     once["retry"] = json!({"max_attempts": 1});
     api.put("/v1/schedules/b/fails", &once).await;
     for minute in 1..=10 {
@@ -101,7 +101,7 @@ async fn statistics_list_the_most_delayed_and_the_failing_schedules() {
 #[tokio::test]
 async fn a_partial_timeline_continues_where_it_stopped() {
     let api = Api::leader();
-    let mut often = schedule(&json!([{"every": "1s"}]));
+    let mut often = unmerged(schedule(&json!([{"every": "1s"}])));
     often["catch_up"] = json!({"window": "unlimited"});
     api.put("/v1/schedules/a/often", &often).await;
     for _ in 0..8 {

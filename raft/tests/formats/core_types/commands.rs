@@ -126,6 +126,7 @@ pub(crate) fn commands() -> Vec<Command> {
             leaderless_since: Some(at(0)),
         }),
         Operation::Tick(Tick {
+            failover_grace: Since(None),
             rules_at: LogIndex(3),
             on_time: vec![OnTime {
                 uid: ScheduleUid(UID),

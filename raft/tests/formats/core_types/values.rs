@@ -124,6 +124,7 @@ pub(super) fn definition() -> Arc<Definition> {
             delivery: Delivery::AtMostOnce,
             retry: RetryPolicy {
                 lacks_jitter: Since(false),
+                is_auto: Since(false),
                 max_attempts: 3,
                 initial: Span::from_secs(2),
                 max: Span::from_secs(8),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use campanile_api::command::service::Service;
 use campanile_api::command::{Command, DEFAULT_QUEUE};
-use campanile_api::preset::shortest_interval;
+use campanile_api::interval::shortest_interval;
 use campanile_api::spec::Spec;
 use campanile_client::worker::MAX_CONCURRENCY;
 use campanile_core::primitives::time::Span;
@@ -43,7 +43,8 @@ impl<'a> WorkerOptions<'a> {
             let Some(command) = &draft.definition.target.command else { continue };
             queue = Some(command.queue.as_str());
             // Cron never makes a command wait for another one, so the worker needs enough slots for all of them.
-            slots += slots_needed(&draft.definition.specs);
+            let overlaps = draft.definition.overlap.as_deref() == Some("allow");
+            slots += if overlaps { slots_needed(&draft.definition.specs) } else { 1 };
             namespaces.insert(draft.name.namespace());
             users.extend(command.user.as_deref());
             needs_root |= uses_rights_of_worker(command);

@@ -14,7 +14,6 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::defaults;
 use crate::commands::changes::redact;
 use crate::connection::response::{Summary, list_in, read_as};
 use crate::importers::SOURCE_LABEL;
@@ -140,13 +139,6 @@ impl ScheduleSet {
             None => (String::new(), warning),
         }
     }
-
-    /// Returns the documents that an apply with this response has created or changed.
-    fn written(&self, applied: &Value) -> Vec<&ScheduleManifest> {
-        let names = list_in(applied, "created").iter().chain(list_in(applied, "changed"));
-        let names: BTreeSet<&str> = names.filter_map(Value::as_str).collect();
-        self.documents.iter().filter(|document| names.contains(document.name.as_str())).collect()
-    }
 }
 
 pub(super) async fn apply(
@@ -187,9 +179,7 @@ async fn apply_set(
         confirm_prune(client, &set, io).await?;
     }
     let applied = send(client, &set, false, io).await?;
-    print_applied(io, format, &applied)?;
-    defaults::print_for_files(io, &set.written(&applied));
-    Ok(())
+    print_applied(io, format, &applied)
 }
 
 /// Applies the schedules of an import, and prints the result.
@@ -201,9 +191,7 @@ pub(crate) async fn apply_all(
 ) -> Result<(), CliError> {
     let set = ScheduleSet { documents, prune };
     let applied = send(client, &set, false, io).await?;
-    print_applied(io, Format::Table, &applied)?;
-    defaults::print_for_import(io, &set.written(&applied));
-    Ok(())
+    print_applied(io, Format::Table, &applied)
 }
 
 /// Returns the changes that applying the set would make.

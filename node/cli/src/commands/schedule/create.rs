@@ -10,7 +10,6 @@ use campanile_core::primitives::time::{Span, Timestamp};
 use clap::{ArgGroup, Args};
 use serde_json::Value;
 
-use super::defaults;
 use super::flags::{self, DefinitionFlags};
 use crate::commands::preview;
 use crate::connection::response::{Summary, list_in, read_as};
@@ -69,7 +68,6 @@ pub(super) async fn run(
     print_stored(io, format, &response.body, "created", &args.name)?;
     print_warnings(io, args.name.as_str(), &missing_folder);
     flags::warn_of_unused_retry(&args.flags, args.name.as_str(), &response.body, io);
-    defaults::print_for_flags(io, &draft.to_json());
     Ok(())
 }
 
@@ -204,7 +202,7 @@ mod tests {
         }
         let expected = json!({
             "retry": {"max_attempts": 3}, "retry_on": [1, 75], "deadline": "1h30m", "jitter": "auto",
-            "catch_up": {"mode": "latest", "window": "unlimited"}, "overlap": "skip", "concurrency_key": "db",
+            "catch_up": {"mode": "latest"}, "overlap": "skip", "concurrency_key": "db",
             "on_failure": {"schedule": "ops/clean-up"},
         });
         assert_eq!(given, expected);

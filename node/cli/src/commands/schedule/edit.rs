@@ -23,12 +23,12 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::process::Command;
 
+use super::apply;
 use super::create::print_stored;
 use super::flags::{
     DefinitionFlags, change, check_timeout, warn_of_kept_codes, warn_of_replaced_webhook,
     warn_of_unused_retry,
 };
-use super::{apply, defaults};
 use crate::commands::changes;
 use crate::connection::response::{Summary, read_as};
 use crate::connection::{path_of, without_nulls};
@@ -41,8 +41,8 @@ use crate::terminal::ordered;
 use crate::terminal::print::{Format, print_one, print_warnings};
 
 const FLAGS_HELP: &str = "\
-A flag that you leave out keeps its current value; the defaults above apply only to new schedules. --cron, --every, --at and
---fixed-delay replace all times of the schedule. Labels, variables, files with variables, headers and exclusions are added to
+A flag that you leave out keeps its current value, but a policy that has its default follows the new times and target.
+--cron, --every, --at and --fixed-delay replace all times of the schedule. Labels, variables, files with variables, headers and exclusions are added to
 the existing ones; use the editor to remove one. The command prints each field that it has changed.";
 
 /// Arguments of `campanile schedule edit`. A flag such as `--env` needs no `--command` here, because the schedule can
@@ -56,6 +56,9 @@ pub(crate) struct EditArgs {
     /// Save the changes from the editor without asking for confirmation
     #[arg(short, long, display_order = 100)]
     yes: bool,
+    /// Reset overlap, catch-up, delivery, retries and the timeout of a webhook to their before other flags apply
+    #[arg(long, display_order = 99)]
+    reset_policies: bool,
     /// Timeout of each API request; to limit the job, use --attempt-timeout [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = args::span, display_order = 100)]
     pub(super) request_timeout: Option<Span>,
@@ -88,7 +91,7 @@ pub(super) async fn run(
         ));
     }
     let condition = response.etag.map_or(Precondition::None, Precondition::Unchanged);
-    if !args.flags.is_empty() {
+    if !args.flags.is_empty() || args.reset_policies {
         return edit_with_flags(client, args, &response.body, condition, format, io).await;
     }
     let prefix = format!("campanile-{}-", name.name());
@@ -126,7 +129,10 @@ async fn edit_with_flags(
 
     let (mut old, path) = (definition(schedule)?, path_of(&args.name));
     let had_payload = old.as_object_mut().and_then(|fields| fields.remove("payload")).is_some();
-    let fields = without_nulls(change::apply(&args.flags, old)?);
+    if args.reset_policies {
+        campanile_api::edit::reset_policies(&mut old);
+    }
+    let fields = without_nulls(change::apply(&args.flags, &args.name, old)?);
     let payload = match &args.flags.payload {
         Some(text) => payload(io, text)?.into(),
         None if had_payload => exact_payload(client, &path).await?,
@@ -142,7 +148,6 @@ async fn edit_with_flags(
     warn_of_unused_retry(&args.flags, args.name.as_str(), &stored, io);
     warn_of_kept_codes(&args.flags, args.name.as_str(), &stored, io);
     warn_of_replaced_webhook(&args.flags, args.name.as_str(), schedule, io);
-    defaults::print_for_edit(io, schedule, &stored);
     Ok(())
 }
 

@@ -3,11 +3,11 @@
 pub(super) mod change;
 
 use campanile_api::action::Action;
+use campanile_api::defaults;
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::exclusion::Exclusion;
 use campanile_api::payload::Payload;
 use campanile_api::policy::{AnyCode, RetryOnCodes};
-use campanile_api::preset;
 use campanile_api::schedule::Warning;
 use campanile_api::size::ByteSize;
 use campanile_api::spec::Spec;
@@ -187,7 +187,8 @@ struct TargetArgs {
     /// Standard input of the command [default: the payload]
     #[arg(long, value_name = "TEXT", requires = "program")]
     stdin: Option<String>,
-    /// Timeout of each attempt [default: 30s for webhooks, 15m for backups, none for commands]
+    /// Timeout of each attempt [default: for webhooks until the next run, from 1m to 10m; 15m for backups; none for
+    /// commands]
     #[arg(long, value_name = "DURATION", value_parser = span, requires = "timed")]
     attempt_timeout: Option<Span>,
     /// Memory limit for all processes of an attempt together, such as 512MiB [default: no limit]
@@ -216,16 +217,15 @@ struct TargetArgs {
 /// Flags that set the policies of a schedule.
 #[derive(Debug, Default, PartialEq, Args)]
 struct PolicyArgs {
-    /// Use the policies of an imported crontab line: a command never starts twice, and after an outage its latest
-    /// missed run starts. Other flags override them
-    #[arg(long, value_name = "NAME", value_parser = [preset::CRON], conflicts_with = "ping")]
+    /// Give a function the policies of a command, so that it starts at most once
+    #[arg(long, value_name = "NAME", value_parser = [defaults::CRON], conflicts_with = "ping")]
     preset: Option<String>,
-    /// Delivery guarantee. With at_most_once, a run is never retried, even if it fails or its worker is lost [default:
-    /// at_least_once]
+    /// Delivery guarantee. With at_most_once, a run is never retried, even if it fails or its worker is lost [default: a
+    /// command starts at most once unless it exits with 75; webhooks and functions are retried]
     #[arg(long, value_name = "MODE", value_parser = ["at_least_once", "at_most_once"])]
     delivery: Option<String>,
     /// Maximum number of attempts, with exponential backoff between them. Without this flag, a failed command is
-    /// retried only after exit code 75, a timeout or a lost worker [default: 5]
+    /// retried only after exit code 75 [default: 20, which take about an hour, or until the next run]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     retry: Option<u32>,
     /// Exit codes after which a command is retried: `any`, or a list such as 1,75 [default: 75, or any with
@@ -235,15 +235,14 @@ struct PolicyArgs {
     /// Time limit for a whole run, including queueing and retries: a duration or `unlimited`
     #[arg(long, value_name = "DURATION", value_parser = deadline)]
     deadline: Option<String>,
-    /// Which missed runs to start after an outage, however old they are. In a file, that is `{mode: latest, window:
-    /// unlimited}`, because the mode alone keeps a window of one minute [default: all runs that were missed by at most
-    /// a minute]
+    /// Which missed runs to start after an outage, however old they are; `all` includes those of a pause [default: latest]
     #[arg(long, value_name = "MODE", value_parser = ["all", "latest", "none"])]
     catch_up: Option<String>,
     /// Maximum random delay of each run: a duration or `auto`
     #[arg(long, value_name = "DURATION", value_parser = jitter)]
     jitter: Option<String>,
-    /// What to do if the previous run is still active (concurrency policy) [default: allow]
+    /// What to do if the previous run is still active (concurrency policy) [default: auto, with which the next
+    /// scheduled run waits]
     #[arg(long, value_name = "MODE", value_parser = Overlap::NAMES)]
     overlap: Option<String>,
     /// Apply --overlap across all schedules that have this key
@@ -344,7 +343,7 @@ pub(super) fn check_timeout(
     Err(CliError::usage(detail, hint))
 }
 
-/// Warns if the stored schedule rules out `--retry`, as an imported crontab line does without its user choosing so.
+/// Warns if the stored schedule rules out `--retry`.
 pub(super) fn warn_of_unused_retry(args: &DefinitionFlags, name: &str, stored: &Value, io: &mut Io<'_>) {
     if args.policy.retry.is_some_and(|attempts| attempts > 1) && stored["delivery"] == "at_most_once" {
         let message = "with at_most_once, a failed run is not retried; set --delivery at_least_once".into();

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use campanile_api::diff::ScheduleDryRun;
 use campanile_client::{ApiRequest, ApiResponse, Client, Error, Precondition};
 
-use super::{apply, defaults};
+use super::apply;
 use crate::commands::changes;
 use crate::connection::path_of;
 use crate::connection::response::{Summary, read_as};
@@ -58,14 +58,10 @@ async fn put_each(
 ) -> Result<(), CliError> {
     let mut first_failure: Option<ExitStatus> = None;
     let mut warnings = Vec::new();
-    let mut written = Vec::new();
     for document in documents {
         match put_one(client, document, condition, mode, io).await {
             Ok(response) => {
                 print_result(document, &response, mode, format, io)?;
-                if mode == PutMode::Real {
-                    written.push(document);
-                }
                 let found = match mode {
                     PutMode::Dry => read_as::<ScheduleDryRun>(&response.body)?.warnings,
                     PutMode::Real => read_as::<Summary>(&response.body)?.into_warnings(),
@@ -88,7 +84,6 @@ async fn put_each(
         }
     }
     print_warnings_of_set(io, warnings);
-    defaults::print_for_files(io, &written);
     first_failure.map_or(Ok(()), |exit| Err(CliError::AlreadyReported(exit)))
 }
 

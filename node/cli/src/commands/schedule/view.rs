@@ -122,6 +122,8 @@ impl Details {
             ("none".to_owned(), String::new())
         } else if self.delivery.as_deref() != Some("at_most_once") {
             (policy, optional(self.retry_on.as_ref().map(retry_on)))
+        } else if self.target["webhook"].is_null() && self.retry["auto"] == true {
+            (policy, "only when the job asks for it, as with exit code 75".to_owned())
         } else if self.target["webhook"].is_null() {
             ("none, because it runs at most once".to_owned(), String::new())
         } else {

@@ -3,9 +3,9 @@
 //! systemd does not run at a local time that the clock skips, and runs once at one that it repeats. Outside of UTC, the
 //! specs have `dst_gap: skip` and no `*` in their time of day, which gives them the same rules.
 
-use campanile_api::preset;
 use campanile_api::spec::{CronFields, RuleFields, Spec};
 use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::CronSpec;
 use campanile_core::recurrence::cron::{Cron, DstGap, DstOverlap};
 use campanile_core::recurrence::rrule::{MAX_TIMES, RRuleSpec, Rule};
 
@@ -16,7 +16,7 @@ pub(super) fn specs(event: &Event, zone: &str, now: Timestamp) -> Result<Vec<Spe
     let is_utc = matches!(zone, "UTC" | "Etc/UTC");
     let (time_zone, dst_gap) = (Some(zone.to_owned()), (!is_utc).then(|| "skip".to_owned()));
     if let Some(cron) = pattern(event, is_utc) {
-        Cron::parse(&preset::cron_spec(&cron, zone)).map_err(|error| error.detail)?;
+        Cron::parse(&CronSpec::new(&cron, zone)).map_err(|error| error.detail)?;
         return Ok(vec![Spec::Cron(CronFields { cron, time_zone, dst_gap, ..CronFields::default() })]);
     }
     let mut specs = Vec::new();

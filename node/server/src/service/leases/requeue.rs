@@ -23,6 +23,7 @@ use campanile_core::primitives::format::Since;
 use campanile_core::primitives::id::{FencingToken, MAX_LEASES_PER_ENTRY, SessionId};
 
 use super::Leases;
+use crate::cluster::contact::Sign;
 use crate::history::NamespaceFilter;
 use crate::service::firing_commands::{RerunOptions, is_firing_specific};
 use crate::service::lease_lookup::leased;
@@ -34,6 +35,7 @@ impl Leases {
     ///
     /// Fails with `no_quorum` if this node is cut off, so that the worker asks another one.
     pub async fn of_session(&self, session: SessionId) -> Result<SessionLeases, Problem> {
+        self.workers.contacts.record(Sign::Session(session));
         let consistency = match self.replica.cluster.has_lost_quorum() {
             true => Consistency::Linearizable,
             false => Consistency::Stale,
@@ -83,7 +85,16 @@ impl Service {
         let machine = self.cluster_handle().state();
         let Some(schedule) = machine.schedule(lease.firing.uid) else { return Ok(false) };
         // It was admitted before, so it is not skipped now. Nor does it replace a newer run.
-        let overlap = (schedule.definition.policy.overlap != Overlap::Allow).then_some(Overlap::QueueAll);
+        let overlap = match schedule.definition.policy.overlap {
+            Overlap::Allow => None,
+            // Timers and triggers run together, so a busy task may never be idle.
+            Overlap::Auto(_)
+                if schedule.definition.specs.is_empty() || machine.timers_of(schedule.uid).is_some() =>
+            {
+                None
+            }
+            _ => Some(Overlap::QueueAll),
+        };
         let options = RerunOptions {
             overrides: FiringOverrides { overlap, ..FiringOverrides::default() },
             ignore_upstream: true,

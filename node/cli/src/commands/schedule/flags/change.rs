@@ -3,12 +3,12 @@
 
 use campanile_api::command::DEFAULT_QUEUE;
 use campanile_api::definition::ScheduleDefinition;
+use campanile_api::edit;
 use campanile_api::merge_patch::merge;
 use campanile_api::policy::{CatchUpFields, RetryFields, RetryOnCodes};
-use campanile_api::preset;
 use campanile_api::time::DurationText;
 use campanile_api::time::Rfc3339;
-use campanile_core::model::definition::{CatchUp, RetryOn, RetryPolicy};
+use campanile_core::model::definition::{CatchUp, RetryOn, RetryPolicy, ScheduleName};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -30,13 +30,9 @@ const TIMED: &[&str] = &[COMMAND, WEBHOOK, BACKUP];
 pub(super) fn new_definition(flags: &DefinitionFlags) -> serde_json::Result<ScheduleDefinition> {
     let mut definition = json!({ "specs": [], "target": { QUEUE: { "name": DEFAULT_QUEUE } } });
     set_fields(flags, kind_of(&flags.target).unwrap_or(QUEUE), &mut definition);
-    // The types require these two fields. Their empty values are not sent.
-    for (field, required) in
-        [("retry", json!({ "until_next": false })), ("catch_up", json!({ "window": "" }))]
-    {
-        if definition[field].is_object() {
-            definition[field] = merge(required, &definition[field]);
-        }
+    // The type requires a window. An empty one is not sent.
+    if definition["catch_up"].is_object() {
+        definition["catch_up"]["window"] = "".into();
     }
     ScheduleDefinition::deserialize(&without_nulls(definition))
 }
@@ -47,8 +43,13 @@ pub(super) fn check_new_target(flags: &TargetArgs) -> Result<(), CliError> {
 }
 
 /// Returns the definition with the changes of all flags except `--payload`.
-pub(crate) fn apply(flags: &DefinitionFlags, mut definition: Value) -> Result<Value, CliError> {
+pub(crate) fn apply(
+    flags: &DefinitionFlags,
+    name: &ScheduleName,
+    mut definition: Value,
+) -> Result<Value, CliError> {
     let kind = changed_kind(&flags.target, &definition["target"])?.to_owned();
+    edit::prepare(&mut definition, name, flags.policy.preset.is_some());
     // A response has the key inside a queue target. Beside the target, a flag can replace it, and it outlives the target.
     if let Some(key) = definition.pointer_mut("/target/queue/concurrency_key").map(Value::take) {
         replace_fields(&mut definition, json!({ "concurrency_key": key }));
@@ -56,9 +57,6 @@ pub(crate) fn apply(flags: &DefinitionFlags, mut definition: Value) -> Result<Va
     let usual_codes = json!(RetryOnCodes::from(&RetryOn::default()));
     let has_chosen_retries = definition["retry_on"] != usual_codes
         || definition["retry"] != json!(RetryFields::from(&RetryPolicy::default()));
-    if flags.policy.preset.is_some() {
-        preset::clear_fields(&mut definition);
-    }
     set_fields(flags, &kind, &mut definition);
     // As in `schedule create`, --retry covers every failure, unless the user has chosen otherwise.
     if flags.policy.retry.is_some() && flags.policy.retry_on.is_none() && !has_chosen_retries {
@@ -75,8 +73,9 @@ pub(crate) fn apply(flags: &DefinitionFlags, mut definition: Value) -> Result<Va
         ));
     }
     // A job that moves to workers has no exit codes yet, and gets those of `schedule create`. The node would choose
-    // `any`, because a stored definition always has `retry`.
+    // `any`, because the definition has `retry`.
     if definition["retry_on"].is_null()
+        && definition["retry"].is_object()
         && flags.policy.retry.is_none()
         && [COMMAND, QUEUE].contains(&kind.as_str())
     {
@@ -187,10 +186,9 @@ fn set_policies(flags: &DefinitionFlags, definition: &mut Value) {
     if let Some(mode) = &policy.catch_up {
         let rule = &mut definition["catch_up"];
         rule["mode"] = mode.as_str().into();
-        // The default window is too short to catch up after an outage, so the flag lifts it. Any other window stays.
-        let default = CatchUpFields::from(&CatchUp::default()).window;
-        if mode != "none" && rule["window"].as_str().is_none_or(|window| window == default) {
-            rule["window"] = "unlimited".into();
+        // Nobody has chosen the minute that earlier releases have stored.
+        if rule["window"] == CatchUpFields::from(&CatchUp::default()).window {
+            *rule = json!({ "mode": mode });
         }
     }
     if let Some(attempts) = policy.retry {

@@ -17,6 +17,7 @@ use super::apply;
 use crate::commands::changes::describe;
 use crate::commands::schedule::edit::EditArgs;
 use crate::connection::without_nulls;
+use campanile_core::primitives::format::FormatVersion;
 
 /// Each row has a flag, the fields that it changes, and a field that the schedule must have if that is not the first of
 /// them. `@` is the target, and `+` is a space within a value.
@@ -132,7 +133,9 @@ fn definitions() -> Vec<(&'static str, Value)> {
 /// Returns a definition as a node responds with it.
 fn stored(request: Value) -> Value {
     let name = ScheduleName::new("default", "a").unwrap();
-    let definition = parse_definition::read(&JsonBody::from_value(without_nulls(request)), &name).unwrap();
+    let definition =
+        parse_definition::read(&JsonBody::from_value(without_nulls(request)), &name, FormatVersion::NEWEST)
+            .unwrap();
     without_nulls(json!(ScheduleDefinition::from(&definition)))
 }
 
@@ -143,7 +146,7 @@ fn parser() -> Command {
 fn edited(parser: &mut Command, definition: &Value, flags: &str) -> Value {
     let words = ["edit", "a"].into_iter().chain(flags.split(' ')).map(|word| word.replace('+', " "));
     let args = EditArgs::from_arg_matches(&parser.try_get_matches_from_mut(words).unwrap()).unwrap();
-    stored(apply(&args.flags, definition.clone()).unwrap())
+    stored(apply(&args.flags, &ScheduleName::parse("a").unwrap(), definition.clone()).unwrap())
 }
 
 #[test]
@@ -195,6 +198,7 @@ fn each_flag_changes_its_own_field_and_no_other() {
             "--payload",
             "--preset",
             "--request-timeout",
+            "--reset-policies",
             "--start-at",
             "--yes"
         ]
@@ -238,10 +242,13 @@ fn a_preset_replaces_the_stored_policies_but_not_those_of_other_flags() {
     let after = edited(&mut parser, &before, "--preset cron");
     assert_eq!(after, stored(merge(job, &json!({"preset": "cron"}))));
     assert_eq!(after["delivery"], "at_most_once");
-    assert_eq!(after["catch_up"], json!({"mode": "latest", "window": "12h", "in_queue": true}));
+    assert_eq!(after["catch_up"], json!({"mode": "latest", "window": "unlimited", "in_queue": true}));
     for flags in ["--retry 3", "--retry-on 1", "--delivery at_least_once"] {
         let retried = edited(&mut parser, &after, &format!("--preset cron {flags}"));
-        assert_eq!((&retried["delivery"], &retried["catch_up"]), (&before["delivery"], &after["catch_up"]));
+        assert_eq!(
+            (&retried["delivery"], &retried["catch_up"]),
+            (&json!("at_least_once"), &after["catch_up"])
+        );
     }
 }
 

@@ -1,0 +1,206 @@
+//! The promises to a job that sets no policy, checked with the [jobs](plain) that no client changes.
+//!
+//! The checks compare what workers and receivers have seen with the faults that were injected. They read no policy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use campanile_core::machine::Machine;
+use campanile_core::model::attempt::Holder;
+use campanile_core::model::event::{BY_CATCH_UP, Event, SkipReason};
+use campanile_core::model::firing::FiringId;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::time::Timestamp;
+
+use super::{Findings, Invariant};
+use crate::fault::{Fault, FaultKind};
+use crate::history::{CommittedEntry, FinalState, History, JobRun, SimMillis};
+use crate::workload::plain;
+
+/// How far back a fault can explain an effect: the failover grace, and the time to notice the fault.
+const AFTERMATH: SimMillis = 35_000;
+
+fn plain_job(machine: &Machine, uid: ScheduleUid) -> Option<&Schedule> {
+    machine.schedule(uid).filter(|schedule| schedule.name.namespace() == plain::NAMESPACE).map(|it| &**it)
+}
+
+fn plain_runs<'a>(end: &'a FinalState<'_>) -> impl Iterator<Item = (&'a Schedule, &'a JobRun)> {
+    end.history.job_runs.iter().filter_map(|run| Some((plain_job(end.machine, run.firing.uid)?, run)))
+}
+
+/// Returns the faults whose effects can last until a moment.
+fn faults_before(history: &History, moment: SimMillis) -> impl Iterator<Item = &Fault> {
+    history
+        .faults
+        .iter()
+        .filter(move |it| it.at <= moment && moment <= (it.at + it.lasts).saturating_add(AFTERMATH))
+}
+
+/// Returns true if, in the time before a moment, nothing worse has happened than the kill or the suspension of one node.
+fn is_single_failure(history: &History, moment: SimMillis) -> bool {
+    use FaultKind::{Kill, Pause, PowerCut, Restart, Snapshot, Transfer};
+    let faults = faults_before(history, moment).filter(|fault| !matches!(fault.kind, Transfer | Snapshot));
+    matches!(faults.map(|fault| fault.kind).collect::<Vec<_>>()[..], [] | [Kill | Pause | PowerCut | Restart])
+}
+
+#[derive(Debug)]
+pub(super) struct CommandsStartOnce;
+
+impl Invariant for CommandsStartOnce {
+    fn name(&self) -> &'static str {
+        "no command starts twice"
+    }
+
+    fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
+        let mut started = BTreeSet::new();
+        for (job, run) in plain_runs(end) {
+            if job.definition.target.command().is_some() && !started.insert(run.firing) {
+                found.add(self.name(), || {
+                    format!("{:?} of {} has started again at {}", run.firing, job.name, run.started)
+                });
+            }
+        }
+    }
+}
+
+/// No two runs of a job overlap while their machines are in contact.
+#[derive(Debug)]
+pub(super) struct NoRunBesideItself;
+
+impl Invariant for NoRunBesideItself {
+    fn name(&self) -> &'static str {
+        "a job does not run beside itself"
+    }
+
+    fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
+        let history = end.history;
+        let mut holders = BTreeMap::new();
+        for (_, row) in end.rows {
+            if let Event::AttemptStarted { firing, lease } = &row.event {
+                holders.insert((*firing, lease.attempt.0), &lease.holder);
+            }
+        }
+        let was_in_contact = |work: &Work, moment: SimMillis| match holders.get(&(work.firing, work.attempt))
+        {
+            Some(Holder::Worker(name)) => {
+                let was_cut_off = |(other, from, to): &(&str, SimMillis, SimMillis)| {
+                    *other == &**name && *from <= moment && moment <= to + AFTERMATH
+                };
+                is_single_failure(history, moment) && !history.partitions.iter().any(was_cut_off)
+            }
+            // The one failure may be that of its node.
+            Some(Holder::Node(_)) | None => faults_before(history, moment).next().is_none(),
+        };
+        let mut running: BTreeMap<ScheduleUid, Vec<Work>> = BTreeMap::new();
+        for work in Work::all(end) {
+            let others = running.entry(work.firing.uid).or_default();
+            others.retain(|other| other.until > work.from);
+            if let Some(other) =
+                others.iter().find(|it| was_in_contact(it, work.from) && was_in_contact(&work, work.from))
+            {
+                found.add(self.name(), || format!("{work:?} has started beside {other:?}"));
+            }
+            others.push(work);
+        }
+    }
+}
+
+/// What a worker or a receiver has done for an attempt.
+#[derive(Debug)]
+struct Work {
+    firing: FiringId,
+    attempt: u32,
+    from: SimMillis,
+    until: SimMillis,
+}
+
+impl Work {
+    /// Returns the work of the jobs without policies. That of each job is in the order of its start.
+    fn all<'a>(end: &'a FinalState<'_>) -> impl Iterator<Item = Self> + 'a {
+        let of_workers = plain_runs(end).map(|(_, run)| Self {
+            firing: run.firing,
+            attempt: run.attempt,
+            from: run.started,
+            until: run.ended.map_or(end.moment, |(until, _)| until),
+        });
+        let sends = end.history.sends.iter().filter(|send| plain_job(end.machine, send.firing.uid).is_some());
+        let of_receivers = sends.filter_map(|send| {
+            Some(Self {
+                firing: send.firing,
+                attempt: send.attempt,
+                from: send.arrived?,
+                until: send.answered_at?,
+            })
+        });
+        of_workers.chain(of_receivers)
+    }
+}
+
+/// The last time of a job that has ended has run, however long the nodes or its worker were away. No later one makes up for it.
+#[derive(Debug)]
+pub(super) struct LastTimeRuns;
+
+impl Invariant for LastTimeRuns {
+    fn name(&self) -> &'static str {
+        "the last time of a job runs"
+    }
+
+    fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
+        // Another invariant checks that each time is decided.
+        let mut last: BTreeMap<ScheduleUid, Option<Timestamp>> = BTreeMap::new();
+        let mut started = BTreeSet::new();
+        for (_, row) in end.rows {
+            match row.event {
+                // The tables of some runs are so small that a namespace reaches its limit.
+                Event::Skipped { uid, reason: SkipReason::NamespaceLimit(_), .. } => {
+                    _ = last.insert(uid, None)
+                }
+                Event::Skipped { uid, to, .. } => _ = last.insert(uid, Some(to)),
+                Event::Fired { firing, .. } => _ = last.insert(firing.uid, Some(firing.scheduled_at)),
+                Event::AttemptStarted { firing, .. } => _ = started.insert((firing.uid, firing.scheduled_at)),
+                _ => {}
+            }
+        }
+        for (uid, at) in last {
+            let Some((job, at)) = plain_job(end.machine, uid).zip(at) else { continue };
+            if job.next_at.is_none() && !started.contains(&(uid, at)) {
+                found.add(self.name(), || format!("{} has not run for {at:?}, its last time", job.name));
+            }
+        }
+    }
+}
+
+/// The kill or the suspension of a node, and of a worker, costs no run of a job that has another worker.
+#[derive(Debug, Default)]
+pub(super) struct FailuresSkipNothing {
+    dropped: Vec<(SimMillis, String)>,
+}
+
+impl Invariant for FailuresSkipNothing {
+    fn name(&self) -> &'static str {
+        "a single failure skips no run"
+    }
+
+    fn step(&mut self, step: &CommittedEntry<'_>, _: &mut Findings) {
+        for row in step.rows {
+            let (uid, at) = match &row.event {
+                Event::Skipped { reason: SkipReason::NamespaceLimit(_), .. } => continue,
+                Event::Skipped { uid, to, .. } => (*uid, *to),
+                Event::Cancelled { firing, by } if &**by == BY_CATCH_UP => (firing.uid, firing.scheduled_at),
+                _ => continue,
+            };
+            let has_worker =
+                |job: &&Schedule| job.definition.target.queue().is_none_or(|it| &**it == plain::QUEUE);
+            if let Some(job) = plain_job(step.after, uid).filter(has_worker) {
+                self.dropped
+                    .push((step.seen, format!("entry {} has dropped {at:?} of {}", step.index, job.name)));
+            }
+        }
+    }
+
+    fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
+        for (_, what) in self.dropped.iter().filter(|(moment, _)| is_single_failure(end.history, *moment)) {
+            found.add(self.name(), || what.clone());
+        }
+    }
+}
