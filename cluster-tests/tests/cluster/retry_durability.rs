@@ -71,7 +71,7 @@ async fn fill(api: &Api, name: &str, url: &str) {
     let until = now().as_millis().div_euclid(1_000 * DAY as i64) * 1_000 * DAY as i64;
     let until = Timestamp::from_millis(until) - Span::from_secs(DAY);
     let body = json!({
-        "schedule": name, "max_in_flight": EACH,
+        "schedule": name, "max_in_flight": EACH, "overlap": "allow",
         "after": timestamp_text(until - Span::from_secs(DAY * EACH)), "until": timestamp_text(until),
     });
     let reply = api.post("/v1/backfills", &body).await.unwrap();

@@ -83,7 +83,7 @@ Each command has its own supervisor process, so it continues if the worker is ki
 the cluster cannot be reached, unless a second run could then violate its overlap policy or concurrency key.
 
 After SIGTERM, SIGINT or SIGHUP, the worker leases no more firings and exits when its commands have ended. A second
-signal kills the commands, and other workers retry their firings. A third signal exits immediately.";
+signal kills the commands; only those with retries start again. A third signal exits immediately.";
 
 /// Maximum delay of the exit while files are still being written.
 const LAST_OUTPUT: Duration = Duration::from_secs(1);
@@ -123,8 +123,8 @@ pub struct WorkerArgs {
     /// Label of this worker, such as gpu=yes, which schedules can require with --worker-label (repeatable)
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = args::pair)]
     labels: Vec<(String, String)>,
-    /// Maximum time to wait for running commands after SIGTERM; then they are stopped and other workers
-    /// retry them [default: no limit]
+    /// Maximum time to wait for running commands after SIGTERM; then they are stopped, and only those with
+    /// retries start again [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = args::span)]
     drain_within: Option<Span>,
     /// On a signal, exit immediately and let running commands finish under their supervisors

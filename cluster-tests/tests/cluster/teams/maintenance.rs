@@ -32,7 +32,8 @@ async fn nothing_runs_in_a_freeze_and_nothing_is_sent_in_a_silence_through_a_fai
     post(&api, "/v1/schedules/db/paused/pause").await;
     let far = timestamp_text(now() + Span::from_secs(3600));
     put(&api, "/v1/silences/quiet", &json!({"namespace": "web", "until": far})).await;
-    let from = time(&put(&api, "/v1/freezes/night", &json!({"namespace": "db", "until": far})).await["from"]);
+    let freeze = |until: &str| json!({"namespace": "db", "until": until, "catch_up": false});
+    let from = time(&put(&api, "/v1/freezes/night", &freeze(&far)).await["from"]);
 
     let trigger = post(&api, "/v1/schedules/db/tick/trigger").await;
     run(&api, "web/broken", "failed").await;
@@ -44,7 +45,7 @@ async fn nothing_runs_in_a_freeze_and_nothing_is_sent_in_a_silence_through_a_fai
     // Longer than a message waits for further events.
     let end = now() + Span::from_secs(12);
     put(&api, "/v1/silences/quiet", &json!({"namespace": "web", "until": timestamp_text(end)})).await;
-    put(&api, "/v1/freezes/night", &json!({"namespace": "db", "until": timestamp_text(end)})).await;
+    put(&api, "/v1/freezes/night", &freeze(&timestamp_text(end))).await;
     cluster.spawn(leader);
 
     let message = wait_for("a message", WITHIN, async || inbox.bodies("/people").pop()).await;

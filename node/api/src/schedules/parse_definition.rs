@@ -136,7 +136,7 @@ pub fn reject_past_times(
     let (why, hint) = match definition.specs.len() {
         1 => (
             "outside of the catch-up window",
-            "use a time in the future, or set a catch_up.window that reaches it",
+            "use a time in the future, or set a catch_up.window that reaches it, without in_queue",
         ),
         _ => (
             "stands beside other specs",

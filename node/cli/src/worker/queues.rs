@@ -167,7 +167,7 @@ fn handle_signals(plan: &Plan, shutdown: &ShutdownSignals) -> std::io::Result<im
                     "draining: no new firings, waiting for running commands (a second signal kills them)"
                 ),
                 2 => {
-                    tracing::info!(signal, "killing the commands, other workers retry their firings");
+                    tracing::info!(signal, "killing the commands; only those with retries start again");
                     shutdown.orders.kill.cancel();
                 }
                 _ => return tracing::info!(signal, "exiting"),
@@ -182,7 +182,9 @@ async fn limit_drain(drain_within: Option<Duration>, shutdown: &ShutdownSignals)
     if let Some(limit) = drain_within {
         sleep(limit).await;
         if !shutdown.running.is_empty() {
-            tracing::warn!("drain timeout reached: stopping the commands, other workers retry them");
+            tracing::warn!(
+                "drain timeout reached: stopping the commands; only those with retries start again"
+            );
         }
         shutdown.orders.terminate.cancel();
     }

@@ -27,8 +27,6 @@ pub(super) const LIST_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a listed lease gets to arrive at first, and at most.
 const FIRST_GRACE: Duration = Duration::from_secs(1);
 const MAX_GRACE: Duration = Duration::from_secs(60);
-/// Time until the next list after a node or a proxy has rejected one.
-const REJECTED_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum duration of one request to all nodes.
 const MAX_ROUND: Duration = Duration::from_secs(30);
 /// Maximum number of requeues at the same time.
@@ -98,9 +96,6 @@ impl Session {
             let grace = self.state().grace;
             if let Err(error) = self.reconcile(client, queue, grace).await {
                 tracing::debug!(queue, error = describe(&error), "cannot list the leases of this worker");
-                if !error.is_retryable() {
-                    sleep(REJECTED_INTERVAL).await;
-                }
             }
         }
     }

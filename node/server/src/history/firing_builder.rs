@@ -288,7 +288,9 @@ impl FiringBuilder {
                 let definition = machine.schedule(id.uid).map(|schedule| &schedule.definition);
                 let why = match definition {
                     // The ledger does not say whether it waited for the previous run.
-                    Some(it) if it.policy.overlap == Overlap::AUTO => "it could not start",
+                    Some(it) if it.policy.overlap == Overlap::AUTO => {
+                        "it was not taken, or the previous run did not end,"
+                    }
                     Some(it) if it.target.queued_webhook().is_some() => "its queue did not start it",
                     Some(it) if it.target.host().is_some() => "no node sent it",
                     _ => "no worker took it",

@@ -56,7 +56,7 @@ pub(crate) struct EditArgs {
     /// Save the changes from the editor without asking for confirmation
     #[arg(short, long, display_order = 100)]
     yes: bool,
-    /// Reset overlap, catch-up, delivery, retries and the timeout of a webhook to their before other flags apply
+    /// Reset overlap, catch-up, delivery, retries and the timeout of a webhook to their defaults, before other flags apply
     #[arg(long, display_order = 99)]
     reset_policies: bool,
     /// Timeout of each API request; to limit the job, use --attempt-timeout [default: 30s]

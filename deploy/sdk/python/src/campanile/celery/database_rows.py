@@ -21,7 +21,6 @@ from kombu.utils.json import loads
 
 from .entries import ScheduleNames, Timing, schedule_fields
 from .last_runs import latest
-from .settings import LATEST
 from .specs import cron_specs, interval_specs
 
 ONE_OFF_KEPT = timedelta(days=1)
@@ -150,7 +149,7 @@ def _read(celery: Any, model: Any, name: str, custom: Any) -> Row:
     fields, timing = schedule_fields(entry, specs), None
     if specs and model.clocked:
         # The task runs even if its time has passed, which the cluster accepts only with a window that reaches it.
-        fields["catch_up"] = {**LATEST, "window": "unlimited"}
+        fields["catch_up"] = {"mode": "latest", "window": "unlimited", "in_queue": False}
     elif specs:
         fields |= {"start_at": start and start.replace(microsecond=0), "max_firings": 1 if model.one_off else None}
         fields |= {"end_at": end}
