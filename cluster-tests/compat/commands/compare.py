@@ -5,6 +5,7 @@ codes and the stored schedules must be the same. cluster-tests/compat/run.sh bui
 """
 
 import argparse
+import fnmatch
 import json
 import shlex
 import shutil
@@ -139,7 +140,7 @@ def changed_schedules(old: Outcome, new: Outcome) -> Iterator[tuple[str, str]]:
             yield f"{name} is new", "the release does not have this schedule"
         else:
             for pointer, before, after in changed_fields(old.schedules[name], new.schedules[name]):
-                yield f"{name} {pointer}", f"release: {json.dumps(before)}\ntoday:   {json.dumps(after)}"
+                yield f"{name} {pointer}: {json.dumps(before)} -> {json.dumps(after)}", "the stored value differs"
 
 
 def find_differences(script: Script, released: list[Outcome], today: list[Outcome]) -> dict[str, str]:
@@ -163,7 +164,7 @@ def find_differences(script: Script, released: list[Outcome], today: list[Outcom
 
 
 def read_expected() -> set[str]:
-    """Returns the accepted differences, each with the name of its script."""
+    """Returns the patterns of the accepted differences."""
     expected = set()
     for paragraph in EXPECTED.read_text().strip().split("\n\n"):
         if not paragraph.startswith("#"):
@@ -194,9 +195,11 @@ def main() -> None:
         differences = find_differences(script, run_script(release, script), run_script(today, script))
         found |= {f"{script.name} {name}": description for name, description in differences.items()}
 
-    problems = {name: description for name, description in found.items() if name not in expected}
-    problems |= dict.fromkeys(sorted(expected - found.keys()), f"did not occur; remove it from {EXPECTED.name}")
-    summary = f"{len(SCRIPTS)} scripts, {len(expected & found.keys())} expected differences"
+    matches = {pattern: fnmatch.filter(found, pattern) for pattern in sorted(expected)}
+    accepted = {name for names in matches.values() for name in names}
+    problems = {name: description for name, description in found.items() if name not in accepted}
+    problems |= {it: f"did not occur; remove it from {EXPECTED.name}" for it, names in matches.items() if not names}
+    summary = f"{len(SCRIPTS)} scripts, {len(accepted)} expected differences"
     print(f"{'FAILED' if problems else 'ok':6} commands: {summary}")
     for name, description in problems.items():
         print(f"  {name}\n{indent(description, '      ')}")

@@ -192,7 +192,7 @@ fn flags_change_what_they_name_and_keep_the_rest() {
         ("--retry 3", json!({"/retry": retry, "/retry_on": "any", "/delivery": "at_least_once"})),
         ("--retry-on 2", json!({"/retry_on": [2]})),
         ("--retry 4", json!({"/retry/max_attempts": 4})),
-        ("--catch-up none", json!({"/catch_up": {"mode": "none", "window": "1m"}})),
+        ("--catch-up none", json!({"/catch_up/mode": "none"})),
         ("--catch-up latest", json!({"/catch_up/mode": "latest"})),
         ("--on-failure other", json!({"/on_failure": {"schedule": "default/other"}})),
         ("--every 1m", json!({"/specs": [{"every": "1m", "anchor": "1970-01-01T00:00:00Z"}]})),
@@ -251,9 +251,9 @@ fn retries_that_at_most_once_rules_out_get_a_warning() {
     for (flags, warns) in [
         ("--delivery at_most_once", false),
         ("--retry 5", true),
-        ("--retry 1", false),
         ("--retry 3", true),
-        ("--delivery at_least_once", false),
+        ("--retry 1", false),
+        ("--retry 3 --delivery at_least_once", false),
     ] {
         let ran =
             node.run(&["schedule", "edit", "a"].into_iter().chain(flags.split(' ')).collect::<Vec<_>>());

@@ -107,6 +107,8 @@ fn five_hundred_failures_are_one_message_with_the_last_lines() {
         &until,
         "--max-in-flight",
         "500",
+        "--overlap",
+        "allow",
     ]);
     fixture.wait_for_messages();
 

@@ -2,7 +2,7 @@
 //!
 //! The steady sentinel, a schedule that always works, may be reported only if one leader has had the whole grace period
 //! to get its work done. No schedule is reported as failed unless the ledger has a failure of it, under any of its
-//! names.
+//! names: a firing that has failed, or five attempts of one that is still being retried.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +14,9 @@ use super::problems_are_reported::{events_for, is_end};
 use super::{Bounds, Findings, Invariant};
 use crate::history::FinalState;
 use crate::workload::names::STEADY;
+
+/// "Alerts come no later than today", when a firing had five attempts.
+const REPORTED_ATTEMPTS: u32 = 5;
 
 #[derive(Debug)]
 pub(super) struct NoFalseAlarm(Bounds);
@@ -34,8 +37,16 @@ impl Invariant for NoFalseAlarm {
         // Each start of a leader and each success of the steady sentinel: when it was committed, and from when work can be
         // due. With slow disks, a success is committed long after the next run was due.
         let mut fresh_starts = BTreeSet::<(Timestamp, Timestamp)>::new();
+        let mut retries = BTreeMap::new();
         for (_, row) in end.rows {
             match &row.event {
+                Event::AttemptEnded { firing, outcome: AfterAttempt::Retry { .. }, .. } => {
+                    let count = retries.entry(*firing).or_insert(0);
+                    *count += 1;
+                    if *count >= REPORTED_ATTEMPTS {
+                        first_failures.entry(firing.uid).or_insert(row.at);
+                    }
+                }
                 Event::Defined { uid, name, .. } => _ = names.insert((*uid, name.as_str())),
                 Event::LeaderEpoch { .. } => _ = fresh_starts.insert((row.at, row.at)),
                 Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } => {

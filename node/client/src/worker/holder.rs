@@ -16,7 +16,6 @@ use super::session::LIST_INTERVAL;
 use super::{Job, Outcome, StopReason};
 use crate::Client;
 use crate::runtime::now;
-use campanile_api::lease::HeartbeatRequest;
 use campanile_api::lease::LeasedFiring;
 
 /// Maximum time for uploading the rest of the output before the outcome is reported.
@@ -130,7 +129,7 @@ impl Holder {
     /// machine for dead, and start the next run of the job beside this one.
     pub async fn keep_in_contact(&self) -> Infallible {
         loop {
-            let (request, until) = (HeartbeatRequest::default(), now() + LIST_INTERVAL);
+            let (request, until) = (self.renewer.request_at(Instant::now()), now() + LIST_INTERVAL);
             let heartbeat = self.renewer.client.heartbeat(&self.job.leased().lease, &request, until);
             // The regular heartbeats find out whether the lease is lost.
             let _ = tokio::join!(heartbeat, tokio::time::sleep(LIST_INTERVAL));

@@ -155,10 +155,13 @@ impl LeaseRenewer {
         }
     }
 
+    pub(super) fn request_at(&self, now: Instant) -> HeartbeatRequest {
+        HeartbeatRequest { ttl: Some(DurationText(Span::from(self.timer().ttl_at(now)))) }
+    }
+
     async fn send_heartbeat(&self, now: Instant, failed_rounds: u32) -> Result<HeartbeatResponse, Error> {
         let timer = self.timer();
-        let request = HeartbeatRequest { ttl: Some(DurationText(Span::from(timer.ttl_at(now)))) };
-        let mut call = heartbeat_call(&self.leased.lease, &request)?
+        let mut call = heartbeat_call(&self.leased.lease, &self.request_at(now))?
             .attempt_timeout(timer.attempt_timeout(failed_rounds).min(self.client.timeout()));
         call.prefer = (!self.has_started.load(Ordering::Relaxed)).then(|| STARTING.to_owned());
         read(&self.client.send_to_each(&call, (Instant::now() + MAX_ROUND).into_std()).await?)
