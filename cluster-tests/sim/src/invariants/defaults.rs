@@ -8,6 +8,7 @@ use campanile_core::machine::Machine;
 use campanile_core::model::attempt::Holder;
 use campanile_core::model::event::{BY_CATCH_UP, Event, SkipReason};
 use campanile_core::model::firing::FiringId;
+use campanile_core::model::maintenance::MaintenanceKind;
 use campanile_core::model::schedule::Schedule;
 use campanile_core::primitives::id::ScheduleUid;
 use campanile_core::primitives::time::Timestamp;
@@ -63,7 +64,7 @@ impl Invariant for CommandsStartOnce {
     }
 }
 
-/// No two runs of a job overlap while their machines are in contact.
+/// No two scheduled runs of a job overlap while their machines are in contact.
 #[derive(Debug)]
 pub(super) struct NoRunBesideItself;
 
@@ -92,7 +93,8 @@ impl Invariant for NoRunBesideItself {
             Some(Holder::Node(_)) | None => faults_before(history, moment).next().is_none(),
         };
         let mut running: BTreeMap<ScheduleUid, Vec<Work>> = BTreeMap::new();
-        for work in Work::all(end) {
+        // Clients re-run firings that they have seen, and those are not scheduled runs.
+        for work in Work::all(end).filter(|work| work.firing.run.0 == 0) {
             let others = running.entry(work.firing.uid).or_default();
             others.retain(|other| other.until > work.from);
             if let Some(other) =
@@ -151,13 +153,17 @@ impl Invariant for LastTimeRuns {
         let mut started = BTreeSet::new();
         for (_, row) in end.rows {
             match row.event {
-                // The tables of some runs are so small that a namespace reaches its limit.
-                Event::Skipped { uid, reason: SkipReason::NamespaceLimit(_), .. } => {
-                    _ = last.insert(uid, None)
-                }
+                // The tables of some runs are so small that a namespace reaches its limit, and a freeze can ask to skip.
+                Event::Skipped {
+                    uid, reason: SkipReason::NamespaceLimit(_) | SkipReason::Frozen(_), ..
+                } => _ = last.insert(uid, None),
                 Event::Skipped { uid, to, .. } => _ = last.insert(uid, Some(to)),
                 Event::Fired { firing, .. } => _ = last.insert(firing.uid, Some(firing.scheduled_at)),
                 Event::AttemptStarted { firing, .. } => _ = started.insert((firing.uid, firing.scheduled_at)),
+                // A client can cancel any firing that it has seen.
+                Event::Cancelled { firing, ref by } if &**by == "anonymous" => {
+                    started.insert((firing.uid, firing.scheduled_at));
+                }
                 _ => {}
             }
         }
@@ -174,6 +180,8 @@ impl Invariant for LastTimeRuns {
 #[derive(Debug, Default)]
 pub(super) struct FailuresSkipNothing {
     dropped: Vec<(SimMillis, String)>,
+    /// When a freeze of the whole cluster last held the jobs. It ends with one run.
+    frozen_at: Option<SimMillis>,
 }
 
 impl Invariant for FailuresSkipNothing {
@@ -182,9 +190,20 @@ impl Invariant for FailuresSkipNothing {
     }
 
     fn step(&mut self, step: &CommittedEntry<'_>, _: &mut Findings) {
+        let machine = step.after;
+        let freeze =
+            |job: &Schedule| machine.windows().of(MaintenanceKind::Freeze, job, machine.clock()).is_some();
+        if machine.schedules_in(plain::QUEUE).any(|job| freeze(job)) {
+            self.frozen_at = Some(step.seen);
+        }
+        if self.frozen_at.is_some_and(|at| step.seen <= at + AFTERMATH) {
+            return;
+        }
         for row in step.rows {
             let (uid, at) = match &row.event {
-                Event::Skipped { reason: SkipReason::NamespaceLimit(_), .. } => continue,
+                Event::Skipped { reason: SkipReason::NamespaceLimit(_) | SkipReason::Frozen(_), .. } => {
+                    continue;
+                }
                 Event::Skipped { uid, to, .. } => (*uid, *to),
                 Event::Cancelled { firing, by } if &**by == BY_CATCH_UP => (firing.uid, firing.scheduled_at),
                 _ => continue,
