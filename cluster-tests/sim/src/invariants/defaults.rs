@@ -8,6 +8,7 @@ use campanile_core::machine::Machine;
 use campanile_core::model::attempt::Holder;
 use campanile_core::model::event::{BY_CATCH_UP, Event, SkipReason};
 use campanile_core::model::firing::FiringId;
+use campanile_core::model::firing::Phase;
 use campanile_core::model::maintenance::MaintenanceKind;
 use campanile_core::model::schedule::Schedule;
 use campanile_core::primitives::id::ScheduleUid;
@@ -150,7 +151,7 @@ impl Invariant for LastTimeRuns {
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
         // Another invariant checks that each time is decided.
         let mut last: BTreeMap<ScheduleUid, Option<Timestamp>> = BTreeMap::new();
-        let mut started = BTreeSet::new();
+        let (mut fired, mut started) = (Vec::new(), BTreeSet::new());
         for (_, row) in end.rows {
             match row.event {
                 // The tables of some runs are so small that a namespace reaches its limit, and a freeze can ask to skip.
@@ -158,7 +159,10 @@ impl Invariant for LastTimeRuns {
                     uid, reason: SkipReason::NamespaceLimit(_) | SkipReason::Frozen(_), ..
                 } => _ = last.insert(uid, None),
                 Event::Skipped { uid, to, .. } => _ = last.insert(uid, Some(to)),
-                Event::Fired { firing, .. } => _ = last.insert(firing.uid, Some(firing.scheduled_at)),
+                Event::Fired { firing, .. } => {
+                    last.insert(firing.uid, Some(firing.scheduled_at));
+                    fired.push(firing);
+                }
                 Event::AttemptStarted { firing, .. } => _ = started.insert((firing.uid, firing.scheduled_at)),
                 // A client can cancel any firing that it has seen.
                 Event::Cancelled { firing, ref by } if &**by == "anonymous" => {
@@ -169,7 +173,11 @@ impl Invariant for LastTimeRuns {
         }
         for (uid, at) in last {
             let Some((job, at)) = plain_job(end.machine, uid).zip(at) else { continue };
-            if job.next_at.is_none() && !started.contains(&(uid, at)) {
+            // With tiny tables, reports are refused for many seconds, so a job can still be working through its runs.
+            let live = || fired.iter().filter(|id| id.uid == uid).filter_map(|id| end.machine.firing(*id));
+            let is_in_line =
+                live().any(|it| it.id.scheduled_at == at) && live().any(|it| it.phase != Phase::Blocked);
+            if job.next_at.is_none() && !is_in_line && !started.contains(&(uid, at)) {
                 found.add(self.name(), || format!("{} has not run for {at:?}, its last time", job.name));
             }
         }
