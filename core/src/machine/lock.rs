@@ -11,18 +11,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::overlap::Admission;
-use super::start::NewFiring;
-use super::{ApplyContext, phase, release, settle};
+use super::{ApplyContext, phase, release};
 use crate::model::definition::Overlap;
 use crate::model::firing::{ConcurrencyGroup, Firing, FiringId, Lock};
 use crate::model::reply::Reply;
-use crate::model::schedule::Schedule;
 use crate::primitives::format::{Needs, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::mutant::{self, Mutant};
 use crate::query::lock;
-use crate::state::MachineState;
 
 /// The running attempts whose node or worker has fallen silent, and those that the leader hears from again.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,24 +26,6 @@ pub struct UpdateContact {
     pub lost: Vec<(FiringId, AttemptNumber)>,
     pub regained: Vec<(FiringId, AttemptNumber)>,
     pub needs: Needs<11>,
-}
-
-/// Applies [`Overlap::Auto`] to a new firing.
-pub(super) fn admit(state: &MachineState, schedule: &Schedule, new: &mut NewFiring) -> Admission {
-    let key = schedule.definition.concurrency_key.as_ref();
-    if key.is_none() && !new.kind.is_scheduled() || mutant::is_on(Mutant::AutoTakesNoLock) {
-        return Admission::Start;
-    }
-    new.lock = Lock::Claimed;
-    let has_waiters =
-        key.is_some_and(|key| state.due().blocked_in(&ConcurrencyGroup::Key(key.clone())).next().is_some());
-    if !has_waiters && lock::holder(state, new.id, new.kind, key).is_none() {
-        Admission::Start
-    } else if schedule.held < schedule.definition.policy.max_blocked() {
-        Admission::Hold
-    } else {
-        Admission::Skip
-    }
 }
 
 /// Blocks a firing that is about to start, if another one has taken the lock meanwhile. Returns true if it does.
@@ -89,8 +67,8 @@ pub(super) fn pass_on(cx: &mut ApplyContext<'_>, previous: &Firing) {
 /// Applies what the leader has observed. Attempts that have ended since are ignored.
 pub(super) fn update_contact(cx: &mut ApplyContext<'_>, command: &UpdateContact) -> Reply {
     let running = |cx: &ApplyContext<'_>, &(id, attempt): &(FiringId, AttemptNumber), lock| {
-        settle::running(cx, id, attempt).ok()?;
-        cx.state.firing(id).filter(|firing| firing.lock.0 == lock).cloned()
+        let firing = cx.state.firing(id)?;
+        (firing.lease()?.attempt == attempt && firing.lock.0 == lock).then(|| firing.clone())
     };
     let mut has_changed = false;
     for attempt in &command.regained {

@@ -6,10 +6,14 @@ use std::sync::Arc;
 use super::dropped::{self, Canceller};
 use super::release::is_idle;
 use super::start::NewFiring;
-use super::{ApplyContext, finish, lifecycle, lock};
+use super::{ApplyContext, finish, lifecycle};
 use crate::model::definition::Overlap;
-use crate::model::firing::{ConcurrencyGroup, Firing, FiringKind, Phase};
+use crate::model::firing::{ConcurrencyGroup, Firing, FiringKind, Lock, Phase};
+use crate::model::schedule::Schedule;
 use crate::primitives::id::ScheduleUid;
+use crate::primitives::mutant::{self, Mutant};
+use crate::query::lock::holder;
+use crate::state::MachineState;
 
 /// What happens to a new firing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +33,7 @@ pub(super) fn admit(cx: &mut ApplyContext<'_>, new: &mut NewFiring, mode: Overla
     let Some(schedule) = cx.state.schedule(uid) else { return Admission::Skip };
     // A backfill runs one time after another. With the lock, it would hold up the present ones.
     if mode == Overlap::AUTO && !matches!(new.kind, FiringKind::Backfill(_)) {
-        return lock::admit(cx.state, schedule, new);
+        return claim_lock(cx.state, schedule, new);
     }
     let definition = schedule.definition.clone();
     let group = ConcurrencyGroup::of(uid, &definition);
@@ -95,4 +99,22 @@ fn running_in(cx: &ApplyContext<'_>, uid: ScheduleUid, group: &ConcurrencyGroup)
     let find = |id| state.firing(id).cloned();
     let waiting = state.due().blocked_in(group).filter_map(find).chain(elsewhere);
     waiting.chain(started.into_iter().cloned()).chain(keyed.into_iter().filter_map(find)).collect()
+}
+
+/// Applies [`Overlap::Auto`] to a new firing.
+fn claim_lock(state: &MachineState, schedule: &Schedule, new: &mut NewFiring) -> Admission {
+    let key = schedule.definition.concurrency_key.as_ref();
+    if key.is_none() && !new.kind.is_scheduled() || mutant::is_on(Mutant::AutoTakesNoLock) {
+        return Admission::Start;
+    }
+    new.lock = Lock::Claimed;
+    let has_waiters =
+        key.is_some_and(|key| state.due().blocked_in(&ConcurrencyGroup::Key(key.clone())).next().is_some());
+    if !has_waiters && holder(state, new.id, new.kind, key).is_none() {
+        Admission::Start
+    } else if schedule.held < schedule.definition.policy.max_blocked() {
+        Admission::Hold
+    } else {
+        Admission::Skip
+    }
 }

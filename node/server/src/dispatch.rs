@@ -68,6 +68,8 @@ use limiter::{ReadyFiring, Selection};
 /// Time between the end of a request and the end of its lease. The result must be committed in it, even with a
 /// failover.
 const REPORT_MARGIN: Span = Span::from_secs(10);
+/// Time of the lease that is reserved for the report after the request. At most a quarter of the lease.
+const REPORT_RESERVE: Duration = Duration::from_secs(2);
 /// Maximum number of leases in one command. Each takes 32 bytes, so the entry fits into one or two network packets.
 const MAX_BATCH: usize = 256;
 /// Maximum time between two checks, so that a change of the wall clock is noticed.

@@ -53,7 +53,7 @@ pub struct RetryFields {
     /// Ends the firing if the next attempt would not start before the next scheduled time, but not within the first 15
     /// seconds of delays. The default is `true`, unless each run is wanted: with the catch-up mode `all`, `overlap: queue_all` or a
     /// fixed delay.
-    #[schema(required, nullable = false)]
+    #[schema(required, nullable = false, default = true)]
     pub until_next: Option<bool>,
     /// `false` makes each delay its maximum. With `factor: 1`, all delays are then `initial`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

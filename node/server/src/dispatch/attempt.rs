@@ -16,11 +16,9 @@ use super::breaker::RequestResult;
 use super::cancellation::StopKind;
 use super::limiter::ReadyFiring;
 use super::webhook::{SendResult, WebhookRequest};
-use super::{REPORT_MARGIN, renewal};
+use super::{REPORT_MARGIN, REPORT_RESERVE, renewal};
 use super::{backup, lease_recovery};
 
-/// Time of the lease that is reserved for the report after the request. At most a quarter of the lease.
-pub(super) const REPORT_RESERVE: Duration = Duration::from_secs(2);
 /// Minimum timeout for a request. If less time is left, it is not sent.
 const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 

@@ -9,8 +9,7 @@ use campanile_core::model::firing::{Firing, Lock};
 use campanile_core::primitives::format::Since;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::attempt::REPORT_RESERVE;
-use super::{BEGIN_TIMEOUT, DispatchContext, lease_duration};
+use super::{BEGIN_TIMEOUT, DispatchContext, REPORT_RESERVE, lease_duration};
 use crate::cluster::contact::Sign;
 
 /// Time between two renewals. A lease outlasts three.

@@ -6,7 +6,7 @@ import { isRounded, parse } from "../api/json";
 import { nameOf, pathOf, qualified } from "../api/names";
 import { patchOf } from "../api/patch";
 import { definitionOf, toYaml } from "../copy-as";
-import { tidyPolicies, withWholeRules, withoutDefaults } from "../editor/defaults";
+import { tidyPolicies, withoutDefaults, withWholeRules } from "../editor/defaults";
 import { DefinitionFields } from "../editor/fields";
 import { firstSpec } from "../editor/times";
 import { Form, invalid, ONLY_NEW, useForm, useFormState } from "../form/form";

@@ -248,7 +248,10 @@ function Pause({ schedule, onClose }: ActionProps) {
   };
   return (
     <Confirm title={`Pause ${nameOf(schedule)}`} confirm="Pause" action={pause} onClose={onClose}>
-      <p class="muted">Recurring runs that are due during the pause are skipped, unless all missed runs are caught up. Active runs continue.</p>
+      <p class="muted">
+        Recurring runs that are due during the pause are skipped, unless all missed runs are caught up. Active runs
+        continue.
+      </p>
       <PauseFields waiting={waitingFirings(schedule)} onChange={setChoice} />
     </Confirm>
   );
@@ -270,7 +273,11 @@ function Resume({ schedule, onClose }: ActionProps) {
       <p class="muted">The schedule continues with its next scheduled time.</p>
       {held ? <p>{plural(held, "held firing")} can start again.</p> : null}
       <label class="check">
-        <input type="checkbox" checked={catchUp ?? isExpected} onChange={(event) => setCatchUp(event.currentTarget.checked)} />
+        <input
+          type="checkbox"
+          checked={catchUp ?? isExpected}
+          onChange={(event) => setCatchUp(event.currentTarget.checked)}
+        />
         Also start the missed runs, as far as the catch-up rule allows
       </label>
     </Confirm>

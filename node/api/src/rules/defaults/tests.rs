@@ -1,3 +1,4 @@
+//! Tests the defaults against the table of combinations in the manual.
 #![allow(clippy::unwrap_used)]
 
 use campanile_core::model::definition::ScheduleName;
