@@ -25,7 +25,7 @@ pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(5);
 
 /// What shows that an attempt is alive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Sign {
+pub(crate) enum LivenessSignal {
     /// Its worker has listed the leases of this session.
     Session(SessionId),
     /// A heartbeat has arrived, or this node is sending its request.
@@ -46,7 +46,7 @@ pub(crate) struct Report {
 pub struct ContactLog {
     started_at: Instant,
     /// The signs, and when the old ones were last removed.
-    heard: Mutex<(BTreeMap<Sign, Instant>, Instant)>,
+    heard: Mutex<(BTreeMap<LivenessSignal, Instant>, Instant)>,
 }
 
 impl Default for ContactLog {
@@ -57,7 +57,7 @@ impl Default for ContactLog {
 }
 
 impl ContactLog {
-    pub(crate) fn record(&self, sign: Sign) {
+    pub(crate) fn record(&self, sign: LivenessSignal) {
         let (now, (signs, cleaned_at)) = (Instant::now(), &mut *self.heard.lock());
         signs.insert(sign, now);
         if now - *cleaned_at > SILENT_AFTER {
@@ -66,7 +66,7 @@ impl ContactLog {
         }
     }
 
-    pub(crate) fn report(&self, wanted: &[Sign]) -> Report {
+    pub(crate) fn report(&self, wanted: &[LivenessSignal]) -> Report {
         let (signs, _) = &*self.heard.lock();
         let is_recent = |sign| signs.get(sign).is_some_and(|at| at.elapsed() < SILENT_AFTER);
         Report {
@@ -77,7 +77,7 @@ impl ContactLog {
 
     /// Handles a request of the leader. Returns `None` for other frames.
     pub(crate) fn handle_frame(&self, frame: &Bytes) -> Option<Bytes> {
-        let wanted: Vec<Sign> = peer::request::decode(FrameType::Contact, frame)?;
+        let wanted: Vec<LivenessSignal> = peer::request::decode(FrameType::Contact, frame)?;
         Some(forward_frame::encode(&self.report(&wanted), &Bytes::new()))
     }
 }

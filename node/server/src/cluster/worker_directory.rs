@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::contact::{ContactLog, Report, Sign};
+use super::contact::{ContactLog, LivenessSignal, Report};
 use super::handle::ClusterHandle;
 use super::peer::{self, FrameType, forward_frame};
 use super::presence::KnownWorker;
@@ -94,7 +94,7 @@ impl WorkerDirectory {
     }
 
     /// Asks all nodes about signs of life. The report of a node that does not respond is `None`.
-    pub(crate) async fn contact_reports(&self, signs: &[Sign]) -> Vec<(NodeId, Option<Report>)> {
+    pub(crate) async fn contact_reports(&self, signs: &[LivenessSignal]) -> Vec<(NodeId, Option<Report>)> {
         let request = peer::request::encode(FrameType::Contact, &signs);
         let responses = peer::request::ask_others_within(&*self.cluster, &request, PLACEMENT_TIMEOUT).await;
         let decode = |response: Option<Bytes>| Some(forward_frame::decode(&response?).ok()?.0);

@@ -10,7 +10,7 @@ use campanile_core::primitives::format::Since;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::{BEGIN_TIMEOUT, DispatchContext, REPORT_RESERVE, lease_duration};
-use crate::cluster::contact::Sign;
+use crate::cluster::contact::LivenessSignal;
 
 /// Time between two renewals. A lease outlasts three.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -61,6 +61,6 @@ pub(super) async fn keep_in_contact(firing: &Firing, lease: &Lease, context: &Di
     }
     loop {
         sleep(SECOND).await;
-        context.contacts.record(Sign::Attempt(firing.id, lease.attempt));
+        context.contacts.record(LivenessSignal::Attempt(firing.id, lease.attempt));
     }
 }

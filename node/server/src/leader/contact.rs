@@ -19,7 +19,7 @@ use campanile_raft::runtime::poll_interval;
 use tokio::time::{Instant, sleep};
 
 use crate::clock::Clock;
-use crate::cluster::contact::{SILENT_AFTER, Sign};
+use crate::cluster::contact::{LivenessSignal, SILENT_AFTER};
 use crate::cluster::leadership::{LeaderHandle, LeaderTask};
 use crate::cluster::worker_directory::WorkerDirectory;
 
@@ -93,15 +93,19 @@ impl<O: LeaderHandle> ContactTask<O> {
         }
     }
 
-    async fn check(&mut self, machine: &Machine, attempts: &[(&Arc<Firing>, [Sign; 2])]) -> UpdateContact {
+    async fn check(
+        &mut self,
+        machine: &Machine,
+        attempts: &[(&Arc<Firing>, [LivenessSignal; 2])],
+    ) -> UpdateContact {
         let (asked_at, now) = (Instant::now(), self.clock.now());
         let since = *self.watching_since.get_or_insert(asked_at);
-        let signs: Vec<Sign> = attempts.iter().flat_map(|(_, signs)| *signs).collect();
+        let signs: Vec<LivenessSignal> = attempts.iter().flat_map(|(_, signs)| *signs).collect();
         let reports = self.directory.contact_reports(&signs).await;
         self.note_stall(asked_at);
         let mut is_certain =
             asked_at >= self.patient_until && now >= machine.current_leader().workers_back_by.0 + NEXT_LIST;
-        let mut heard = BTreeSet::<&Sign>::new();
+        let mut heard = BTreeSet::<&LivenessSignal>::new();
         for (node, report) in reports {
             let Some(report) = report else {
                 is_certain &= asked_at - *self.responded_at.get(&node).unwrap_or(&since) >= SILENT_AFTER;
@@ -128,11 +132,13 @@ impl<O: LeaderHandle> ContactTask<O> {
 }
 
 /// Returns the signs that show an attempt to be alive. `None` for a worker without a session, which need not give any.
-fn signs_of(machine: &Machine, firing: &Firing) -> Option<[Sign; 2]> {
-    let own = Sign::Attempt(firing.id, firing.attempt);
+fn signs_of(machine: &Machine, firing: &Firing) -> Option<[LivenessSignal; 2]> {
+    let own = LivenessSignal::Attempt(firing.id, firing.attempt);
     match firing.lease()?.holder {
         Holder::Node(_) => Some([own, own]),
-        Holder::Worker(_) => Some([own, Sign::Session(machine.session_of(firing.id, firing.attempt)?)]),
+        Holder::Worker(_) => {
+            Some([own, LivenessSignal::Session(machine.session_of(firing.id, firing.attempt)?)])
+        }
     }
 }
 

@@ -23,7 +23,7 @@ use campanile_core::primitives::format::Since;
 use campanile_core::primitives::id::{FencingToken, MAX_LEASES_PER_ENTRY, SessionId};
 
 use super::Leases;
-use crate::cluster::contact::Sign;
+use crate::cluster::contact::LivenessSignal;
 use crate::history::NamespaceFilter;
 use crate::service::firing_commands::{RerunOptions, is_firing_specific};
 use crate::service::lease_lookup::leased;
@@ -35,7 +35,7 @@ impl Leases {
     ///
     /// Fails with `no_quorum` if this node is cut off, so that the worker asks another one.
     pub async fn of_session(&self, session: SessionId) -> Result<SessionLeases, Problem> {
-        self.workers.contacts.record(Sign::Session(session));
+        self.workers.contacts.record(LivenessSignal::Session(session));
         let consistency = match self.replica.cluster.has_lost_quorum() {
             true => Consistency::Linearizable,
             false => Consistency::Stale,

@@ -32,7 +32,7 @@ use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
 use super::{Leases, command_for_log, finalizing, shown_deadline, with_slack};
-use crate::cluster::contact::Sign;
+use crate::cluster::contact::LivenessSignal;
 use crate::history::AttemptHistory;
 use crate::lease_commands::split_reports;
 use crate::service::Consistency;
@@ -61,7 +61,7 @@ impl Leases {
         sequence: Option<u32>,
         is_starting: bool,
     ) -> Result<HeartbeatResponse, WriteError> {
-        self.workers.contacts.record(Sign::Attempt(lease.firing, lease.attempt));
+        self.workers.contacts.record(LivenessSignal::Attempt(lease.firing, lease.attempt));
         let firing = leased(&self.replica, lease).await?;
         let continues_until = || self.replica.cluster.state().continues_until(lease.firing, lease.attempt);
         let Some(ends_by) = firing.as_ref().map(|firing| firing.deadline()).or_else(continues_until) else {
