@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn mutants_are_selected_by_name() {
-        assert_eq!(named("all"), Ok(Mutant::ALL[..20].to_vec()));
+        assert_eq!(named("all"), Ok([&Mutant::ALL[..20], &Mutant::ALL[30..]].concat()));
         let two = vec![Mutant::LeaderRestore, Mutant::NoEpochCheck];
         assert_eq!(named("leader-restore no-epoch-check"), Ok(two));
         assert!(named("leader-restore typo").is_err_and(|why| why.contains("no mutant typo")));
