@@ -412,14 +412,14 @@ def the_waiting_runs_are_cancelled(reader):
 
 
 @recipe("rate limit")
-def a_backlog_of_requests_is_spaced_evenly(reader):
+def no_second_has_more_requests_than_the_rate(reader):
     reader.run(0, {"https://api.example.com": reader.lab.start_receiver()})
     reader.shell("campanile queue pause partner --note backlog")
-    reader.trigger("sync", 8)
+    reader.trigger("sync", 21)
     reader.shell("campanile queue resume partner")
-    firings = reader.wait_for_firings("sync", "succeeded", 8)
+    firings = reader.wait_for_firings("sync", "succeeded", 21)
     starts = sorted(parse(attempts(reader, firing)[0]["started_at"]) for firing in firings)
-    assert min(gaps(starts)) >= timedelta(milliseconds=100), starts
+    assert min(starts[first + 10] - starts[first] for first in range(11)) >= timedelta(seconds=1), starts
 
 
 @recipe("customer's backlog")

@@ -217,4 +217,5 @@ groups:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           description: >-
             Make a new one with `campanile cert node HOST --force`, and copy it to the node. No restart is needed. With an
-            expired certificate, the node loses its connection to the others.
+            expired certificate, the node loses its connection to the others. If `campanile cluster status` says that the CA
+            expires, rotate the CA instead.
