@@ -171,7 +171,7 @@ func TestTestModeRefusesTheNamesThatANodeRefuses(t *testing.T) {
 	report := onNode.Task("report", campanile.TaskOptions{}, nothing)
 	campaniletest.New(t, inMemory)
 	for _, name := range []string{
-		"report-42", "a@example.com", "report 42", "ä", "a b/c", "a/b/c", "..", strings.Repeat("x", 200), strings.Repeat("x", 201),
+		"report-42", "a@example.com", "report 42", "ä", "a b/c", "a/b/c", "...", strings.Repeat("x", 200), strings.Repeat("x", 201),
 	} {
 		schedule := campanile.Schedule{Name: name, Cron: "0 7 * * *"}
 		_, want := onNode.Schedules().Put(context.Background(), report, schedule)

@@ -158,10 +158,28 @@ func (r request) repeatable() request {
 	return r
 }
 
+// checkPath refuses a path of the API with a name that has no escape, and would select another route.
+func checkPath(path string) error {
+	path, _, _ = strings.Cut(path, "?")
+	names, isAPI := strings.CutPrefix(path, "/v1/")
+	if !isAPI {
+		return nil
+	}
+	for _, name := range strings.Split(names, "/") {
+		if name == "" || name == "." || name == ".." {
+			return fmt.Errorf("campanile: the name %q cannot be part of a URL", name)
+		}
+	}
+	return nil
+}
+
 // send tries one endpoint after the other until one responds. It returns errors that a retry cannot fix at once.
 func (c *Client) send(ctx context.Context, r request, result any) error {
 	if c.setup.Do(c.configure); c.err != nil {
 		return c.err
+	}
+	if err := checkPath(r.path); err != nil {
+		return err
 	}
 	var body []byte
 	switch given := r.body.(type) {

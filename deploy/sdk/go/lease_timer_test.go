@@ -14,7 +14,7 @@ const ttl = time.Minute
 // granted returns a lease that started this long before its deadline.
 func granted(left time.Duration) *lease {
 	startedAt := time.Date(2026, 12, 1, 3, 0, 0, 0, time.UTC)
-	return &lease{StartedAt: startedAt, Job: Job{Deadline: startedAt.Add(left)}}
+	return &lease{ID: "lse_1", StartedAt: startedAt, Job: Job{Deadline: startedAt.Add(left)}}
 }
 
 func TestLeaseCountsFromItsRequestAndHeartbeatsExtendIt(t *testing.T) {

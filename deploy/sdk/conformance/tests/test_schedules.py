@@ -34,6 +34,23 @@ def test_a_schedule_is_created_replaced_and_deleted(case):
 
 
 @pytest.mark.test_mode
+def test_a_name_never_selects_another_route(case):
+    app = case.stored()
+    app.put(name="ada", task="remind", **DAILY)
+    operations = {"put": {"task": "remind", **DAILY}, "get_schedule": {}, "delete_schedule": {}}
+    for name in ["", ".", "..", "/", "../schedules", "./ada", f"{case.name}/./ada", "ada?", "ada#", "%61da", "%2e%2e"]:
+        for op, fields in operations.items():
+            error = app.refusal(op, name=name, **fields)
+            assert error.kind == "argument" or error.code == "invalid_schedule", (op, name, error)
+    assert app.get_schedule(name="ada")
+
+    # The name of an application is also that of its queue.
+    for name in [] if case.memory else ["", ".", "..", f"{case.name}/pause?", f"{case.name}/pause#", "%2e%2e"]:
+        with pytest.raises(Refused, match="^(argument|api bad_request).* name"):
+            case.launch(app=name).running.result(SOON)
+
+
+@pytest.mark.test_mode
 @pytest.mark.parametrize("times", WRONG_TIMES)
 def test_a_schedule_with_a_wrong_time_is_an_error(case, times):
     app = case.stored()

@@ -93,7 +93,7 @@ def test_a_failure_is_logged(error: Exception, levels: list[int], caplog: pytest
     assert caplog.text.count("Traceback") == result.output.count("Traceback") == isinstance(error, OSError)
 
 
-@pytest.mark.parametrize("name", ["ada@example.com", "a b/c", "a/b/c", "..", "/a", "ä", "a\n", "x" * 201])
+@pytest.mark.parametrize("name", ["ada@example.com", "a b/c", "a/b/c", "...", "ä", "a\n", "x" * 201])
 def test_the_test_mode_refuses_a_name_like_a_node(node: Node, name: str) -> None:
     app = application(node, "names")
     report = app.task(name="report")(lambda: None)

@@ -269,6 +269,12 @@ export function shutdownTimeout({ outage }: Requester): number {
   return outage ? 200 : 2_000;
 }
 
+/** Escapes a name for a path. Throws for one that has no escape, and would select another route. */
+export function pathSegment(name: string): string {
+  if (["", ".", ".."].includes(name)) throw new TypeError(`the name "${name}" cannot be part of a URL`);
+  return encodeURIComponent(name);
+}
+
 /** Returns the query of a path with its `?`, or an empty text. A list repeats its parameter. */
 export function query(parameters: Readonly<Record<string, string | readonly string[] | undefined>>): string {
   const pairs = Object.entries(parameters).flatMap(([name, values = []]) =>

@@ -3,7 +3,7 @@
 import { createHash, randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { MAX_DELAY, query, type Requester, type RequestOptions, shutdownTimeout } from "./client.js";
+import { MAX_DELAY, pathSegment, query, type Requester, type RequestOptions, shutdownTimeout } from "./client.js";
 import { ApiError, hasCode, messageOf, UnavailableError } from "./errors.js";
 import type { Logger } from "./job.js";
 import type { Framework, Registry } from "./registry.js";
@@ -151,7 +151,7 @@ export class Deployment {
   }
 
   get #path(): string {
-    const application = [this.#namespace, this.#application].map(encodeURIComponent).join("/");
+    const application = [this.#namespace, this.#application].map(pathSegment).join("/");
     return `/v1/applications/${application}/deployments/${this.#id}`;
   }
 

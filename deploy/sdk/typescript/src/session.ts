@@ -5,7 +5,14 @@ import { setMaxListeners } from "node:events";
 import type { IncomingHttpHeaders } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { BACKGROUND, DEFAULT_TIMEOUT, type InternalOptions, type Requester, shutdownTimeout } from "./client.js";
+import {
+  BACKGROUND,
+  DEFAULT_TIMEOUT,
+  type InternalOptions,
+  pathSegment,
+  type Requester,
+  shutdownTimeout,
+} from "./client.js";
 import { isLeaseLost } from "./errors.js";
 import type { Logger } from "./job.js";
 import type { LeasedFiring } from "./lease.js";
@@ -125,7 +132,7 @@ export class LeaseSession {
     if (!this.isRecorded) return INTERVAL;
     const until = performance.now() + timeout;
     const id = this.#id;
-    const path = `/v1/queues/${encodeURIComponent(this.queue)}/sessions/${id}`;
+    const path = `/v1/queues/${pathSegment(this.queue)}/sessions/${id}`;
     try {
       const list = await this.client.request<LeaseList>("GET", path, undefined, background(signal, timeout));
       const due = id === this.#id ? this.#compare(list, grace) : [];

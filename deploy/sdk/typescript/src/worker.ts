@@ -7,7 +7,7 @@ import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Attempt } from "./attempt.js";
-import { COMMAND_TIMEOUT, ON_HEADERS, query, type Requester, shutdownTimeout } from "./client.js";
+import { COMMAND_TIMEOUT, ON_HEADERS, pathSegment, query, type Requester, shutdownTimeout } from "./client.js";
 import { ApiError, UnavailableError } from "./errors.js";
 import type { JobHandler } from "./execute.js";
 import type { Logger } from "./job.js";
@@ -93,7 +93,7 @@ export class Worker {
     private readonly handler: JobHandler,
     private readonly stop: AbortController,
   ) {
-    this.#path = `/v1/queues/${encodeURIComponent(options.queue)}`;
+    this.#path = `/v1/queues/${pathSegment(options.queue)}`;
     setMaxListeners(0, this.#abandon.signal);
     this.#session = new LeaseSession(client, options.queue, options.logger);
     this.#reporter = new Reporter(client, (ended) => this.#reserve(ended), this.#abandon.signal, options.concurrency);
@@ -144,7 +144,7 @@ export class Worker {
     // Both steps share one time limit, so that a cluster that is away delays the shutdown only once.
     const timeout = until - performance.now();
     // A worker that does not sign off leaves the list later.
-    const path = `${this.#path}/workers/${encodeURIComponent(this.#name)}`;
+    const path = `${this.#path}/workers/${pathSegment(this.#name)}`;
     await this.client.request("DELETE", path, undefined, { timeout }).catch(() => {});
   }
 

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
-from urllib.parse import SplitResult, urlsplit
+from urllib.parse import SplitResult, quote, urlsplit
 
 from .deadline import Deadline
 from .health_check import PROBE_TIMEOUT, Alternative, UnhealthyError, find_replacement
@@ -77,6 +77,13 @@ class ApiError(CampanileError):
 def is_lease_lost(error: CampanileError) -> bool:
     """Returns true if the lease has ended, or another worker has it."""
     return isinstance(error, ApiError) and error.code in ("lease_lost", "not_found")
+
+
+def path_segment(name: str) -> str:
+    """Escapes a name for a path. Raises `ValueError` for one that has no escape, and would select another route."""
+    if name in ("", ".", ".."):
+        raise ValueError(f'the name "{name}" cannot be part of a URL')
+    return quote(name, safe="")
 
 
 @dataclass(frozen=True)

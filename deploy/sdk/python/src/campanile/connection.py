@@ -9,14 +9,14 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from .awaitable import PAGE_SIZE, queued_at
-from .client import ApiError, Call, Client, UnavailableError
+from .client import ApiError, Call, Client, UnavailableError, path_segment
 from .fork import reset_after_fork, reset_if_forked
 
 
 def schedule_path(name: str) -> str:
     """Returns the path of the schedule `namespace/name`."""
     namespace, _, short_name = name.partition("/")
-    return f"/v1/schedules/{quote(namespace, safe='')}/{quote(short_name, safe='')}"
+    return f"/v1/schedules/{path_segment(namespace)}/{path_segment(short_name)}"
 
 
 class Connection:

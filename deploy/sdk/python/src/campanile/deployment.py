@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 from urllib.parse import quote
 
-from .client import ApiError, Call, CampanileError, Client
+from .client import ApiError, Call, CampanileError, Client, path_segment
 from .payload import dumps
 
 logger = logging.getLogger("campanile")
@@ -61,12 +61,12 @@ class Deployment:
         self._stop = stop
         self._headers = {"prefer": f"environment={quote(namespace, safe='')}"}
         namespaces = {schedule["namespace"] for schedule in schedules.values()}
-        self._namespace = quote(namespace if namespace in namespaces else min(namespaces), safe="")
+        self._namespace = path_segment(namespace if namespace in namespaces else min(namespaces))
         # Only after a round trip are all keys texts, which can be sorted.
         text = json.dumps(json.loads(dumps(self._schedules)), sort_keys=True, separators=(",", ":"))
         self._id = hashlib.sha256(text.encode()).hexdigest()[:32]
-        self._path = f"/v1/applications/{self._namespace}/{quote(application, safe='')}/deployments/{self._id}"
-        self._parameter = f"deployment={self._namespace}/{quote(application, safe='')}/{self._id}"
+        self._path = f"/v1/applications/{self._namespace}/{path_segment(application)}/deployments/{self._id}"
+        self._parameter = f"deployment={self._namespace}/{path_segment(application)}/{self._id}"
         self._process = uuid.uuid4().hex
         self._has_claim = False
         self._has_started = False

@@ -61,9 +61,6 @@ class MemoryClient(Client):
                     answer: Any = self._change_timers(f"{namespace}/{name}", body)
                 case "GET", "schedules", namespace, name, "timers":
                     answer = self._list_timers(f"{namespace}/{name}", query.get("prefix", [""])[0])
-                case "GET", "schedules", namespace, name, "timers", key:
-                    timer = self._timers.get((f"{namespace}/{name}", key))
-                    answer = timer and _timer_json(timer)
                 case "GET", "schedules":
                     stored = map(self._schedule_json, sorted(self.schedules))
                     answer = {"items": [schedule for schedule in stored if _matches(schedule, query)]}

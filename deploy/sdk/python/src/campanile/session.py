@@ -22,7 +22,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from .client import RESPONSE_TIMEOUT, ApiError, Call, Client, UnavailableError, is_lease_lost
+from .client import RESPONSE_TIMEOUT, ApiError, Call, Client, UnavailableError, is_lease_lost, path_segment
 from .fork import reset_after_fork
 
 logger = logging.getLogger("campanile")
@@ -137,7 +137,7 @@ class Session:
             return INTERVAL
         session = self._id
         try:
-            path = f"/v1/queues/{self._queue}/sessions/{session}"
+            path = f"/v1/queues/{path_segment(self._queue)}/sessions/{session}"
             call = Call("GET", path, aborted=aborted, affects_health=False)
             listing = self._client.send(call, time.monotonic() + timeout)
             until = time.monotonic() + timeout

@@ -121,8 +121,9 @@ class Task:
     def get(self, key: str) -> Timer | None:
         """Returns the timer that waits under a key."""
         encode_key(key)
-        answer = self._connection.find(f"{self._path}/{quote(key, safe='')}")
-        return read_timer(answer) if answer else None
+        # A key is the first one with its own prefix. Unlike a path, a query can hold every key.
+        page = self._connection.find(f"{self._path}?limit=1&prefix={quote(key, safe='')}") or {"items": []}
+        return next((read_timer(timer) for timer in page["items"] if timer["key"] == key), None)
 
     def timers(self, *, prefix: str = "") -> Iterator[Timer]:
         """Returns the timers that wait, by time. With `prefix`, returns those whose key starts with it, by key."""

@@ -16,10 +16,10 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import cache
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import urlencode
 
 from .alarms import Alarms
-from .client import RESPONSE_TIMEOUT, ApiError, Call, CampanileError, Client, Json, UnavailableError
+from .client import RESPONSE_TIMEOUT, ApiError, Call, CampanileError, Client, Json, UnavailableError, path_segment
 from .hooks import Hooks
 from .job import Detached, Failed, Job, Retry, read_job
 from .lease import WATCH_DELAY, Lease, ReportSender, duration_text
@@ -79,6 +79,7 @@ class QueueWorker:
 
     def __post_init__(self) -> None:
         self._name = f"{socket.gethostname()}/{os.getpid()}"
+        self._path = f"/v1/queues/{path_segment(self.queue)}"
         self._slots = threading.Semaphore(self.concurrency)
         self._request: Call | None = None
         self._unnamed_until = 0.0
@@ -122,7 +123,7 @@ class QueueWorker:
         self._session.close()
         # A worker that does not sign off leaves the list later.
         with suppress(CampanileError):
-            path = f"/v1/queues/{self.queue}/workers/{quote(self._name, safe='')}"
+            path = f"{self._path}/workers/{path_segment(self._name)}"
             self.client.request("DELETE", path, timeout=SIGN_OFF_TIMEOUT)
 
     def _drain(self, poller: threading.Thread) -> None:
@@ -174,7 +175,7 @@ class QueueWorker:
         is_in_body = len(handlers) > MAX_IN_QUERY or (is_long and now >= self._in_query_until)
         if is_in_body:
             query = urlencode(namespaces, doseq=True)
-        path = f"/v1/queues/{self.queue}/{action}?{query}".removesuffix("?")
+        path = f"{self._path}/{action}?{query}".removesuffix("?")
         return path, {"handlers": handlers} if is_in_body else {}
 
     def _report_request(self, free: int) -> tuple[str, dict[str, Any]]:

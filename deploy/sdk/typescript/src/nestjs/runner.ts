@@ -6,7 +6,7 @@ import { type Campanile, limitsOf, type WorkOptions } from "../campanile.js";
 import { messageOf } from "../errors.js";
 import { type Logger, Refusal } from "../job.js";
 import { type Framework, internals } from "../registry.js";
-import { fullName } from "../schedule.js";
+import { fullName, schedulePath } from "../schedule.js";
 import { Calls } from "./calls.js";
 import { providedTwice } from "./duplicates.js";
 import type { Method, NestScheduler } from "./methods.js";
@@ -119,11 +119,9 @@ export class Runner {
    */
   async #hasStoredLocalMethod(): Promise<boolean> {
     const options = { signal: this.#stop.signal, timeout: START_WAIT };
-    const paths = this.#localMethods.map(
-      (it) => `/v1/schedules/${this.#internals.registry.namespace}/${scheduleName(it)}`,
-    );
+    const names = this.#localMethods.map((it) => fullName(scheduleName(it), this.#internals.registry.namespace));
     const found = await Promise.allSettled(
-      paths.map((path) => this.app.client.request("GET", path, undefined, options)),
+      names.map(async (name) => this.app.client.request("GET", schedulePath(name), undefined, options)),
     );
     return found.some(({ status }) => status === "fulfilled");
   }
