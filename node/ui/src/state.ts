@@ -70,6 +70,9 @@ export function can(scope: Scope): boolean {
   return Math.max(-1, ...own) >= order.indexOf(scope);
 }
 
+/** Returns true if the node has hidden credentials in this part of a response, because the user cannot write them. */
+export const hasHidden = (value: unknown) => !can("write") && JSON.stringify(value).includes("***hidden***");
+
 /** Returns true if the token is for some namespaces only. */
 export const isBound = () => Boolean(user.value?.namespaces.length);
 

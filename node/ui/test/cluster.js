@@ -1,7 +1,7 @@
 /** Real nodes on loopback, with an admin token and without TLS, in their own temporary folder. */
 
 import { spawn } from "node:child_process";
-import { randomUUID } from "node:crypto";
+import { randomBytes, randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, openSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
@@ -55,6 +55,7 @@ export class Cluster {
     const peers = ports.slice(size).map((port) => `127.0.0.1:${port}`);
     writeFileSync(cluster.#file("admin.token"), cluster.token);
     writeFileSync(cluster.#file("cluster.secret"), "secret-of-the-dashboard-tests");
+    writeFileSync(cluster.#file("secrets.key"), randomBytes(32).toString("base64"), { mode: 0o600 });
     cluster.nodes = peers.map((peer, place) => {
       const [name, url] = [`node-${place + 1}`, `http://127.0.0.1:${ports[place]}`];
       writeFileSync(cluster.#file(`${name}.toml`), cluster.#configuration(name, url, peer, peers) + sections);
@@ -77,6 +78,8 @@ token_file = "${this.#file("admin.token")}"
 [peer]
 listen = "${peer}"
 secret_file = "${this.#file("cluster.secret")}"
+[secrets]
+key_file = "${this.#file("secrets.key")}"
 [cluster]
 name = "production"
 peers = ${JSON.stringify(peers)}

@@ -12,4 +12,6 @@ import "./timers.js";
 import "./health.js";
 import "./incidents.js";
 import "./holds.js";
+import "./conflicts.js";
+import "./safeguards.js";
 import "./failures.js";

@@ -125,17 +125,18 @@ pagerduty = "${"a".repeat(32)}"
     });
   });
 
-  test("a worker on which alone a job fails is paused from the incident", LIMIT, async () => {
+  test("a worker on which alone a job fails is paused from the incident, only in its queue", LIMIT, async () => {
     await run("render/video", undefined, "good");
     await run("render/video", "no GPU found", "bad");
+    await cluster.api("POST", "/v1/queues/another-team/lease", { worker: "bad", wait: "0s" });
     await open("schedules?namespace=render", async (page) => {
       await find(page, "link", "Details: render/video").click();
       await press(page, "Pause bad");
       await find(page, "button", "Resume bad").waitFor();
       const { items } = await cluster.get("/v1/workers");
       assert.deepEqual(
-        items.filter(({ paused }) => paused).map(({ name }) => name),
-        ["bad"],
+        items.filter(({ paused }) => paused).map(({ queue, name }) => `${queue}/${name}`),
+        ["render-video/bad"],
       );
       await inspect(page, "incident-worker");
     });

@@ -22,7 +22,12 @@ export class ApiError extends Error {
 }
 
 /** Returns the URL of a path of the API. A proxy can serve the page and the API below a prefix. */
-export const urlOf = (path: string): string => new URL(`.${path}`, location.href).href;
+export function urlOf(path: string): string {
+  // A URL cannot escape these names. The browser would resolve them, and so address another resource.
+  const dots = path.split("/").find((name) => /^(\.|%2e){1,2}$/i.test(name));
+  if (dots) throw new ApiError(422, "invalid", `The name "${dots}" cannot be part of a URL.`);
+  return new URL(`.${path}`, location.href).href;
+}
 
 type Query = Record<string, string | number | boolean | string[] | null | undefined>;
 
@@ -163,9 +168,10 @@ async function exchange<T>(method: string, path: string, options: Options): Prom
   const headers: Record<string, string> = { Accept: "application/json", ...options.headers };
   if (body !== undefined)
     headers["Content-Type"] ??= method === "PATCH" ? "application/merge-patch+json" : "application/json";
+  const url = urlOf(path) + queryText(query);
   let response: Response;
   try {
-    response = await fetch(urlOf(path) + queryText(query), {
+    response = await fetch(url, {
       method,
       headers,
       body: body === undefined ? undefined : JSON.stringify(body),

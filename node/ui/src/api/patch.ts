@@ -1,4 +1,4 @@
-/** JSON merge patches (RFC 7396). */
+/** JSON merge patches (RFC 7396), and the merge of two edits. */
 
 import { isNested } from "./json";
 
@@ -17,4 +17,24 @@ export function patchOf(from: object, to: object, whole: string[] = []): Fields 
     return Object.keys(inner).length > 0 ? [[key, inner]] : [];
   });
   return Object.fromEntries(changes);
+}
+
+const textOf = (value: unknown) => JSON.stringify(value ?? null);
+
+/** Applies the changes from `base` to `mine` to a newer version. A list keeps what either side has added or removed. */
+export function rebase(base: unknown, mine: unknown, theirs: unknown): unknown {
+  if (textOf(mine) === textOf(base)) return theirs;
+  if (textOf(theirs) === textOf(base)) return mine;
+  if (Array.isArray(theirs)) {
+    const own = (mine ?? []) as unknown[];
+    const inBase = new Set(((base ?? []) as unknown[]).map(textOf));
+    const inMine = new Set(own.map(textOf));
+    const inTheirs = new Set(theirs.map(textOf));
+    const kept = theirs.filter((item) => inMine.has(textOf(item)) || !inBase.has(textOf(item)));
+    return [...kept, ...own.filter((item) => !inBase.has(textOf(item)) && !inTheirs.has(textOf(item)))];
+  }
+  if (!isObject(mine) || !isObject(theirs)) return mine;
+  const keys = Object.keys({ ...theirs, ...mine });
+  const fields = keys.map((key) => [key, rebase(Object(base)[key], mine[key], theirs[key])]);
+  return Object.fromEntries(fields.filter(([, value]) => value !== undefined));
 }

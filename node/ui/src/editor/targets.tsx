@@ -4,7 +4,7 @@ import type { ComponentChildren } from "preact";
 import { Check, Choice, Integer, More, Row, Text, toInteger } from "../form/fields";
 import { Pairs } from "../form/pairs";
 import { QueuePicker } from "../form/pickers";
-import { SecretPicker } from "../form/secret";
+import { SecretPicker, TextOrSecret } from "../form/secret";
 import { words } from "../format";
 
 interface TargetProps {
@@ -93,7 +93,7 @@ function Webhook({ at, children }: TargetProps) {
     <>
       <div class="field-row short-first">
         <Choice at={`${at}/method`} label="Method" options={METHODS} />
-        <Text at={`${at}/url`} label="URL" placeholder="https://" required />
+        <TextOrSecret at={`${at}/url`} secretAt={`${at}/secret_url`} label="URL" placeholder="https://" />
       </div>
       <More title="Headers, body, signature and timeout">
         <Pairs at={`${at}/headers`} secretsAt={`${at}/secret_headers`} label="Headers" unit="header" />

@@ -1,9 +1,11 @@
 /** A form that edits the body of a request. Each field is named by its JSON pointer, as the errors of the API are. */
 
-import { type ComponentChildren, createContext } from "preact";
+import { type ComponentChildren, createContext, Fragment } from "preact";
 import { useContext, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Api, ApiError } from "../api/client";
+import { rebase } from "../api/patch";
 import { capitalize } from "../format";
+import { useLoad } from "../load";
 import { Button } from "../ui/controls";
 import { Dialog } from "../ui/overlays";
 import "../styles/form.css";
@@ -156,15 +158,40 @@ interface FormDialogProps<T> {
   /** The verb on the button. */
   confirm: string;
   action: (value: T) => Promise<unknown>;
+  /** Loads the stored value after a conflict, for a form that edits one. `undefined` if it was deleted. */
+  loadStored?: () => Promise<T | undefined>;
   onClose: () => void;
   children: ComponentChildren;
 }
 
+/** The errors of a conditional write whose condition has failed. */
+const CONFLICTS = ["version_conflict", "already_exists", "not_found"];
+const CHANGED =
+  "Not saved: someone changed this while you were editing it. The form now has their changes and yours. Check it, and save again.";
+const DELETED = "Not saved: someone deleted this while you were editing it. Save again to create it.";
+
 /** A dialog with a form. Closes after its action has succeeded. */
-export function FormDialog<T>({ title, initial, confirm, action, onClose, children }: FormDialogProps<T>) {
+export function FormDialog<T>({ title, initial, confirm, action, loadStored, onClose, children }: FormDialogProps<T>) {
   const state = useFormState(initial);
+  /** The version that the user's changes are based on. */
+  const [base, setBase] = useState(initial);
+  /** Fields keep what was typed, so they are created again after each conflict. */
+  const [conflicts, setConflicts] = useState(0);
+  /** The user can type on while a request is under way. */
+  const latest = useRef(state.value);
+  latest.current = state.value;
+  const mergeIfConflict = async (error: unknown) => {
+    const isConflict = error instanceof ApiError && CONFLICTS.includes(error.code);
+    if (!isConflict || !loadStored) throw error;
+    const stored = await loadStored();
+    const next = stored ?? { ...base, etag: undefined };
+    state.set("", rebase(base, latest.current, next));
+    setBase(next);
+    setConflicts(conflicts + 1);
+    throw new Error(stored ? CHANGED : DELETED);
+  };
   const save = async () => {
-    if (await state.submit(() => action(state.value))) onClose();
+    if (await state.submit(() => action(state.value).catch(mergeIfConflict))) onClose();
   };
   const footer = (
     <>
@@ -177,8 +204,26 @@ export function FormDialog<T>({ title, initial, confirm, action, onClose, childr
   return (
     <Dialog title={title} onClose={onClose}>
       <Form state={state} footer={footer}>
-        {children}
+        <Fragment key={conflicts}>{children}</Fragment>
       </Form>
+    </Dialog>
+  );
+}
+
+/** A dialog that loads the value that it edits. */
+export function EditDialog<T>(props: Omit<FormDialogProps<T>, "initial" | "loadStored"> & { load: () => Promise<T> }) {
+  const { load, ...rest } = props;
+  const { data, error } = useLoad("", load);
+  const loadStored = () =>
+    load().catch((error) => {
+      if (error.code !== "not_found") throw error;
+      return undefined;
+    });
+  if (data) return <FormDialog {...rest} initial={data} loadStored={loadStored} />;
+  if (!error) return null;
+  return (
+    <Dialog title={props.title} onClose={props.onClose}>
+      <p role="alert">{error.message}</p>
     </Dialog>
   );
 }
@@ -191,3 +236,7 @@ export function segment(name: string | undefined): string {
 
 /** The header of a request that must not replace anything. */
 export const ONLY_NEW = { "If-None-Match": "*" };
+
+/** Returns the header of a request that replaces only this version. Without a version, it replaces nothing. */
+export const ifUnchanged = (etag: string | null | undefined): Record<string, string> =>
+  etag ? { "If-Match": etag } : ONLY_NEW;

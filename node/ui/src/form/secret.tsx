@@ -84,7 +84,13 @@ export function SecretPicker({ at, label, hint }: FieldProps) {
 }
 
 /** A text at `at`, or instead the name of a secret at `secretAt`. */
-export function TextOrSecret({ at, secretAt, label, hint }: FieldProps & { secretAt: string }) {
+export function TextOrSecret({
+  at,
+  secretAt,
+  label,
+  hint,
+  placeholder,
+}: FieldProps & { secretAt: string; placeholder?: string }) {
   const { get, set } = useForm();
   const secret = get<string>(secretAt) ?? "";
   const choose = (name: string) => {
@@ -98,6 +104,7 @@ export function TextOrSecret({ at, secretAt, label, hint }: FieldProps & { secre
         {!secret && (
           <input
             aria-label={label}
+            placeholder={placeholder}
             value={get<string>(at) ?? ""}
             autocomplete="off"
             spellcheck={false}

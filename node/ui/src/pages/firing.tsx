@@ -89,7 +89,11 @@ async function loadSurroundings(firing: Firing, signal: AbortSignal): Promise<Su
 export function FiringPage({ id }: { id: string }) {
   // The reason for a wait changes without a row in the ledger.
   const [isWaiting, setWaiting] = useState(false);
-  const firing = useLoad(id, (signal) => get<Firing>(`/v1/firings/${id}`, undefined, signal), isWaiting ? 5_000 : 0);
+  const firing = useLoad(
+    id,
+    (signal) => get<Firing>(`/v1/firings/${encodeURIComponent(id)}`, undefined, signal),
+    isWaiting ? 5_000 : 0,
+  );
   const { data } = firing;
   useEffect(() => setWaiting(data !== undefined && awaitsStart(data)), [data]);
   const around = useLoad(`${id} ${data?.state} ${data?.attempts.length}`, (signal) =>

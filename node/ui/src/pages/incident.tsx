@@ -158,18 +158,19 @@ function Summary({ incident }: { incident: Incident }) {
 }
 
 /** Offers to pause the worker to which the node has traced the failures, or to resume the one for which jobs wait. */
-function WorkerNotice({ incident: { failing_worker, paused_worker } }: { incident: Incident }) {
+function WorkerNotice({ incident: { failing_worker, paused_worker, worker_queue } }: { incident: Incident }) {
   const name = failing_worker ?? paused_worker;
   const workers = useLoad(
     name ?? "",
     async (signal) => (name ? (await get<Api["Page_Worker"]>("/v1/workers", { limit: 1000 }, signal)).items : []),
     REFRESH_MS,
   );
-  const queues = workers.data?.filter((worker) => worker.name === name) ?? [];
+  // Another team can have a worker of the same name in its own queue.
+  const queues = workers.data?.filter((worker) => worker.name === name && worker.queue === worker_queue) ?? [];
   if (!name || queues.length === 0) return null;
   const advice = queues.every(({ paused }) => paused)
     ? "It is paused, so jobs that run again go to other workers."
-    : "If you pause it, it takes no new jobs, also of schedules outside this incident.";
+    : `If you pause it, it takes no new jobs from queue ${worker_queue}, also of schedules outside this incident.`;
   return (
     <Notice icon="warning" status="late" action={<PauseButtons name={name} queues={queues} reload={workers.reload} />}>
       <strong>{failing_worker ? `The failures are only on worker ${name}.` : `Worker ${name} is paused.`}</strong>{" "}

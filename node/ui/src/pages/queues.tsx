@@ -54,8 +54,7 @@ export function QueuesPage() {
     const paused = workers.data?.items.find((worker) => worker.queue === queue && worker.paused);
     if (!paused) return <Button onClick={() => setAdding(queue)}>Add a worker for {queue}</Button>;
     const resume = async () => {
-      const inEachQueue = workers.data?.items.filter((worker) => worker.name === paused.name && worker.paused) ?? [];
-      for (const worker of inEachQueue) await send("POST", `${workerPath(worker)}/resume`);
+      await send("POST", `${workerPath(paused)}/resume`);
       await workers.reload();
     };
     return (
@@ -100,6 +99,12 @@ function stateOf(queue: Queue, workers: Worker[] | undefined): [Status, string] 
   if (queue.throttled) return ["late", "Throttled"];
   if (depth > 0 && !next) return ["late", "Limit reached"];
   return ["ok", "Ready"];
+}
+
+function rateText({ rate, burst }: Queue): string {
+  if (!rate) return "No limit";
+  if (!burst) return `${count(rate.count)} in any ${periodText(rate.per)}`;
+  return `${count(rate.count)} per ${periodText(rate.per)}, burst ${count(burst)}`;
 }
 
 type Action = { kind: "pause" | "limits" | "reset"; queue: Queue };
@@ -186,13 +191,7 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
                   </>
                 ),
               },
-              {
-                title: "Rate limit",
-                cell: ({ rate, burst }) =>
-                  rate
-                    ? `${count(rate.count)} per ${periodText(rate.per)}${burst ? `, burst ${count(burst)}` : ""}`
-                    : "No limit",
-              },
+              { title: "Rate limit", cell: rateText },
               { title: "Workers", class: "number", cell: (queue) => countWorkers(queue, workers) ?? "–" },
               {
                 title: "",
@@ -355,7 +354,7 @@ function Workers({
   );
 }
 
-/** Pauses or resumes a worker in all its queues. It has both buttons if it is paused in only some of them. */
+/** Pauses or resumes a worker in these queues. It has both buttons if it is paused in only some of them. */
 export function PauseButtons({
   name,
   queues,

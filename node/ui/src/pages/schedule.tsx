@@ -2,6 +2,7 @@
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Api, get, type PageOf } from "../api/client";
+import { pathOf } from "../api/names";
 import { capitalize, count, dateTime, day, moment, ownZone, plural, relative, zoneLabel } from "../format";
 import { type Loaded, useLast, useLive, useLoad } from "../load";
 import { firingHref, href, params, setParams } from "../router";
@@ -34,7 +35,7 @@ type Schedule = Api["Schedule"];
 
 export function SchedulePage({ name }: { name: string }) {
   // Health changes without a row in the ledger.
-  const stored = useLoad(name, (signal) => get<Schedule>(`/v1/schedules/${name}`, { recent: true }, signal), 5_000);
+  const stored = useLoad(name, (signal) => get<Schedule>(pathOf(name), { recent: true }, signal), 5_000);
   const schedule = stored.data;
   useLive(schedule?.uid, stored.reload);
   const actions = useScheduleActions(stored.reload);

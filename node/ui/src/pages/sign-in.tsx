@@ -4,6 +4,7 @@ import { effect, signal } from "@preact/signals";
 import { useEffect, useState } from "preact/hooks";
 import { type Api, get, renewalFailure, send } from "../api/client";
 import { Logo } from "../app";
+import { capitalize } from "../format";
 import { loadCluster, loadUser, user } from "../state";
 import { Button, Field } from "../ui/controls";
 import { pageTitle } from "../vitals";
@@ -79,7 +80,11 @@ export function SignInPage() {
     const findIssuer = () =>
       get<Api["SignInProvider"]>("/v1/session/provider").then(
         ({ issuer }) => setIssuer(issuer ?? null),
-        () => setIssuer(null),
+        (error) => {
+          // This route needs no token, so the node serves only the user who has started it.
+          if (error.status === 401) setRefusal(`${capitalize(error.message)}.`);
+          setIssuer(null);
+        },
       );
     if (back || linked)
       createSession(back ? "/v1/session/callback" : "/v1/session", back ?? { token: linked }).catch((error) => {

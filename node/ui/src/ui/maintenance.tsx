@@ -3,7 +3,7 @@
 import { type Api, ApiError, get, send } from "../api/client";
 import { pathOf, qualified } from "../api/names";
 import { Group, Row, Text, Time } from "../form/fields";
-import { FormDialog, invalid, ONLY_NEW, segment, useForm } from "../form/form";
+import { FormDialog, ifUnchanged, invalid, segment, useForm } from "../form/form";
 import { Pairs } from "../form/pairs";
 import { NamespacePicker, SchedulePicker } from "../form/pickers";
 import { choicesOf, firstOf, moment, plural, toInput, zoneLabel } from "../format";
@@ -61,7 +61,7 @@ export function MaintenanceNotice({ kind, window }: { kind: MaintenanceKind; win
   );
 }
 
-/** A restore with `--hold` starts the cluster with the freeze `restore`. It has a banner instead of a notice. */
+/** A restore starts the cluster with the freeze `restore`. It has a banner instead of a notice. */
 export const isRestoreHold = ({ name, state }: Window) => name === "restore" && state === "active";
 
 export function RestoreBanner() {
@@ -152,11 +152,19 @@ interface MaintenanceDialogProps {
   kind: MaintenanceKind;
   /** The one to change. Without it, the dialog creates one. */
   item?: Window;
+  loadStored?: () => Promise<Window | undefined>;
   /** The namespace that a new one selects. */
   namespace?: string;
   onSaved?: () => Promise<unknown>;
   onClose: () => void;
 }
+
+const draftOf = (kind: MaintenanceKind, item: Window): Draft => ({
+  ...item,
+  schedule: item.schedule && `${item.namespace}/${item.schedule}`,
+  scope: scopeOf(item),
+  rule: kind === "freeze" ? ruleOf(item) : undefined,
+});
 
 function firstDraft(kind: MaintenanceKind, given: string | undefined): Draft {
   const namespace = given ?? user.peek()?.namespaces[0];
@@ -169,14 +177,14 @@ function firstDraft(kind: MaintenanceKind, given: string | undefined): Draft {
   };
 }
 
-export function MaintenanceDialog({ kind, item, namespace, onSaved, onClose }: MaintenanceDialogProps) {
+export function MaintenanceDialog({ kind, item, loadStored, namespace, onSaved, onClose }: MaintenanceDialogProps) {
   const { path, about } = MAINTENANCE[kind];
   const save = async (draft: Draft) => {
     const [name, window] = [segment(draft.name), windowOf(draft)];
     if (window instanceof ApiError) throw window;
     const { note, rule } = draft;
     const body = { ...window, note, ...(rule && RULE_FIELDS[rule]) };
-    await send("PUT", `${path}/${name}`, { body, headers: item ? {} : ONLY_NEW });
+    await send("PUT", `${path}/${name}`, { body, headers: ifUnchanged(draft.etag) });
     const effect = await loadEffect(window, rule).catch(() => undefined);
     const text = `Saved ${kind} ${draft.name}. ${effect ? effectText(kind, effect) : ""}`;
     toast(text, effect?.schedules === 0 ? "error" : "info");
@@ -185,16 +193,8 @@ export function MaintenanceDialog({ kind, item, namespace, onSaved, onClose }: M
   return (
     <FormDialog
       title={item ? `Edit ${item.name}` : `New ${kind}`}
-      initial={
-        item
-          ? {
-              ...item,
-              schedule: item.schedule && `${item.namespace}/${item.schedule}`,
-              scope: scopeOf(item),
-              rule: kind === "freeze" ? ruleOf(item) : undefined,
-            }
-          : firstDraft(kind, namespace)
-      }
+      initial={item ? draftOf(kind, item) : firstDraft(kind, namespace)}
+      loadStored={loadStored && (() => loadStored().then((stored) => stored && draftOf(kind, stored)))}
       confirm="Save"
       action={save}
       onClose={onClose}

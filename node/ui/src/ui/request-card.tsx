@@ -2,6 +2,7 @@
 
 import type { Api } from "../api/client";
 import { quote } from "../copy-as";
+import { hasHidden } from "../state";
 import { CopyButton } from "./controls";
 import type { Firing } from "./firing-table";
 import { Card } from "./layout";
@@ -43,13 +44,14 @@ export function RequestCard({
 }) {
   const payload = firing.payload ?? usual;
   const { webhook, command } = target;
-  const copy = webhook ? (
-    <CopyButton text={curlOf(firing, webhook, payload)} label="Copy as curl">
-      Copy as curl
-    </CopyButton>
-  ) : (
-    command && <CopyButton text={command.run} label="Copy the command" />
-  );
+  const copy = webhook
+    ? !webhook.secret_url &&
+      !hasHidden(webhook) && (
+        <CopyButton text={curlOf(firing, webhook, payload)} label="Copy as curl">
+          Copy as curl
+        </CopyButton>
+      )
+    : command && <CopyButton text={command.run} label="Copy the command" />;
   return (
     <Card title={webhook ? "Request" : TARGETS[kindOf(target)]} actions={copy}>
       <div class="body">

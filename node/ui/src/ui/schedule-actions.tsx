@@ -2,15 +2,16 @@
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { type Api, ApiError, send } from "../api/client";
+import { type Api, ApiError, get, getPages, send } from "../api/client";
 import { nameOf } from "../api/names";
 import { curl, definitionOf, scheduleYaml } from "../copy-as";
 import { Check } from "../form/fields";
 import { FormDialog, invalid } from "../form/form";
 import { Payload } from "../form/payload";
-import { fromInput, plural, spoken, toInput, zoneLabel } from "../format";
+import { firstOf, fromInput, plural, spoken, toInput, zoneLabel } from "../format";
+import { useLoad } from "../load";
 import { firingHref, go, path, scheduleHref } from "../router";
-import { now } from "../state";
+import { hasHidden, now } from "../state";
 import { BackfillDialog } from "./backfill-dialog";
 import { Choices, copyText, Field } from "./controls";
 import { ScheduleEditor } from "./editor";
@@ -24,6 +25,7 @@ interface ActionProps {
   schedule: Schedule;
   onClose: () => void;
 }
+type ActionDialog = (props: ActionProps) => JSX.Element | null;
 
 const pathOf = (schedule: Schedule) => `/v1/schedules/${nameOf(schedule)}`;
 
@@ -41,8 +43,8 @@ export interface ScheduleActions {
 
 /** Calls `onChange` when a dialog has closed. */
 export function useScheduleActions(onChange?: () => unknown): ScheduleActions {
-  const [open, setOpen] = useState<[(props: ActionProps) => JSX.Element, Schedule]>();
-  const show = (dialog: (props: ActionProps) => JSX.Element) => (schedule: Schedule) => setOpen([dialog, schedule]);
+  const [open, setOpen] = useState<[ActionDialog, Schedule]>();
+  const show = (dialog: ActionDialog) => (schedule: Schedule) => setOpen([dialog, schedule]);
   const [Dialog, schedule] = open ?? [];
   const close = () => {
     setOpen(undefined);
@@ -75,17 +77,9 @@ export function useScheduleActions(onChange?: () => unknown): ScheduleActions {
         show(({ schedule, onClose }) => <BackfillDialog schedule={nameOf(schedule)} onClose={onClose} />)(schedule),
     },
     { label: "Audit", icon: "search", onSelect: () => go(["audit"], { schedule: nameOf(schedule) }) },
-    { label: "Copy as YAML", icon: "copy", onSelect: () => copyText(scheduleYaml(schedule)) },
-    {
-      label: "Copy as curl",
-      icon: "copy",
-      onSelect: () => copyText(curl("PUT", pathOf(schedule), definitionOf(schedule))),
-    },
-    {
-      label: "Copy as CLI",
-      icon: "copy",
-      onSelect: () => copyText(`campanile schedule apply -f - <<'END'\n${scheduleYaml(schedule)}\nEND`),
-    },
+    copyItem("Copy as YAML", schedule, () => scheduleYaml(schedule)),
+    copyItem("Copy as curl", schedule, () => curl("PUT", pathOf(schedule), definitionOf(schedule))),
+    copyItem("Copy as CLI", schedule, () => `campanile schedule apply -f - <<'END'\n${scheduleYaml(schedule)}\nEND`),
     { label: "Delete", icon: "trash", danger: true, needs: "write", onSelect: () => show(Delete)(schedule) },
   ];
   return {
@@ -96,6 +90,11 @@ export function useScheduleActions(onChange?: () => unknown): ScheduleActions {
     dismiss,
     dialogs: Dialog && schedule ? <Dialog schedule={schedule} onClose={close} /> : null,
   };
+}
+
+/** A copy with hidden values would be incomplete, so it needs the scope that shows them. */
+function copyItem(label: string, schedule: Schedule, text: () => string): MenuItem {
+  return { label, icon: "copy", needs: hasHidden(schedule) ? "write" : undefined, onSelect: () => copyText(text()) };
 }
 
 /** Returns true if the schedule is paused, or cannot be evaluated. */
@@ -300,12 +299,35 @@ function Dismiss({ schedule, onClose }: ActionProps) {
   );
 }
 
+/** The most pages of waiting firings in which timers are counted. */
+const MAX_PAGES = 10;
+
+/** Returns a sentence for each kind of pending work that the deletion of a schedule drops. */
+async function loadLosses(schedule: Schedule, signal: AbortSignal): Promise<string[]> {
+  const [{ status }, letters, waiting] = await Promise.all([
+    // The items of a list have no dependents.
+    get<Schedule>(pathOf(schedule), {}, signal),
+    get<Api["Page_DeadLetter"]>("/v1/dead_letters", { schedule: nameOf(schedule), limit: 1 }, signal),
+    getPages<Api["Firing"]>(`${pathOf(schedule)}/firings`, { state: "queued" }, signal, MAX_PAGES),
+  ]);
+  const timers = (status.timers ?? 0) + waiting.items.filter(({ timer }) => timer).length;
+  const losses = [];
+  if (timers > 0)
+    losses.push(`This also cancels ${waiting.next_page_token ? "at least " : ""}${plural(timers, "timer")}.`);
+  if (letters.items.length > 0) losses.push("This also discards its dead letters.");
+  if (status.dependents?.length)
+    losses.push(`Schedules that run after it do not start without it: ${firstOf(status.dependents)}.`);
+  return losses;
+}
+
 function Delete({ schedule, onClose }: ActionProps) {
+  const { data: losses, error } = useLoad(nameOf(schedule), (signal) => loadLosses(schedule, signal));
   const remove = async () => {
     await send("DELETE", pathOf(schedule));
     toast(`Deleted ${nameOf(schedule)}`);
     if (path.peek() === `/schedules/${nameOf(schedule)}`) go(["schedules"]);
   };
+  if (!losses && !error) return null;
   return (
     <Confirm
       title={`Delete ${nameOf(schedule)}`}
@@ -316,9 +338,13 @@ function Delete({ schedule, onClose }: ActionProps) {
       onClose={onClose}
     >
       <p>Firings that have not started are cancelled. The history stays in the ledger.</p>
-      {schedule.status.timers ? (
-        <p class="failed">This also cancels {plural(schedule.status.timers, "timer")}.</p>
-      ) : null}
+      {(losses ?? [`It may have timers, dead letters or dependents. The check failed: ${error?.message}`]).map(
+        (text) => (
+          <p key={text} class="failed">
+            {text}
+          </p>
+        ),
+      )}
     </Confirm>
   );
 }

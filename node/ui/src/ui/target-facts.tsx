@@ -4,15 +4,16 @@ import type { ComponentChildren } from "preact";
 import type { Api } from "../api/client";
 import { spoken } from "../format";
 import { href } from "../router";
+import { hasHidden } from "../state";
 import { Facts } from "./layout";
-import { targetText } from "./targets";
+import { secretText, targetText } from "./targets";
 
 type Texts = Record<string, string> | null | undefined;
 
 function pairs(texts: Texts, secrets?: Texts): ComponentChildren {
   const lines = [
     ...Object.entries(texts ?? {}).map(([name, value]) => `${name}: ${value}`),
-    ...Object.entries(secrets ?? {}).map(([name, secret]) => `${name}: ‹secret ${secret}›`),
+    ...Object.entries(secrets ?? {}).map(([name, secret]) => `${name}: ${secretText(secret)}`),
   ];
   return lines.length > 0 && <pre>{lines.join("\n")}</pre>;
 }
@@ -48,6 +49,7 @@ export function TargetFacts({ target, payload, first = [] }: TargetFactsProps) {
           ["Memory limit", command?.max_memory],
           ["CPU time limit", command?.max_cpu_time && spoken(command.max_cpu_time)],
           ["Headers", pairs(webhook?.headers, webhook?.secret_headers)],
+          ["Hidden values", hasHidden(target) && "Only a token with the scope write sees them"],
           ["Content type", webhook?.content_type],
           ["Signed with", webhook?.secret_ref],
           ["Grace period", ping?.grace && spoken(ping.grace)],

@@ -8,10 +8,13 @@ export type TargetKind = keyof typeof TARGETS;
 export const kindOf = (target: Api["Target"] | undefined): TargetKind =>
   (Object.keys(TARGETS) as TargetKind[]).find((kind) => target?.[kind]) ?? "command";
 
+export const secretText = (name: string) => `‹secret ${name}›`;
+
 /** Returns what a target does, in one line. */
 export function targetText({ command, webhook, queue, backup }: Api["Target"]): string {
   if (command) return command.run;
-  if (webhook) return `${webhook.method ?? "POST"} ${webhook.url}`;
+  if (webhook)
+    return `${webhook.method ?? "POST"} ${webhook.secret_url ? secretText(webhook.secret_url) : webhook.url}`;
   if (queue) return queue.handler ? `Handler ${queue.handler} in the queue ${queue.name}` : `Queue ${queue.name}`;
   return backup
     ? `Backup of the cluster to ${backup.to}`
@@ -24,6 +27,7 @@ export function targetLocation(target: Api["Target"]): string {
   const labels = Object.entries((command ?? queue)?.worker_labels ?? {})
     .map(([key, value]) => (key === "host" ? value : `${key}=${value}`))
     .join(", ");
+  if (webhook?.secret_url) return secretText(webhook.secret_url);
   const host = webhook?.url.match(/^https?:\/\/(?:[^/?#]*@)?(\[[^\]]*\]|[^/?#:]+)/i)?.[1];
   return labels || command?.queue || queue?.name || host || TARGETS[kindOf(target)];
 }

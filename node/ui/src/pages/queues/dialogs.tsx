@@ -1,8 +1,9 @@
 /** Dialogs that pause a queue and change its limits and namespaces. */
 
 import { useState } from "preact/hooks";
-import { type Api, send } from "../../api/client";
-import { words } from "../../format";
+import { type Api, requestWithHeaders, send } from "../../api/client";
+import { Choice, Integer, Row, Words } from "../../form/fields";
+import { EditDialog, ifUnchanged, useForm } from "../../form/form";
 import { Field } from "../../ui/controls";
 import { Confirm } from "../../ui/overlays";
 
@@ -36,62 +37,46 @@ const PERIODS: [string, string][] = [
 
 export const periodText = (per: string) => PERIODS.find(([value]) => value === per)?.[1] ?? per;
 
-export function LimitsDialog({ queue, onDone, onClose }: QueueDialogProps) {
-  const { name, rate } = queue;
-  const [most, setMost] = useState(String(queue.max_in_flight ?? ""));
-  const [perKey, setPerKey] = useState(String(queue.max_in_flight_per_key));
-  const [leases, setLeases] = useState(String(rate?.count ?? ""));
-  const [per, setPer] = useState(rate?.per ?? "1s");
-  const [burst, setBurst] = useState(String(queue.burst ?? ""));
-  const [order, setOrder] = useState(queue.order ?? "default");
-  const allowed = (queue.namespaces ?? []).join(", ");
-  const [namespaces, setNamespaces] = useState(allowed);
-  const save = async () => {
-    const limits = { max_in_flight: Number(most) || null, max_in_flight_per_key: Number(perKey) || 1, rate: Number(leases) ? { count: Number(leases), per } : null };
-    const body = { ...limits, burst: (limits.rate && Number(burst)) || null, order };
-    // A request without namespaces keeps them.
-    await send("PUT", `/v1/queues/${name}`, { body: namespaces === allowed ? body : { ...body, namespaces: words(namespaces) } });
+const ORDERS = {
+  default: "Default",
+  fifo: "Oldest first (FIFO)",
+  fair: "Fair: round robin across namespaces and schedules",
+};
+
+async function loadLimits(name: string) {
+  const [queue, headers] = await requestWithHeaders<Api["Queue"]>("GET", `/v1/queues/${name}`);
+  const { namespaces, max_in_flight, max_in_flight_per_key, rate, burst, order = "default" } = queue;
+  const etag = headers.get("ETag");
+  return { namespaces, max_in_flight, max_in_flight_per_key, rate: { per: "1s", ...rate }, burst, order, etag };
+}
+type Limits = Awaited<ReturnType<typeof loadLimits>>;
+
+export function LimitsDialog({ queue: { name }, onDone, onClose }: QueueDialogProps) {
+  const save = async ({ rate, burst, namespaces = [], etag, ...rest }: Limits) => {
+    const body = { ...rest, namespaces, ...(rate.count !== undefined && { rate, burst }) };
+    await send("PUT", `/v1/queues/${name}`, { body, headers: ifUnchanged(etag) });
     await onDone(`Limits of ${name} saved`);
   };
-  // Keeps an unusual period, such as `90s`.
-  const periods = new Map(PERIODS).set(per, periodText(per));
   return (
-    <Confirm title={`Limits of ${name}`} confirm="Save" action={save} onClose={onClose}>
-      <Field label="Namespaces" hint="Only their schedules may use this queue. Separate them with commas.">
-        {(ids) => <input {...ids} value={namespaces} placeholder="All namespaces" spellcheck={false} onInput={(event) => setNamespaces(event.currentTarget.value)} />}
-      </Field>
-      <Field label="Concurrency limit" hint="The maximum number of running firings. Leave empty for no limit.">
-        {(ids) => <input {...ids} type="number" min={1} value={most} placeholder="No limit" onInput={(event) => setMost(event.currentTarget.value)} />}
-      </Field>
-      <Field label="Limit per concurrency key" hint="Applies only to firings that share a concurrency key.">{(ids) => <input {...ids} type="number" min={1} value={perKey} onInput={(event) => setPerKey(event.currentTarget.value)} />}</Field>
-      <div class="field-row">
-        <Field label="Rate limit" hint="The maximum number of starts. Leave empty for no limit.">
-          {(ids) => <input {...ids} type="number" min={1} max={1_000_000} value={leases} placeholder="No limit" onInput={(event) => setLeases(event.currentTarget.value)} />}
-        </Field>
-        <Field label="Per">
-          {(ids) => (
-            <select {...ids} value={per} onChange={(event) => setPer(event.currentTarget.value)}>
-              {[...periods].map(([value, label]) => (
-                <option key={value} value={value}>
-                  {label}
-                </option>
-              ))}
-            </select>
-          )}
-        </Field>
-      </div>
-      <Field label="Burst" hint="How many starts the rate allows at once. With 1, they are evenly spaced.">
-        {(ids) => <input {...ids} type="number" min={1} max={1_000_000} value={burst} placeholder={leases} disabled={!Number(leases)} onInput={(event) => setBurst(event.currentTarget.value)} />}
-      </Field>
-      <Field label="Order" hint="Among firings of the same priority.">
-        {(ids) => (
-          <select {...ids} value={order} onChange={(event) => setOrder(event.currentTarget.value)}>
-            <option value="default">Default</option>
-            <option value="fifo">Oldest first (FIFO)</option>
-            <option value="fair">Fair: round robin across namespaces and schedules</option>
-          </select>
-        )}
-      </Field>
-    </Confirm>
+    <EditDialog title={`Limits of ${name}`} load={() => loadLimits(name)} confirm="Save" action={save} onClose={onClose}>
+      <Words at="/namespaces" label="Namespaces" placeholder="All namespaces" hint="Only their schedules may use this queue. Separate them with commas." />
+      <Integer at="/max_in_flight" label="Concurrency limit" placeholder="No limit" hint="The maximum number of running firings. Leave empty for no limit." />
+      <Integer at="/max_in_flight_per_key" label="Limit per concurrency key" placeholder="1" hint="Applies only to firings that share a concurrency key." />
+      <Rate />
+      <Choice at="/order" label="Order" options={ORDERS} hint="Among firings of the same priority." />
+    </EditDialog>
+  );
+}
+
+function Rate() {
+  const hasRate = useForm().get("/rate/count") !== undefined;
+  return (
+    <>
+      <Row>
+        <Integer at="/rate/count" label="Rate limit" placeholder="No limit" hint="The maximum number of starts in any period. Leave empty for no limit." />
+        <Choice at="/rate/per" label="Per" options={Object.fromEntries(PERIODS)} />
+      </Row>
+      {hasRate && <Integer at="/burst" label="Burst" placeholder="None" hint="How many can start at once after an idle period, on top of the rate. With 1, starts are evenly spaced." />}
+    </>
   );
 }

@@ -6,6 +6,7 @@ import { type Api, send, urlOf } from "../../api/client";
 import { nameOf, pathOf, qualified } from "../../api/names";
 import { count, dateTime, plural, spoken, zoneLabel } from "../../format";
 import { href, scheduleHref } from "../../router";
+import { hasHidden } from "../../state";
 import { Button, CopyButton } from "../../ui/controls";
 import { Ago, Card, Facts } from "../../ui/layout";
 import { Linked } from "../../ui/linked";
@@ -127,13 +128,12 @@ export function Job({ schedule }: { schedule: Schedule }) {
       ))}
     </div>
   );
+  const copied = target.command?.run ?? target.webhook?.url;
   return (
     <Card
       title={TARGETS[kind]}
       class="job"
-      actions={
-        (target.command || target.webhook) && <CopyButton text={target.command?.run ?? target.webhook?.url ?? ""} />
-      }
+      actions={copied && !hasHidden(copied) ? <CopyButton text={copied} /> : undefined}
     >
       <div class="body">
         {description && (

@@ -1,9 +1,11 @@
 /** The revisions of a definition, and the differences between two of them. */
 
 import { useState } from "preact/hooks";
-import { type Api, get, type PageOf, send } from "../../api/client";
+import { type Api, get, type PageOf, requestWithHeaders, send } from "../../api/client";
 import { isNested } from "../../api/json";
+import { ifUnchanged } from "../../form/form";
 import { useLoad } from "../../load";
+import { hasHidden } from "../../state";
 import { Button } from "../../ui/controls";
 import { Ago, Card, Show } from "../../ui/layout";
 import { toast } from "../../ui/toasts";
@@ -33,7 +35,12 @@ export function Revisions({ schedule, onRestore }: { schedule: Api["Schedule"]; 
   const [other, setOther] = useState<number>();
 
   const restore = async ({ revision, definition }: Revision) => {
-    await send("PUT", path, { body: definition });
+    const [stored, headers] = await requestWithHeaders<Api["Schedule"]>("GET", path);
+    if (stored.uid !== schedule.uid || stored.revision !== schedule.revision) {
+      await onRestore();
+      throw new Error(`Not restored: ${stored.updated_by} has just saved revision ${stored.revision}. Check it, and restore again.`);
+    }
+    await send("PUT", path, { body: definition, headers: ifUnchanged(headers.get("ETag")) });
     toast(`Restored revision ${revision}`);
     await onRestore();
   };
@@ -51,7 +58,7 @@ export function Revisions({ schedule, onRestore }: { schedule: Api["Schedule"]; 
                 <li key={item.revision}>
                   <button type="button" data-row aria-expanded={isOpen} onClick={() => (setOpen(isOpen ? undefined : item.revision), setOther(undefined))}>
                     <strong>{item.revision}</strong>
-                    <span class="truncate">{before ? (fields ? `Changed ${fields}` : "No difference") : item.revision === 1 ? "Created" : "Earlier revisions are deleted"}</span>
+                    <span class="truncate">{before ? (fields ? `Changed ${fields}` : hasHidden(item.definition) ? "No visible difference" : "No difference") : item.revision === 1 ? "Created" : "Earlier revisions are deleted"}</span>
                     <span class="muted">
                       {item.by ?? "unknown"}, <Ago at={item.at} />
                     </span>

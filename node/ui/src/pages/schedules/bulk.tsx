@@ -15,7 +15,7 @@ const TEXTS: Record<Action, string> = {
   "Run now": "Each schedule runs once, in addition to its scheduled times.",
   Pause: "Runs that are due during the pause are skipped. Active runs continue.",
   Resume: "Each schedule continues with its next scheduled time.",
-  Delete: "Timers and firings that have not started are cancelled. The history stays in the ledger.",
+  Delete: "Timers and firings that have not started are cancelled, and dead letters are discarded. Schedules that run after these do not start without them. The history stays in the ledger.",
 };
 
 /** The number of requests at the same time. */

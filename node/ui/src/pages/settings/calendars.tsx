@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import { type Api, get, requestWithHeaders, send } from "../../api/client";
 import { List, Row, Text, Time, Words } from "../../form/fields";
-import { FormDialog, ONLY_NEW, segment, useError, useForm } from "../../form/form";
+import { EditDialog, FormDialog, ifUnchanged, segment, useError, useForm } from "../../form/form";
 import { ZonePicker } from "../../form/pickers";
 import { count, dateTime, plural } from "../../format";
 import { useLoad } from "../../load";
@@ -67,46 +67,43 @@ export function Calendars() {
   );
 }
 
-type Draft = Partial<Api["CalendarRequest"]> & { name: string };
+type Draft = Partial<Api["CalendarRequest"]> & { name: string; etag?: string | null };
+
+async function loadDraft(name: string): Promise<Draft> {
+  const [calendar, headers] = await requestWithHeaders<Api["Calendar"]>("GET", `/v1/calendars/${name}`);
+  const { description, time_zone, dates, spans } = calendar;
+  return { name, description, time_zone, dates, spans, etag: headers.get("ETag") };
+}
 
 function CalendarDialog({ item, onSaved, onClose }: EditProps<Summary>) {
-  const stored = useLoad<[Draft, Record<string, string>]>("", async (signal) => {
-    if (!item) return [{ name: ownPrefix() }, ONLY_NEW];
-    const [{ name, description, time_zone, dates, spans }, headers] = await requestWithHeaders<Api["Calendar"]>(
-      "GET",
-      `/v1/calendars/${item.name}`,
-      { signal },
-    );
-    return [{ name, description, time_zone, dates, spans }, { "If-Match": headers.get("ETag") ?? "*" }];
-  });
-  const title = item ? `Edit ${item.name}` : "New calendar";
-  if (!stored.data)
-    return (
-      stored.error && (
-        <Dialog title={title} onClose={onClose}>
-          <p role="alert">{stored.error.message}</p>
-        </Dialog>
-      )
-    );
-  const [initial, headers] = stored.data;
-  const save = async ({ name, dates, spans, ...rest }: Draft) => {
+  const save = async ({ name, dates, spans, etag, ...rest }: Draft) => {
     const saved = await send<Api["Calendar"]>("PUT", `/v1/calendars/${segment(name)}`, {
       body: rest.ical ? rest : { ...rest, dates, spans },
-      headers,
+      headers: ifUnchanged(etag),
     });
     toast(`Saved calendar ${saved.name} with ${plural(saved.dates.length + saved.spans.length, "date")}`);
     const warnings = [...(saved.import_warnings ?? []), ...(saved.warnings ?? [])];
     if (warnings[0]) toast(`${plural(warnings.length, "warning")}: ${warnings[0].message}`, "error");
     await onSaved();
   };
-  return (
-    <FormDialog title={title} initial={initial} confirm="Save" action={save} onClose={onClose}>
-      {!item && <Text at="/name" label="Name" />}
+  const fields = (
+    <>
       <Row>
         <Text at="/description" label="Description" />
         <ZonePicker at="/time_zone" placeholder="same as each schedule" />
       </Row>
       <Content />
+    </>
+  );
+  const props = { confirm: "Save", action: save, onClose };
+  return item ? (
+    <EditDialog title={`Edit ${item.name}`} load={() => loadDraft(item.name)} {...props}>
+      {fields}
+    </EditDialog>
+  ) : (
+    <FormDialog<Draft> title="New calendar" initial={{ name: ownPrefix() }} {...props}>
+      <Text at="/name" label="Name" />
+      {fields}
     </FormDialog>
   );
 }

@@ -59,8 +59,9 @@ function Windows({ kind }: { kind: MaintenanceKind }) {
       nameOf={({ name }) => name}
       Dialog={DIALOGS[kind]}
       canChange={({ name }) => owns(name)}
-      removal={({ name, state }) => ({
+      removal={({ name, state, etag }) => ({
         path: `${path}/${name}`,
+        etag,
         effect: state === "active" ? `It ends immediately. ${ending}` : "The audit log keeps its history.",
       })}
       columns={COLUMNS}

@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import { type Api, getPages, send } from "../../api/client";
 import { Integer } from "../../form/fields";
-import { FormDialog } from "../../form/form";
+import { FormDialog, ifUnchanged } from "../../form/form";
 import { count } from "../../format";
 import { useLoad } from "../../load";
 import { href } from "../../router";
@@ -32,12 +32,18 @@ const USAGE: Column<Namespace>[] = LIMITS.map(([field, title]) => ({
     most == null ? count(used) : <span class={used >= most ? "failed" : ""}>{`${count(used)} of ${count(most)}`}</span>,
 }));
 
+type Draft = Namespace["limits"] & { etag?: string | null };
+
+const load = (signal?: AbortSignal) => getPages<Namespace>("/v1/namespaces", {}, signal, 10);
+/** A namespace that is not listed has no limits. */
+const draftOf = (namespace: Namespace | undefined): Draft => ({ ...namespace?.limits, etag: namespace?.etag });
+
 export function Namespaces() {
-  const list = useLoad("namespaces", (signal) => getPages<Namespace>("/v1/namespaces", {}, signal, 10), 10_000);
+  const list = useLoad("namespaces", load, 10_000);
   const [edited, setEdited] = useState<Namespace>();
   const [frozen, setFrozen] = useState<string>();
-  const save = async (body: Namespace["limits"]) => {
-    await send("PUT", `/v1/namespaces/${edited?.name}/limits`, { body });
+  const save = async ({ etag, ...body }: Draft) => {
+    await send("PUT", `/v1/namespaces/${edited?.name}/limits`, { body, headers: ifUnchanged(etag) });
     toast(`Saved the quotas of ${edited?.name}`);
     await list.reload();
   };
@@ -86,7 +92,8 @@ export function Namespaces() {
       {edited && (
         <FormDialog
           title={`Quotas of ${edited.name}`}
-          initial={edited.limits}
+          initial={draftOf(edited)}
+          loadStored={async () => draftOf((await load()).items.find(({ name }) => name === edited.name))}
           confirm="Save"
           action={save}
           onClose={() => setEdited(undefined)}

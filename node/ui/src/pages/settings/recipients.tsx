@@ -1,7 +1,7 @@
 /** The notification channels of namespaces and the cluster. */
 
 import { type Api, ApiError, send } from "../../api/client";
-import { FormDialog, invalid, ONLY_NEW, useForm } from "../../form/form";
+import { FormDialog, ifUnchanged, invalid, useForm } from "../../form/form";
 import { NamespacePicker } from "../../form/pickers";
 import { RecipientFields, TestMessage } from "../../form/recipients";
 import { capitalize } from "../../format";
@@ -29,8 +29,9 @@ export function Recipients() {
       nameOf={nameOf}
       Dialog={Dialog}
       canChange={(item) => !isConfigured(item) && (Boolean(item.namespace) || !isBound())}
-      removal={({ namespace }) => ({
+      removal={({ namespace, etag }) => ({
         path: pathOf(namespace),
+        etag,
         effect: "Channels in the configuration files of the nodes are not affected.",
       })}
       columns={[
@@ -59,10 +60,10 @@ export function Recipients() {
   );
 }
 
-function Dialog({ item, onSaved, onClose }: EditProps<Item>) {
-  const save = async ({ namespace, ...body }: Partial<Item>) => {
-    await send("PUT", pathOf(namespace?.trim()), { body, headers: item ? {} : ONLY_NEW }).catch((error) => {
-      const isTaken = error instanceof ApiError && error.code === "already_exists";
+function Dialog({ item, loadStored, onSaved, onClose }: EditProps<Item>) {
+  const save = async ({ namespace, etag, ...body }: Partial<Item>) => {
+    await send("PUT", pathOf(namespace?.trim()), { body, headers: ifUnchanged(etag) }).catch((error) => {
+      const isTaken = !item && error instanceof ApiError && error.code === "already_exists";
       throw isTaken ? invalid("/namespace", "it already has notification channels", "edit them instead") : error;
     });
     toast(`Saved the notification channels of ${namespace ?? "the cluster"}`);
@@ -74,6 +75,7 @@ function Dialog({ item, onSaved, onClose }: EditProps<Item>) {
       initial={item ?? { namespace: user.peek()?.namespaces[0] }}
       confirm="Save"
       action={save}
+      loadStored={loadStored}
       onClose={onClose}
     >
       {!item && <NamespacePicker at="/namespace" label="Namespace" placeholder="The whole cluster" />}
@@ -84,7 +86,7 @@ function Dialog({ item, onSaved, onClose }: EditProps<Item>) {
 }
 
 function Test() {
-  const { namespace, source: _source, updated_by: _by, ...notify } = useForm().value as Item;
+  const { namespace, source: _source, updated_by: _by, etag: _etag, ...notify } = useForm().value as Item;
   // The API tests unsaved recipients only for a namespace.
   return <TestMessage request={{ namespace: namespace ?? "default", notify }} />;
 }

@@ -14,6 +14,8 @@ import { toast } from "../../ui/toasts";
 /** The properties of the dialog that changes `item`. Without an item, it creates one. */
 export interface EditProps<T> {
   item: T | undefined;
+  /** Loads `item` again. `undefined` without an item. */
+  loadStored?: () => Promise<T | undefined>;
   onSaved: () => Promise<void>;
   onClose: () => void;
 }
@@ -36,7 +38,7 @@ interface ResourcesProps<T> {
   Dialog: (props: EditProps<T>) => ComponentChildren;
   canChange?: (item: T) => boolean;
   /** Returns the path that deletes an item, and the effect of that. `undefined` if it cannot be deleted. */
-  removal: (item: T) => { path: string; effect: string } | undefined;
+  removal: (item: T) => { path: string; effect: string; etag?: string | null } | undefined;
 }
 
 const MAX_PAGES = 10;
@@ -47,6 +49,8 @@ export function Resources<T>(props: ResourcesProps<T>) {
   const [edited, setEdited] = useState<{ item?: T }>();
   const [removed, setRemoved] = useState<T>();
   const remove = removed && removal(removed);
+  const loaderOf = (item: T) => async () =>
+    (await getPages<T>(path, {}, undefined, MAX_PAGES)).items.find((one) => nameOf(one) === nameOf(item));
   const menu = (item: T) =>
     (canChange?.(item) ?? true) && (
       <Menu
@@ -79,7 +83,14 @@ export function Resources<T>(props: ResourcesProps<T>) {
           </Table>
         )}
       </Show>
-      {edited && <Dialog item={edited.item} onSaved={list.reload} onClose={() => setEdited(undefined)} />}
+      {edited && (
+        <Dialog
+          item={edited.item}
+          loadStored={edited.item && loaderOf(edited.item)}
+          onSaved={list.reload}
+          onClose={() => setEdited(undefined)}
+        />
+      )}
       {remove && (
         <Confirm
           title={`Delete ${unit} ${nameOf(removed)}?`}
@@ -87,7 +98,7 @@ export function Resources<T>(props: ResourcesProps<T>) {
           danger
           onClose={() => setRemoved(undefined)}
           action={async () => {
-            await send("DELETE", remove.path);
+            await send("DELETE", remove.path, { headers: remove.etag ? { "If-Match": remove.etag } : {} });
             toast(`Deleted ${unit} ${nameOf(removed)}`);
             await list.reload();
           }}
