@@ -35,8 +35,9 @@ if ! command -v promtool >/dev/null && command -v apt-get >/dev/null; then
   (cd "$tools" && apt-get download --quiet prometheus && dpkg-deb --extract prometheus_*.deb prometheus) || true
   ln -sf "$tools/prometheus/usr/bin/promtool" -t "$tools/bin/"
 fi
-if ! "$tools/python/bin/python" -c 'import healthchecks_io, kubernetes_validate, openapi_python_client, pipx' 2>/dev/null; then
-  python3 -m venv "$tools/python" && "$tools/python/bin/pip" install --quiet healthchecks-io kubernetes-validate openapi-python-client pipx
+if ! "$tools/python/bin/python" -c 'import gunicorn, healthchecks_io, kubernetes_validate, openapi_python_client, pipx' 2>/dev/null; then
+  python3 -m venv "$tools/python" && "$tools/python/bin/pip" install --quiet gunicorn healthchecks-io \
+    kubernetes-validate openapi-python-client pipx
 fi
 
 echo "== scripts and workflow"
@@ -67,6 +68,8 @@ check() {
 }
 check "Kubernetes API server" api_server.py kube-apiserver kube-controller-manager kubectl etcd helm unshare
 check "nginx" nginx.py nginx node chromium openssl
+check "webhooks to nginx and gunicorn" receivers.py nginx openssl
+check "a second user" other_users.py ps ss
 check "S3" bucket.py weed
 check "a client of Healthchecks" healthchecks.py
 check "systemd timers" timers.py systemd-analyze

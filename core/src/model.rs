@@ -22,6 +22,7 @@ pub mod reply;
 pub mod retry;
 pub mod schedule;
 pub mod secret;
+mod sliding_window;
 pub mod task;
 pub mod timer;
 pub mod token;

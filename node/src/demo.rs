@@ -102,10 +102,10 @@ async fn prepare(args: &DemoArgs, dir: &Dir) -> Result<DemoRunner> {
     }
     print_nodes(dir, &nodes, &receiver.to_string());
     let apis: Vec<String> = nodes.iter().map(|node| node.api.clone()).collect();
-    let mut leader = leader_watch::start(&apis)?;
+    let mut leader = leader_watch::start(&apis, dir.token.as_deref())?;
     wait_for_leader(&mut leader, &mut nodes).await?;
     leader.mark_changed();
-    let client = leader_watch::client(&apis, Duration::from_secs(10))?;
+    let client = leader_watch::client(&apis, dir.token.as_deref(), Duration::from_secs(10))?;
     let worker = Worker::start(&dir.path, &apis).context("cannot start the worker")?;
     output::print_line(&format!("  worker    pid {:<8} runs commands", worker.pid()));
     put(&client, &import).await?;
@@ -121,7 +121,12 @@ async fn prepare(args: &DemoArgs, dir: &Dir) -> Result<DemoRunner> {
 }
 
 fn print_nodes(dir: &Dir, nodes: &[Node], receiver: &str) {
-    output::print_line(&format!("Dashboard: {}    (every node serves it)", nodes[0].api));
+    let sign_in = dir.token.as_ref().map(|token| format!("/#token={token}")).unwrap_or_default();
+    output::print_line(&format!("Dashboard: {}{sign_in}    (every node serves it)", nodes[0].api));
+    if dir.token.is_some() {
+        let file = dir.path.join(node_process::TOKEN);
+        output::print_line(&format!("For the command line: export CAMPANILE_TOKEN_FILE={}", file.display()));
+    }
     output::print_line(&format!("Data and logs are in {}", dir.path.display()));
     for node in nodes {
         let pid = node.pid().unwrap_or_default();

@@ -2,6 +2,8 @@
 
 mod application;
 mod backup;
+mod concurrent_edits;
+mod credentials;
 mod disk_guard;
 mod egress;
 mod exit_codes;

@@ -248,14 +248,10 @@ impl StagedBackup {
         unfinished(&self.data)
     }
 
-    /// Completes the copy and syncs it. The next start of the node restores it.
-    pub fn finish(self) -> Result<(), RestoreError> {
-        self.finish_as(STAGED)
-    }
-
-    /// Like [`StagedBackup::finish`], but no job starts in the new cluster until a user releases it.
-    pub fn finish_held(self) -> Result<(), RestoreError> {
-        self.finish_as(STAGED_HELD)
+    /// Completes the copy and syncs it. The next start of the node restores it. With `hold`, no job starts in the new cluster
+    /// until a user releases it.
+    pub fn finish(self, hold: bool) -> Result<(), RestoreError> {
+        self.finish_as(if hold { STAGED_HELD } else { STAGED })
     }
 
     /// Completes the copy and syncs it. The next start of the node restores only its definitions.

@@ -16,6 +16,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, RootCertStore};
 use tokio_util::sync::CancellationToken;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::ParsedExtension;
 
 use crate::runtime;
 use crate::runtime::watch::Sender;
@@ -67,6 +69,7 @@ struct Certificates {
     roots: Option<Arc<RootCertStore>>,
     expires_at: Timestamp,
     renew_by: Timestamp,
+    expires_with_ca: bool,
     generation: u64,
 }
 
@@ -137,8 +140,14 @@ impl CertificateStore {
         self.current.borrow().generation
     }
 
+    /// Returns when the certificate expires, or the CA that has issued it if that comes first.
     pub fn expires_at(&self) -> Timestamp {
         self.current.borrow().expires_at
+    }
+
+    /// Returns true if the CA expires before the certificate.
+    pub fn expires_with_ca(&self) -> bool {
+        self.current.borrow().expires_with_ca
     }
 
     /// Returns the time after which the renewal of the certificate is overdue.
@@ -183,6 +192,15 @@ impl Certificates {
             let validity = validity(&files.cert, certificate)?;
             (expires_at, renew_by) = (expires_at.min(validity.end), renew_by.min(renewal_deadline(validity)));
         }
+        let ca = files.ca.as_deref().zip(pem.ca.as_deref());
+        // rustls ignores the dates of a CA, so the node can go on. But OpenSSL does not, and so most clients stop.
+        let authority = ca.map(|(path, pem)| certificates(path, pem)).transpose()?;
+        let authority =
+            authority.and_then(|all| issuer_validity(&chain, &all)).filter(|it| it.end < expires_at);
+        let expires_with_ca = authority.is_some();
+        if let Some(validity) = authority {
+            (expires_at, renew_by) = (validity.end, renew_by.min(renewal_deadline(validity)));
+        }
         let key_file = files.key.display();
         let key = PrivateKeyDer::from_pem_slice(&pem.key)
             .map_err(|error| format!("{key_file} has no private key in PEM format: {error}"))?;
@@ -196,9 +214,16 @@ impl Certificates {
             }
             error => format!("cannot use {key_file} with {}: {error}", files.cert.display()),
         })?;
-        let ca = files.ca.as_deref().zip(pem.ca.as_deref());
         let roots = ca.map(|(path, pem)| roots(path, pem)).transpose()?;
-        Ok(Self { pem, key: Arc::new(key), roots: roots.map(Arc::new), expires_at, renew_by, generation: 1 })
+        Ok(Self {
+            pem,
+            key: Arc::new(key),
+            roots: roots.map(Arc::new),
+            expires_at,
+            renew_by,
+            expires_with_ca,
+            generation: 1,
+        })
     }
 }
 
@@ -224,8 +249,6 @@ fn validity(path: &Path, certificate: &CertificateDer<'_>) -> Result<Range<Times
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate)
         .map_err(|error| format!("{} has an invalid certificate: {error}", path.display()))?;
     let not_after = certificate.validity().not_after;
-    let [from, until] = [certificate.validity().not_before, not_after]
-        .map(|at| Timestamp::from_millis(at.timestamp().saturating_mul(1_000)));
     // rustls uses the same clock to check the certificates of peers.
     let now = i64::try_from(UnixTime::now().as_secs()).unwrap_or(i64::MAX);
     if not_after.timestamp() <= now {
@@ -234,7 +257,34 @@ fn validity(path: &Path, certificate: &CertificateDer<'_>) -> Result<Range<Times
             path.display()
         ));
     }
-    Ok(from..until)
+    Ok(dates(&certificate))
+}
+
+fn dates(certificate: &X509Certificate<'_>) -> Range<Timestamp> {
+    let [from, until] = [certificate.validity().not_before, certificate.validity().not_after]
+        .map(|at| Timestamp::from_millis(at.timestamp().saturating_mul(1_000)));
+    from..until
+}
+
+/// Returns when the CA of a chain is valid, if it is among `authorities`. During a rotation, several can have its name.
+fn issuer_validity(
+    chain: &[CertificateDer<'_>],
+    authorities: &[CertificateDer<'_>],
+) -> Option<Range<Timestamp>> {
+    let (_, last) = x509_parser::parse_x509_certificate(chain.last()?).ok()?;
+    let issuer_key = last.extensions().iter().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::AuthorityKeyIdentifier(id) => id.key_identifier.as_ref(),
+        _ => None,
+    });
+    let has_other_key = |ca: &X509Certificate<'_>| {
+        ca.extensions().iter().any(|extension| {
+            matches!(extension.parsed_extension(), ParsedExtension::SubjectKeyIdentifier(own)
+                if issuer_key.is_some_and(|key| key != own))
+        })
+    };
+    let parsed = authorities.iter().filter_map(|ca| Some(x509_parser::parse_x509_certificate(ca).ok()?.1));
+    let issuers = parsed.filter(|ca| ca.subject() == last.issuer() && !has_other_key(ca));
+    issuers.map(|ca| dates(&ca)).max_by_key(|validity| validity.end)
 }
 
 /// Returns the CA certificates in a file.

@@ -88,6 +88,7 @@ const RESTRICTED_CRATES: &[CrateUsage] = &[
             "node/server/src/platform/",
         ],
     },
+    CrateUsage { krate: "h2", inside: &["node/server/src/dispatch/transport.rs"] },
     CrateUsage { krate: "hyper_rustls", inside: &["node/server/src/dispatch/transport/http.rs"] },
     CrateUsage {
         krate: "reqwest",

@@ -20,7 +20,7 @@ use crate::model::firing::{
 };
 use crate::model::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::model::schedule::{PAUSED_AFTER_FAILURES, RecentFiring};
-use crate::primitives::format::{Needs, ReplayGate, Since};
+use crate::primitives::format::{Gate, Needs, ReplayGate, Since};
 use crate::primitives::id::{BackfillId, Revision, ScheduleUid};
 use crate::primitives::time::Span;
 use crate::state::dead_letter::DeadLetterRecord;
@@ -163,9 +163,9 @@ fn record_end(
             worker: firing.worker.clone(),
             timer: firing.timer.clone(),
             chain_at: Since(firing.chain_at().filter(|_| cx.has(ReplayGate::LogicalTimes))),
+            payload: Since(cx.has(Gate::PendingWorkKept).then(|| firing.payload.clone())),
         };
-        let quota = cx.quota(|sizes| sizes.dead_letters);
-        cx.state.dead_letters.enter(Arc::new(letter), quota);
+        add_dead_letter(cx, letter);
     }
     // A notification has no follow-ups.
     if !firing.is_notification() {
@@ -176,6 +176,13 @@ fn record_end(
         }
         create_follow_up(cx, (&firing.definition, firing.revision), firing.followers.0.as_deref(), cause);
     }
+}
+
+/// Adds or replaces a dead letter. A full list drops one.
+pub(super) fn add_dead_letter(cx: &mut ApplyContext<'_>, letter: DeadLetterRecord) {
+    let (quota, by_schedule) = (cx.quota(|sizes| sizes.dead_letters), cx.has(Gate::PendingWorkKept));
+    cx.state.dead_letters.insert(Arc::new(letter));
+    cx.state.dead_letters.evict(quota, by_schedule);
 }
 
 /// Returns the result of a firing for its follow-ups, without the status and the error.

@@ -121,8 +121,7 @@ fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, report: &AttemptReport,
         }
     } else if let Some(letter) = cx.state.dead_letters.get(lost.id) {
         let letter = DeadLetterRecord { state, error: error.clone(), ..DeadLetterRecord::clone(letter) };
-        let quota = cx.quota(|sizes| sizes.dead_letters);
-        cx.state.dead_letters.enter(Arc::new(letter), quota);
+        finish::add_dead_letter(cx, letter);
     }
     let Some(schedule) = cx.state.schedule(lost.id.uid).cloned() else { return };
     if matches!(lost.kind, FiringKind::Notification(_)) {

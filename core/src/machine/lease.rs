@@ -265,10 +265,9 @@ fn next_firing(cx: &ApplyContext<'_>, command: &LeaseFromQueue) -> Option<Arc<Fi
 
 /// Takes one lease from the rate of a queue. Fails with the time of the next one if none is available.
 fn take_token(cx: &mut ApplyContext<'_>, name: &Arc<str>) -> Result<(), Timestamp> {
-    let (Some(queue), now) = (cx.state.queue(name), cx.commit.at) else { return Ok(()) };
-    let (Some(rate), Some(bucket)) = (queue.settings.rate_limit(), queue.bucket) else { return Ok(()) };
-    let bucket = bucket.taken(rate, now).ok_or_else(|| bucket.next_at(rate, now).unwrap_or(now))?;
-    let queue = Queue { bucket: Some(bucket), ..Queue::clone(queue) };
+    let Some(queue) = cx.state.queue(name).filter(|queue| queue.bucket.is_some()) else { return Ok(()) };
+    let mut queue = Queue::clone(queue);
+    queue.take_token(cx.commit.at)?;
     cx.state.queues.insert(name.clone(), Arc::new(queue));
     Ok(())
 }

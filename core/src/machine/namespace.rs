@@ -10,13 +10,15 @@ use crate::model::event::Event;
 use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::namespace::{Limits, Recipients};
 use crate::model::reply::{Change, Rejection, Reply};
-use crate::primitives::format::Needs;
+use crate::primitives::format::{Needs, Since};
 
 /// Sets the limits of a namespace. Existing objects above the new limits are kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetLimits {
     pub namespace: Arc<str>,
     pub limits: Limits,
+    /// The limits that the proposer has checked a condition against. If they differ, the command is stale.
+    pub seen: Since<11, Option<Limits>>,
     pub request: RequestMeta,
     pub needs: Needs<5>,
 }
@@ -36,6 +38,9 @@ pub struct SetRecipients {
 pub(super) fn set_limits(cx: &mut ApplyContext<'_>, command: &SetLimits) -> Result<Reply, Rejection> {
     let SetLimits { namespace, limits, request, .. } = command;
     let old = cx.state.quotas.get(namespace).map(|quota| quota.limits);
+    if command.seen.0.is_some_and(|seen| seen != old.unwrap_or_default()) {
+        return Err(Rejection::StalePlan);
+    }
     if old.unwrap_or_default() == *limits {
         return Ok(Reply::Setting(Change::Unchanged, cx.commit.index, Needs));
     }

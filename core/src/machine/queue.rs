@@ -12,7 +12,7 @@ use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::queue::{Queue, QueuePause, QueueSettings, TokenBucket};
 use crate::model::reply::{Change, Rejection, Reply};
 use crate::model::secret::{MAX_KEEP_PREVIOUS, MAX_STORED_SECRET, MAX_STORED_SECRET_5, Secret, SecretText};
-use crate::primitives::format::ReplayGate;
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::LogIndex;
 use crate::primitives::time::{Span, Timestamp};
 
@@ -185,6 +185,7 @@ fn change_queue(
                 settings: QueueSettings::default(),
                 paused: None,
                 bucket: None,
+                window: Since::default(),
                 updated_at: commit.at,
                 updated_index: commit.index,
                 updated_by: by.into(),

@@ -116,6 +116,7 @@ impl Recreated {
                 namespace: namespace.clone(),
                 limits: quota.limits,
                 request: by("campanile"),
+                seen: Since(None),
                 needs,
             };
             self.apply(namespace, at, Operation::SetLimits(set));

@@ -166,7 +166,12 @@ pub(super) fn end_attempt(
         }
         Err(state) => {
             end_firing(cx, &firing, report, state);
-            if end == AttemptEnd::Reported(AttemptResult::Gone) && !firing.is_notification() {
+            // For a timer or a trigger, what is gone is often only the order or the user that its payload names.
+            let stands_for_schedule = match cx.has(Gate::GoneNeedsScheduledRun) {
+                true => firing.kind.is_scheduled(),
+                false => !firing.is_notification(),
+            };
+            if end == AttemptEnd::Reported(AttemptResult::Gone) && stands_for_schedule {
                 lifecycle::pause_by_rule(cx, id.uid, PAUSED_AS_GONE);
             }
             SettleResult::End(state)
@@ -181,6 +186,7 @@ fn throttle_host(cx: &mut ApplyContext<'_>, firing: &Firing, end: AttemptEnd) {
     let Some(schedule) = cx.state.schedule(firing.id.uid) else { return };
     if cx.has(ReplayGate::QueuesObeyRetryAfter) {
         let host = HostKey::new(schedule.name.namespace(), webhook);
+        let host = if cx.has(Gate::CanonicalThrottles) { host.canonical() } else { host };
         let now = cx.commit.at;
         cx.state.throttles.extend(queue, host, requested.min(now + MAX_RETRY_AFTER), now);
     }

@@ -12,7 +12,7 @@ use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Machine;
-use crate::collections::fair_share::{Recent, StoredTenant, TableQuota};
+use crate::collections::fair_share::{Recent, StoredTenant};
 use crate::model::attempt::AttemptEnd;
 use crate::model::backfill::Backfill;
 use crate::model::definition::{Definition, ScheduleName};
@@ -337,7 +337,7 @@ impl MachineSnapshot {
         for (name, queue) in self.queues {
             state.insert_queue(&name, Arc::unwrap_or_clone(queue));
         }
-        self.letters.into_iter().for_each(|letter| state.dead_letters.enter(letter, TableQuota::UNLIMITED));
+        self.letters.into_iter().for_each(|letter| state.dead_letters.insert(letter));
         state.dead_letters.dropped = self.dropped.0.letters;
         for backfill in self.backfills {
             state.insert_backfill(Backfill { unfinished: 0, ..Arc::unwrap_or_clone(backfill) });

@@ -22,6 +22,7 @@ use crate::model::schedule::Schedule;
 use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::ScheduleUid;
 use crate::query;
+use crate::query::worker::Job;
 use crate::state::notice::MAX_NAMED_WORKERS;
 use crate::state::outliers::OutlierKey;
 use crate::state::roster::{PausedWorker, PermanentWorker, WorkerKey, WorkerProfile};
@@ -179,9 +180,10 @@ fn by_presence(cx: &ApplyContext<'_>, schedule: &Schedule) -> (Vec<Arc<str>>, Ve
     };
     let listed = cx.state.workers_of(&schedule.definition).into_iter().flat_map(|names| names.iter());
     let group = group_of(&schedule.definition);
+    let needs_admission = Job::of_schedule(schedule).needs_admission(cx.state);
     let serves = |name: &&Arc<str>| {
         let served = group.as_ref().and_then(|group| cx.state.live_namespaces(group, name));
-        served.is_none_or(|served| served.includes(schedule.name.namespace()))
+        served.map_or(!needs_admission, |served| served.includes(schedule.name.namespace()))
             && known(name).is_none_or(|worker| worker.profile.serves(schedule))
             && !cx.state.is_paused_for(&schedule.definition, name)
     };

@@ -122,6 +122,11 @@ impl Definition {
         }
     }
 
+    /// Returns the command, if the target is one and a user with only some namespaces has written it.
+    pub fn restricted_command(&self) -> Option<&Command> {
+        self.target.command().filter(|_| self.has_limited_author.0)
+    }
+
     /// Returns true if the next scheduled times are found in microseconds: the schedule has one interval, or one cron
     /// pattern that restricts no dates, and nothing is excluded.
     pub fn has_frequent_times(&self) -> bool {

@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::definition::check_segment;
+use super::sliding_window::SlidingWindow;
 use crate::primitives::format::Since;
 use crate::primitives::id::LogIndex;
 use crate::primitives::time::{Span, Timestamp};
@@ -33,6 +34,8 @@ pub struct QueueSettings {
     pub rate: Option<Rate>,
     /// How many leases the rate allows at once after a quiet time. `None` means those of one period.
     pub burst: Since<10, Option<u32>>,
+    /// Whether no period of the rate has more leases than its count. Otherwise a burst comes on top of the rate.
+    pub has_sliding_window: Since<11, bool>,
     /// The order among firings of one priority. `None` leaves it to the kind of their target.
     pub order: Since<10, Option<QueueOrder>>,
     /// The namespaces whose schedules can use it. Empty means all.
@@ -90,6 +93,7 @@ impl Default for QueueSettings {
             max_in_flight_per_key: 1,
             rate: None,
             burst: Since(None),
+            has_sliding_window: Since(false),
             order: Since(None),
             namespaces: Since::default(),
         }
@@ -113,6 +117,8 @@ pub struct Queue {
     pub paused: Option<QueuePause>,
     /// The leases that the rate has left.
     pub(crate) bucket: Option<TokenBucket>,
+    /// The recent leases, if the rate has a sliding window.
+    pub(crate) window: Since<11, SlidingWindow>,
     /// When a user last changed it.
     pub updated_at: Timestamp,
     /// The log index of that change; used as the entity tag.
@@ -167,11 +173,10 @@ impl TokenBucket {
         Self { units: u64::try_from(units).unwrap_or(u64::MAX).min(Self::capacity(new)), at }
     }
 
-    /// Takes one lease. Returns `None` if the rate allows no lease at `now`.
-    pub(crate) fn taken(self, rate: RateLimit, now: Timestamp) -> Option<Self> {
+    /// Takes one lease, which must be available.
+    fn taken(self, rate: RateLimit, now: Timestamp) -> Self {
         let filled = self.filled(rate, now);
-        let units = filled.units.checked_sub(rate.per.as_millis())?;
-        Some(Self { units, ..filled })
+        Self { units: filled.units.strict_sub(rate.per.as_millis()), ..filled }
     }
 
     /// Returns how many leases are available at `now`.
@@ -196,20 +201,40 @@ impl Queue {
 
     /// Returns how many leases the rate allows at `now`.
     pub fn available_tokens(&self, now: Timestamp) -> u32 {
-        self.bucket
-            .zip(self.settings.rate_limit())
-            .map_or(u32::MAX, |(bucket, rate)| bucket.available(rate, now))
+        let of_bucket = self.bucket.zip(self.settings.rate_limit()).map(|(it, rate)| it.available(rate, now));
+        let of_window = self.settings.windowed_rate().map(|rate| self.window.0.available(rate, now));
+        of_bucket.into_iter().chain(of_window).min().unwrap_or(u32::MAX)
     }
 
     /// Returns when the rate allows the next lease, or `None` if it allows one now.
     pub fn next_available_at(&self, now: Timestamp) -> Option<Timestamp> {
-        self.bucket?.next_at(self.settings.rate_limit()?, now)
+        let of_window = self.settings.windowed_rate().and_then(|rate| self.window.0.next_at(rate, now));
+        self.bucket?.next_at(self.settings.rate_limit()?, now).max(of_window)
+    }
+
+    /// Takes one lease from the rate. Fails with the time of the next one if none is available.
+    pub(crate) fn take_token(&mut self, now: Timestamp) -> Result<(), Timestamp> {
+        self.next_available_at(now).map_or(Ok(()), Err)?;
+        self.bucket = self.bucket.zip(self.settings.rate_limit()).map(|(it, rate)| it.taken(rate, now));
+        if let Some(rate) = self.settings.windowed_rate() {
+            self.window.0.add(rate, now);
+        }
+        Ok(())
     }
 }
 
 impl QueueSettings {
     pub(crate) fn rate_limit(&self) -> Option<RateLimit> {
         self.rate.map(|Rate { count, per }| RateLimit { count, per, burst: self.burst.0.unwrap_or(count) })
+    }
+
+    fn windowed_rate(&self) -> Option<Rate> {
+        self.rate.filter(|_| self.has_sliding_window.0)
+    }
+
+    /// Returns how many leases can come at once, on top of the rate. `None` if none can.
+    pub fn effective_burst(&self) -> Option<u32> {
+        self.rate_limit().filter(|_| !self.has_sliding_window.0).map(|limit| limit.burst)
     }
 
     /// Checks the bounds of the settings.
@@ -256,22 +281,26 @@ impl QueueSettings {
 mod tests {
     use super::*;
 
+    fn take(bucket: TokenBucket, rate: RateLimit, now: Timestamp) -> Option<TokenBucket> {
+        bucket.next_at(rate, now).is_none().then(|| bucket.taken(rate, now))
+    }
+
     #[test]
     fn a_rate_allows_a_burst_of_one_period_and_then_single_leases() {
         let rate = RateLimit { count: 3, per: Span::from_secs(1), burst: 3 };
         let at = |millis| Timestamp::from_millis(millis);
         let mut bucket = TokenBucket::full(rate, at(0));
         for _ in 0..3 {
-            bucket = bucket.taken(rate, at(0)).expect("a full bucket has the leases of one period");
+            bucket = take(bucket, rate, at(0)).expect("a full bucket has the leases of one period");
         }
-        assert_eq!(bucket.taken(rate, at(0)), None);
+        assert_eq!(take(bucket, rate, at(0)), None);
         assert_eq!(bucket.next_at(rate, at(0)), Some(at(334)));
-        assert_eq!(bucket.taken(rate, at(333)), None);
-        bucket = bucket.taken(rate, at(334)).expect("a third of a second adds one lease");
+        assert_eq!(take(bucket, rate, at(333)), None);
+        bucket = take(bucket, rate, at(334)).expect("a third of a second adds one lease");
         // Nothing is lost by rounding: the long-term rate is exactly three per second.
         let mut given = 0;
         for now in 335..=30_334 {
-            if let Some(less) = bucket.taken(rate, at(now)) {
+            if let Some(less) = take(bucket, rate, at(now)) {
                 (bucket, given) = (less, given + 1);
             }
         }
@@ -284,9 +313,9 @@ mod tests {
         let mut bucket = TokenBucket::full(rate, Timestamp::EPOCH);
         let late = Timestamp::from_millis(i64::MAX / 4);
         for _ in 0..2 {
-            bucket = bucket.taken(rate, late).expect("a full bucket");
+            bucket = take(bucket, rate, late).expect("a full bucket");
         }
-        assert_eq!(bucket.taken(rate, late), None);
+        assert_eq!(take(bucket, rate, late), None);
         assert_eq!(bucket.next_at(rate, late), Some(late + Span::from_secs(30)));
     }
 }

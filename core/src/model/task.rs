@@ -30,7 +30,7 @@ pub const KEPT_FORMER_NAMES: usize = 8;
 /// What the deletion of a schedule would lose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Work {
-    /// Timers that wait.
+    /// Timers that wait for their time, or that have fired and not ended.
     Timers,
     /// Unfinished firings, or their follow-ups.
     Firings,

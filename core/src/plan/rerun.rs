@@ -4,7 +4,7 @@ use super::backfill::{FiringHistory, is_known};
 use super::{PlanError, Planner, WriteTarget};
 use crate::machine::command::{Operation, RequestMeta, Rerun};
 use crate::model::definition::Overlap;
-use crate::model::firing::{FiringId, FiringKind, RunsFor};
+use crate::model::firing::{FiringId, FiringKind};
 use crate::model::schedule::{Schedule, ScheduleState};
 use crate::model::trace::TraceContext;
 use crate::primitives::format::Since;
@@ -35,27 +35,38 @@ impl Planner {
         past: &dyn FiringHistory,
     ) -> Result<Operation, PlanError> {
         let schedule = state.schedule(firing.uid).ok_or(PlanError::Gone)?;
-        if firing.run.has_place() {
+        let letter = state.dead_letters().get(firing);
+        let has_ordinal = firing.run.has_place();
+        // A dead letter that has its payload stands in for the rows that retention has dropped.
+        if letter.is_none_or(|letter| letter.payload.0.is_none()) {
             is_known(schedule, firing.scheduled_at - Span::from_millis(1), past)?;
-            let (key, highest) = past.runs_with_ordinal(firing).ok_or(PlanError::NotFired)?;
-            if highest.0 == *highest.all_runs().end() {
-                return Err(PlanError::TooManyRuns);
-            }
-            let body =
-                body(schedule, firing.scheduled_at, after(highest), FiringKind::Rerun, overrides, request);
-            let runs_for = match key {
-                Some(_) => RunsFor::default(),
-                None => self.runs_for(state, schedule, firing.scheduled_at, &past.causes(firing)),
-            };
-            return Ok(Operation::Rerun(Rerun { timer: Since(key), runs_for: Since(runs_for), ..body }));
         }
-        let highest = highest_run(schedule, firing.scheduled_at, past)?;
+        let (key, recorded) = match has_ordinal {
+            true => past.runs_with_ordinal(firing).unzip(),
+            false => (None, recorded_run(schedule, firing.scheduled_at, past)),
+        };
+        let key = key.flatten().or_else(|| letter?.timer.0.clone());
+        let runs = firing.run.all_runs();
+        let listed = state.dead_letters().of(firing.uid).map(|letter| letter.firing);
+        let listed = listed.filter(|id| id.scheduled_at == firing.scheduled_at && runs.contains(&id.run.0));
+        let highest = recorded.max(listed.map(|id| id.run).max());
         let highest = highest.filter(|highest| firing.run <= *highest).ok_or(PlanError::NotFired)?;
+        if has_ordinal && highest.0 == *runs.end() {
+            return Err(PlanError::TooManyRuns);
+        }
         let body = body(schedule, firing.scheduled_at, after(highest), FiringKind::Rerun, overrides, request);
-        let is_for_every_worker = schedule.definition.target.is_for_every_worker();
-        let worker = if is_for_every_worker { past.worker(firing) } else { None };
-        let runs_for = Since(self.runs_for(state, schedule, firing.scheduled_at, &past.causes(firing)));
-        Ok(Operation::Rerun(Rerun { worker, runs_for, ..body }))
+        if key.is_some() {
+            return Ok(Operation::Rerun(Rerun { timer: Since(key), ..body }));
+        }
+        let worker = (!has_ordinal && schedule.definition.target.is_for_every_worker())
+            .then(|| past.worker(firing).or_else(|| letter?.worker.as_deref().cloned()));
+        let mut causes = past.causes(firing);
+        if let Some(letter) = letter.filter(|_| causes.is_empty()) {
+            let first = letter.kind.cause().unwrap_or(firing);
+            causes.extend(letter.chain_time().map(|scheduled_at| FiringId { scheduled_at, ..first }));
+        }
+        let runs_for = Since(self.runs_for(state, schedule, firing.scheduled_at, &causes));
+        Ok(Operation::Rerun(Rerun { worker: worker.flatten(), runs_for, ..body }))
     }
 
     /// Plans a firing now, for a scheduled time that is not in the future.
@@ -79,7 +90,8 @@ impl Planner {
         if !is_decided && self.is_due_by_itself(state, schedule, scheduled_at) {
             return Err(PlanError::DueByItself);
         }
-        let run = match highest_run(schedule, scheduled_at, past)? {
+        is_known(schedule, scheduled_at - Span::from_millis(1), past)?;
+        let run = match recorded_run(schedule, scheduled_at, past) {
             Some(highest) => after(highest),
             None => RerunNumber(u32::from(!is_decided)),
         };
@@ -101,14 +113,13 @@ impl Planner {
     }
 }
 
-fn highest_run(
+/// Returns the highest run number of a scheduled time that the ledger has.
+fn recorded_run(
     schedule: &Schedule,
     scheduled_at: Timestamp,
     past: &dyn FiringHistory,
-) -> Result<Option<RerunNumber>, PlanError> {
-    let before = scheduled_at - Span::from_millis(1);
-    is_known(schedule, before, past)?;
-    Ok(past.runs(schedule.uid, before, scheduled_at).get(&scheduled_at).copied())
+) -> Option<RerunNumber> {
+    past.runs(schedule.uid, scheduled_at - Span::from_millis(1), scheduled_at).get(&scheduled_at).copied()
 }
 
 fn after(run: RerunNumber) -> RerunNumber {

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use crate::model::firing::{Firing, FiringId};
+use crate::primitives::format::Gate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::time::Timestamp;
 use crate::state::MachineState;
@@ -72,5 +73,8 @@ pub(super) fn opens_at(state: &MachineState, queue: &str, host: &HostKey) -> Opt
     if !is_listed || host.namespace.is_empty() {
         return None;
     }
-    Some(state.throttles().until(queue, host).unwrap_or(Timestamp::EPOCH))
+    let throttles = state.throttles();
+    let is_shared = state.has(Gate::CanonicalThrottles) && throttles.has_queue(queue);
+    let shared = is_shared.then(|| throttles.until(queue, &host.canonical())).flatten();
+    Some(throttles.until(queue, host).max(shared).unwrap_or(Timestamp::EPOCH))
 }

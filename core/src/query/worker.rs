@@ -11,6 +11,7 @@ use crate::model::definition::Definition;
 use crate::model::firing::{Firing, FiringId};
 use crate::model::queue::Namespaces;
 use crate::model::schedule::Schedule;
+use crate::primitives::format::Gate;
 use crate::primitives::time::Timestamp;
 use crate::state::MachineState;
 use crate::state::due::{Served, WorkerRef};
@@ -33,6 +34,8 @@ pub enum Obstacle {
     /// It is only for another worker (`deliver: every_worker`).
     OtherWorker,
     Namespace,
+    /// It is a command that [needs a worker which names its namespace](Job::needs_admission).
+    NotAdmitted,
     Labels,
     Function,
     Paused,
@@ -47,7 +50,7 @@ pub enum Obstacle {
 impl Obstacle {
     /// Returns true if the worker matches the job, and is only held back.
     pub const fn is_temporary(self) -> bool {
-        !matches!(self, Self::Queue | Self::OtherWorker | Self::Namespace | Self::Labels | Self::Function)
+        matches!(self, Self::Paused | Self::Refused | Self::Outlier(_) | Self::Failed)
     }
 }
 
@@ -72,9 +75,26 @@ impl<'a> Job<'a> {
         queue.is_none_or(|queue| self.is_in(&queue.settings.namespaces.0))
     }
 
+    /// Returns true if only a worker that names its namespace can run it, with a flag or with its token.
+    ///
+    /// A command can read all that its worker can. So if a team has written it, the owner of the worker must have chosen to
+    /// serve that team: with the worker itself, or with a queue that lists the namespace or belongs to it.
+    pub fn needs_admission(self, state: &MachineState) -> bool {
+        let Some(command) = self.definition.restricted_command() else { return false };
+        !admits(state, &command.queue.queue, self.schedule.map_or("", |schedule| schedule.name.namespace()))
+    }
+
     fn is_in(self, namespaces: &Namespaces) -> bool {
         namespaces.is_all() || self.schedule.is_some_and(|it| namespaces.includes(it.name.namespace()))
     }
+}
+
+/// Returns true if a queue lets any of its workers run the restricted commands of a namespace that can use it: it lists its
+/// namespaces, or belongs to this one.
+pub fn admits(state: &MachineState, queue: &str, namespace: &str) -> bool {
+    !state.has(Gate::CommandAdmission)
+        || state.queue(queue).is_some_and(|queue| !queue.settings.namespaces.0.is_all())
+        || queue.strip_prefix(namespace).is_some_and(|rest| rest.starts_with('.'))
 }
 
 /// Checks that a worker of the job's queue can lease it at `now`, apart from the limits of the queue.
@@ -92,6 +112,9 @@ pub fn can_run(
     let worker =
         WorkerRef { name, labels: &profile.labels, handlers: &[], owners, is_alone: false, exempt: &[] };
     check_match(state, (worker, allowed), job)?;
+    if profile.namespaces.is_all() && job.needs_admission(state) {
+        return Err(Obstacle::NotAdmitted);
+    }
     // A request has its namespaces and the other names of its functions filled in before it gets here.
     if !job.is_in(&profile.namespaces) && !job.schedule.is_some_and(|it| owner::is_trusted(it, allowed)) {
         return Err(Obstacle::Namespace);
@@ -179,7 +202,14 @@ pub(super) fn with_served<T>(
             None => job.may_use_queue(state),
         })
     };
+    // The index does not keep these apart. As with an outlier, the search gives up on a namespace that has a backlog of them.
+    let skips_commands = taker.is_some_and(|(_, allowed)| allowed.is_all())
+        && state.has(Gate::CommandAdmission)
+        && state.due().queued().has_restricted_commands(queue);
     let avoids = |id| {
+        if skips_commands && job(id).is_some_and(|job| job.needs_admission(state)) {
+            return true;
+        }
         let worker = taker.map(|(worker, _)| worker).filter(|it| !it.is_alone && !it.exempt.contains(&id));
         worker
             .zip(job(id))
@@ -191,7 +221,8 @@ pub(super) fn with_served<T>(
         namespaces: namespaces.map_or(&[], |served| &served.0),
         accepts: &accepts,
         avoids: &avoids,
-        by_namespace: taker.is_some_and(|(worker, _)| is_served_last(state, queue, worker.name, now)),
+        by_namespace: skips_commands
+            || taker.is_some_and(|(worker, _)| is_served_last(state, queue, worker.name, now)),
     })
 }
 
@@ -212,7 +243,8 @@ pub fn held_back<'a>(
     };
     if state.due().queued().has_placements(queue) || is_served_last(state, queue, worker.name, now) {
         with_served(state, queue, Some(taker), now, |served| {
-            state.due().queued().next_ready_at(queue, Some(worker), Served { avoids: &record, ..served })
+            let avoids = |id| record(id) || (served.avoids)(id);
+            state.due().queued().next_ready_at(queue, Some(worker), Served { avoids: &avoids, ..served })
         });
     }
     found.into_inner()

@@ -1,7 +1,8 @@
 //! Dead letters: firings that failed permanently.
 //!
-//! The list keeps [`MAX_DEAD_LETTERS`], in [shares](crate::collections::fair_share). An entry is removed when the
-//! firing is run again or discarded. The ledger keeps the full history.
+//! The list keeps [`MAX_DEAD_LETTERS`], in [shares](crate::collections::fair_share) for namespaces, and within each for its
+//! schedules. An entry is removed when the firing is run again or discarded. It can outlast the rows of its firing in the
+//! ledger, so it has all that a re-run needs.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -40,6 +41,8 @@ pub struct DeadLetterRecord {
     pub timer: Since<5, Option<Box<str>>>,
     /// See [`DeadLetterRecord::chain_time`].
     pub chain_at: Since<6, Option<Timestamp>>,
+    /// The [payload](crate::model::firing::Firing::payload) of the firing. `None` if only the ledger knows it.
+    pub payload: Since<11, Option<Option<Box<str>>>>,
 }
 
 impl DeadLetterRecord {
@@ -55,6 +58,8 @@ pub struct DeadLetters {
     by_firing: OrdMap<FiringId, Arc<DeadLetterRecord>>,
     by_end: OrdSet<(Timestamp, FiringId)>,
     pub(crate) shares: Shares<(Timestamp, FiringId)>,
+    /// The shares of the schedules of each namespace that has dead letters.
+    by_schedule: OrdMap<Arc<str>, Shares<(Timestamp, FiringId)>>,
     /// The number that the full list has dropped, since format version 6.
     pub(crate) dropped: u64,
 }
@@ -92,26 +97,43 @@ impl DeadLetters {
         self.by_firing.range(id_range(uid)).map(|(_, letter)| letter)
     }
 
-    /// Adds a dead letter. A full list drops one.
-    pub(crate) fn enter(&mut self, letter: Arc<DeadLetterRecord>, quota: TableQuota) {
+    /// Adds or replaces a dead letter.
+    pub(crate) fn insert(&mut self, letter: Arc<DeadLetterRecord>) {
         self.remove(letter.firing);
-        self.by_end.insert((letter.ended_at, letter.firing));
-        self.shares.insert(letter.schedule.namespace(), (letter.ended_at, letter.firing));
+        let (key, name) = ((letter.ended_at, letter.firing), &letter.schedule);
+        self.by_end.insert(key);
+        self.shares.insert(name.namespace(), key);
+        self.by_schedule.entry(name.namespace().into()).or_default().insert(name.name(), key);
         self.by_firing.insert(letter.firing, letter);
-        if self.by_firing.len() > quota.size {
-            let oldest = if quota.has_shares { self.shares.next_to_evict() } else { self.by_end.get_min() };
-            if let Some((_, firing)) = oldest.copied() {
-                self.remove(firing);
-            }
-            self.dropped += u64::from(quota.has_shares);
+    }
+
+    /// Drops a dead letter if the list is too long: the oldest of the namespace that has the most, or of its schedule that has.
+    pub(crate) fn evict(&mut self, quota: TableQuota, by_schedule: bool) {
+        if self.by_firing.len() <= quota.size {
+            return;
         }
+        let of_schedule = self.shares.largest().filter(|_| by_schedule).and_then(|(namespace, _)| {
+            let schedules = &self.by_schedule[&namespace];
+            // If each schedule has one, their names would decide.
+            schedules.next_to_evict().filter(|_| schedules.largest().is_some_and(|(_, held)| held > 1))
+        });
+        let oldest = if quota.has_shares { self.shares.next_to_evict() } else { self.by_end.get_min() };
+        if let Some((_, firing)) = of_schedule.or(oldest).copied() {
+            self.remove(firing);
+        }
+        self.dropped += u64::from(quota.has_shares);
     }
 
     pub(crate) fn remove(&mut self, firing: FiringId) -> bool {
         let removed = self.by_firing.remove(&firing);
         if let Some(letter) = &removed {
-            self.by_end.remove(&(letter.ended_at, firing));
-            self.shares.remove(letter.schedule.namespace(), &(letter.ended_at, firing));
+            let (key, namespace) = ((letter.ended_at, firing), letter.schedule.namespace());
+            self.by_end.remove(&key);
+            self.shares.remove(namespace, &key);
+            self.by_schedule[namespace].remove(letter.schedule.name(), &key);
+            if self.shares.held_by(namespace) == 0 {
+                self.by_schedule.remove(namespace);
+            }
         }
         removed.is_some()
     }
@@ -176,6 +198,7 @@ mod tests {
             worker: None,
             timer: Since(None),
             chain_at: Since(None),
+            payload: Since(None),
         })
     }
 
@@ -189,7 +212,8 @@ mod tests {
         // The firings that ended last have the earliest scheduled times.
         let all = MAX_DEAD_LETTERS as i64 + 5;
         for n in 0..all {
-            letters.enter(letter(7, all - n, n), QUOTA);
+            letters.insert(letter(7, all - n, n));
+            letters.evict(QUOTA, true);
         }
         assert_eq!(letters.len(), MAX_DEAD_LETTERS);
         let oldest = letters.iter().map(|letter| letter.ended_at.as_millis()).min();
@@ -203,9 +227,9 @@ mod tests {
     fn dead_letters_are_unique_and_removed_by_scheduled_time_or_schedule() {
         let mut letters = DeadLetters::default();
         for (uid, scheduled_at) in [(1, 10), (1, 20), (2, 10), (u64::MAX, 10)] {
-            letters.enter(letter(uid, scheduled_at, 50), QUOTA);
+            letters.insert(letter(uid, scheduled_at, 50));
         }
-        letters.enter(letter(1, 20, 60), QUOTA);
+        letters.insert(letter(1, 20, 60));
         assert_eq!((letters.len(), ends(&letters, None, 9)), (4, vec![60, 50, 50, 50]));
         letters.remove_runs(letter(1, 20, 0).firing, None);
         letters.remove_schedule(ScheduleUid(u64::MAX));

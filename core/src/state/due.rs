@@ -210,6 +210,7 @@ impl DueIndex {
             group: requirement.map(Arc::new),
             owner,
             counts_in_namespace: firing.timer.0.is_none() && self.has_all_limits(firing),
+            is_restricted_command: firing.definition.restricted_command().is_some(),
         })
     }
 

@@ -5,22 +5,22 @@ use std::sync::Arc;
 use super::MachineState;
 use super::dead_letter::DeadLetterRecord;
 use super::join::NewNames;
-use crate::collections::fair_share::TableQuota;
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::firing::Firing;
 use crate::model::follow_up::{FollowUp, FollowUpAction};
 use crate::model::schedule::Schedule;
 use crate::model::task::{Settings, Work, with_handler};
-use crate::primitives::format::ReplayGate;
+use crate::primitives::format::{Gate, ReplayGate};
 use crate::primitives::id::ScheduleUid;
 
 impl MachineState {
     /// Returns the work that protects a schedule from being pruned: any work of a task, and the timers of others.
     pub fn work_of(&self, schedule: &Schedule) -> Option<Work> {
+        let has_fired_timer = || self.live_firings_of(schedule.uid).any(|firing| firing.timer.0.is_some());
         if self.timers.contains_key(&schedule.uid) {
             Some(Work::Timers)
         } else if !schedule.is_task() {
-            None
+            (self.has(Gate::PendingWorkKept) && has_fired_timer()).then_some(Work::Timers)
         } else if schedule.unfinished + schedule.pending_follow_ups > 0 {
             Some(Work::Firings)
         } else {
@@ -103,7 +103,7 @@ impl MachineState {
         }
         for letter in self.dead_letters.of(uid).cloned().collect::<Vec<_>>() {
             let renamed = DeadLetterRecord { schedule: to.clone(), ..Arc::unwrap_or_clone(letter) };
-            self.dead_letters.enter(Arc::new(renamed), TableQuota::UNLIMITED);
+            self.dead_letters.insert(Arc::new(renamed));
         }
     }
 

@@ -24,6 +24,11 @@ impl Throttles {
         self.0.get(queue)?.get(host).copied()
     }
 
+    /// Returns true if a queue has a throttle, which can have ended.
+    pub fn has_queue(&self, queue: &str) -> bool {
+        self.0.contains_key(queue)
+    }
+
     /// Returns the hosts to which a queue sends nothing at `now`, each with the end of its throttle.
     pub fn of_queue(&self, queue: &str, now: Timestamp) -> impl Iterator<Item = (&HostKey, Timestamp)> {
         let hosts = self.0.get(queue).into_iter().flatten();

@@ -9,6 +9,7 @@ pub mod ledger;
 pub mod missed;
 pub mod outage;
 pub mod overview;
+pub mod redact;
 pub mod revision;
 pub mod stats;
 pub mod timeline;

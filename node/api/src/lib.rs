@@ -41,6 +41,6 @@ pub use admin::{cluster, namespace, restore, sign_in, token, webhook_host};
 // The ledger, and the reports and forecasts about schedules and their firings.
 mod history;
 pub use history::{
-    as_of, audit, dead_letter, explain, lane, ledger, missed, outage, overview, revision, stats, timeline,
-    upcoming, verify,
+    as_of, audit, dead_letter, explain, lane, ledger, missed, outage, overview, redact, revision, stats,
+    timeline, upcoming, verify,
 };

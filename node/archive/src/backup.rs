@@ -138,7 +138,7 @@ fn inspect_at(
     let gap = now.map(|now| now.max(machine.clock())).map(|now| {
         let mut planner = Planner::new(PlannerOptions::default());
         let gap = planner.gap(machine, machine.clock(), now);
-        RestoreGap::of(Rfc3339(gap.from), Rfc3339(gap.until), &planner.gap_work(machine, &gap, now))
+        RestoreGap::of(machine, &gap, &planner.gap_work(machine, &gap, now))
     });
     Ok(BackupSummary { gap, ..contents(&reader, bytes) })
 }
@@ -157,7 +157,7 @@ pub fn put(
 ) -> Result<BackupSummary, RestoreError> {
     let (staging, contents) = copy(file, data, Some(now), report_progress)?;
     contents.check_not_future(now)?;
-    if hold { staging.finish_held() } else { staging.finish() }?;
+    staging.finish(hold)?;
     Ok(contents)
 }
 

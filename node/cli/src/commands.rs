@@ -21,6 +21,7 @@ mod cluster_files;
 mod context;
 mod dead_letter;
 mod explain;
+mod export;
 mod firing;
 mod guess;
 mod health;
@@ -44,6 +45,7 @@ mod secret;
 mod status;
 mod timer;
 mod token;
+mod update;
 mod verify;
 
 use std::ffi::OsString;

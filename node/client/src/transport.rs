@@ -125,6 +125,12 @@ impl Client {
         limit: Duration,
         request: impl Fn() -> RequestBuilder,
     ) -> Result<Response, TryError> {
+        // A URL has no way to escape these. It would resolve them, and so name another resource.
+        if let Some(name) = call.path.split('/').find(|name| is_dot_segment(name)) {
+            return Err(TryError::Final(Error::InvalidConfig(format!(
+                "the name {name:?} cannot be part of a URL"
+            ))));
+        }
         let Some(token) = &self.options.token else { return self.execute(request(), limit).await };
         if call.body.is_some() && token.is_expired() {
             token.replace(&token.header(), endpoint).await.map_err(renewal_error)?;
@@ -193,6 +199,10 @@ fn transport_error(error: &reqwest::Error, limit: Duration) -> TryError {
     } else {
         TryError::NoResponse(no_response(error, limit))
     }
+}
+
+fn is_dot_segment(name: &str) -> bool {
+    [".", "..", "%2e", "%2e%2e", ".%2e", "%2e."].iter().any(|dots| name.eq_ignore_ascii_case(dots))
 }
 
 /// Builds the HTTP request.

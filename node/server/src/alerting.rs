@@ -206,7 +206,7 @@ impl Notifier {
                 .map(|channel| Some(Recipient::new(channel, settings.address(channel)?).to_string()));
             let notify = Notify { slack, pagerduty, webhook, ..settings.into() };
             let namespace = namespace.as_deref().map(str::to_owned);
-            Recipients { namespace, source: "configuration".into(), notify, updated_by: None }
+            Recipients { namespace, source: "configuration".into(), notify, updated_by: None, etag: None }
         })
     }
 

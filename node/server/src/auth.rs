@@ -4,7 +4,7 @@
 //! `Authorization: Bearer …`, or else the session cookie
 //!     ─▶ the admin token of the configuration ─▶ the tokens of the cluster ─▶ a JWT of the OIDC issuer
 //! ```
-//! Tokens are compared in constant time and never logged. The cluster stores only their hashes. The credentials
+//! A node without tokens serves only its [local user](crate::local_user). Tokens are compared in constant time and never logged. The cluster stores only their hashes. The credentials
 //! of jobs must stay readable, so [`secret_cipher`] encrypts them instead.
 
 pub mod oidc;

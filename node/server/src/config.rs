@@ -32,7 +32,7 @@ use crate::fitness::SharedSettings;
 
 pub use self::notify::{NotifyRule, PagerDuty, Smtp, SmtpTls};
 pub use self::secret::Secret;
-pub use self::security::{EncryptionKey, Oidc, OidcRole, Secrets, Tls};
+pub use self::security::{EncryptionKey, Oidc, OidcRole, Secrets, Tls, create_key, create_token};
 pub use self::value::ListenAddress;
 pub use campanile_process::args::{ConfigCheckArgs, ServeArgs};
 
@@ -100,7 +100,7 @@ pub struct Api {
     /// File with the admin token, as configured.
     #[serde(deserialize_with = "optional")]
     pub token_file: Option<PathBuf>,
-    /// The admin token. Without it the API is open, and may listen on loopback only.
+    /// The admin token. Without it the API listens on loopback only, and serves only the user of the node and root.
     #[serde(skip)]
     pub token: Option<Secret>,
     /// Whether a test node has created that token itself.
@@ -278,8 +278,8 @@ pub fn load_from(environment: Vec<(String, String)>, args: &ServeArgs) -> Result
         return Err(ConfigErrors(settings.errors));
     }
     let mut config = settings.config();
-    if args.dev && settings.errors.is_empty() {
-        security::protect_dev_node(&mut config, &mut settings);
+    if settings.errors.is_empty() {
+        security::generate_token(&mut config, &mut settings, args.dev);
         if !settings.errors.is_empty() {
             // Without the token, the checks below would ask for settings that a `--dev` node does not need.
             return Err(ConfigErrors(settings.errors));

@@ -129,7 +129,7 @@ pub type App = Arc<AppState>;
 #[derive(Clone)]
 pub struct AppState {
     pub service: Arc<Service>,
-    /// Authenticates requests. `None` if the node has no token: then all local programs are `anonymous`.
+    /// Authenticates requests. `None` if the node has no token: then the programs of its own user are `anonymous`.
     pub authenticator: Option<Authenticator>,
     /// Signs users in at the OIDC issuer. `None` if no client is configured.
     pub sign_in: Option<Arc<SignIn>>,

@@ -5,6 +5,7 @@
 //! | module | job |
 //! |---|---|
 //! | `platform` | what differs between Linux and macOS |
+//! | [`local_user`] | tells whether a connection comes from the user of this process |
 //! | [`clock`] | reads the wall clock, and checks it |
 //! | [`metrics`] | the Prometheus metrics |
 //! | [`fitness`] | decides whether the node is ready to lead and to run jobs |
@@ -54,6 +55,7 @@ pub mod history;
 pub mod http;
 pub mod leader;
 pub mod lease_commands;
+pub mod local_user;
 pub mod metrics;
 mod platform;
 pub mod progress;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Error, Options};
+use campanile_client::{ApiRequest, Client, ClientTls, Endpoint, Error, Options, Token};
 
 /// Time between two requests to a node. A failover takes some hundred milliseconds.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -21,17 +21,25 @@ pub(super) struct LeaderInfo {
 }
 
 /// Creates a client for the given nodes.
-pub(super) fn client(apis: &[String], timeout: Duration) -> Result<Client, Error> {
+pub(super) fn client(apis: &[String], token: Option<&str>, timeout: Duration) -> Result<Client, Error> {
     let endpoints = apis.iter().map(|api| Endpoint::parse(api)).collect::<Result<_, _>>()?;
-    Client::new(Options { endpoints, token: None, timeout, tls: ClientTls::default() })
+    Client::new(Options {
+        endpoints,
+        token: token.map(Token::new).transpose()?,
+        timeout,
+        tls: ClientTls::default(),
+    })
 }
 
 /// Polls the nodes until the runtime ends. Reports the node with the highest term that considers itself the leader. The
 /// value stays until another node becomes leader.
-pub(super) fn start(apis: &[String]) -> Result<watch::Receiver<Option<LeaderInfo>>, Error> {
+pub(super) fn start(
+    apis: &[String],
+    token: Option<&str>,
+) -> Result<watch::Receiver<Option<LeaderInfo>>, Error> {
     let (sender, receiver) = watch::channel(None);
     for (index, api) in apis.iter().enumerate() {
-        tokio::spawn(poll(client(std::slice::from_ref(api), REQUEST_TIMEOUT)?, index, sender.clone()));
+        tokio::spawn(poll(client(std::slice::from_ref(api), token, REQUEST_TIMEOUT)?, index, sender.clone()));
     }
     Ok(receiver)
 }

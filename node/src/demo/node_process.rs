@@ -8,6 +8,11 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 
 use campanile_server::egress::EgressRules;
 
+/// The files in the directory of the demo that all nodes share. The token can be missing.
+pub(super) const PEER_SECRET: &str = "peer.secret";
+pub(super) const KEY: &str = "secrets.key";
+pub(super) const TOKEN: &str = "admin.token";
+
 /// A node, running or not.
 #[derive(Debug)]
 pub(super) struct Node {
@@ -39,18 +44,17 @@ impl Node {
         // The receiver is on this machine, and the jobs of a user's crontab may call private addresses.
         let allow: Vec<String> =
             EgressRules::allow_private().allow.iter().map(|entry| format!("\"{entry}\"")).collect();
-        fs::write(
-            &node.config,
-            format!(
-                "data_dir = {data:?}\n\n[api]\nlisten = \"127.0.0.1:{}\"\n\n[peer]\nlisten = \"127.0.0.1:{}\"\n\n\
-                 [cluster]\nname = \"demo\"\npeers = [{}]\n\n[egress]\nallow = [{}]\n",
-                ports.api,
-                ports.peer,
-                peers.join(", "),
-                allow.join(", "),
-                data = dir.join(format!("node-{number}")).display().to_string(),
-            ),
-        )?;
+        let path = |name: &str| format!("{:?}", dir.join(name).display().to_string());
+        let token = dir.join(TOKEN).exists().then(|| format!("token_file = {}\n", path(TOKEN)));
+        let sections = [
+            format!("data_dir = {}\n", path(&format!("node-{number}"))),
+            format!("[api]\nlisten = \"127.0.0.1:{}\"\n{}", ports.api, token.unwrap_or_default()),
+            format!("[peer]\nlisten = \"127.0.0.1:{}\"\nsecret_file = {}\n", ports.peer, path(PEER_SECRET)),
+            format!("[cluster]\nname = \"demo\"\npeers = [{}]\n", peers.join(", ")),
+            format!("[secrets]\nkey_file = {}\n", path(KEY)),
+            format!("[egress]\nallow = [{}]\n", allow.join(", ")),
+        ];
+        fs::write(&node.config, sections.join("\n"))?;
         Ok(node)
     }
 

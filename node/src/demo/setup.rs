@@ -1,7 +1,10 @@
 //! Prepares the demo: a directory, free ports, three nodes, and the schedules of a crontab.
 
 use std::fs;
+use std::fs::DirBuilder;
+use std::io;
 use std::net::TcpListener;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
@@ -9,6 +12,7 @@ use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::recurrence::occurrences::{NoCalendars, Occurrences, ParseCache};
 use campanile_core::recurrence::spec::Window;
 
+use super::node_process::{KEY, PEER_SECRET, TOKEN};
 use super::node_process::{Node, Ports};
 use campanile_api::parse_definition;
 use campanile_api::payload::JsonBody;
@@ -16,6 +20,8 @@ use campanile_api::time::DurationText;
 use campanile_cli::importers::{CommandTarget, Import, crontab};
 use campanile_client::draft::NewSchedule;
 use campanile_core::primitives::format::FormatVersion;
+use campanile_server::config::{create_key, create_token};
+use campanile_server::local_user;
 
 /// The sample crontab, used if none is given.
 const SAMPLE: &[u8] = include_bytes!("crontab");
@@ -27,14 +33,30 @@ const NODES: usize = 3;
 #[derive(Debug)]
 pub(super) struct Dir {
     pub(super) path: PathBuf,
+    /// The admin token, if the system does not tell the nodes who connects.
+    pub(super) token: Option<String>,
     keep: bool,
 }
 
 impl Dir {
     pub(super) fn make(keep: bool) -> Result<Self> {
         let path = std::env::temp_dir().join(format!("campanile-demo-{}", std::process::id()));
-        fs::create_dir(&path).with_context(|| format!("cannot create the directory {}", path.display()))?;
-        Ok(Self { path, keep })
+        let created = DirBuilder::new().mode(0o700).create(&path);
+        created.with_context(|| format!("cannot create the directory {}", path.display()))?;
+        let mut dir = Self { path, token: None, keep };
+        dir.write_secrets().context("cannot write the secrets of the nodes")?;
+        Ok(dir)
+    }
+
+    fn write_secrets(&mut self) -> io::Result<()> {
+        // While a node is down, another user could listen on its port, and would be sent the log.
+        create_token(&self.path.join(PEER_SECRET))?;
+        create_key(&self.path.join(KEY))?;
+        if !local_user::can_identify() {
+            create_token(&self.path.join(TOKEN))?;
+            self.token = Some(fs::read_to_string(self.path.join(TOKEN))?.trim().to_owned());
+        }
+        Ok(())
     }
 }
 

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use campanile_client::{ApiRequest, Client};
 use serde_json::{Map, Value, json};
 
-use super::node_process::own_program;
+use super::node_process::{TOKEN, own_program};
 
 /// Definitions by the names of their schedules. One of them fails.
 const COMMANDS: &str = include_str!("commands.json");
@@ -28,6 +28,9 @@ impl Worker {
         command.args(["worker", "--name", "demo-worker", "--drain-within", "100ms", "--grace", "1s"]);
         command.arg("--spool").arg(dir.join("spool"));
         command.args(apis.iter().flat_map(|api| ["--endpoint", api]));
+        command.envs(
+            Some(dir.join(TOKEN)).filter(|file| file.exists()).map(|file| ("CAMPANILE_TOKEN_FILE", file)),
+        );
         command.spawn().map(Self)
     }
 

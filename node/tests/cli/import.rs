@@ -20,15 +20,16 @@ fn with_the_suggested_worker_a_hanging_line_does_not_block_the_others() {
 }
 
 #[test]
-fn a_password_moves_into_a_secret_only_on_request() {
+fn a_password_moves_into_a_secret_unless_the_user_declines() {
     let node = RealNode::start();
     let import = |more: &[&str]| {
         let args = [&["import", "crontab", "-", "--endpoint", &node.url], more].concat();
         cli_reading(&args, "PGPASSWORD=hunter2\n0 1 * * * dump\n0 2 * * * vacuum\n")
     };
-    let offered = import(&[]);
-    assert!(offered.out.contains("hunter2") && offered.err.contains("add --secrets"), "{offered:?}");
-    let moved = import(&["--secrets", "--apply"]);
+    assert!(import(&["--no-secrets"]).out.contains("hunter2"));
+    let printed = import(&[]);
+    assert!(!printed.out.contains("hunter2") && printed.err.contains("needs the secret"), "{printed:?}");
+    let moved = import(&["--apply"]);
     assert_eq!(moved.exit, ExitStatus::Done, "{}", moved.err);
     assert!(!format!("{moved:?}{:?}", node.schedules()).contains("hunter2"));
     assert_eq!(node.run(&["secret", "ls", "-o", "name"]).out, "default.dump.pgpassword\n");
@@ -44,7 +45,7 @@ fn an_import_says_where_a_password_stays_readable() {
         let args = [&["import", "crontab", "-", "--apply", "--endpoint", &node.url], more].concat();
         cli_reading(&args, "PGPASSWORD=hunter2\n0 1 * * * dump --password=hunter3\n").err
     };
-    import(&[]);
+    import(&["--no-secrets"]);
     let again = import(&["--secrets"]);
     for part in ["removed, but earlier revisions still show it", "may contain a password"] {
         assert!(again.contains(part), "{part}: {again}");

@@ -48,21 +48,46 @@ fn what_was_put_is_listed_until_it_is_removed() {
 }
 
 #[test]
-fn a_put_prints_the_limits_and_channels_that_it_drops() {
+fn a_put_drops_limits_and_channels_only_on_request_and_prints_them() {
     let node = RealNode::start();
     let said = |line: &str| node.run(&line.split(' ').collect::<Vec<_>>()).err;
-    for (put, first, second, dropped) in [
-        ("queue put q", "--max-in-flight 4", "--rate 1/1s", "q: /max_in_flight: 4 removed\n"),
-        ("namespace limit shop", "--timers 7", "--schedules 9", "shop: /timers: 7 removed\n"),
+    for (put, first, second, removal, dropped) in [
+        (
+            "queue put q",
+            "--max-in-flight 4",
+            "--rate 1/1s",
+            "--max-in-flight none",
+            "q: /max_in_flight: 4 removed\n",
+        ),
+        (
+            "namespace limit shop",
+            "--timers 7",
+            "--schedules 9",
+            "--timers none",
+            "shop: /timers: 7 removed\n",
+        ),
         (
             "notify put -n shop",
             "--webhook http://127.0.0.1:9/",
             "--email a@example.com",
+            "--replace --email a@example.com",
             "shop: /webhook: removed\n",
+        ),
+        (
+            "notify put -n b",
+            "--webhook http://127.0.0.1:9/",
+            "--email a@example.com",
+            "--webhook none",
+            "b: /webhook: removed\n",
         ),
     ] {
         assert_eq!(said(&format!("{put} {first}")), "");
-        assert_eq!(said(&format!("{put} {second}")), dropped);
+        assert_eq!(said(&format!("{put} {second}")), "");
+        assert_eq!(said(&format!("{put} {removal}")), dropped);
+    }
+    for (first, second, kept) in [("1/1s --burst 1", "9/1s", true), ("9/1s --burst 9", "1/1s", false)] {
+        said(&format!("queue put r --rate {first}"));
+        assert_eq!(said(&format!("queue put r --rate {second}")).contains("/burst"), !kept, "{first}");
     }
     said("schedule create a --manual --command x --deadline 1h");
     let file = "name: a\nspecs: []\ntarget: {command: {run: x}}\n";
@@ -80,7 +105,7 @@ fn a_channel_is_added_beside_the_present_ones() {
         stored
             .as_object_mut()
             .unwrap()
-            .retain(|key, _| !["namespace", "source", "updated_by"].contains(&&**key));
+            .retain(|key, _| !["namespace", "source", "updated_by", "etag"].contains(&&**key));
         stored
     };
     cli_reading(&["secret", "put", "key", "-f", "-", "--endpoint", &node.url], "http://127.0.0.1:9/secret");

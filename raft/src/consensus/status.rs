@@ -144,6 +144,11 @@ impl Consensus {
         self.0.options.tls.as_ref().map(|tls| tls.certificates.renew_by())
     }
 
+    /// Returns true if the CA of this node's certificate expires before the certificate does.
+    pub fn expires_with_ca(&self) -> bool {
+        self.0.options.tls.as_ref().is_some_and(|tls| tls.certificates.expires_with_ca())
+    }
+
     /// Returns the state of the cluster as this node sees it.
     pub fn status(&self) -> ClusterStatus {
         collect(&self.0)

@@ -8,6 +8,7 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -48,7 +49,21 @@ const MAX_PENDING_PER_ADDRESS: usize = MAX_PENDING / 2;
 /// them.
 const WARN_EVERY: Duration = Duration::from_secs(5);
 
+/// A port that closes each connection for which the function returns false.
+pub struct FilteredListener(pub TcpListener, pub fn(&TcpStream) -> bool);
+
 impl Listener for TcpListener {
+    fn serve(
+        self: Box<Self>,
+        credentials: Credentials,
+        handler: Handler,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        Box::new(FilteredListener(*self, |_| true)).serve(credentials, handler, stop)
+    }
+}
+
+impl Listener for FilteredListener {
     /// Drops all connections when `stop` is cancelled, and waits for their tasks.
     fn serve(
         self: Box<Self>,
@@ -74,9 +89,13 @@ struct Server {
 }
 
 impl Server {
-    async fn serve(self: Arc<Self>, listener: TcpListener) {
+    async fn serve(self: Arc<Self>, FilteredListener(listener, admits): FilteredListener) {
         let mut pending = Pending::default();
         while let Some((stream, from)) = self.accept(&listener).await {
+            if !admits(&stream) {
+                self.warn(from, &"without peer.secret_file or [tls], all nodes must run as the same user");
+                continue;
+            }
             pending.evict_for(from);
             let task = runtime::spawn_on(&self.tasks, Arc::clone(&self).authenticate(stream, from));
             pending.0.push_back((from, task.abort_handle()));
@@ -132,6 +151,10 @@ impl Server {
         if matches!(error, HandshakeError::Timeout | HandshakeError::Broken(_)) {
             return tracing::debug!(%from, %error, "closed a connection without a handshake");
         }
+        self.warn(from, error);
+    }
+
+    fn warn(&self, from: IpAddr, error: &dyn Display) {
         let mut warned = self.warned.lock();
         if warned.is_none_or(|warned| warned.elapsed() >= WARN_EVERY) {
             *warned = Some(Instant::now());

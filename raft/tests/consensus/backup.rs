@@ -47,7 +47,7 @@ async fn a_cluster_restored_from_a_backup_continues_its_log_and_accepts_new_node
     let mut cluster = Cluster::new(3, Disk::Sled).await;
     let mut staging = StagedBackup::into_empty(&cluster.data(1)).unwrap();
     staging.write_all(&file).unwrap();
-    staging.finish().unwrap();
+    staging.finish(false).unwrap();
     // Start the other two first: they must wait for the node that has the backup.
     let mut starts = Vec::new();
     for node in [0, 2] {
@@ -97,7 +97,7 @@ async fn a_restore_sets_the_clock_to_now_and_a_future_backup_restores_only_defin
         let data = folder.path().join("data");
         let mut staging = StagedBackup::into_empty(&data).unwrap();
         staging.write_all(&file).unwrap();
-        if definitions_only { staging.finish_definitions() } else { staging.finish() }.unwrap();
+        if definitions_only { staging.finish_definitions() } else { staging.finish(false) }.unwrap();
         let options = Options { data, clock: Arc::new(move || now), ..cluster.options(0) };
         let restored = restore::restore(&options, &restore::staged(&options.data).unwrap()).unwrap();
         assert_eq!(restored.node, NodeId(1_100), "no node of the old cluster has this id");
@@ -124,7 +124,7 @@ async fn a_backup_is_not_restored_beside_a_running_cluster_nor_over_data() {
     cluster.wipe(2);
     let mut staging = StagedBackup::into_empty(&cluster.data(2)).unwrap();
     staging.write_all(&file).unwrap();
-    staging.finish().unwrap();
+    staging.finish(false).unwrap();
     let refused = cluster.try_start(2).await.unwrap_err();
     assert!(matches!(&refused, StartError::Restore(why) if why.contains("running cluster")), "{refused}");
     cluster.stop_all().await;
@@ -186,7 +186,7 @@ fn interrupt(options: &Options, step: usize, replaced: &str) {
 fn stage(data: &Path, file: &[u8]) {
     let mut staging = StagedBackup::into_existing(data).unwrap();
     staging.write_all(file).unwrap();
-    staging.finish().unwrap();
+    staging.finish(false).unwrap();
 }
 
 fn copy(from: &Path, to: &Path) {

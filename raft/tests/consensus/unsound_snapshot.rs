@@ -38,8 +38,13 @@ async fn node_with_a_bug() -> Cluster {
     cluster.nodes[&0].snapshot_now().await.unwrap();
     cluster.stop(0).await;
     let limits = Limits { schedules: Some(1), ..Limits::default() };
-    let body =
-        Operation::SetLimits(SetLimits { namespace: "a".into(), limits, request: request(), needs: Needs });
+    let body = Operation::SetLimits(SetLimits {
+        namespace: "a".into(),
+        limits,
+        seen: Default::default(),
+        request: request(),
+        needs: Needs,
+    });
     machine.apply(index, &Command { at: cluster.now(), epoch: machine.epoch(), body });
     let body =
         versioned::encode(Kind::Snapshot, FormatVersion::NEWEST, &MachineSnapshot::from_machine(&machine))

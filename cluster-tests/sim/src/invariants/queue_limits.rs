@@ -47,8 +47,8 @@ impl QueueLimits {
         self.rates.retain(|name, _| step.after.queue(name).is_some_and(|it| it.settings.rate.is_some()));
         for (name, queue) in step.after.queues() {
             let Some(rate) = queue.settings.rate else { continue };
-            let limit =
-                Limit { count: rate.count, per_millis: rate.per.as_millis(), burst: queue.settings.burst.0 };
+            let (burst, per_millis) = (queue.settings.burst.0, rate.per.as_millis());
+            let limit = Limit { count: rate.count, per_millis, burst, is_strict: burst.is_none() };
             self.rates.entry(name.clone()).or_default().set_limit(step.after.clock().as_millis(), limit);
         }
     }

@@ -60,8 +60,10 @@ impl Backup {
 /// An HTTP request that is sent for each firing.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Webhook {
-    /// `http` or `https`.
+    /// `http` or `https`. Empty with `secret_url`.
     pub url: Box<str>,
+    /// The secret that has the URL.
+    pub secret_url: Since<11, Option<Arc<str>>>,
     pub method: Box<str>,
     pub headers: BTreeMap<Box<str>, Box<str>>,
     /// The longest duration of one attempt.
@@ -181,7 +183,14 @@ impl Target {
 
     /// Returns the names of all secrets that it uses.
     pub fn secrets(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.secret().into_iter().chain(self.secret_refs().into_iter().flat_map(SecretRefs::values))
+        let values = self.secret_refs().into_iter().flat_map(SecretRefs::values);
+        self.secret().into_iter().chain(self.secret_url()).chain(values)
+    }
+
+    /// Returns the name of the secret that has its URL, if any.
+    pub fn secret_url(&self) -> Option<&Arc<str>> {
+        let Self::Webhook(webhook) = self else { return None };
+        webhook.secret_url.0.as_ref()
     }
 
     /// Returns where a node sends the firings, and the longest duration of an attempt. `None` if no node does.
@@ -260,6 +269,7 @@ impl Target {
                 map_size(&webhook.headers)
                     + map_size(&webhook.secret_headers.0)
                     + webhook.url.len()
+                    + webhook.secret_url.0.as_deref().map_or(0, str::len)
                     + content_type
                     + webhook.queue.0.as_deref().map_or(0, str::len)
                     + 64
@@ -356,6 +366,7 @@ impl Webhook {
     pub fn new(url: &str) -> Self {
         Self {
             url: url.into(),
+            secret_url: Since(None),
             method: "POST".into(),
             headers: BTreeMap::new(),
             timeout: Span::from_secs(30),
@@ -369,8 +380,11 @@ impl Webhook {
     }
 
     /// Returns the host and port as written in the URL, without user and password. Two spellings of one host count as
-    /// two hosts.
+    /// two hosts. The state cannot read a secret URL, so the name of that secret stands for its host.
     pub fn host(&self) -> &str {
+        if let Some(secret) = &self.secret_url.0 {
+            return secret;
+        }
         let rest = self.url.split_once("://").map_or(&*self.url, |(_, rest)| rest);
         let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
         authority.rsplit('@').next().unwrap_or(authority)

@@ -55,5 +55,15 @@ gates! {
         RenewalsAfterOutage,
         /// Definitions get the safe defaults for the fields that they leave out.
         SafeDefaults,
+        /// A command of a user with only some namespaces goes only to workers that admit its namespace by name.
+        CommandAdmission,
+        /// A prune spares timers that have fired. Dead letters keep their payload, and each schedule has its share of them.
+        PendingWorkKept,
+        /// Only a 410 for a scheduled time pauses the schedule.
+        GoneNeedsScheduledRun,
+        /// `Retry-After` applies to all spellings of a host.
+        CanonicalThrottles,
+        /// A rate without a burst has a sliding window, and a change of quotas can have a condition.
+        StrictLimits,
     }
 }

@@ -172,6 +172,13 @@ impl HostKey {
     pub fn new(namespace: &str, webhook: &Webhook) -> Self {
         Self { namespace: namespace.into(), host: webhook.host().into() }
     }
+
+    /// Returns the key that all spellings of the host share: in lower case, and without a default port.
+    #[must_use]
+    pub fn canonical(&self) -> Self {
+        let host = [":80", ":443"].iter().find_map(|port| self.host.strip_suffix(port)).unwrap_or(&self.host);
+        Self { namespace: self.namespace.clone(), host: host.to_ascii_lowercase().into() }
+    }
 }
 
 /// Who asks for the next firing of a queue.
@@ -253,6 +260,9 @@ pub struct QueueIndex {
     firsts: OrdMap<(Key, Group), (SortKey, (Group, Owner))>,
     /// The number of waiting firings with a key and a requirement, for queues that have any.
     restricted: OrdMap<Arc<str>, u32>,
+    /// The number of waiting [restricted commands](crate::model::definition::Definition::restricted_command), for queues that
+    /// have any.
+    restricted_commands: OrdMap<Arc<str>, u32>,
     /// The number of leased firings of each key.
     leased_of_key: OrdMap<Key, u32>,
     /// The maximum number of leased firings per key, for queues where it is not 1.
@@ -284,6 +294,7 @@ pub(super) struct QueueKey {
     pub(super) owner: Owner,
     /// False for timers, which have limits of their own.
     pub(super) counts_in_namespace: bool,
+    pub(super) is_restricted_command: bool,
 }
 
 impl QueueIndex {
@@ -525,12 +536,22 @@ impl QueueIndex {
     }
 
     fn count_restricted(&mut self, slot: &QueueKey, by: i32) {
-        if slot.key.is_some() && slot.group.is_some() {
-            match self.restricted.get(&slot.queue).copied().unwrap_or(0).saturating_add_signed(by) {
-                0 => self.restricted.remove(&slot.queue),
-                number => self.restricted.insert(slot.queue.clone(), number),
-            };
+        for (numbers, counts) in [
+            (&mut self.restricted, slot.key.is_some() && slot.group.is_some()),
+            (&mut self.restricted_commands, slot.is_restricted_command),
+        ] {
+            if counts {
+                match numbers.get(&slot.queue).copied().unwrap_or(0).strict_add_signed(by) {
+                    0 => numbers.remove(&slot.queue),
+                    number => numbers.insert(slot.queue.clone(), number),
+                };
+            }
         }
+    }
+
+    /// Returns true if a [restricted command](crate::model::definition::Definition::restricted_command) waits in a queue.
+    pub(crate) fn has_restricted_commands(&self, queue: &str) -> bool {
+        self.restricted_commands.contains_key(queue)
     }
 
     fn count_in_namespace(&mut self, slot: &QueueKey, by: i32) {
@@ -909,6 +930,7 @@ mod tests {
             group: None,
             owner: None,
             counts_in_namespace: true,
+            is_restricted_command: false,
         }
     }
 

@@ -147,18 +147,20 @@ const LINES: &[(u64, &str)] = &[
     // Queues and workers
     (
         1,
-        "put-queue (<queue>|<queue>|<owned>)[ max=(1|2)][ per-key=2][ rate=(1|3)/2s[ burst=(1|5)]][ order=(fair|fair|fifo)][ namespace=a]<condition><request>",
+        "put-queue (<queue>|<queue>|<owned>)[ max=(1|2)][ per-key=2][ rate=(1|3)/2s[ (burst=(1|5)|strict|strict)]][ order=(fair|fair|fifo)][ namespace=a]<condition><request>",
     ),
     (
         2,
-        "put-queue q( max=(1|2)| rate=(1|3)/2s)\nput <name> <times> url=http://one via=q<policy><actions>\n\
+        "put-queue q( max=(1|2)| rate=(1|3)/2s[ strict])\nput <name> <times> url=http://one via=q<policy><actions>\n\
         clock <later>\ntick\nbegin\n<take>",
     ),
     (3, "send <queue>[ max=(2|9)][ down=one][ lease=5s]"),
     (
         1,
-        "put a/z url=http://one via=q\ntrigger a/z\nbegin\n\nsettle <last-attempt> retry not-before=<later>\ntrigger a/z\nbegin",
+        "put a/z url=http://one via=q\ntrigger a/z\nbegin\n\nsettle <last-attempt> retry not-before=<later>\n\
+        [put a/z url=http://ONE via=q\n]trigger a/z\nbegin",
     ),
+    (1, "put (a|b)/z queue=<queue> command restricted\ntrigger (a|b)/z\n<take>"),
     (1, "(delete-queue <queue><condition>|pause-queue <queue>|resume-queue <queue>)<request>"),
     (3, "workers <queue>[ needs=gpu][ added=(w|w,v|w,v,u)[ namespace=(a|b)]][ removed=(w|v)]"),
     (
@@ -191,7 +193,7 @@ const LINES: &[(u64, &str)] = &[
         "(freeze (f|g|h)[ catch-up]|freeze (f|g|h)[ (catch-up|run-once)]|silence (f|g|h|<owned>))[ namespace=a][ label=app][ from=<soon>] until=<later><condition><request>",
     ),
     (1, "delete-(freeze|freeze|silence) (f|g|h|<owned>)<condition><request>"),
-    (1, "limit (a|b|c)[ schedules=2][ timers=(1|3)][ firings=(1|3)]<request>"),
+    (1, "limit (a|b|c)[ schedules=2][ timers=(1|3)][ firings=(1|3)][ seen=1]<request>"),
     (1, "recipients (a|b|c)[ notify=failed[ notify-secret=s]]<condition><request>"),
     (2, "reported"),
     (4, "problems[ cluster=(|lost|lost,full)][ outage=<earlier>]"),
@@ -250,11 +252,11 @@ const PARTS: &[(&str, &str)] = &[
     ),
     (
         "target",
-        "(url=http://(one|two)[ secret=s][ via=<queue>[ priority=1]]|ping=(2s|10s)|[backup]|<in-queue>|<in-queue>)",
+        "(url=http://(one|ONE|two)[ secret=s][ via=<queue>[ priority=1]]|ping=(2s|10s)|[backup]|<in-queue>|<in-queue>)",
     ),
     (
         "in-queue",
-        "queue=<queue>[ priority=1][ needs=gpu][ handler=(h|i|x|z)[ follows][ owner=(a|b)]][ every-worker][ command[ secret=t]]",
+        "queue=<queue>[ priority=1][ needs=gpu][ handler=(h|i|x|z)[ follows][ owner=(a|b)]][ every-worker][ command[ secret=t][ restricted]]",
     ),
     (
         "policy",

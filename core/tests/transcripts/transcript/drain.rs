@@ -118,7 +118,10 @@ fn succeed(runner: &mut Runner, firing: &Firing) {
                 .as_ref()
                 .map(|workers| selection(workers, "has", "handlers"))
                 .unwrap_or_default();
-            runner.execute(&format!("take {} worker={worker} max=100{can}", queue.queue));
+            let schedule =
+                runner.machine.schedule(firing.id.uid).filter(|_| firing.definition.has_limited_author.0);
+            let team = schedule.map(|it| format!(" namespace={}", it.name.namespace())).unwrap_or_default();
+            runner.execute(&format!("take {} worker={worker} max=100{can}{team}", queue.queue));
         } else if target.host().is_some() {
             runner.execute(&format!("begin {which} attempt={}", firing.attempt.0 + 1));
         } else if let Some(schedule) = runner.machine.schedule(firing.id.uid) {

@@ -35,7 +35,7 @@ fn queue_of(firing: &Firing) -> Option<&Arc<str>> {
 fn receiver_of(entry: &Entry<'_>, firing: &Firing) -> Option<(Arc<str>, String, String)> {
     let Target::Webhook(webhook) = &firing.definition.target else { return None };
     let namespace = entry.before.schedule(firing.id.uid)?.name.namespace();
-    Some((webhook.queue.0.clone()?, namespace.to_owned(), webhook.host().to_owned()))
+    Some((webhook.queue.0.clone()?, namespace.to_owned(), webhook.host().to_lowercase()))
 }
 
 impl QueueLimits {
@@ -43,8 +43,8 @@ impl QueueLimits {
         self.rates.retain(|name, _| entry.after.queue_settings(name).rate.is_some());
         for (name, queue) in entry.after.queues() {
             let Some(rate) = queue.settings.rate else { continue };
-            let limit =
-                Limit { count: rate.count, per_millis: rate.per.as_millis(), burst: queue.settings.burst.0 };
+            let (burst, is_strict) = (queue.settings.burst.0, queue.settings.has_sliding_window.0);
+            let limit = Limit { count: rate.count, per_millis: rate.per.as_millis(), burst, is_strict };
             self.rates.entry(name.clone()).or_default().set_limit(entry.after.clock().as_millis(), limit);
         }
     }

@@ -225,7 +225,7 @@ fn together(runner: &mut Runner, words: &Words) -> Operation {
     Operation::LeaseOps(together)
 }
 
-/// `[max=N] [per-key=N] [rate=3/1s [burst=N]] [order=fifo|fair] [namespace=N]`.
+/// `[max=N] [per-key=N] [rate=3/1s [burst=N|strict]] [order=fifo|fair] [namespace=N]`.
 fn settings(words: &Words) -> QueueSettings {
     let rate = |text: &str| {
         let (count, per) = text.split_once('/').expect("a rate is COUNT/SPAN");
@@ -236,6 +236,7 @@ fn settings(words: &Words) -> QueueSettings {
         max_in_flight_per_key: words.number("per-key").unwrap_or(1) as u32,
         rate: words.value("rate").map(rate),
         burst: Since(words.number("burst").map(|burst| burst as u32)),
+        has_sliding_window: Since(words.flag("strict")),
         order: Since(
             [QueueOrder::Fifo, QueueOrder::Fair]
                 .into_iter()

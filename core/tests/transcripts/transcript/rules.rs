@@ -55,6 +55,7 @@ impl Rules {
         self.a_ping_belongs_to_its_run(entry);
         self.a_time_in_a_freeze_stays_skipped(entry);
         a_stall_ends_no_waiting_firing(entry);
+        only_a_scheduled_run_pauses_as_gone(entry);
     }
 
     /// No period starts whose last result of an upstream schedule, or of one of its machines, is a failure.
@@ -292,5 +293,24 @@ fn a_firing_has_its_period(entry: &Entry<'_>) {
         if let Some(expected) = joined(firing).or(live.cause.as_ref().and_then(|cause| cause.period.0)) {
             assert!(period == Some(expected), "a firing has lost its period");
         }
+    }
+}
+
+/// "One timer's 410 does not pause its schedule."
+fn only_a_scheduled_run_pauses_as_gone(entry: &Entry<'_>) {
+    let is_gone = |machine: &Machine, uid| {
+        let state = machine.schedule(uid).map(|it| &it.state);
+        matches!(state, Some(ScheduleState::Paused { note, .. }) if note.contains("410"))
+    };
+    let ended = entry.rows.iter().filter_map(|row| match &row.event {
+        Event::AttemptEnded { firing, .. } => entry.before.firing(*firing),
+        _ => None,
+    });
+    for uid in ended.clone().map(|firing| firing.id.uid) {
+        let is_scheduled = ended.clone().any(|it| it.id.uid == uid && it.kind.is_scheduled());
+        assert!(
+            is_scheduled || is_gone(entry.before, uid) || !is_gone(entry.after, uid),
+            "a 410 for a timer or a trigger has paused its schedule"
+        );
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use campanile_core::machine::command::Operation;
+use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::event::{Event, SkipReason};
 use campanile_core::model::reply::{Rejection, Reply};
 use campanile_core::state::notice::Notice;
@@ -111,6 +112,13 @@ fn only_a_large_holder_loses_dead_letters(entry: &Entry<'_>) {
         assert!(
             counts[lost.schedule.namespace()] + own > share,
             "a namespace within its share has lost a dead letter"
+        );
+        // "One job's failures do not evict the dead letters of another."
+        let kept = |name: &ScheduleName| after.iter().filter(|it| it.schedule == *name).count();
+        let mut neighbours = after.iter().filter(|it| it.schedule.namespace() == lost.schedule.namespace());
+        assert!(
+            neighbours.all(|it| kept(&it.schedule) <= kept(&lost.schedule) + added),
+            "a schedule has lost a dead letter to one that has more"
         );
     }
 }

@@ -101,6 +101,37 @@ pub fn check(entry: &Entry<'_>) {
     an_open_problem_keeps_its_incident(entry);
     no_worker_gets_a_second_suspect(entry);
     an_application_gets_only_its_own_work(entry);
+    a_restricted_command_runs_only_where_it_is_admitted(entry);
+}
+
+/// "A command that a restricted token has written runs only where its namespace is admitted by name."
+fn a_restricted_command_runs_only_where_it_is_admitted(entry: &Entry<'_>) {
+    let (Operation::LeaseOps(batch), Reply::LeaseOpsResult(result)) = (&entry.command.body, entry.reply)
+    else {
+        return;
+    };
+    for (take, leased) in batch.takes.iter().zip(&result.taken) {
+        for row in entry.rows {
+            let Event::AttemptStarted { firing, lease } = &row.event else { continue };
+            let (Some(live), Some(schedule)) =
+                (entry.after.firing(*firing), entry.after.schedule(firing.uid))
+            else {
+                continue;
+            };
+            let is_restricted =
+                live.definition.has_limited_author.0 && live.definition.target.command().is_some();
+            if is_restricted && leased.iter().flatten().any(|it| it.lease == *lease) {
+                let (team, queue) = (schedule.name.namespace(), entry.after.queue_settings(&take.queue));
+                let mut named = take.namespaces.0.0.iter().chain(&queue.namespaces.0.0);
+                let is_admitted =
+                    named.any(|it| **it == *team) || take.queue.starts_with(&format!("{team}."));
+                assert!(
+                    is_admitted,
+                    "a restricted command has gone to a worker that does not name its namespace"
+                );
+            }
+        }
+    }
 }
 
 /// Outside its namespace, an application gets only schedules that name it as their owner, or call a task that it has.
@@ -129,6 +160,8 @@ fn a_prune_loses_no_work_of_a_task(entry: &Entry<'_>) {
     }
     for row in entry.rows {
         let Event::Deleted { uid, by } = &row.event else { continue };
+        let has_fired_timer = entry.before.live_firings_of(*uid).any(|firing| firing.timer.0.is_some());
+        assert!(!has_fired_timer || &**by == "campanile", "a prune has deleted a timer that has fired");
         if entry.before.schedule(*uid).is_some_and(|it| it.is_task()) && &**by != "campanile" {
             let has_work = entry.before.timers_of(*uid).is_some()
                 || entry.after.live_firings_of(*uid).next().is_some()

@@ -52,7 +52,11 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
             let [schedules, timers, firings] =
                 ["schedules", "timers", "firings"].map(|key| words.number(key));
             let limits = Limits { schedules, timers, firings };
-            Operation::SetLimits(SetLimits { namespace: words.word(1).into(), limits, request, needs })
+            // `seen=N`: only if its limit is N timers, and it has no other.
+            let seen =
+                words.number("seen").map(|timers| Limits { timers: Some(timers), ..Limits::default() });
+            let (namespace, seen) = (words.word(1).into(), Since(seen));
+            Operation::SetLimits(SetLimits { namespace, limits, seen, request, needs })
         }
         "recipients" => {
             let (namespace, settings) = (Some(words.word(1).into()), notices::settings(words));

@@ -174,6 +174,7 @@ pub fn definition(words: &Words) -> Definition {
         on_failure: queues::action(words, "failure"),
         on_success: queues::action(words, "success"),
         paused: words.value("paused").is_some(),
+        has_limited_author: Since(words.flag("restricted")),
         ..Definition::new(specs(words), queues::target(words))
     }
 }

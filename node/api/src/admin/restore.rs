@@ -1,6 +1,8 @@
 //! The gap of a restore as JSON: the work that the lost cluster may have done.
 
 use campanile_core::plan::GapWork as CoreWork;
+use campanile_core::state::MachineState;
+use campanile_core::state::recovery_window::Gap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -21,6 +23,9 @@ pub struct RestoreGap {
     pub schedules: usize,
     /// The first 10,000 of them, by name.
     pub items: Vec<GapWork>,
+    /// The API tokens that the restore has brought back as they were, even if they were revoked or rotated after the backup.
+    #[serde(default)]
+    pub tokens: Vec<String>,
 }
 
 /// The work of one schedule that the lost cluster may have done.
@@ -70,9 +75,9 @@ pub enum GapChoice {
 }
 
 impl RestoreGap {
-    /// Returns the gap with this work.
+    /// Returns a gap of this state, with its work.
     #[must_use]
-    pub fn of(from: Rfc3339, until: Rfc3339, work: &[CoreWork]) -> Self {
+    pub fn of(state: &MachineState, gap: &Gap, work: &[CoreWork]) -> Self {
         let shown = |work: &CoreWork| GapWork {
             schedule: work.name.to_string(),
             times: work.times,
@@ -86,7 +91,15 @@ impl RestoreGap {
             follows: work.follows.iter().map(ToString::to_string).collect(),
             at_most_once: work.is_at_most_once,
         };
-        Self { from, until, schedules: work.len(), items: work.iter().take(MAX_LISTED).map(shown).collect() }
+        let tokens =
+            state.tokens().iter().filter(|(_, it)| it.rotated_at <= gap.until && !it.has_expired(gap.until));
+        Self {
+            from: Rfc3339(gap.from),
+            until: Rfc3339(gap.until),
+            schedules: work.len(),
+            items: work.iter().take(MAX_LISTED).map(shown).collect(),
+            tokens: tokens.map(|(name, _)| name.to_string()).collect(),
+        }
     }
 }
 

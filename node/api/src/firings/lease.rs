@@ -338,6 +338,8 @@ from_json!(LeaseRequest {
     request.labels.iter().for_each(|(key, value)| check_label(fields, "labels", key, value));
     if request.worker.trim().is_empty() {
         fields.add_error("worker", "is empty", "a host and a process");
+    } else if matches!(&*request.worker, "." | "..") {
+        fields.add_error("worker", "cannot be part of a URL", "a host and a process");
     } else if let Err(why) = check_printable(&request.worker, MAX_WORKER, false) {
         fields.add_error("worker", why, "a host and a process");
     }

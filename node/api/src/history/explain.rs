@@ -53,6 +53,9 @@ pub struct Explanation {
     /// The paused worker, or `HOST/*`, for which this time waits, or because of which it was skipped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_worker: Option<String>,
+    /// The queue of that worker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worker_queue: Option<String>,
 }
 
 /// The definition that was in force.

@@ -325,7 +325,7 @@ facts! {
         max_in_flight_per_key: u32 = settings.max_in_flight_per_key,
         /// The maximum rate of leases. `null` for no limit.
         rate: Option<QueueRate> = settings.rate.map(Into::into),
-        /// How many leases the rate allows at once. Left out if that is its `count`, by default.
+        /// How many leases can come at once, on top of the rate. Left out if the change named none.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         burst: Option<u32> = settings.burst.0,
         /// `fifo` or `fair`. Left out if the queue has the default order.

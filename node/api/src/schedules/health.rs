@@ -1,5 +1,6 @@
 //! The health of a schedule: whether its work gets done.
 
+use campanile_core::model::definition::Definition;
 use campanile_core::query::health::{Condition, Reason, State};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -35,6 +36,9 @@ pub struct Health {
     /// The paused worker, or `HOST/*`, for which its work waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_worker: Option<String>,
+    /// The queue of that worker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worker_queue: Option<String>,
 }
 
 /// The result of dismissing the failure of a schedule.
@@ -59,14 +63,22 @@ impl Health {
             firing: condition.and_then(|condition| condition.firing).map(|id| id.to_string()),
             cause: condition.and_then(|condition| condition.cause.as_ref()).map(ToString::to_string),
             paused_worker: None,
+            worker_queue: None,
         }
+    }
+
+    /// Names the paused worker for which the work of a definition waits, if there is one.
+    #[must_use]
+    pub fn with_paused_worker(self, paused_worker: Option<String>, definition: &Definition) -> Self {
+        let queue = definition.target.queue().filter(|_| paused_worker.is_some());
+        Self { paused_worker, worker_queue: queue.map(ToString::to_string), ..self }
     }
 
     /// Returns the command line that helps most with the schedule of this name.
     #[must_use]
     pub fn next_command(&self, name: &str) -> String {
         if let Some(worker) = &self.paused_worker {
-            return super::advice::resume_worker(worker);
+            return super::advice::resume_worker(worker, self.worker_queue.as_deref());
         }
         let reason = Reason::ALL.iter().find(|reason| Some(reason.as_str()) == self.reason.as_deref());
         let words = match (reason, &self.firing, &self.cause) {

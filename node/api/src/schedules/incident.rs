@@ -43,6 +43,9 @@ pub struct Incident {
     /// The paused worker, or `HOST/*`, for which the first schedule waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_worker: Option<String>,
+    /// The queue of `failing_worker` or `paused_worker`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worker_queue: Option<String>,
     /// The command lines that help with it.
     pub next: Vec<String>,
 }

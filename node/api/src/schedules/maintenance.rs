@@ -9,6 +9,7 @@ use campanile_core::primitives::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::page::etag;
 use crate::wire::label::check_label;
 use crate::wire::object_reader::{FromJson, Json};
 use crate::wire::suggest::check_printable;
@@ -62,6 +63,9 @@ pub struct Maintenance {
     pub state: String,
     /// The user who made the last change.
     pub updated_by: String,
+    /// The value for `If-Match`.
+    #[serde(default)]
+    pub etag: String,
 }
 
 impl Maintenance {
@@ -74,7 +78,13 @@ impl Maintenance {
             _ => "ended",
         };
         let (name, updated_by) = (window.name.to_string(), window.updated_by.to_string());
-        Self { name, window: window.into(), state: state.into(), updated_by }
+        Self {
+            name,
+            window: window.into(),
+            state: state.into(),
+            updated_by,
+            etag: etag(window.updated_index.0),
+        }
     }
 }
 
@@ -118,7 +128,7 @@ impl MaintenanceRequest {
 impl FromJson for MaintenanceRequest {
     fn from_json(json: Json<'_>) -> Option<Self> {
         json.object(|fields| {
-            fields.ignore(&["name", "state", "updated_by"]);
+            fields.ignore(&["name", "state", "updated_by", "etag"]);
             let (namespace, from): (Option<String>, _) = (fields.read("namespace"), fields.read("from"));
             let labels: BTreeMap<String, String> = fields.read("labels").unwrap_or_default();
             let note: String = fields.read("note").unwrap_or_default();

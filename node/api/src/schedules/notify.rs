@@ -29,7 +29,7 @@ pub struct Notify {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 20)]
     pub email: Vec<String>,
-    /// The URL of a Slack incoming webhook. Everyone who can read the schedule can use it.
+    /// The URL of a Slack incoming webhook.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(format = "uri")]
     pub slack: Option<String>,
@@ -66,6 +66,9 @@ pub struct Recipients {
     pub notify: Notify,
     /// The user who made the last change.
     pub updated_by: Option<String>,
+    /// The value for `If-Match`. Left out for the configuration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub etag: Option<String>,
 }
 
 /// An alert about one or more schedules, as a webhook receives it.
@@ -153,6 +156,9 @@ pub struct NotifyEvent {
     /// The worker that `next` advises to pause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failing_worker: Option<String>,
+    /// The queue of that worker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worker_queue: Option<String>,
     /// What the run has printed, for the kind `output`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output: Option<String>,
@@ -289,7 +295,7 @@ pub struct RecipientsRequest(pub NotifySettings);
 impl FromJson for RecipientsRequest {
     fn from_json(json: Json<'_>) -> Option<Self> {
         let settings = json.object(|fields| {
-            fields.ignore(&["namespace", "source", "updated_by"]);
+            fields.ignore(&["namespace", "source", "updated_by", "etag"]);
             Some(read_settings(fields))
         })?;
         if settings.email.len() > MAX_ADDRESSES {

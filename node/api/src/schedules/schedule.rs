@@ -101,7 +101,7 @@ pub struct ScheduleStatus {
     /// The pause, the freezes and the pause of a queue that hold it now, or are planned to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holds: Vec<Hold>,
-    /// The schedules of its namespace that run after it. Left out in lists of schedules.
+    /// The schedules that run after it, among those that you can read. Left out in lists of schedules.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dependents: Vec<String>,
     /// With `after`: the last period in which one of those schedules has ended.

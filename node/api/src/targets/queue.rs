@@ -6,6 +6,7 @@ use campanile_core::machine::Machine;
 use campanile_core::model::definition::check_segment;
 use campanile_core::model::queue::{Namespaces, QueueOrder, QueueSettings, Rate as CoreRate};
 use campanile_core::primitives::format::Since;
+use campanile_core::primitives::format::{FormatVersion, Gate};
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::query;
 use serde::{Deserialize, Serialize};
@@ -49,8 +50,8 @@ pub struct QueueRequest {
     /// The maximum rate of leases. By default, there is no limit.
     #[serde(default)]
     pub rate: Option<Rate>,
-    /// How many leases `rate` allows at once after an idle period. With 1, they are evenly spaced. The default is the `count`
-    /// of the rate.
+    /// How many leases can come at once after an idle period, on top of `rate`. With 1, they are evenly spaced. Without it, no
+    /// period has more than the `count` of the rate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1_000_000)]
     pub burst: Option<u32>,
@@ -78,8 +79,17 @@ pub struct QueueUpdate {
 impl QueueUpdate {
     /// Returns the settings that replace `current`. A program that does not know namespaces cannot open a queue.
     #[must_use]
-    pub fn onto(self, current: QueueSettings) -> QueueSettings {
-        let mut settings = self.settings;
+    pub fn onto(&self, current: QueueSettings, format: FormatVersion) -> QueueSettings {
+        let mut settings = self.settings.clone();
+        if settings.rate == current.rate
+            && settings.burst.0.is_some()
+            && settings.burst.0 == current.effective_burst()
+        {
+            // A response spells out the burst of an older rate, and writing it back is no change.
+            settings.burst = current.burst;
+        } else if settings.rate.is_some() && settings.burst.0.is_none() {
+            settings.has_sliding_window = Since(format.has(Gate::StrictLimits));
+        }
         if self.keeps_namespaces {
             settings.namespaces = current.namespaces;
         }
@@ -90,7 +100,7 @@ impl QueueUpdate {
     }
 }
 
-/// A rate limit for leases. After an idle period, all leases of one period can be granted at once, unless `burst` is set.
+/// A rate limit for leases. They can come at once, but no period has more than `count`, unless the queue has a `burst`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Rate {
     /// The number of leases per period.
@@ -111,7 +121,7 @@ pub struct Queue {
     pub max_in_flight_per_key: u32,
     /// The maximum rate of leases. `null` for no limit.
     pub rate: Option<Rate>,
-    /// How many leases the rate allows at once. Left out if that is its `count`, by default.
+    /// How many leases can come at once, on top of the rate. Left out if no period has more than its `count`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub burst: Option<u32>,
     /// `fifo` or `fair`. Left out if the queue has the default order.
@@ -194,15 +204,16 @@ impl Queue {
             until: Rfc3339(until),
         });
         let known = machine.queue(name);
-        let QueueSettings { max_in_flight, max_in_flight_per_key, rate, burst, order, namespaces } =
-            machine.queue_settings(name);
+        let settings = machine.queue_settings(name);
+        let burst = settings.effective_burst();
+        let QueueSettings { max_in_flight, max_in_flight_per_key, rate, order, namespaces, .. } = settings;
         let counts = machine.due().queued().counts(name);
         Self {
             name: name.to_string(),
             max_in_flight,
             max_in_flight_per_key,
             rate: rate.map(|CoreRate { count, per }| Rate { count, per: DurationText(per) }),
-            burst: burst.0,
+            burst,
             order: order.0.map(|order| order.as_str().to_owned()),
             namespaces: names_of(&namespaces.0),
             throttled: throttled.collect(),
@@ -261,6 +272,7 @@ impl FromJson for QueueUpdate {
                 max_in_flight_per_key: fields.read("max_in_flight_per_key").unwrap_or(1),
                 rate: fields.read("rate"),
                 burst: Since(fields.read("burst")),
+                has_sliding_window: Since(false),
                 order: Since(order.flatten()),
             };
             if let Err((pointer, detail, hint)) = settings.check() {

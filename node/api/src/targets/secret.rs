@@ -19,6 +19,9 @@ use crate::wire::time::{DurationText, Rfc3339};
 const DEFAULT_KEEP: Span = Span::from_secs(86_400);
 /// The maximum length of the plain text of a secret, in bytes. The stored text can be encrypted, and is then longer.
 pub const MAX_SECRET_TEXT: usize = 8 * 1024;
+/// Stands for a credential in a response to a user who cannot write it. No write accepts it.
+pub const REDACTED: &str = "***hidden***";
+
 /// The start of a text that signs webhook requests.
 const SIGNING_PREFIX: &str = "whsec_";
 
@@ -126,7 +129,15 @@ pub(crate) enum TextOrSecret {
 impl FromJson for TextOrSecret {
     fn from_json(json: Json<'_>) -> Option<Self> {
         if !json.value().is_object() {
-            return json.text().map(|text| Self::Text(text.into()));
+            let text = json.text()?;
+            if text.ends_with(REDACTED) {
+                json.add_error(
+                    "is hidden, because it was read with a token that cannot write it",
+                    "write the real value, or read it again with a token that has the scope write",
+                );
+                return None;
+            }
+            return Some(Self::Text(text.into()));
         }
         json.one_of(&["secret"], "a text, or {\"secret\": \"NAME\"}")?;
         json.object(|fields| fields.read_with("secret", read_secret_name)).map(Self::Secret)

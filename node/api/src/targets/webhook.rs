@@ -9,17 +9,23 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 use utoipa::ToSchema;
 
-use super::secret::{read_secret_name, read_values, shown_refs};
-use crate::wire::object_reader::{FromJson, Json};
+use super::secret::{TextOrSecret, read_secret_name, read_values, shown_refs};
+use crate::wire::object_reader::{FromJson, Json, ObjectReader};
 use crate::wire::suggest;
 use crate::wire::time::DurationText;
 
 /// A webhook: an HTTP request for each firing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Webhook {
-    /// The URL, with the scheme `http` or `https`.
-    #[schema(format = "uri", examples("https://jobs.internal/invoice"))]
+    /// The URL, with the scheme `http` or `https`. In a request, it can also be `{"secret": "NAME"}`; responses then have an
+    /// empty one, and `secret_url`.
+    #[serde(default)]
+    #[schema(required = true, examples("https://jobs.internal/invoice"))]
     pub url: String,
+    /// The name of the secret that has the URL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(examples("billing.hook-url"))]
+    pub secret_url: Option<String>,
     /// The HTTP method.
     #[schema(default = "POST", pattern = "^(POST|PUT|PATCH|GET|DELETE)$")]
     pub method: Option<String>,
@@ -102,6 +108,7 @@ impl From<&CoreWebhook> for Webhook {
     fn from(webhook: &CoreWebhook) -> Self {
         let CoreWebhook {
             url,
+            secret_url,
             method,
             headers,
             timeout,
@@ -114,6 +121,7 @@ impl From<&CoreWebhook> for Webhook {
         } = webhook;
         Self {
             url: url.to_string(),
+            secret_url: secret_url.0.as_deref().map(str::to_owned),
             method: Some(method.to_string()),
             headers: headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
             secret_headers: shown_refs(&secret_headers.0),
@@ -129,15 +137,11 @@ impl From<&CoreWebhook> for Webhook {
 
 impl FromJson for CoreWebhook {
     fn from_json(json: Json<'_>) -> Option<Self> {
-        const HINT: &str = "such as \"https://jobs.internal/invoice\"";
         json.object(|fields| {
-            let url: Option<Box<str>> = fields.required("url", "a webhook needs a URL", HINT);
-            if let Some(Err(why)) = url.as_deref().map(check_url) {
-                fields.add_error("url", why, HINT);
-            }
+            let url = read_url(fields);
             let method = fields.enum_value("method", &METHODS).unwrap_or("POST").into();
             let (headers, secret_headers) = read_values(fields, ("headers", "secret_headers"), read_header);
-            Some(Self {
+            let webhook = Self {
                 method,
                 headers,
                 secret_headers: Since(secret_headers),
@@ -147,9 +151,37 @@ impl FromJson for CoreWebhook {
                 content_type: Since(fields.read_with("content_type", read_content_type)),
                 queue: Since(fields.text("queue").map(Into::into)),
                 priority: Since(fields.read("priority").unwrap_or(0)),
-                url: url?,
+                ..Self::new("")
+            };
+            Some(match url? {
+                TextOrSecret::Text(url) => Self { url, ..webhook },
+                TextOrSecret::Secret(name) => Self { secret_url: Since(Some(name)), ..webhook },
             })
         })
+    }
+}
+
+/// Reads `url`, or the `secret_url` that a response has in its place.
+fn read_url(fields: &mut ObjectReader<'_>) -> Option<TextOrSecret> {
+    const HINT: &str = "such as \"https://jobs.internal/invoice\"";
+    let secret = fields.read_with("secret_url", read_secret_name);
+    let url = match secret {
+        Some(_) => fields.read("url"),
+        None => fields.required("url", "a webhook needs a URL", HINT),
+    };
+    match (url, secret) {
+        (Some(TextOrSecret::Text(url)), Some(_)) if !url.is_empty() => {
+            fields.add_error("url", "is also a secret", "keep one; in a patch, set secret_url to null");
+            None
+        }
+        (Some(TextOrSecret::Text(_)) | None, Some(name)) => Some(TextOrSecret::Secret(name)),
+        (Some(TextOrSecret::Text(url)), None) => {
+            if let Err(why) = check_url(&url) {
+                fields.add_error("url", why, HINT);
+            }
+            Some(TextOrSecret::Text(url))
+        }
+        (url, _) => url,
     }
 }
 
@@ -186,7 +218,7 @@ pub(crate) fn check_url(given: &str) -> Result<(), String> {
     }
     if !url.username().is_empty() || url.password().is_some() {
         return Err(
-            "the URL contains a user name or password, which everyone who can read the schedule would see"
+            "the URL contains a user name or password: store it as a secret, and write {\"secret\": \"NAME\"}"
                 .into(),
         );
     }

@@ -61,6 +61,12 @@ pub fn decode_page_token<const N: usize>(token: &str) -> Result<[String; N], Pro
     parts.try_into().map_err(|_| wrong())
 }
 
+/// Returns the entity tag of a version. A response has it in `ETag`, and an item that only a page shows in `etag`.
+#[must_use]
+pub fn etag(version: u64) -> String {
+    format!("\"{version}\"")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,4 +1,4 @@
-//! `campanile backup`: downloads a backup, from a node with a quorum if there is one. The file gets its final name only after it was
+//! `campanile backup`: downloads a backup from a node that has a quorum. The file gets its final name only after it was
 //! checked and synced to disk.
 
 use std::fs::{self, File};
@@ -30,10 +30,12 @@ pub(super) struct BackupArgs {
     /// Output flags for the summary of the backup; only with FILE.
     #[command(flatten)]
     output: Output,
-    /// Fail if no quorum confirms that the data is current, instead of writing the backup with a warning. This includes
-    /// a ledger that contradicts that of another node
-    #[arg(long)]
+    /// Fail if no quorum confirms that the data is current, or if the ledger contradicts that of another node (the default)
+    #[arg(long, overrides_with = "stale")]
     require_current: bool,
+    /// Save what a node has in that case. Such a backup never replaces a file
+    #[arg(long)]
+    stale: bool,
     /// File to write. Unless the nodes have secrets.key_file, it contains secrets in plain text [default: standard
     /// output]
     #[arg(value_name = "FILE")]
@@ -53,14 +55,25 @@ pub(super) async fn run(args: BackupArgs, io: &mut Io<'_>) -> Result<(), CliErro
         )),
         None => {
             // The exit code reports an incomplete download. The caller must then delete the redirected output.
-            let (download, warning) = open(&client, args.require_current, io.now).await?;
+            let (download, warning) = open(&client, args.stale, io.now).await?;
             download.copy_into(|chunk| io.out.write_all(chunk)).await?;
             warning.iter().for_each(|warning| io.warn(warning));
             Ok(())
         }
         Some(file) => {
             let unfinished = PartialFile::create(file)?;
-            let (download, warning) = open(&client, args.require_current, io.now).await?;
+            let (download, warning) = open(&client, args.stale, io.now).await?;
+            if warning.is_some() && file.exists() {
+                let detail = format!(
+                    "no quorum confirms this backup, so {} may be newer and was kept",
+                    file.display()
+                );
+                return Err(CliError::Input {
+                    exit: ExitStatus::Conflict,
+                    detail,
+                    hint: "name a new file".into(),
+                });
+            }
             let bytes = fetch(download, &unfinished, io).await?;
             let mut progress = Progress::default();
             let contents = verify_download(&unfinished.path, |read| reading(&mut progress, io, read, bytes));
@@ -79,10 +92,10 @@ pub(super) async fn run(args: BackupArgs, io: &mut Io<'_>) -> Result<(), CliErro
     }
 }
 
-/// Starts the download at a node that has a quorum. Without one, starts it at any node, and also returns a warning.
+/// Starts the download at a node that has a quorum. Without one, `may_be_stale` starts it at any node, with a warning.
 async fn open(
     client: &Client,
-    require_current: bool,
+    may_be_stale: bool,
     now: Timestamp,
 ) -> Result<(Download, Option<String>), CliError> {
     let started = Instant::now();
@@ -91,23 +104,22 @@ async fn open(
         Err(error) => error,
     };
     let lacks_quorum = has_code(&error, Code::NoQuorum) || matches!(error, Error::TimedOut { .. });
-    if require_current && lacks_quorum {
+    if !may_be_stale && lacks_quorum {
         let detail = format!(
             "no backup was written, because no quorum has confirmed that the data is current: {error}"
         );
-        let hint = "to save what this node has, leave out --require-current and name a new file".into();
+        let hint = "to save what this node has, add --stale and name a new file".into();
         return Err(CliError::Input { exit: ExitStatus::Unreachable, detail, hint });
-    } else if require_current || !error.is_retryable() {
+    } else if !may_be_stale || !error.is_retryable() {
         return Err(error.into());
     }
-    let download = client.download(&ApiRequest::get(PATH)).await?;
+    let download = client.download(&ApiRequest::get(PATH).query("consistency", "stale")).await?;
     let warning = download.header(STALE_SINCE).map(|since| {
         let age = time::parse(since)
             .map(|since| (now + Span::from(started.elapsed())).since(since).as_millis() / 1_000);
         let age = age.map(|seconds| format!(", {} ago", Span::from_secs(seconds))).unwrap_or_default();
         format!(
-            "THIS BACKUP MAY BE STALE: no quorum confirms the data of the node, which is from {since}{age}; \
-             keep your older backups, and use --require-current in scripts"
+            "this backup may be stale: no quorum confirms the data of the node, which is from {since}{age}"
         )
     });
     Ok((download, warning))

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use campanile_core::primitives::time::Timestamp;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::recurrence::cron::timestamp_text;
 use clap::{Args, Subcommand};
 use rcgen::{
@@ -136,6 +136,12 @@ impl CertFileArgs {
         let validity = self.validity(io, DAYS);
         let pair = authority.issue(&subject, hosts, usage, validity).map_err(|error| failed(&error))?;
         let written = NewFiles::create(self.dir, self.force)?.write_pair(name, &pair)?;
+        if authority.expires_at < validity.now + Span::from_secs(u64::from(validity.days) * DAY_SECONDS) {
+            io.warn(&format!(
+                "the CA expires at {}, and most clients refuse this certificate from then on; make a new CA before that",
+                timestamp_text(authority.expires_at)
+            ));
+        }
         Ok(writeln!(io.out, "created {written}{shown}")?)
     }
 }
@@ -215,7 +221,10 @@ pub(super) enum Usage {
     Client,
 }
 
-pub(super) struct Authority(Issuer<'static, KeyPair>);
+pub(super) struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    expires_at: Timestamp,
+}
 
 pub(super) fn create_ca(name: &str, validity: Validity) -> Result<CertificateAndKey, Error> {
     let mut params = CertificateParams::new(Vec::<String>::new())?;
@@ -234,8 +243,9 @@ impl Authority {
         for pem in Pem::iter_from_buffer(certificates.as_bytes()).map_while(Result::ok) {
             let Ok(certificate) = pem.parse_x509() else { continue };
             if *certificate.public_key().subject_public_key.data == *key.public_key_raw() {
+                let expires_at = Timestamp::from_millis(certificate.validity().not_after.timestamp() * 1_000);
                 return Issuer::from_ca_cert_der(&pem.contents.as_slice().into(), key)
-                    .map(Self)
+                    .map(|issuer| Self { issuer, expires_at })
                     .map_err(|error| format!("the certificate of the CA is invalid: {error}"));
             }
         }
@@ -260,7 +270,7 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         validity.apply(&mut params);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        Ok(CertificateAndKey { cert: params.signed_by(&key, &self.0)?.pem(), key: key.serialize_pem() })
+        Ok(CertificateAndKey { cert: params.signed_by(&key, &self.issuer)?.pem(), key: key.serialize_pem() })
     }
 }
 

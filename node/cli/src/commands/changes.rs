@@ -13,9 +13,12 @@ const MAX_CHANGES: usize = 50;
 /// Stands for a value that is not shown.
 const HIDDEN: &str = "***";
 
-/// Reads a resource before it is replaced. Returns null if it does not exist, or if the user may not read it.
-pub(super) async fn read_current(client: &Client, path: &str) -> Result<Value, Error> {
-    client.send(&ApiRequest::get(path)).await.map(|response| response.body).or_else(null_if_unavailable)
+/// Reads a resource and its entity tag before it is replaced. Returns null if it does not exist, or if the user may not read it.
+pub(super) async fn read_current(client: &Client, path: &str) -> Result<(Value, Option<String>), Error> {
+    match client.send(&ApiRequest::get(path)).await {
+        Ok(response) => Ok((response.body, response.etag)),
+        Err(error) => Ok((null_if_unavailable(error)?, None)),
+    }
 }
 
 /// Like [`read_current`], for a resource that can only be read from a list.

@@ -103,9 +103,12 @@ struct SharedArgs {
     /// Timeout of each attempt, for jobs that have none
     #[arg(long, value_name = "DURATION", value_parser = args::span)]
     attempt_timeout: Option<Span>,
-    /// Move passwords, tokens and keys from variables and headers into secrets; --apply stores their values
-    #[arg(long)]
+    /// Move passwords, tokens and keys from variables, headers and URLs into secrets; --apply stores their values (the default)
+    #[arg(long, overrides_with = "no_secrets")]
     secrets: bool,
+    /// Leave them in the schedules
+    #[arg(long)]
+    no_secrets: bool,
     /// Create or replace the schedules instead of printing them; existing schedules are neither paused nor resumed
     #[arg(long)]
     apply: bool,
@@ -187,7 +190,7 @@ async fn print_or_apply(
     report(io, &file, format.item, &import);
     let fails_strict = shared.strict && import.error_count() > 0;
     if !shared.apply {
-        let secrets = Secrets::extract(import.schedules.iter_mut(), shared.secrets, io);
+        let secrets = Secrets::extract(import.schedules.iter_mut(), !shared.no_secrets, io);
         print(io, import.schedules.iter().map(|found| (describe_line(found), found)))?;
         secrets.print_needed(io);
         warn_of_paused(&import, io);
@@ -237,7 +240,7 @@ async fn apply(
         );
         found.draft.name = renamed.name.clone();
     }
-    let secrets = Secrets::extract(import.schedules.iter_mut(), shared.secrets, io);
+    let secrets = Secrets::extract(import.schedules.iter_mut(), !shared.no_secrets, io);
     secrets.store(&client, io).await?;
     for (old, found) in documents.iter_mut().zip(&import.schedules) {
         let formerly = old.body.get("formerly").cloned();
@@ -372,7 +375,7 @@ fn describe_line(found: &ImportedSchedule) -> String {
 fn document(file: &str, found: &ImportedSchedule) -> ScheduleManifest {
     let source =
         if found.line == 0 { found.source.clone() } else { format!("{file}, {}", describe_line(found)) };
-    ScheduleManifest { source, name: found.draft.name.clone(), body: found.draft.to_json() }
+    ScheduleManifest { source, name: found.draft.name.clone(), body: found.draft.to_json(), copy_of: None }
 }
 
 /// Prints a problem in the format of compilers, `crontab:12:3: left out: …`, so that editors can jump to it.

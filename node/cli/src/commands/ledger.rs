@@ -13,6 +13,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::Value;
 
 use super::backup::PartialFile;
+use crate::commands::export::require_complete;
 use crate::connection::connect;
 use crate::input::args::{self, Connect, Output};
 use crate::terminal::error::{CliError, ExitStatus};
@@ -150,7 +151,7 @@ pub(super) async fn run(args: LedgerArgs, io: &mut Io<'_>) -> Result<(), CliErro
             let mut list = TablePrinter::new(&ROWS, format);
             let query = LedgerQuery { client: &client, filter };
             let position = match after {
-                Some(after) => query.print_after(Some(after), &mut list, io).await?,
+                Some(after) => query.read_after(Some(after), |rows| list.page(io, rows)).await?,
                 None => query.print_newest(lines, &mut list, io).await?,
             };
             if follow { query.print_stream(position, &mut list, io).await } else { Ok(list.end(io)?) }
@@ -183,7 +184,11 @@ impl LedgerQuery<'_> {
             return export_segments(self.client, io).await;
         }
         let mut list = TablePrinter::new(&ROWS, Format::Jsonl);
-        self.print_after(after, &mut list, io).await?;
+        let print = |rows: &[Value]| {
+            require_complete(rows, "ledger tail")?;
+            list.page(io, rows)
+        };
+        self.read_after(after, print).await?;
         Ok(list.end(io)?)
     }
 
@@ -261,16 +266,15 @@ impl LedgerQuery<'_> {
         }
     }
 
-    /// Prints all events after a position. Returns the position of the last one.
-    async fn print_after(
+    /// Reads all events after a position, page by page. Returns the position of the last one.
+    async fn read_after(
         &self,
         mut position: Option<String>,
-        list: &mut TablePrinter<Value>,
-        io: &mut Io<'_>,
+        mut on_page: impl FnMut(&[Value]) -> Result<(), CliError>,
     ) -> Result<Option<String>, CliError> {
         loop {
             let LedgerPage { rows, next, .. } = self.page(position.as_deref(), PAGE).await?;
-            list.page(io, &rows)?;
+            on_page(&rows)?;
             position = next.clone().or(rows.last().and_then(position_of)).or(position);
             if next.is_none() {
                 return Ok(position);

@@ -15,6 +15,7 @@ use campanile_core::recurrence::cron::parse_timestamp;
 use clap::{Arg, ArgGroup, Args, Command, Subcommand};
 use serde_json::{Value, json};
 
+use super::update::{retry_on_conflict, unchanged};
 use crate::connection::response::read_as;
 use crate::connection::{connect, print_list, remove_each};
 use crate::input::args::{self, RemoteArgs};
@@ -181,15 +182,19 @@ async fn put_window(
     format: Format,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
-    // A window that has ended passes none of its fields on to a new one of the same name.
-    let is_old = |window: &Maintenance| window.name == args.name && window.state != "ended";
-    let old = read_all(client, list).await?.into_iter().find(is_old);
-    let named = match &args.file {
-        Some(file) => read_object(io, file)?,
-        None => body_from_flags(args, old.as_ref(), io.now),
-    };
-    let body = complete(named, args, old.as_ref(), io.now)?;
-    let after = client.send(&ApiRequest::put(format!("{list}/{}", args.name), body)).await?.body;
+    let file = args.file.as_ref().map(|file| read_object(io, file)).transpose()?;
+    let now = io.now;
+    let (old, after) = retry_on_conflict(async || {
+        let stored = read_all(client, list).await?.into_iter().find(|window| window.name == args.name);
+        let condition = unchanged(stored.as_ref().map(|window| &*window.etag));
+        // A window that has ended passes none of its fields on to a new one of the same name.
+        let old = stored.filter(|window| window.state != "ended");
+        let named = file.clone().unwrap_or_else(|| body_from_flags(args, old.as_ref(), now));
+        let request =
+            ApiRequest::put(format!("{list}/{}", args.name), complete(named, args, old.as_ref(), now)?);
+        Ok((old, client.send(&request.precondition(condition)).await?.body))
+    })
+    .await?;
     let line = |window: &Maintenance| format!("{} for {}", describe(window), selected(window));
     print_typed(io, format, &after, &args.name, |io, window| {
         let line = io.local_times(&line(&window));

@@ -3,13 +3,15 @@
 use std::path::PathBuf;
 
 use campanile_api::namespace::Namespace;
-use campanile_client::ApiRequest;
+use campanile_client::{ApiRequest, Precondition};
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 
 use super::changes;
+use super::update::{etag_of, retry_on_conflict, unchanged};
 use crate::connection::{connect, print_list};
 use crate::input::args::{self, RemoteArgs};
+use crate::input::args::{OrNone, set_field};
 use crate::input::manifest::read_object;
 use crate::terminal::error::CliError;
 use crate::terminal::format::{self, shown};
@@ -23,7 +25,7 @@ pub(super) enum NamespaceCommand {
     /// List namespaces with their usage and quotas
     #[command(visible_alias = "list")]
     Ls,
-    /// Set the quotas of a namespace; a quota that you leave out is removed
+    /// Set quotas of a namespace; flags that you leave out keep their values
     Limit(LimitArgs),
 }
 
@@ -35,19 +37,19 @@ pub(super) struct LimitArgs {
     /// Name of the namespace
     #[arg(value_name = "NAMESPACE", value_parser = args::segment)]
     name: String,
-    /// Maximum number of schedules [default: no limit]
+    /// Maximum number of schedules, or `none`
     #[arg(long, value_name = "N")]
-    schedules: Option<u64>,
-    /// Maximum number of pending timers [default: no limit]
+    schedules: Option<OrNone<u64>>,
+    /// Maximum number of pending timers, or `none`
     #[arg(long, value_name = "N")]
-    timers: Option<u64>,
-    /// Maximum number of queued and running firings [default: no limit]
+    timers: Option<OrNone<u64>>,
+    /// Maximum number of queued and running firings, or `none`
     #[arg(long, value_name = "N")]
-    firings: Option<u64>,
+    firings: Option<OrNone<u64>>,
     /// Remove all quotas
     #[arg(long, conflicts_with_all = ["limits", "file"])]
     none: bool,
-    /// YAML or JSON file with the fields `schedules`, `timers` and `firings`; `-` reads standard input
+    /// YAML or JSON file whose fields `schedules`, `timers` and `firings` replace all quotas; `-` reads standard input
     #[arg(short, long, value_name = "FILE", conflicts_with = "limits")]
     file: Option<PathBuf>,
 }
@@ -65,16 +67,24 @@ static NAMESPACES: TableSpec<Namespace> = TableSpec {
 
 pub(super) async fn run(args: RemoteArgs<NamespaceCommand>, io: &mut Io<'_>) -> Result<(), CliError> {
     let (client, format) = (connect(&args.connect)?, args.output.format);
-    let NamespaceCommand::Limit(LimitArgs { name, schedules, timers, firings, file, .. }) = args.command
+    let NamespaceCommand::Limit(LimitArgs { name, schedules, timers, firings, file, none }) = args.command
     else {
         return print_list(&client, ApiRequest::get("/v1/namespaces"), None, &NAMESPACES, format, io).await;
     };
-    let body = match file {
-        Some(file) => read_object(io, &file)?,
-        None => json!({ "schedules": schedules, "timers": timers, "firings": firings }),
-    };
-    let before = changes::find_current(&client, "/v1/namespaces", |item| item["name"] == name).await?;
-    let response = client.send(&ApiRequest::put(format!("/v1/namespaces/{name}/limits"), body)).await?;
+    let replacement = file.map(|file| read_object(io, &file)).transpose()?.or(none.then(|| json!({})));
+    let (before, response) = retry_on_conflict(async || {
+        let before = changes::find_current(&client, "/v1/namespaces", |item| item["name"] == name).await?;
+        let (mut body, condition) = match &replacement {
+            Some(body) => (body.clone(), Precondition::None),
+            None => (before["limits"].clone(), unchanged(etag_of(&before))),
+        };
+        for (field, flag) in [("schedules", schedules), ("timers", timers), ("firings", firings)] {
+            set_field(&mut body, field, flag);
+        }
+        let request = ApiRequest::put(format!("/v1/namespaces/{name}/limits"), body).precondition(condition);
+        Ok((before, client.send(&request).await?))
+    })
+    .await?;
     changes::print_replaced(
         io,
         &name,

@@ -9,9 +9,10 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::changes;
+use super::update::{etag_of, retry_on_conflict, unchanged};
 use crate::connection::response::{list_in, read_as};
 use crate::connection::{connect, print_list, without_nulls};
-use crate::input::args::{self, RemoteArgs};
+use crate::input::args::{self, NONE, RemoteArgs};
 use crate::input::manifest::read_object;
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format::{NOTHING, joined, optional, shown};
@@ -27,7 +28,7 @@ pub(super) enum NotifyCommand {
     /// List the notification channels of the namespaces and the cluster
     #[command(visible_alias = "list")]
     Ls,
-    /// Replace the notification channels of a namespace or the cluster; channels in the node configuration stay
+    /// Set notification channels of a namespace or the cluster; those that you leave out stay, and `none` removes one
     Put(NotifyPutArgs),
     /// Remove the notification channels that `put` has set
     #[command(visible_alias = "delete")]
@@ -40,12 +41,12 @@ pub(super) enum NotifyCommand {
 
 /// Arguments of `campanile notify put`.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("to").required(true).multiple(true).args(["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "file"]))]
+#[command(group = ArgGroup::new("to").required(true).multiple(true).args(["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "on", "after_failures", "file"]))]
 pub(super) struct NotifyPutArgs {
     /// Namespace whose channels to change [default: the channels of the whole cluster]
     #[arg(short, long, value_parser = args::segment)]
     namespace: Option<String>,
-    /// Email address to alert (repeatable)
+    /// Email address to add (repeatable); `none` removes the present ones
     #[arg(long, value_name = "ADDRESS")]
     email: Vec<String>,
     /// Secret with the URL of a Slack incoming webhook
@@ -54,22 +55,25 @@ pub(super) struct NotifyPutArgs {
     /// Secret with the routing key of a PagerDuty service
     #[arg(long, value_name = "SECRET", value_parser = args::segment)]
     pagerduty_secret: Option<String>,
-    /// URL that receives each alert as JSON
+    /// URL that receives each alert as JSON, in place of the present one
     #[arg(long, value_name = "URL")]
     webhook: Option<String>,
     /// Secret with a URL that receives each alert as JSON
     #[arg(long, value_name = "SECRET", value_parser = args::segment, conflicts_with = "webhook")]
     webhook_secret: Option<String>,
-    /// Events to alert on [default: failed,recovered,missing]
+    /// Events to alert on; at first these are failed,recovered,missing
     #[arg(long, value_name = "EVENTS", value_delimiter = ',')]
     on: Option<Vec<String>>,
     /// Alert only after this many consecutive failures
     #[arg(long, value_name = "N")]
     after_failures: Option<u32>,
-    /// Keep the present addresses, and the channels and settings that no other flag names
-    #[arg(long, conflicts_with = "file")]
+    /// Keep the present addresses, and the channels and settings that no other flag names (the default)
+    #[arg(long, conflicts_with_all = ["file", "replace"])]
     add: bool,
-    /// YAML or JSON file with the fields of `notify`; `-` reads standard input
+    /// Remove them instead
+    #[arg(long)]
+    replace: bool,
+    /// YAML or JSON file with the fields of `notify`, which replace all channels; `-` reads standard input
     #[arg(short, long, value_name = "FILE")]
     #[arg(conflicts_with_all = ["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "on", "after_failures"])]
     file: Option<PathBuf>,
@@ -138,15 +142,17 @@ fn path_of(namespace: Option<&str>) -> String {
 
 async fn put(client: &Client, args: &NotifyPutArgs, format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
     let namespace = args.namespace.as_deref();
-    let given = body(args, io)?;
+    let file = args.file.as_ref().map(|file| read_object(io, file)).transpose()?;
     let is_replaced = |item: &Value| item["source"] == "api" && item["namespace"].as_str() == namespace;
-    let before = changes::find_current(client, &path_of(None), is_replaced).await?;
-    let body = if args.add && !before.is_null() {
-        added(args, read_as::<Recipients>(&before)?.notify)
-    } else {
-        given
-    };
-    let after = client.send(&ApiRequest::put(path_of(namespace), body)).await?.body;
+    let (before, after) = retry_on_conflict(async || {
+        let before = changes::find_current(client, &path_of(None), is_replaced).await?;
+        let kept =
+            (!args.replace && !before.is_null()).then(|| read_as::<Recipients>(&before)).transpose()?;
+        let body = file.clone().unwrap_or_else(|| added(args, kept.map(|it| it.notify).unwrap_or_default()));
+        let request = ApiRequest::put(path_of(namespace), body).precondition(unchanged(etag_of(&before)));
+        Ok((before, client.send(&request).await?.body))
+    })
+    .await?;
     let name = whose(namespace);
     let fields = ["on", "email", "slack", "pagerduty", "webhook", "secrets", "after_failures"];
     changes::print_replaced(io, &name, &before, &after, &fields);
@@ -155,20 +161,13 @@ async fn put(client: &Client, args: &NotifyPutArgs, format: Format, io: &mut Io<
     })
 }
 
-fn body(args: &NotifyPutArgs, io: &mut Io<'_>) -> Result<Value, CliError> {
-    if let Some(file) = &args.file {
-        return read_object(io, file);
-    }
-    Ok(json!({
-        "on": args.on, "email": args.email, "webhook": args.webhook, "after_failures": args.after_failures,
-        "secrets": { "slack": args.slack_secret, "pagerduty": args.pagerduty_secret, "webhook": args.webhook_secret },
-    }))
-}
-
 /// Returns the present channels and settings with those of the flags. Only `email` has several values.
 fn added(args: &NotifyPutArgs, mut notify: Notify) -> Value {
+    let given = |flag: &Option<String>| flag.clone().filter(|value| value != NONE);
     for address in &args.email {
-        if !notify.email.contains(address) {
+        if address == NONE {
+            notify.email.clear();
+        } else if !notify.email.contains(address) {
             notify.email.push(address.clone());
         }
     }
@@ -178,9 +177,9 @@ fn added(args: &NotifyPutArgs, mut notify: Notify) -> Value {
         ("webhook", &mut notify.webhook, &args.webhook, &args.webhook_secret),
     ] {
         if new_address.is_some() || new_secret.is_some() {
-            address.clone_from(new_address);
+            *address = given(new_address);
             notify.secrets.remove(channel);
-            notify.secrets.extend(new_secret.clone().map(|secret| (channel.to_owned(), secret)));
+            notify.secrets.extend(given(new_secret).map(|secret| (channel.to_owned(), secret)));
         }
     }
     notify.on = args.on.clone().or(notify.on);

@@ -1,15 +1,23 @@
 //! `campanile queue`: shows waiting and leased firings, and manages the limits of queues.
 
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use campanile_api::merge_patch::merge;
 use campanile_api::queue::{Queue, ThrottledHost};
-use campanile_client::{ApiRequest, Client, Precondition};
-use campanile_core::primitives::time::Span;
+use campanile_api::time::DurationText;
+use campanile_client::{ApiRequest, Client};
 use clap::{ArgGroup, Args, Subcommand};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::changes;
+use super::update::{retry_on_conflict, unchanged};
 use crate::connection::response::list_in;
 use crate::connection::{connect, print_list, remove_each, without_nulls};
 use crate::input::args::{self, RemoteArgs};
+use crate::input::args::{OrNone, set_field};
+use crate::input::manifest::read_object;
 use crate::terminal::error::CliError;
 use crate::terminal::format::{self, joined, optional, shown};
 use crate::terminal::io::Io;
@@ -33,7 +41,7 @@ pub(super) enum QueueCommand {
         #[arg(required = true, value_name = "NAME", value_parser = args::segment)]
         names: Vec<String>,
     },
-    /// Set the limits, the order or the allowed namespaces of a queue; setting one limit resets the other limits
+    /// Set the limits, the order or the allowed namespaces of a queue; flags that you leave out keep their values
     Put(QueuePutArgs),
     /// Reset the limits, order and namespaces of queues, and resume them; their firings are kept
     #[command(visible_alias = "delete")]
@@ -59,55 +67,60 @@ pub(super) enum QueueCommand {
     },
 }
 
-/// Arguments of `campanile queue put`. At least one limit is required: without any, the command would reset
-/// the queue like `rm`, which is usually a mistake.
+/// Arguments of `campanile queue put`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("limits").required(true).multiple(true))]
 pub(super) struct QueuePutArgs {
     /// Name of the queue
     #[arg(value_name = "NAME", value_parser = args::segment)]
     name: String,
-    /// Concurrency limit: maximum number of running (leased) firings [default: no limit]
+    /// Concurrency limit: maximum number of running (leased) firings, or `none`
     #[arg(long, value_name = "N", group = "limits")]
-    max_in_flight: Option<u32>,
-    /// Maximum number of running firings with the same concurrency key [default: 1]
+    max_in_flight: Option<OrNone<u32>>,
+    /// Maximum number of running firings with the same concurrency key; a new queue allows 1
     #[arg(long = "per-key", value_name = "N", group = "limits")]
     max_in_flight_per_key: Option<u32>,
-    /// Rate limit for starting firings, such as 10/1s or 600/1h [default: no limit]
-    #[arg(long, value_name = "N/DURATION", value_parser = parse_rate, group = "limits")]
-    rate: Option<Rate>,
-    /// How many firings the rate lets start at once after an idle period; with 1, starts are evenly spaced [default: the N
-    /// of --rate]
-    #[arg(long, value_name = "N", requires = "rate")]
-    burst: Option<u32>,
+    /// Most firings that start in any period of this length, such as 10/1s or 600/1h, or `none`
+    #[arg(long, value_name = "N/DURATION", group = "limits")]
+    rate: Option<OrNone<Rate>>,
+    /// Firings that can start at once after an idle period, on top of the rate, or `none`; with 1, starts are evenly spaced
+    #[arg(long, value_name = "N", group = "limits")]
+    burst: Option<OrNone<u32>>,
     /// Order among firings of the same priority: `fifo` is the oldest first, and `fair` serves namespaces round robin, and
-    /// the schedules of each [default: unchanged]
+    /// the schedules of each
     #[arg(long, value_name = "ORDER", value_parser = ["fifo", "fair", "default"], group = "limits")]
     order: Option<String>,
-    /// Namespace whose schedules may use the queue (repeatable, or comma-separated) [default: unchanged]
+    /// Namespace whose schedules may use the queue (repeatable, or comma-separated)
     #[arg(long = "namespace", short, value_name = "NAMESPACE", value_delimiter = ',', value_parser = args::segment, group = "limits")]
     namespaces: Vec<String>,
     /// Let the schedules of all namespaces use the queue
     #[arg(long, group = "limits", conflicts_with = "namespaces")]
     all_namespaces: bool,
+    /// YAML or JSON file that replaces all settings; `-` reads standard input
+    #[arg(short, long, value_name = "FILE", group = "limits")]
+    #[arg(conflicts_with_all = ["max_in_flight", "max_in_flight_per_key", "rate", "burst", "order", "namespaces", "all_namespaces"])]
+    file: Option<PathBuf>,
     /// Change the queue only if it still has this ETag, which `get` shows
     #[arg(long, value_name = "ETAG")]
     if_match: Option<String>,
 }
 
 /// Maximum number of leases per period.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 struct Rate {
     count: u32,
-    per: Span,
+    per: DurationText,
 }
 
 /// Parses a rate such as `10/1s`. The node checks the allowed range.
-fn parse_rate(text: &str) -> Result<Rate, String> {
-    let parts = text.split_once('/').map(|(count, per)| (count.trim().parse(), args::span(per.trim())));
-    match parts {
-        Some((Ok(count), Ok(per))) => Ok(Rate { count, per }),
-        _ => Err("use a rate such as 10/1s, which means 10 leases per second".to_owned()),
+impl FromStr for Rate {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.split_once('/').map(|(count, per)| (count.trim().parse(), args::span(per.trim()))) {
+            Some((Ok(count), Ok(per))) => Ok(Self { count, per: DurationText(per) }),
+            _ => Err("use a rate such as 10/1s, which means 10 leases per second"),
+        }
     }
 }
 
@@ -226,24 +239,23 @@ fn overview(queue: &Queue, etag: Option<&str>) -> Vec<(&'static str, String)> {
 }
 
 async fn put(client: &Client, args: QueuePutArgs, format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
-    let mut body = without_nulls(json!({
-        "max_in_flight": args.max_in_flight, "max_in_flight_per_key": args.max_in_flight_per_key,
-        "rate": args.rate.map(|rate| json!({ "count": rate.count, "per": rate.per.to_string() })),
-        "burst": args.burst,
-    }));
-    let before = changes::read_current(client, &path_of(&args.name)).await?;
-    // The order and the namespaces alone leave the limits as they are.
-    if body == json!({}) {
-        body.clone_from(&before);
-    }
-    if args.all_namespaces || !args.namespaces.is_empty() {
-        body["namespaces"] = json!(args.namespaces);
-    }
-    if let Some(order) = args.order {
-        body["order"] = json!(order);
-    }
-    let condition = args.if_match.map_or(Precondition::None, Precondition::Unchanged);
-    let response = client.send(&ApiRequest::put(path_of(&args.name), body).precondition(condition)).await?;
+    let file = args.file.as_ref().map(|file| read_object(io, file)).transpose()?;
+    let change = async || {
+        let current = client.send(&ApiRequest::get(path_of(&args.name))).await?;
+        // The API keeps the order and the namespaces that a request leaves out.
+        let body = match &file {
+            Some(file) => {
+                merge(json!({ "order": "default", "namespaces": [] }), &without_nulls(file.clone()))
+            }
+            None => with_flags(current.body.clone(), &args),
+        };
+        let condition = unchanged(args.if_match.as_deref().or(current.etag.as_deref()));
+        let response =
+            client.send(&ApiRequest::put(path_of(&args.name), body).precondition(condition)).await?;
+        Ok((current.body, response))
+    };
+    let (before, response) =
+        if args.if_match.is_some() { change().await } else { retry_on_conflict(change).await }?;
     if response.status != 201 {
         let fields = ["max_in_flight", "max_in_flight_per_key", "rate", "burst", "order", "namespaces"];
         changes::print_replaced(io, &args.name, &before, &response.body, &fields);
@@ -259,13 +271,31 @@ async fn put(client: &Client, args: QueuePutArgs, format: Format, io: &mut Io<'_
     })
 }
 
+fn with_flags(mut queue: Value, args: &QueuePutArgs) -> Value {
+    set_field(&mut queue, "max_in_flight", args.max_in_flight);
+    set_field(&mut queue, "max_in_flight_per_key", args.max_in_flight_per_key);
+    // A burst cannot outlive its rate. One that stands for a whole period of it must not exceed a lower rate either.
+    let whole_period = queue["burst"].as_u64().filter(|burst| queue["rate"]["count"] == *burst);
+    let ends_burst =
+        args.rate.is_some_and(|OrNone(rate)| rate.is_none_or(|rate| whole_period > Some(rate.count.into())));
+    set_field(&mut queue, "rate", args.rate);
+    set_field(&mut queue, "burst", args.burst.or(ends_burst.then_some(OrNone(None))));
+    set_field(&mut queue, "order", args.order.as_ref());
+    set_field(
+        &mut queue,
+        "namespaces",
+        (args.all_namespaces || !args.namespaces.is_empty()).then_some(&args.namespaces),
+    );
+    queue
+}
+
 /// Returns true if a namespace can no longer use a queue. An empty list allows all.
 fn removes_a_namespace(before: &Value, after: &Value) -> bool {
     let [before, after] = [before, after].map(|queue| list_in(queue, "namespaces"));
     !after.is_empty() && (before.is_empty() || before.iter().any(|name| !after.contains(name)))
 }
 
-/// Describes all limits after a `put`, so that the user notices limits that the command has reset.
+/// Describes all limits of a queue in one line.
 fn limits(queue: &Queue) -> String {
     let max = queue.max_in_flight.map_or("no limit on leases".into(), |max| format!("at most {max} leased"));
     let rate = rate(queue).map_or("no rate limit".into(), |rate| format!("at most {rate}"));
@@ -290,11 +320,11 @@ mod tests {
 
     #[test]
     fn a_rate_is_a_number_in_a_duration() {
-        let read = parse_rate("10/1s");
-        assert_eq!(read, Ok(Rate { count: 10, per: Span::from_secs(1) }));
-        assert_eq!(parse_rate("600 / 1h").map(|rate| rate.per), Ok(Span::from_secs(3_600)));
+        let read = |text: &str| text.parse().map(|Rate { count, per }| (count, per.0.as_millis()));
+        assert_eq!(read("10/1s"), Ok((10, 1_000)));
+        assert_eq!(read("600 / 1h"), Ok((600, 3_600_000)));
         for bad in ["", "10", "10/", "/1s", "x/1s", "10/s", "-1/1s", "10/1s/1s"] {
-            assert!(parse_rate(bad).is_err(), "{bad:?}");
+            assert!(read(bad).is_err(), "{bad:?}");
         }
     }
 }

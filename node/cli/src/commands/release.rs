@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::connection::response::read_as;
 use crate::terminal::error::CliError;
-use crate::terminal::format::{optional, shown};
+use crate::terminal::format::{escape_control, optional, shown};
 use crate::terminal::io::Io;
 use crate::terminal::print::{Format, print_one};
 use crate::terminal::table::{Column, TableSpec};
@@ -45,6 +45,7 @@ pub(super) async fn run(
     let body = client.send(&ApiRequest::get("/v1/restore/gap")).await?.body;
     let gap: RestoreGap = read_as(&body)?;
     print_one(io, format, &body, "", |io, _| print_work(io, &gap))?;
+    print_tokens(io, &gap.tokens);
     io.message(
         "at_most_once work that has already ended as unknown is not listed: see `campanile dead-letter ls`",
     );
@@ -69,6 +70,17 @@ pub(super) fn print_work(io: &mut Io<'_>, gap: &RestoreGap) -> Result<(), CliErr
         io.message(&format!("{} more schedules are not shown", gap.schedules - gap.items.len()));
     }
     Ok(())
+}
+
+/// Names the tokens that a restore has brought back.
+pub(super) fn print_tokens(io: &mut Io<'_>, tokens: &[String]) {
+    if !tokens.is_empty() {
+        io.warn(&format!(
+            "these API tokens are restored as they were at the backup: {}; if you have revoked or rotated one since, \
+             revoke it with `campanile token rm NAME`",
+            escape_control(&tokens.join(", "))
+        ));
+    }
 }
 
 /// Describes what `--run` would start. Of the scheduled `times`, only the `fires` count: `catch_up` skips the others.

@@ -31,9 +31,12 @@ pub(super) struct RestoreArgs {
     #[arg(long, requires = "data")]
     definitions_only: bool,
     /// Start no job until you decide with `campanile cluster release` whether to run or skip the work that was due
-    /// since the backup
-    #[arg(long, requires = "data", conflicts_with = "definitions_only")]
+    /// since the backup (the default)
+    #[arg(long, requires = "data", conflicts_with = "definitions_only", overrides_with = "no_hold")]
     hold: bool,
+    /// Start jobs at once, and run that work again
+    #[arg(long, requires = "data", conflicts_with = "definitions_only")]
+    no_hold: bool,
     /// Read the whole backup and show its contents, without restoring it
     #[arg(long, conflicts_with = "data")]
     verify_only: bool,
@@ -53,7 +56,7 @@ pub(super) fn run(args: &RestoreArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     let read = match &args.data {
         None => inspect(&args.file, seen),
         Some(data) if args.definitions_only => stage_definitions(&args.file, data, seen),
-        Some(data) => put(&args.file, data, now, args.hold, seen),
+        Some(data) => put(&args.file, data, now, !args.no_hold, seen),
     };
     progress.clear(io);
     let contents = read.map_err(|error| explain_error(&args.file, error))?;
@@ -66,10 +69,8 @@ pub(super) fn run(args: &RestoreArgs, io: &mut Io<'_>) -> Result<(), CliError> {
             writeln!(io.out)?;
             release::print_work(io, gap)?;
         }
-        if args.hold {
-            io.message("the cluster starts held; continue with `campanile cluster release`");
-        } else if gap.schedules > 0 {
-            io.warn("this work runs again at the start; to decide first, empty the directory and restore with --hold");
+        if !args.no_hold {
+            io.message("the cluster starts held: no job runs until `campanile cluster release`");
         }
     }
     if args.definitions_only {
@@ -78,13 +79,7 @@ pub(super) fn run(args: &RestoreArgs, io: &mut Io<'_>) -> Result<(), CliError> {
         );
         io.warn("pauses, freezes and silences that a wrong clock has ended early are not restored; set them again");
     }
-    if !contents.tokens.is_empty() {
-        io.warn(&format!(
-            "these API tokens are restored as they were at the backup: {}; if you have revoked or rotated one since, \
-             revoke it with `campanile token rm NAME`",
-            escape_control(&contents.tokens.join(", "))
-        ));
-    }
+    release::print_tokens(io, &contents.tokens);
     let origin = contents.note.as_ref().map(|note| {
         // A node that was cut off has not seen the pages since then.
         (note.cluster.as_str(), note.stale_since.as_ref().unwrap_or(&note.made_at).as_str())

@@ -26,6 +26,7 @@ use super::backfill::{self, CreateBackfillArgs};
 use super::cluster::stale_status;
 use super::firing::fire;
 use super::preview;
+use crate::commands::export::require_complete;
 use crate::connection::response::{Summary, list_in, read_as};
 use crate::connection::{connect, path_of, print_list, without_nulls};
 use crate::input::args::{RemoteArgs, Stale, as_of, name, pair, segment};
@@ -36,6 +37,7 @@ use crate::terminal::format::{plural, shown};
 use crate::terminal::io::Io;
 use crate::terminal::print::{Format, print_one, print_separator, print_typed};
 use crate::terminal::progress::{slow_read, with_status_line};
+use crate::terminal::table::TablePrinter;
 use apply::ApplyArgs;
 use create::CreateArgs;
 use edit::EditArgs;
@@ -277,6 +279,9 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
             let request = stale.apply_to(
                 ls(namespace, &label, state, query, sort).query_if("status", status).query_if("as_of", as_of),
             );
+            if format == Format::Yaml {
+                return export(&client, request, limit, io).await;
+            }
             match is_past {
                 true => print_list(&client, request, limit, &view::PAST_SCHEDULES, format, io).await,
                 false => print_list(&client, request, limit, &view::SCHEDULES, format, io).await,
@@ -354,6 +359,23 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
             Ok(())
         }
     }
+}
+
+/// Prints schedules as a file that can be applied. Prints nothing if the token may not see all that is in them.
+async fn export(
+    client: &Client,
+    request: ApiRequest,
+    limit: Option<u64>,
+    io: &mut Io<'_>,
+) -> Result<(), CliError> {
+    let (mut pages, mut all) = (client.pages(request, limit), Vec::new());
+    while let Some(schedules) = with_status_line(pages.next(), io, slow_read).await? {
+        require_complete(&schedules, "schedule ls -o json")?;
+        all.extend(schedules);
+    }
+    let mut list = TablePrinter::new(&view::SCHEDULES, Format::Yaml);
+    list.page(io, &all)?;
+    Ok(list.end(io)?)
 }
 
 fn ls(

@@ -2,7 +2,9 @@
 //!
 //! Names, times and durations are parsed here. A typing error exits with code 2 and sends no request.
 
+use std::fmt::Display;
 use std::path::PathBuf;
+use std::str::FromStr;
 
 use campanile_client::ApiRequest;
 use campanile_core::model::definition::{ScheduleName, check_segment};
@@ -11,6 +13,8 @@ use campanile_core::recurrence::cron::timestamp_text;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand, ValueEnum};
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::time_args::past_time;
 use crate::terminal::print::Format;
@@ -157,6 +161,29 @@ pub struct DemoArgs {
     /// Stop after this time; exit code 1 if a firing is missing or duplicated
     #[arg(long = "for", value_name = "DURATION", value_parser = span)]
     pub ends_after: Option<Span>,
+}
+
+/// The value of a flag that removes its setting.
+pub(crate) const NONE: &str = "none";
+
+/// The value of a flag that sets a limit, or removes it with `none`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub(crate) struct OrNone<T>(pub(crate) Option<T>);
+
+impl<T: FromStr<Err: Display>> FromStr for OrNone<T> {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let value = (text != NONE).then(|| text.parse()).transpose();
+        value.map(Self).map_err(|why| format!("{why}; `none` removes the limit"))
+    }
+}
+
+/// Sets a field if its flag was given.
+pub(crate) fn set_field(object: &mut Value, field: &str, flag: Option<impl Serialize>) {
+    if let Some(value) = flag {
+        object[field] = json!(value);
+    }
 }
 
 /// Parses a duration such as `90s`.

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use campanile_api::time::Rfc3339;
 use campanile_core::model::definition::ScheduleName;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::files::{check_text, read_text_file};
@@ -30,6 +32,25 @@ pub(crate) struct ScheduleManifest {
     pub(crate) source: String,
     pub(crate) name: ScheduleName,
     pub(crate) body: Value,
+    /// The stored version that the file is a copy of, if it says so.
+    pub(crate) copy_of: Option<StoredVersion>,
+}
+
+/// Identifies a revision of a schedule. A file that people have trimmed can have only its number.
+#[derive(Clone, Deserialize)]
+pub(crate) struct StoredVersion {
+    pub(crate) revision: u32,
+    uid: Option<String>,
+    created_at: Option<Rfc3339>,
+}
+
+impl StoredVersion {
+    /// Returns true if `current` is another revision of the same schedule. One of another cluster is not.
+    pub(crate) fn is_outdated_by(&self, current: &Self) -> bool {
+        self.uid.as_ref().is_none_or(|uid| current.uid.as_ref() == Some(uid))
+            && self.created_at.is_none_or(|at| current.created_at == Some(at))
+            && self.revision != current.revision
+    }
 }
 
 /// Reads the definitions of files and directories in order. Reads everything before anything is sent, so
@@ -184,6 +205,8 @@ fn document(origin: String, body: Value) -> Result<ScheduleManifest, String> {
     // Keep a status with the state `paused`: the node then rejects it and explains how to pause a schedule.
     let is_paused = fields.get("paused").is_some_and(|paused| *paused == true);
     let requests_pause = fields.get("status").is_some_and(|status| status["state"] == "paused") && !is_paused;
+    // Whoever puts a version of the past means to undo what came after it.
+    let copy_of = StoredVersion::deserialize(&fields).ok().filter(|_| !fields.contains_key("as_of"));
     for added in RESPONSE_ONLY_FIELDS.into_iter().filter(|added| !(requests_pause && *added == "status")) {
         fields.remove(added);
     }
@@ -191,7 +214,7 @@ fn document(origin: String, body: Value) -> Result<ScheduleManifest, String> {
     fields.retain(|_, value| !value.is_null());
     fields.insert("namespace".into(), name.namespace().into());
     fields.insert("name".into(), name.name().into());
-    Ok(ScheduleManifest { source: origin, name, body: Value::Object(fields) })
+    Ok(ScheduleManifest { source: origin, name, body: Value::Object(fields), copy_of })
 }
 
 #[cfg(test)]

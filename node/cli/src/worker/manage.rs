@@ -132,18 +132,18 @@ async fn pause(client: &Client, selection: &Selection, io: &mut Io<'_>) -> Resul
         let text = io.wrapped(&text);
         writeln!(io.out, "{text}")?;
     }
-    warn_of_losses(impact, &selection.name, io)?;
+    warn_of_losses(impact, selection, io)?;
     if let Some((host, _)) = selection.name.split_once('/').filter(|(_, process)| *process != "*") {
         io.warn("after a restart, this process has another name; to pause it for longer, run:");
         // Not a message, because those are wrapped.
-        writeln!(io.err, "  $ {}", escape_control(&advice::pause_worker(host)))?;
+        writeln!(io.err, "  $ {}", escape_control(&advice::pause_worker(host, selection.queue.as_deref())))?;
     }
     Ok(())
 }
 
 fn warn_of_losses(
     PauseImpact { mut at_risk, more }: PauseImpact,
-    worker: &str,
+    Selection { name, queue, .. }: &Selection,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
     if at_risk.is_empty() {
@@ -158,7 +158,7 @@ fn warn_of_losses(
     }
     text.extend((more > 0).then(|| format!("\n  and {more} more")));
     io.warn(&format!("{text}\nStart another worker, or resume this one in time:"));
-    Ok(writeln!(io.err, "  $ {}", escape_control(&advice::resume_worker(worker)))?)
+    Ok(writeln!(io.err, "  $ {}", escape_control(&advice::resume_worker(name, queue.as_deref())))?)
 }
 
 async fn resume(client: &Client, selection: &Selection, io: &mut Io<'_>) -> Result<(), CliError> {

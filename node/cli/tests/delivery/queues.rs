@@ -23,7 +23,7 @@ fn queues(paused: bool) -> Node {
             shown.headers.push(("etag", "\"44\"".to_owned()));
             shown
         }
-        ("PUT", _) if request.header("if-match").is_some() => {
+        ("PUT", _) if request.header("if-match").is_some_and(|tag| tag != "\"44\"") => {
             problem(412, "version_conflict", "it is \"45\" by now")
         }
         ("PUT", _) => json_response(201, queue(paused)),
@@ -54,19 +54,22 @@ fn queues_are_listed_and_shown_with_their_depth_and_limits() {
 }
 
 #[test]
-fn put_sends_only_the_given_limits_and_prints_all_of_them() {
+fn put_changes_only_the_given_limits_and_prints_all_of_them() {
     let node = queues(false);
     let created = output(
         &node,
         &["queue", "put", "batch", "--max-in-flight", "10", "--per-key", "2", "--rate", "600/60m"],
     );
     assert_eq!(created, "created batch: at most 10 leased, 1 per key, at most 600/1h\n");
-    let expected =
-        json!({"max_in_flight": 10, "max_in_flight_per_key": 2, "rate": {"count": 600, "per": "1h"}});
-    assert_eq!(node.requests()[1].body, expected);
-    output(&node, &["queue", "put", "batch", "--per-key", "3"]);
-    assert_eq!(node.requests()[3].body, json!({"max_in_flight_per_key": 3}));
-    let stale = node.cli(&["queue", "put", "batch", "--per-key", "3", "--if-match", "\"44\""]);
+    let sent = |index: usize| {
+        let body = node.requests()[index].body.clone();
+        json!([body["max_in_flight"], body["max_in_flight_per_key"], body["rate"]])
+    };
+    assert_eq!(sent(1), json!([10, 2, {"count": 600, "per": "1h"}]));
+    output(&node, &["queue", "put", "batch", "--per-key", "3", "--max-in-flight", "none"]);
+    assert_eq!(sent(3), json!([null, 3, {"count": 600, "per": "1h"}]));
+    assert_eq!(node.requests()[3].header("if-match").as_deref(), Some("\"44\""));
+    let stale = node.cli(&["queue", "put", "batch", "--per-key", "3", "--if-match", "\"43\""]);
     assert_eq!(stale.exit, ExitStatus::Conflict, "{}", stale.err);
     for bad in [["batch", "--rate", "10"], ["batch", "--max-in-flight", "-1"], ["a/b", "--per-key", "1"]] {
         assert_eq!(

@@ -1,6 +1,7 @@
 //! The command lines that alerts and incidents advise. Each touches only the incident that it is advised for.
 
 pub(super) use campanile_api::advice::{pause_worker, resume_worker};
+use campanile_api::notify::NotifyEvent;
 
 /// Returns the command that runs each of these schedules once more. It names their namespace if they have only one,
 /// because an operator's token also covers the part of the incident that belongs to other teams.
@@ -12,6 +13,10 @@ pub(super) fn rerun<'a>(incident: &str, schedules: impl IntoIterator<Item = &'a 
         Some(first) if namespaces.all(|other| other == first) => format!("{command} --namespace {first}"),
         _ => command,
     }
+}
+
+pub(super) fn pause_failing_worker(event: &NotifyEvent) -> Option<String> {
+    Some(pause_worker(event.failing_worker.as_ref()?, event.worker_queue.as_deref()))
 }
 
 pub(super) fn logs(id: impl std::fmt::Display) -> String {
@@ -93,10 +98,12 @@ mod tests {
         for _ in 0..300 {
             let name: String = (0..=rng.below(5)).map(|_| rng.pick(&parts)).collect();
             let flags_end = if name.starts_with('-') { "[--]" } else { "" };
-            for (verb, command) in [("pause", pause_worker(&name)), ("resume", resume_worker(&name))] {
+            for (verb, command) in
+                [("pause", pause_worker(&name, Some("q"))), ("resume", resume_worker(&name, Some("q")))]
+            {
                 for line in as_shown(&command) {
                     script += &format!("{line}\n");
-                    expected.push(format!("[worker][{verb}]{flags_end}[{name}]"));
+                    expected.push(format!("[worker][{verb}][--queue=q]{flags_end}[{name}]"));
                 }
             }
         }

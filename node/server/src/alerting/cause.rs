@@ -106,5 +106,7 @@ pub(super) fn upgraded(observer: Observer<'_>, subject: &Subject, member: &Membe
 
 fn host(target: &Target) -> Option<String> {
     let Target::Webhook(webhook) = target else { return None };
-    Some(Url::parse(&webhook.url).ok()?[Position::BeforeHost..Position::AfterPort].to_owned())
+    let written =
+        Url::parse(&webhook.url).map(|url| url[Position::BeforeHost..Position::AfterPort].to_owned());
+    written.ok().or_else(|| webhook.secret_url.0.as_deref().map(str::to_owned))
 }

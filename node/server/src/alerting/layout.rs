@@ -185,9 +185,9 @@ fn next_steps(same: &[&NotifyEvent]) -> Vec<String> {
     let (true, Some(firing), Some(incident)) = (can_rerun, &first.rerun, &first.incident) else {
         return first.next.clone();
     };
-    let pause = first.failing_worker.as_deref().filter(|_| !common_workers(same).is_empty());
+    let pause = advice::pause_failing_worker(first).filter(|_| !common_workers(same).is_empty());
     let rerun = advice::rerun(incident, same.iter().map(|event| event.schedule.as_str()));
-    pause.map(advice::pause_worker).into_iter().chain([advice::logs(firing), rerun]).collect()
+    pause.into_iter().chain([advice::logs(firing), rerun]).collect()
 }
 
 /// Returns the workers that each of these events is about, or none if they differ.

@@ -56,9 +56,14 @@ pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &
         {
             Some(firing) => {
                 let is_dead_letter = id.is_some_and(|id| machine.dead_letters().get(id).is_some());
-                with_faulty_worker(with_firing(event, firing, is_dead_letter), &mut faulty_workers, || {
-                    faulty_worker::find(records, machine, machine.schedule(id?.uid)?)
-                })
+                let schedule = id.and_then(|id| machine.schedule(id.uid));
+                let queue = schedule.and_then(|it| it.definition.target.queue());
+                with_faulty_worker(
+                    with_firing(event, firing, is_dead_letter),
+                    &mut faulty_workers,
+                    queue,
+                    || faulty_worker::find(records, machine, schedule?),
+                )
             }
             None => event,
         }
@@ -193,6 +198,7 @@ pub(super) fn event(unsent: &UnsentNotice, waits: Waits<'_>) -> NotifyEvent {
         summary: None,
         rerun: notice.firing.filter(|_| can_rerun).map(|id| id.to_string()),
         failing_worker: None,
+        worker_queue: None,
         output: None,
         first_at: Rfc3339(notice.first_at),
         last_at: Rfc3339(notice.last_at),
@@ -255,6 +261,7 @@ fn with_firing(mut event: NotifyEvent, firing: Firing, is_dead_letter: bool) -> 
 fn with_faulty_worker(
     mut event: NotifyEvent,
     known: &mut BTreeMap<String, Option<String>>,
+    queue: Option<&Arc<str>>,
     find: impl FnOnce() -> Option<String>,
 ) -> NotifyEvent {
     if event.kind != "failed" || event.machine.is_none() || !event.workers.is_empty() {
@@ -265,7 +272,7 @@ fn with_faulty_worker(
         known.entry(key).or_insert_with(find).clone().filter(|name| event.machine.as_ref() == Some(name))
     {
         // Otherwise a re-run can fail there again.
-        event.failing_worker = Some(name.clone());
+        (event.failing_worker, event.worker_queue) = (Some(name.clone()), queue.map(ToString::to_string));
         event.workers = vec![name];
     }
     event
@@ -336,12 +343,16 @@ fn resume_step(waits: Waits<'_>, notice: &Notice) -> Option<String> {
         NoticeKind::Missing => notice.about.0.reason?,
         _ => return None,
     };
-    Some(advice::resume_worker(&waits.to_resume(waits.machine.schedule(notice.uid)?, reason)?))
+    let schedule = waits.machine.schedule(notice.uid)?;
+    Some(advice::resume_worker(
+        &waits.to_resume(schedule, reason)?,
+        schedule.definition.target.queue().map(|it| &**it),
+    ))
 }
 
 /// Adds the advice that depends on the ledger.
 fn with_advice(mut event: NotifyEvent) -> NotifyEvent {
-    event.next.splice(..0, event.failing_worker.as_deref().map(advice::pause_worker));
+    event.next.splice(..0, advice::pause_failing_worker(&event));
     event.next.extend(event.rerun.as_deref().map(advice::rerun_firing));
     // Each of these runs has its own work, which no later success makes up for.
     let has_own_work = |firing: &Firing| matches!(&*firing.kind, "manual" | "timer" | "backfill");

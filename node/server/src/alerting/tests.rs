@@ -252,7 +252,7 @@ async fn a_worker_is_blamed_only_if_the_jobs_have_succeeded_elsewhere() {
         assert_eq!(site.pages_at(40).await, (1, 1));
         let incident = site.status(&NamespaceFilter::default()).remove(0);
         assert_eq!(incident.machines, ["web-1"]);
-        assert_eq!(incident.next[0] == "campanile worker pause web-1", is_blamed, "{incident:?}");
+        assert_eq!(incident.next[0] == "campanile worker pause --queue=web web-1", is_blamed, "{incident:?}");
         let inbox = site.inbox.lock().unwrap();
         let (_, payload) = inbox.pager.incidents[0].triggers.last().unwrap();
         assert_eq!(payload["summary"].to_string().contains("failed on worker web-1"), is_blamed, "{payload}");
@@ -288,7 +288,7 @@ async fn a_broken_worker_that_is_paused_is_still_named_but_no_pause_is_advised()
     let advises_pause = |site: &Site| {
         let incident = site.status(&NamespaceFilter::default()).remove(0);
         assert_eq!(incident.failing_worker.as_deref(), Some("web-1"));
-        let is_advised = incident.next.contains(&"campanile worker pause web-1".to_owned());
+        let is_advised = incident.next.contains(&"campanile worker pause --queue=web web-1".to_owned());
         assert_eq!(
             incident.detail.ends_with("on worker web-1, which is paused"),
             !is_advised,

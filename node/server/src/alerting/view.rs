@@ -185,8 +185,8 @@ fn describe<'a>(observer: Observer<'a>, visible: &NamespaceFilter, members: &Mem
     });
     let away = members.iter().filter(|(seen, _)| !seen.is_over).filter_map(|(seen, _)| seen.subject.worker());
     let away: Vec<String> = away.map(ToString::to_string).collect();
-    let health =
-        Health { paused_worker: observer.paused_worker(seen), ..Health::of(seen.condition.as_ref(), None) };
+    let health = Health::of(seen.condition.as_ref(), None)
+        .with_paused_worker(observer.paused_worker(seen), &schedule.definition);
     let failure = seen.failure();
     let reason = seen.reason().or(seen.main_reason()).or(member.reasons.last().copied()).map(Reason::as_str);
     let mut incident = Incident {
@@ -219,6 +219,7 @@ fn describe<'a>(observer: Observer<'a>, visible: &NamespaceFilter, members: &Mem
         failing_worker: None,
         next: vec![health.next_command(schedule.name.as_str())],
         paused_worker: health.paused_worker,
+        worker_queue: health.worker_queue,
     };
     if let Subject::Worker(name) = &seen.subject {
         let next = vec!["campanile worker ls".into()];
@@ -259,14 +260,17 @@ fn describe<'a>(observer: Observer<'a>, visible: &NamespaceFilter, members: &Mem
         let lead = if seen.condition.is_some() { ", only" } else { "; the failures were only" };
         incident.detail += &format!("{lead} on {}", layout::workers(&incident.machines));
         let may_pause = may_manage_workers(faulty.schedules[0]);
+        let queue = faulty.schedules[0].definition.target.queue().map(ToString::to_string);
         if faulty_worker::is_paused(observer.machine, faulty.schedules[0], &name) {
             incident.detail += ", which is paused";
         } else if may_pause {
-            incident.next.insert(0, advice::pause_worker(&name));
+            incident.next.insert(0, advice::pause_worker(&name, queue.as_deref()));
         } else {
             incident.detail += ", which an operator of the cluster can pause";
         }
-        incident.failing_worker = may_pause.then_some(name);
+        if may_pause {
+            (incident.failing_worker, incident.worker_queue) = (Some(name), queue);
+        }
     }
     incident
 }

@@ -28,7 +28,11 @@ const PREFIX: &str = "enc1:";
 /// Encrypts and decrypts secrets with the keys of `secrets.key_file`. Without keys, it leaves plain texts as they are.
 /// Clones share the keys.
 #[derive(Clone, Default)]
-pub struct SecretCipher(Arc<[CipherKey]>);
+pub struct SecretCipher {
+    keys: Arc<[CipherKey]>,
+    /// Whether new secrets are refused without a key, because the log and the backups would have them in plain text.
+    pub(crate) needs_key: bool,
+}
 
 /// The keys that are derived from one key of the file.
 struct CipherKey {
@@ -40,12 +44,12 @@ struct CipherKey {
 impl SecretCipher {
     /// Creates a cipher. The first key encrypts, and all decrypt.
     pub fn new(keys: &[EncryptionKey]) -> Self {
-        Self(keys.iter().map(CipherKey::new).collect())
+        Self { keys: keys.iter().map(CipherKey::new).collect(), needs_key: false }
     }
 
     /// Returns the stored form of a text.
     pub fn encrypt(&self, name: &str, text: &SecretText) -> SecretText {
-        self.0.first().map_or_else(|| text.clone(), |key| key.encrypt(name, text.expose()))
+        self.keys.first().map_or_else(|| text.clone(), |key| key.encrypt(name, text.expose()))
     }
 
     /// Returns the text of a stored form. A plain text stays as it is.
@@ -53,7 +57,7 @@ impl SecretCipher {
     /// Fails if this node does not have the key. The error says what to do.
     pub fn decrypt(&self, name: &str, stored: &SecretText) -> Result<SecretText, String> {
         let Some((id, body)) = split(stored) else { return Ok(stored.clone()) };
-        let key = self.0.iter().find(|key| key.id == id).ok_or_else(|| {
+        let key = self.keys.iter().find(|key| key.id == id).ok_or_else(|| {
             format!(
                 "the secret {name} is encrypted with the key {id}, which this node does not have: add it to \
                  secrets.key_file, and restart the node"
@@ -65,7 +69,7 @@ impl SecretCipher {
 
     /// Returns false if the stored form of a text would be mistaken for an encrypted one.
     pub(crate) fn can_store(&self, text: &SecretText) -> bool {
-        !self.0.is_empty() || !text.expose().starts_with(PREFIX)
+        !self.keys.is_empty() || !text.expose().starts_with(PREFIX)
     }
 
     /// Returns the current text of a secret, or why this node cannot.
@@ -97,18 +101,18 @@ impl SecretCipher {
 
     /// Returns the id of the key that encrypts.
     pub(crate) fn key_id(&self) -> Option<&str> {
-        self.0.first().map(|key| &*key.id)
+        self.keys.first().map(|key| &*key.id)
     }
 
     /// Returns the ids of all keys.
     pub(crate) fn key_ids(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(|key| &*key.id)
+        self.keys.iter().map(|key| &*key.id)
     }
 }
 
 impl fmt::Debug for SecretCipher {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "SecretCipher({} keys)", self.0.len())
+        write!(out, "SecretCipher({} keys)", self.keys.len())
     }
 }
 

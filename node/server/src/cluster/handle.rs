@@ -255,6 +255,8 @@ pub struct ClusterStatus {
     pub renew_api_certificate_by: Option<Timestamp>,
     /// The time after which the renewal of the peer certificate is overdue.
     pub renew_certificate_by: Option<Timestamp>,
+    /// True if the end of the peer certificate is that of its CA.
+    pub expires_with_ca: bool,
 }
 
 impl ClusterStatus {

@@ -1,5 +1,5 @@
 //! The sections `[tls]`, `[secrets]` and `[oidc]`, and the rules for ports that other machines can reach. A `--dev`
-//! node on such a port, as in a container, generates its own token.
+//! node on such a port, as in a container, generates its own token, and so does a node that cannot tell its user from others.
 
 use std::fmt;
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -20,6 +20,7 @@ use url::{Host, Url};
 use super::source::Settings;
 use super::value::optional;
 use super::{Config, Secret, secret};
+use crate::local_user;
 
 /// The size of a key that encrypts secrets, in bytes.
 const KEY_BYTES: usize = 32;
@@ -145,6 +146,11 @@ pub struct OidcRole {
 }
 
 impl Config {
+    /// Returns true if each peer must show a certificate or the secret of the cluster.
+    pub fn authenticates_peers(&self) -> bool {
+        self.peer.secret_file.is_some() || self.tls.cert_file.is_some() && !self.tls.allow_plain
+    }
+
     /// Returns the files of the certificate for the other nodes. `None` if `[tls]` is not set, or if the node has no
     /// peer port.
     pub fn peer_certificate(&self) -> Option<CertificateFiles> {
@@ -313,6 +319,11 @@ fn peer_port(config: &Config, settings: &mut Settings) {
             _ => {}
         }
     }
+    if listen.is_loopback() && !config.authenticates_peers() && !local_user::can_identify() {
+        let why = "would accept every user of this machine as a node, because this system does not tell who connects; set \
+                   peer.secret_file";
+        settings.error("peer.listen", why);
+    }
     if api.listen == *listen && listen.port() != 0 {
         let why = format!("{listen} is already used by api.listen; choose another port");
         settings.error("peer.listen", &why);
@@ -439,10 +450,13 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
         .collect()
 }
 
-/// Generates an admin token for a `--dev` node, unless it listens on loopback or already has one. The token is kept in
-/// the data directory, so it survives a restart.
-pub(super) fn protect_dev_node(config: &mut Config, settings: &mut Settings) {
-    if config.api.listen.is_loopback() || config.api.token_file.is_some() {
+/// Generates an admin token for a node that has none and needs one: for `--dev` on a port that other machines can reach, and on
+/// loopback if the system does not tell who connects. The token is kept in the data directory, so it survives a restart.
+pub(super) fn generate_token(config: &mut Config, settings: &mut Settings, is_dev: bool) {
+    let is_local = config.api.listen.is_loopback();
+    // A missing data directory is reported later.
+    let can_have_one = config.api.token_file.is_none() && !config.data_dir.as_os_str().is_empty();
+    if !can_have_one || if is_local { local_user::can_identify() } else { !is_dev } {
         return;
     }
     let file = config.data_dir.join(TOKEN_FILE);
@@ -453,7 +467,7 @@ pub(super) fn protect_dev_node(config: &mut Config, settings: &mut Settings) {
     }
     let has_tls = config.api_certificate().is_some();
     // `insecure` would also open the peer port.
-    config.insecure |= !has_tls && config.peer.listen.is_none();
+    config.insecure |= !is_local && !has_tls && config.peer.listen.is_none();
     let api = &mut config.api;
     (api.token_file, api.has_generated_token) = (Some(file), true);
     if api.advertise.is_empty() && api.listen.is_wildcard() {
@@ -462,12 +476,22 @@ pub(super) fn protect_dev_node(config: &mut Config, settings: &mut Settings) {
     }
 }
 
-fn create_token(file: &Path) -> io::Result<()> {
+/// Writes a random token into a file that only this user can read, unless it has one.
+pub fn create_token(file: &Path) -> io::Result<()> {
+    create_secret(file, |random| hex(&random[..24]))
+}
+
+/// Like [`create_token`], for a key that encrypts secrets.
+pub fn create_key(file: &Path) -> io::Result<()> {
+    create_secret(file, |random| STANDARD.encode(random))
+}
+
+fn create_secret(file: &Path, encode: impl Fn(&[u8]) -> String) -> io::Result<()> {
     if fs::metadata(file).is_ok_and(|file| file.len() > 0) {
         return Ok(());
     }
-    let mut random = [0; 24];
+    let mut random = [0; KEY_BYTES];
     runtime::fill(&mut random);
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(file)?;
-    file.write_all(format!("{}\n", hex(&random)).as_bytes())
+    file.write_all(format!("{}\n", encode(&random)).as_bytes())
 }

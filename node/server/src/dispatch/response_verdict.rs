@@ -10,6 +10,8 @@ use campanile_core::primitives::time::{Span, Timestamp};
 pub enum RequestFailure {
     /// No connection. The request was certainly not sent.
     NotConnected,
+    /// The receiver has ended the connection or refused the stream, and guarantees that it has not processed the request.
+    Unprocessed,
     /// The request could not be built. A retry does not help.
     InvalidRequest,
     /// This node does not have the key of the secret. Another node can send the request.
@@ -20,11 +22,14 @@ pub enum RequestFailure {
     Broken,
 }
 
-/// Returns the result for a status. `Retry-After` is used only for 429 and 503 (RFC 9110 §10.2.3, RFC 6585 §4).
+/// Returns the result for a status. `Retry-After` is used for 429 and 503 (RFC 9110 §10.2.3, RFC 6585 §4), and for 403, with
+/// which GitHub reports its rate limits.
 pub fn result_for_response(status: u16, retry_after: Option<&str>, now: Timestamp) -> AttemptResult {
+    let not_before = retry_after.and_then(|text| not_before(text, now));
     match status {
         200..=299 => AttemptResult::Succeeded,
-        429 | 503 => AttemptResult::Retry { not_before: retry_after.and_then(|text| not_before(text, now)) },
+        429 | 503 => AttemptResult::Retry { not_before },
+        403 if not_before.is_some() => AttemptResult::Retry { not_before },
         408 | 425 | 500..=599 => AttemptResult::Retry { not_before: None },
         410 => AttemptResult::Gone,
         // Redirects are never followed, because they could send the payload to an address that no user configured.
@@ -35,7 +40,9 @@ pub fn result_for_response(status: u16, retry_after: Option<&str>, now: Timestam
 /// Returns the result for a failed request.
 pub fn failed(failure: RequestFailure) -> AttemptResult {
     match failure {
-        RequestFailure::NotConnected | RequestFailure::CannotSign => AttemptResult::NotSent,
+        RequestFailure::NotConnected | RequestFailure::Unprocessed | RequestFailure::CannotSign => {
+            AttemptResult::NotSent
+        }
         RequestFailure::InvalidRequest => AttemptResult::Failed,
         RequestFailure::TimedOut => AttemptResult::TimedOut,
         RequestFailure::Broken => AttemptResult::Broken,
@@ -45,8 +52,11 @@ pub fn failed(failure: RequestFailure) -> AttemptResult {
 /// Parses `Retry-After`: seconds or an HTTP date. Returns `None` for other texts.
 pub(crate) fn not_before(text: &str, now: Timestamp) -> Option<Timestamp> {
     let text = text.trim();
-    if let Ok(secs) = text.parse::<u64>() {
-        return Some(now + Span::from_secs(secs));
+    // Shopify sends a fraction. The cast saturates.
+    if let Some(secs) =
+        text.parse::<f64>().ok().filter(|_| text.bytes().all(|it| it.is_ascii_digit() || it == b'.'))
+    {
+        return Some(now + Span::from_millis((secs * 1_000.0).ceil() as u64));
     }
     let date = httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
     i64::try_from(date.as_millis()).ok().map(Timestamp::from_millis)

@@ -31,7 +31,7 @@ use super::response_verdict::RequestFailure;
 
 pub use http::HttpTransport;
 
-/// Sends requests from this node. Does not follow redirects and does not retry.
+/// Sends requests from this node. Does not follow redirects, and repeats no request that the receiver may have processed.
 pub trait WebhookTransport: Debug + Send + Sync {
     /// Sends a request and returns when the head of the response has arrived.
     ///
@@ -50,6 +50,8 @@ pub struct OutgoingRequest {
     pub body: Bytes,
     /// Timeout for the whole response.
     pub timeout: Duration,
+    /// Whether its sender repeats it if the connection breaks.
+    pub is_repeatable: bool,
 }
 
 /// A response: its head, and a stream of its body.
@@ -85,8 +87,14 @@ pub async fn post_json(
     body: Vec<u8>,
 ) -> Result<(u16, Option<String>, String), String> {
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
-    let outgoing =
-        OutgoingRequest { method: Method::POST, url, headers, body: body.into(), timeout: POST_TIMEOUT };
+    let outgoing = OutgoingRequest {
+        method: Method::POST,
+        url,
+        headers,
+        body: body.into(),
+        timeout: POST_TIMEOUT,
+        is_repeatable: true,
+    };
     let mut response = transport.send(outgoing).await.map_err(|error| error.why)?;
     if let Some(redirect) = response.redirect {
         return Ok((response.status, response.retry_after, redirect));
@@ -151,6 +159,24 @@ pub(crate) fn trust_store(
             );
             Ok((TrustStore::empty(), Some(warning)))
         }
+    }
+}
+
+/// Returns the kind of an error after the connect.
+fn failure_of(error: &(dyn Error + 'static)) -> RequestFailure {
+    let is_unprocessed = |cause: &(dyn Error + 'static)| {
+        // RFC 9113 §8.7. Only the streams after the last one that a GOAWAY names get it as their error, unless it reports a fault.
+        let is_refused = cause.downcast_ref::<h2::Error>().is_some_and(|error| {
+            let reason = if error.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM };
+            error.is_remote() && error.reason() == Some(reason)
+        });
+        // hyper has not begun to write such a request.
+        is_refused || cause.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_canceled)
+    };
+    if anyhow::Chain::new(error).any(is_unprocessed) {
+        RequestFailure::Unprocessed
+    } else {
+        RequestFailure::Broken
     }
 }
 

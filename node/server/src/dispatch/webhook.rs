@@ -13,11 +13,13 @@ use campanile_api::sign::SigningKey;
 use campanile_core::machine::Machine;
 use campanile_core::model::attempt::{AttemptReport, Lease};
 use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::definition::{Delivery, Webhook};
 use campanile_core::model::firing::Firing;
+use campanile_core::model::secret::SecretText;
 use campanile_core::primitives::id::NodeId;
 use campanile_core::primitives::time::Timestamp;
 use hyper::Method;
-use url::Url;
+use url::{Position, Url};
 
 use super::breaker::RequestResult;
 use super::response_verdict::RequestFailure;
@@ -95,14 +97,23 @@ impl WebhookSender {
         let sent_at = clock.now();
         let built = self.keys(request.firing, &machine, sent_at).and_then(|keys| {
             let invalid = |why| TransportError::new(RequestFailure::InvalidRequest, why);
-            let mut outgoing = build_request(request, &keys, sent_at).map_err(invalid)?;
+            let unreadable = |why| TransportError::new(RequestFailure::CannotSign, why);
+            let webhook =
+                webhook_of(request.firing).ok_or_else(|| invalid("the target is a queue".into()))?;
+            let url = match &webhook.secret_url.0 {
+                Some(name) => secret_url(name, &self.secrets.value(&machine, name).map_err(unreadable)?),
+                None => Url::parse(&webhook.url).map_err(|error| error.to_string()),
+            };
+            let mut outgoing =
+                build_request(request, (webhook, url.map_err(invalid)?), &keys, sent_at).map_err(invalid)?;
             let refs = request.firing.definition.target.secret_refs();
             let secrets = refs.map(|refs| self.secrets.resolve(&machine, refs)).transpose();
-            let secrets = secrets
-                .map_err(|why| TransportError::new(RequestFailure::CannotSign, why))?
-                .unwrap_or_default();
+            let secrets = secrets.map_err(unreadable)?.unwrap_or_default();
             headers::add_secrets(&mut outgoing.headers, &secrets).map_err(invalid)?;
-            Ok((outgoing, Mask::new(secrets.iter().map(|(_, value)| value.expose()))))
+            // Error pages and redirects often repeat the path or the query.
+            let of_url = webhook.secret_url.0.is_some().then(|| &outgoing.url[Position::BeforePath..]);
+            let mask = Mask::new(secrets.iter().map(|(_, value)| value.expose()).chain(of_url));
+            Ok((outgoing, mask))
         });
         // Release the state now, or each slow request would keep an old version of every changed schedule alive.
         drop(machine);
@@ -166,17 +177,23 @@ impl WebhookSender {
 /// Builds the HTTP request for a run.
 fn build_request(
     request: WebhookRequest<'_>,
+    (webhook, url): (&Webhook, Url),
     keys: &[SigningKey],
     sent_at: Timestamp,
 ) -> Result<OutgoingRequest, String> {
-    let webhook = webhook_of(request.firing).ok_or("the target is a queue")?;
-    let url = Url::parse(&webhook.url).map_err(|error| error.to_string())?;
     let method = Method::from_bytes(webhook.method.as_bytes()).map_err(|error| error.to_string())?;
     let body = body_of(request.firing);
     let text = webhook.content_type.0.as_ref().and_then(|_| serde_json::from_str::<String>(&body).ok());
     let body = text.unwrap_or(body);
     let headers = headers::build(request, webhook, keys, sent_at.as_millis().div_euclid(1_000), &body)?;
-    Ok(OutgoingRequest { method, url, headers, body: body.into(), timeout: request.within })
+    let is_repeatable = request.firing.definition.policy.delivery == Delivery::AtLeastOnce;
+    Ok(OutgoingRequest { method, url, headers, body: body.into(), timeout: request.within, is_repeatable })
+}
+
+/// Parses the URL in a secret. The error has no part of it.
+pub(crate) fn secret_url(name: &str, text: &SecretText) -> Result<Url, String> {
+    let url = Url::parse(text.expose()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    url.ok_or_else(|| format!("the secret {name} is not an http or https URL"))
 }
 
 /// Names the limit that has ended a request, and the flag that sets it.
@@ -194,9 +211,10 @@ fn limit_of(request: WebhookRequest<'_>) -> String {
 fn failure(TransportError { failure, why }: TransportError, sent_at: Timestamp) -> SendResult {
     let report = AttemptReport::new(response_verdict::failed(failure), sent_at, &why);
     let host = match failure {
-        RequestFailure::NotConnected | RequestFailure::TimedOut | RequestFailure::Broken => {
-            RequestResult::NoResponse
-        }
+        RequestFailure::NotConnected
+        | RequestFailure::Unprocessed
+        | RequestFailure::TimedOut
+        | RequestFailure::Broken => RequestResult::NoResponse,
         RequestFailure::InvalidRequest | RequestFailure::CannotSign => RequestResult::NotAttempted,
     };
     SendResult { report, host }

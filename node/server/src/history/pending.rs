@@ -200,6 +200,14 @@ pub(super) fn describe_hold_of(
     }
 }
 
+/// Says what a command that [needs admission](Job::needs_admission) waits for.
+pub(crate) fn describe_admission(namespace: &str, queue: &str) -> String {
+    format!(
+        "a token for some namespaces has written this command, and no worker of queue {queue} admits {namespace}: start one with \
+         `campanile worker --queue {queue} --namespace {namespace}`"
+    )
+}
+
 /// Describes a freeze: `the freeze db-move ("new disks"), from 2026-… until 2026-…`.
 pub(crate) fn describe_window(window: &Maintenance) -> String {
     let note = if window.note.is_empty() { String::new() } else { format!(" (\"{}\")", window.note) };
@@ -266,6 +274,9 @@ impl Candidates<'_> {
             return Some(limit.into());
         }
         let knows_all = has_waited || detail == Detail::Full;
+        if knows_all && self.workers.is_empty() && self.job.needs_admission(machine) {
+            return Some(describe_admission(self.job.schedule?.name.namespace(), self.queue).into());
+        }
         if !self.available().any(|worker| worker.is_present || !knows_all && !worker.is_away) {
             let away =
                 || self.available().find(|it| it.is_away).map(|it| format!("worker {} is away", it.name));

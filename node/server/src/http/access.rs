@@ -4,6 +4,8 @@
 //! Operations of the area [`Area::Filtered`] check the namespaces themselves. All others are checked here, before the
 //! body of the request is read.
 
+use std::sync::Arc;
+
 use axum::extract::{FromRequestParts, MatchedPath, RawPathParams, Request};
 use axum::http::{Extensions, HeaderMap, Method};
 use campanile_api::problem::{Code, Problem};
@@ -14,6 +16,7 @@ use serde_json::{Value, json};
 use super::App;
 use super::serve::{self, InProgress};
 use crate::auth::Principal;
+use crate::local_user::ClientSocket;
 
 /// What a user needs for an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +32,7 @@ enum Needs {
     Admin,
     /// The scope `admin` or `backup`.
     Backup,
+    WriteOrBackup,
     /// A worker scope for the queue in the path.
     WorkerOfQueue,
     /// Any worker scope. The handler checks the queue of the lease.
@@ -113,8 +117,8 @@ const RULES: &[(&str, Needs, Area)] = &[
     ("GET /v1/missed", Needs::Read, Area::Filtered),
     ("GET /v1/ledger", Needs::Read, Area::Filtered),
     ("GET /v1/ledger/stream", Needs::Read, Area::Filtered),
-    // The running hashes in it are only valid over the rows of all namespaces.
-    ("GET /v1/ledger/export", Needs::Read, Area::Cluster),
+    // The running hashes in it are only valid over the rows of all namespaces, with their credentials.
+    ("GET /v1/ledger/export", Needs::WriteOrBackup, Area::Cluster),
     ("GET /v1/verify", Needs::Read, Area::Filtered),
     ("GET /v1/audit", Needs::Read, Area::Filtered),
     ("GET /v1/incidents", Needs::Read, Area::Filtered),
@@ -186,7 +190,7 @@ impl Needs {
             Self::Nothing | Self::Token => return None,
             Self::Read => Scope::Read,
             Self::Operate => Scope::Operate,
-            Self::Write => Scope::Write,
+            Self::Write | Self::WriteOrBackup => Scope::Write,
             Self::Metrics => Scope::Metrics,
             Self::Admin | Self::Backup => Scope::Admin,
             Self::WorkerOfQueue => Scope::Worker(Some(queue.into())),
@@ -199,14 +203,27 @@ impl Needs {
         let is_worker = |own: &Scope| matches!(own, Scope::Worker(_) | Scope::Admin);
         match self {
             Self::AnyWorker => access.scopes.iter().any(is_worker),
-            Self::Backup => access.allows(&Scope::Backup(format::Needs)),
-            _ => access.allows(scope),
+            _ => {
+                access.allows(scope) || self.accepts_backup() && access.allows(&Scope::Backup(format::Needs))
+            }
         }
+    }
+
+    const fn accepts_backup(self) -> bool {
+        matches!(self, Self::Backup | Self::WriteOrBackup)
     }
 }
 
 /// Adds the authenticated user to a request. Returns a guard that keeps the connection busy.
 pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Option<InProgress>, Problem> {
+    // A call within the process has no socket.
+    if app.authenticator.is_none()
+        && request.extensions().get::<Arc<ClientSocket>>().is_some_and(|socket| !socket.is_own())
+    {
+        let detail = "this node has no tokens, so it serves only the user who has started it, and root: connect as that user, \
+                      or set api.token_file on the node";
+        return Err(Problem::new(Code::Unauthenticated, detail));
+    }
     if is_public(request) {
         return Ok(None);
     }
@@ -279,7 +296,7 @@ fn check<'a>(
     {
         let own: Vec<String> = user.access.scopes.iter().map(ToString::to_string).collect();
         let (name, own) = (&user.name, own.join(", "));
-        let or = if needs == Needs::Backup { " or backup" } else { "" };
+        let or = if needs.accepts_backup() { " or backup" } else { "" };
         let detail = format!("{name} needs the scope {needed}{or} for this request, and has {own}");
         return Err(Problem::new(Code::Forbidden, detail));
     }
@@ -302,7 +319,7 @@ pub(crate) fn describe(method: &str, route: &str, operation: &mut Value) {
         None => "Needs a token with any scope.".to_owned(),
         Some(scope) => {
             operation["x-scope"] = json!(scope.to_string());
-            let or = if needs == Needs::Backup { " or `backup`" } else { "" };
+            let or = if needs.accepts_backup() { " or `backup`" } else { "" };
             let all = match area {
                 Area::Cluster => " for all namespaces",
                 Area::Prefix => {

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use axum::Extension;
 use axum::extract::State;
 use campanile_api::audit::AuditEntry;
 use campanile_api::page::Page;
@@ -12,6 +13,7 @@ use campanile_core::model::definition::ScheduleName;
 use super::App;
 use super::query::QueryParams;
 use super::response::{ApiResult, search_ledger};
+use crate::auth::Principal;
 use crate::history::AuditFilter;
 use crate::service::audit::ACTIONS;
 
@@ -39,7 +41,11 @@ pub(super) static OPERATIONS: LazyLock<Vec<&'static str>> =
     responses((status = 200, description = "A page of requests. With a filter, it can be short or empty and still have a \
         next page.", body = Page<AuditEntry>)),
 )]
-pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
+pub(crate) async fn list(
+    State(app): State<App>,
+    Extension(user): Extension<Principal>,
+    mut params: QueryParams,
+) -> ApiResult {
     let filter = AuditFilter {
         user: params.one("user")?,
         namespaces: params.namespaces()?,
@@ -59,6 +65,8 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
         page_token: params.one("page_token")?,
     };
     let consistency = params.finish_read()?;
-    search_ledger(&app, consistency, move |service, machine| service.history_store().audit(machine, &filter))
-        .await
+    search_ledger(&app, consistency, move |service, machine| {
+        Ok(user.redacted(service.history_store().audit(machine, &filter)?))
+    })
+    .await
 }

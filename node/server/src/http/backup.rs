@@ -39,8 +39,8 @@ use crate::service::write::{Caller, PlanOutcome, RequestKey, fingerprint};
 const MEDIA_TYPE: &str = "application/vnd.campanile.backup";
 /// Maximum time to record a backup or a restore in the audit log.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a backup waits for a quorum before it continues with possibly stale data. It must not depend on one,
-/// because a backup is how the data is saved after the quorum is lost.
+/// How long a backup with `consistency=stale` waits for a quorum. Such a backup is how the data is saved after the quorum is
+/// lost.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Backup and restore of a node.
@@ -69,13 +69,13 @@ pub(crate) struct StagedRestore {
 /// Returns the state and the ledger of this node as one file. Secrets in it are encrypted if the node has
 /// `secrets.key_file`. An incomplete download cannot be restored.
 ///
-/// If no quorum confirms that the state is current, the response has the header `Campanile-Stale-Since` with the time of
+/// If no quorum confirms that the state is current, the response to `stale` has the header `Campanile-Stale-Since` with the time of
 /// the last change that it contains. That includes a ledger that another node contradicts and no quorum confirms.
 #[utoipa::path(
     get, path = "/v1/backup", operation_id = "take_backup", tag = "cluster",
     params((
         "consistency" = Option<String>, Query,
-        description = "`linearizable` fails without a quorum. `stale` (default) returns the file in any case.",
+        description = "`linearizable` (default) fails without a quorum. `stale` returns the file in any case.",
     )),
     responses(
         (status = 200, description = "The backup file.", content_type = "application/vnd.campanile.backup", body = Vec<u8>),
@@ -86,14 +86,11 @@ pub(crate) async fn take(
     State(app): State<App>,
     Extension(principal): Extension<Principal>,
     client: Option<Extension<ClientAddress>>,
-    mut params: QueryParams,
+    consistency: Consistency,
 ) -> ApiResult {
-    let must_be_current =
-        params.enum_value("consistency", &["linearizable", "stale"])? == Some("linearizable");
-    params.reject_unknown()?;
     let backups = &backup_services(&app)?.backups;
     let confirmed = app.service.replica.read(Consistency::Linearizable);
-    let is_current = if must_be_current {
+    let is_current = if consistency == Consistency::Linearizable {
         confirmed.await?;
         backups
             .check_undisputed()
@@ -132,9 +129,10 @@ pub(crate) async fn take(
 /// Restore a backup.
 ///
 /// Uploads a backup to a node. The node must be the only member of an empty cluster. It loads the backup at its next
-/// start.
+/// start, and starts no job until the hold is released.
 #[utoipa::path(
     post, path = "/v1/restore", operation_id = "restore_backup", tag = "cluster",
+    params(("hold" = Option<bool>, Query, description = "`false` starts jobs at once, and repeats the work since the backup.")),
     request_body(
         content((Vec<u8> = "application/vnd.campanile.backup"), (Vec<u8> = "application/octet-stream")),
         description = "The backup file.",
@@ -148,16 +146,23 @@ pub(crate) async fn restore(
     State(app): State<App>,
     Extension(principal): Extension<Principal>,
     client: Option<Extension<ClientAddress>>,
-    _: NoParams,
+    mut params: QueryParams,
     request: Request,
 ) -> ApiResult {
+    let hold = params.enum_value("hold", &["true", "false"])? != Some("false");
+    params.reject_unknown()?;
     let restores = &backup_services(&app)?.restores;
     let caller = caller(&app, &principal, client, RESTORE)?;
     app.service.record_action(&caller, RESTORE, &own_node(&app)).await?;
-    let contents = restores.stage(&app.service, chunks(request.into_body())).await?;
+    let contents = restores.stage(&app.service, hold, chunks(request.into_body())).await?;
     // The backup replaces the audit log of this node.
     tracing::warn!(user = principal.name, index = contents.index, "a backup was staged for the next start");
-    let next = "restart this node to load the backup; it rejects writes until then";
+    let next = match hold {
+        true => {
+            "restart this node to load the backup, and then run `campanile cluster release`; it rejects writes until the restart"
+        }
+        false => "restart this node to load the backup; it rejects writes until then",
+    };
     let staged = StagedRestore {
         index: contents.index,
         schedules: contents.state.map_or(0, |state| state.schedules),
@@ -169,7 +174,7 @@ pub(crate) async fn restore(
 
 /// List the work between the backup and the restore.
 ///
-/// The lost cluster may have done it. It waits while the cluster is held (`campanile restore --hold`).
+/// The lost cluster may have done it. It waits while the cluster is held.
 #[utoipa::path(
     get, path = "/v1/restore/gap", operation_id = "get_restore_gap", tag = "cluster",
     params(("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`.")),
@@ -183,7 +188,7 @@ pub(crate) async fn gap(State(app): State<App>, consistency: Consistency) -> Api
         let now = service.now().max(machine.clock());
         let gap = held_gap(machine, now)?;
         let work = service.reports().planners.with(|planner| planner.gap_work(machine, gap, now));
-        Ok(RestoreGap::of(Rfc3339(gap.from), Rfc3339(gap.until), &work))
+        Ok(RestoreGap::of(machine, gap, &work))
     })
     .await
 }

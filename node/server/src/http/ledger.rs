@@ -10,6 +10,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
@@ -28,6 +29,7 @@ use super::access::principal;
 use super::extract::single_header;
 use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, read_state};
+use crate::auth::Principal;
 use crate::history::event_filter::EventFilter;
 use crate::history::parse_position;
 use crate::service::ledger_stream::{LedgerStream, StreamEvent, StreamStart};
@@ -61,7 +63,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
             names the oldest row. Start again without a position."),
     ),
 )]
-pub(crate) async fn rows(State(app): State<App>, mut params: QueryParams) -> ApiResult {
+pub(crate) async fn rows(
+    State(app): State<App>,
+    Extension(user): Extension<Principal>,
+    mut params: QueryParams,
+) -> ApiResult {
     let after = params.one("after")?;
     let token = params.one("page_token")?;
     let limit = params.limit()?;
@@ -73,7 +79,7 @@ pub(crate) async fn rows(State(app): State<App>, mut params: QueryParams) -> Api
     });
     let after = after.transpose()?;
     read_state(&app, consistency, move |service, machine| {
-        service.history_store().ledger_page(machine, after, limit, filter)
+        Ok(user.redacted(service.history_store().ledger_page(machine, after, limit, filter)?))
     })
     .await
 }
@@ -81,7 +87,7 @@ pub(crate) async fn rows(State(app): State<App>, mut params: QueryParams) -> Api
 /// Export the ledger of this node.
 ///
 /// Returns all rows with their checksums and running hashes. An incomplete download is detected, since the file has an
-/// end marker. Needs a token for all namespaces. With another token, use `/v1/ledger` or `/v1/ledger/stream`.
+/// end marker. The hashes cover the credentials in definitions, so these cannot be hidden. With a token that may not see them, use `/v1/ledger` or `/v1/ledger/stream`.
 #[utoipa::path(
     get, path = "/v1/ledger/export", operation_id = "export_ledger", tag = "ledger",
     responses(
@@ -123,13 +129,18 @@ pub(crate) async fn export(State(app): State<App>, _: NoParams) -> ApiResult {
         (status = 429, description = "`rate_limited`: too many streams are open on this node."),
     ),
 )]
-pub(crate) async fn stream(State(app): State<App>, headers: HeaderMap, mut params: QueryParams) -> ApiResult {
+pub(crate) async fn stream(
+    State(app): State<App>,
+    Extension(user): Extension<Principal>,
+    headers: HeaderMap,
+    mut params: QueryParams,
+) -> ApiResult {
     let after = params.one("after")?;
     let filter = event_filter(&mut params)?;
     params.reject_unknown()?;
     let parse_start = parse_start(single_header(&headers, &LAST_EVENT_ID)?.map(str::to_owned).or(after))?;
     let rows = app.service.streams.open(parse_start, filter).await?;
-    let stream = UserStream { rows, app, headers, checked: Instant::now() };
+    let stream = UserStream { rows, app, user, headers, checked: Instant::now() };
     let body = unfold((stream, Some(OPENING)), |(stream, opening)| next_chunk(stream, opening));
     let mut response = Response::new(Body::from_stream(body));
     let headers = response.headers_mut();
@@ -146,6 +157,7 @@ type Next = (UserStream, Option<&'static str>);
 struct UserStream {
     rows: LedgerStream,
     app: App,
+    user: Principal,
     headers: HeaderMap,
     checked: Instant,
 }
@@ -165,16 +177,16 @@ impl UserStream {
 async fn next_chunk(mut stream: UserStream, opening: Option<&'static str>) -> Option<(Chunk, Next)> {
     let text = match opening {
         Some(opening) => opening.to_owned(),
-        None if stream.is_allowed().await => to_sse(&stream.rows.next().await?),
+        None if stream.is_allowed().await => to_sse(stream.rows.next().await?, &stream.user),
         None => return None,
     };
     Some((Ok(text.into()), (stream, None)))
 }
 
-fn to_sse(stream_event: &StreamEvent) -> String {
+fn to_sse(stream_event: StreamEvent, user: &Principal) -> String {
     match stream_event {
         StreamEvent::Rows(rows) => {
-            rows.iter().map(|row| event(Some(&row.position), "row", &row_json(row))).collect()
+            user.redacted(rows).iter().map(|row| event(Some(&row.position), "row", &row_json(row))).collect()
         }
         StreamEvent::Progress(position) => {
             let position = position.to_string();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use campanile_api::backfill::backfill_id;
 use campanile_api::lease_id::LeaseId;
 use campanile_api::problem::{Code, Problem};
+use campanile_api::redact::Redact;
 use campanile_core::machine::Machine;
 use campanile_core::model::definition::{ScheduleName, check_segment};
 use campanile_core::model::firing::FiringId;
@@ -24,6 +25,15 @@ impl Principal {
     /// Returns the namespaces that the user can see.
     pub(crate) fn namespaces(&self) -> NamespaceFilter {
         NamespaceFilter::from(&*self.access)
+    }
+
+    /// Returns a response as the user may see it. Its scopes apply to all its namespaces, so it can write all that it sees, or
+    /// nothing.
+    pub(crate) fn redacted<T: Redact>(&self, mut response: T) -> T {
+        if !self.access.allows(&Scope::Write) {
+            response.redact();
+        }
+        response
     }
 
     /// Fails if the user has no access to a namespace.

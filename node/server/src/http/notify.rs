@@ -63,10 +63,14 @@ pub(crate) async fn test(
     ),
     responses((status = 200, description = "A page of the notification channels of the user's namespaces.", body = Page<Recipients>)),
 )]
-pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
+pub(crate) async fn list(
+    State(app): State<App>,
+    Extension(user): Extension<Principal>,
+    mut params: QueryParams,
+) -> ApiResult {
     let (PageParams { limit, page_token }, visible) = (params.page()?, params.visible_namespaces());
     read_state(&app, params.finish_read()?, move |service, machine| {
-        service.recipients(machine, &visible, limit, page_token.as_deref())
+        Ok(user.redacted(service.recipients(machine, &visible, limit, page_token.as_deref())?))
     })
     .await
 }
@@ -77,7 +81,8 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
 /// of the nodes get them too.
 #[utoipa::path(
     put, path = "/v1/recipients", operation_id = "put_cluster_recipients", tag = "namespaces",
-    params(("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`.")),
+    params(("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`."),
+        ("If-None-Match" = Option<String>, Header, description = "`*`: succeeds only if the resource does not exist.")),
     request_body = Notify,
     responses(
         (status = 200, description = "Replaced or unchanged.", body = Recipients),
@@ -106,7 +111,8 @@ pub(crate) async fn delete_for_cluster(State(app): State<App>, write: Write) -> 
 /// of the nodes get them too.
 #[utoipa::path(
     put, path = "/v1/recipients/{namespace}", operation_id = "put_recipients", tag = "namespaces",
-    params(("namespace" = String, Path), ("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`.")),
+    params(("namespace" = String, Path), ("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `ETag`."),
+        ("If-None-Match" = Option<String>, Header, description = "`*`: succeeds only if the resource does not exist.")),
     request_body = Notify,
     responses(
         (status = 200, description = "Replaced or unchanged.", body = Recipients),

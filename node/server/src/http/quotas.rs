@@ -3,6 +3,7 @@
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
+use axum::http::HeaderMap;
 use campanile_api::namespace::{Namespace, NamespaceLimits};
 use campanile_api::object_reader::read;
 use campanile_api::page::Page;
@@ -10,6 +11,7 @@ use campanile_api::queue::check_name;
 
 use super::App;
 use super::body::read_json;
+use super::extract::precondition;
 use super::query::{NoParams, PageParams, QueryParams};
 use super::response::{ApiResult, ok, search_ledger};
 use crate::service::quotas::namespaces;
@@ -40,7 +42,11 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
 /// What the namespace already has above a limit stays. An empty object removes all limits.
 #[utoipa::path(
     put, path = "/v1/namespaces/{name}/limits", operation_id = "put_namespace_limits", tag = "namespaces",
-    params(("name" = String, Path)),
+    params(
+        ("name" = String, Path),
+        ("If-Match" = Option<String>, Header, description = "Succeeds only if this is the current `etag` of the namespace."),
+        ("If-None-Match" = Option<String>, Header, description = "`*`: succeeds only if the namespace has no limits."),
+    ),
     request_body = NamespaceLimits,
     responses((status = 200, description = "The limits.", body = NamespaceLimits)),
 )]
@@ -49,10 +55,11 @@ pub(crate) async fn put(
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     _: NoParams,
+    headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult {
     check_name("namespace", &name)?;
     let limits = read_json(&app, body, read).await?;
-    app.service.set_limits(&caller, &name, limits).await?;
+    app.service.set_limits(&caller, &name, precondition(&headers)?, limits).await?;
     ok(&NamespaceLimits::from(&limits))
 }

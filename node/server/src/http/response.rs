@@ -5,6 +5,7 @@
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use campanile_api::page::etag;
 use campanile_api::problem::{Code, Problem};
 use campanile_core::machine::Machine;
 use campanile_core::model::reply::Change;
@@ -142,7 +143,7 @@ pub(crate) fn written(name: &str, written: &WrittenResource<impl Serialize>) -> 
 
 /// Adds the entity tag: the log index of the last change.
 pub(crate) fn with_etag(mut response: Response, index: LogIndex) -> Response {
-    if let Ok(tag) = HeaderValue::from_str(&format!("\"{index}\"")) {
+    if let Ok(tag) = HeaderValue::from_str(&etag(index.0)) {
         response.headers_mut().insert(header::ETAG, tag);
     }
     response

@@ -40,7 +40,7 @@ use crate::reports::schedule_lookup::{
     ScheduleFilter, ScheduleOrder, TARGETS, TextSearch, schedule_not_found,
 };
 use crate::service::Consistency;
-use crate::service::schedule_view::{Detail, add_recent};
+use crate::service::schedule_view::{Detail, add_recent, dependents};
 use crate::service::schedules::WrittenSchedule;
 use crate::service::write::Caller;
 
@@ -68,7 +68,11 @@ use crate::service::write::Caller;
         (status = 410, description = "`watch_expired`: retention has deleted the records of that time."),
     ),
 )]
-pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
+pub(crate) async fn list(
+    State(app): State<App>,
+    Extension(user): Extension<Principal>,
+    mut params: QueryParams,
+) -> ApiResult {
     let sort = params.enum_value("sort", &["name", "next"])?;
     let status = params.enum_value("status", &CONDITIONS.map(|(name, _)| name))?;
     let status = status.and_then(|given| CONDITIONS.into_iter().find(|(name, _)| *name == given));
@@ -92,7 +96,7 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
         return read_state(&app, consistency, move |service, machine| {
             let mut page = service.list(machine, &filter)?;
             page.items.iter_mut().filter(|_| recent).for_each(|shown| add_recent(machine, shown));
-            Ok(page)
+            Ok(user.redacted(page))
         })
         .await;
     };
@@ -103,7 +107,7 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
         return Err(Problem::bad_request("a list with as_of has no status: leave status out").into());
     }
     search_ledger(&app, consistency, move |service, machine| {
-        service.reports().list_as_of(machine, &filter, as_of)
+        Ok(user.redacted(service.reports().list_as_of(machine, &filter, as_of)?))
     })
     .await
 }
@@ -140,6 +144,7 @@ fn as_of(params: &mut QueryParams) -> Result<Option<AsOf>, Problem> {
 )]
 pub(crate) async fn get(
     State(app): State<App>,
+    Extension(user): Extension<Principal>,
     SchedulePath(name): SchedulePath,
     mut params: QueryParams,
 ) -> ApiResult {
@@ -148,7 +153,7 @@ pub(crate) async fn get(
     params.reject_unknown()?;
     if let Some(as_of) = as_of {
         return search_ledger(&app, consistency, move |service, machine| {
-            service.reports().schedule_as_of(machine, &name, as_of)
+            Ok(user.redacted(service.reports().schedule_as_of(machine, &name, as_of)?))
         })
         .await;
     }
@@ -156,10 +161,11 @@ pub(crate) async fn get(
     let response = app.service.run_short_read(move |service| {
         let schedule = machine.named(&name).ok_or_else(|| schedule_not_found(&name))?;
         let mut shown = service.view(&machine, schedule, Detail::Full);
+        shown.status.dependents = dependents(&machine, schedule, |namespace| user.access.covers(namespace));
         if recent {
             add_recent(&machine, &mut shown);
         }
-        Ok(with_etag(json(StatusCode::OK, &shown), schedule.updated_index))
+        Ok(with_etag(json(StatusCode::OK, &user.redacted(shown)), schedule.updated_index))
     });
     Ok(response.await?)
 }
@@ -181,6 +187,7 @@ pub(crate) async fn get(
 )]
 pub(crate) async fn put(
     State(app): State<App>,
+    Extension(user): Extension<Principal>,
     Extension(caller): Extension<Caller>,
     SchedulePath(name): SchedulePath,
     mut params: QueryParams,
@@ -206,7 +213,7 @@ pub(crate) async fn put(
         return ok(&preview);
     }
     let written = app.service.put(&caller, name.clone(), condition, definition, &namespaces).await?;
-    written_response(&app, &name, written, warnings).await
+    written_response(&app, &user, &name, written, warnings).await
 }
 
 /// The response to a `GET` of a schedule.
@@ -246,7 +253,7 @@ pub(crate) enum PutAnswer {
 )]
 pub(crate) async fn patch(
     State(app): State<App>,
-    Extension(principal): Extension<Principal>,
+    Extension(user): Extension<Principal>,
     Extension(caller): Extension<Caller>,
     SchedulePath(name): SchedulePath,
     mut params: QueryParams,
@@ -257,9 +264,9 @@ pub(crate) async fn patch(
     params.reject_unknown()?;
     let change = app.service.run_blocking_for_write(move |_| JsonBody::parse(&body)).await?;
     let change = if replaces { replacing_payload(change) } else { change };
-    let (condition, namespaces) = (precondition(&headers)?, principal.namespaces());
+    let (condition, namespaces) = (precondition(&headers)?, user.namespaces());
     let written = app.service.patch(&caller, name.clone(), condition, Arc::new(change), &namespaces).await?;
-    written_response(&app, &name, written, Vec::new()).await
+    written_response(&app, &user, &name, written, Vec::new()).await
 }
 
 /// Delete a schedule.
@@ -295,6 +302,7 @@ pub(crate) async fn delete(
 )]
 pub(crate) async fn pause(
     State(app): State<App>,
+    Extension(user): Extension<Principal>,
     Extension(caller): Extension<Caller>,
     SchedulePath(name): SchedulePath,
     _: NoParams,
@@ -302,7 +310,7 @@ pub(crate) async fn pause(
 ) -> ApiResult {
     let pause: PauseRequest = read_json(&app, body, read).await?;
     let written = app.service.pause(&caller, name.clone(), pause.into()).await?;
-    written_response(&app, &name, written, Vec::new()).await
+    written_response(&app, &user, &name, written, Vec::new()).await
 }
 
 /// Dismiss the failure of a schedule.
@@ -336,6 +344,7 @@ pub(crate) async fn dismiss(
 )]
 pub(crate) async fn resume(
     State(app): State<App>,
+    Extension(user): Extension<Principal>,
     Extension(caller): Extension<Caller>,
     SchedulePath(name): SchedulePath,
     _: NoParams,
@@ -343,7 +352,7 @@ pub(crate) async fn resume(
 ) -> ApiResult {
     let resume: ResumeRequest = read_json(&app, body, read).await?;
     let written = app.service.resume(&caller, name.clone(), resume.start()).await?;
-    written_response(&app, &name, written, Vec::new()).await
+    written_response(&app, &user, &name, written, Vec::new()).await
 }
 
 /// Run a schedule once, now.
@@ -405,6 +414,7 @@ pub(crate) async fn next(
 /// shown, the response contains only its identity.
 async fn written_response(
     app: &App,
+    user: &Principal,
     name: &ScheduleName,
     WrittenSchedule { written, schedule }: WrittenSchedule,
     warnings: Vec<Warning>,
@@ -417,7 +427,7 @@ async fn written_response(
     Ok(match shown {
         Some(mut shown) => {
             shown.status.warnings.get_or_insert_default().extend(warnings);
-            response::put(written.change, &shown, index)
+            response::put(written.change, &user.redacted(shown), index)
         }
         None => {
             let (uid, revision) = (written.uid.to_string(), written.revision.0);
@@ -451,6 +461,7 @@ pub(crate) fn find(
 )]
 pub(crate) async fn revisions(
     State(app): State<App>,
+    Extension(user): Extension<Principal>,
     SchedulePath(name): SchedulePath,
     mut params: QueryParams,
 ) -> ApiResult {
@@ -458,7 +469,7 @@ pub(crate) async fn revisions(
     let consistency = params.finish_read()?;
     read_state(&app, consistency, move |service, machine| {
         let schedule = machine.named(&name).ok_or_else(|| schedule_not_found(&name))?;
-        service.history_store().revisions(schedule, limit, page_token.as_deref())
+        Ok(user.redacted(service.history_store().revisions(schedule, limit, page_token.as_deref())?))
     })
     .await
 }

@@ -15,7 +15,6 @@ mod connections;
 mod tls;
 mod write_timeout;
 
-use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +40,7 @@ use self::connections::{Connection, Connections};
 use self::write_timeout::{WriteTimeoutListener, WriteTimeoutStream};
 use super::response::problem_response;
 use super::{ClientAddress, browser};
+use crate::local_user::ClientSocket;
 
 pub use self::api_server::ApiServer;
 pub(crate) use self::connections::{InProgress, begin, busy_until_sent};
@@ -67,7 +67,7 @@ const MAX_RESET_STREAMS: usize = 20;
 pub async fn serve_on(listener: impl Listener, router: Router, limit: usize, stop: CancellationToken) {
     let server = Server::new(router, stop);
     accept(server, listener, limit, |server, io, _, connection| {
-        let client = Client { io: Box::new(io), address: None, must_use_tls: false };
+        let client = Client { io: Box::new(io), socket: None, must_use_tls: false };
         server.serve_client(client, connection)
     })
     .await;
@@ -100,7 +100,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin + Send> ClientStream for C {}
 struct Client {
     io: Box<dyn ClientStream>,
     /// `None` if the connection is not a socket.
-    address: Option<IpAddr>,
+    socket: Option<Arc<ClientSocket>>,
     /// True if the client uses no TLS on a port that requires it.
     must_use_tls: bool,
 }
@@ -126,12 +126,13 @@ impl Server {
 
     /// Serves the requests of one connection until either side closes it.
     async fn serve_client(self: Arc<Self>, client: Client, connection: Arc<Connection>) {
-        let Client { io, address, must_use_tls } = client;
+        let Client { io, socket, must_use_tls } = client;
         let service = service_fn(|mut request: Request<Incoming>| {
             connection.received_request();
             request.extensions_mut().insert(Arc::clone(&connection));
-            if let Some(address) = address {
-                request.extensions_mut().insert(ClientAddress(address));
+            if let Some(socket) = &socket {
+                request.extensions_mut().insert(ClientAddress(socket.remote.ip()));
+                request.extensions_mut().insert(Arc::clone(socket));
             }
             let router = if must_use_tls { self.use_https.clone() } else { self.router() };
             router.oneshot(request.map(Body::new))

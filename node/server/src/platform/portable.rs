@@ -1,5 +1,7 @@
 //! The code for macOS.
 
+use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -12,3 +14,8 @@ pub(crate) fn disable_huge_pages() {}
 
 /// Does nothing. The keepalive probes and the timeout of a request still end a dead connection.
 pub(crate) fn limit_unacknowledged_time<R>(_: &mut HttpConnector<R>, _: Duration) {}
+
+/// Fails, because macOS does not tell who has a TCP socket.
+pub(crate) fn socket_owner(_: SocketAddr, _: SocketAddr) -> io::Result<Option<u32>> {
+    Err(io::ErrorKind::Unsupported.into())
+}

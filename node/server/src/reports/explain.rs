@@ -61,6 +61,7 @@ struct ExplainContext<'a> {
     /// The paused worker that a schedule for every worker has left out.
     left_out: Option<String>,
     paused_worker: Option<String>,
+    queue: Option<String>,
     /// The hold that applies to this time, if it is still known, with its effect on scheduled times and its description.
     hold: Option<(Hold<'a>, Times, String)>,
     /// Whether the time will run at the end of a freeze that leaves it to the catch-up rule.
@@ -131,6 +132,7 @@ impl Reports<'_> {
         let paused_worker = pending.iter().chain(&blocker).find_map(|wait| wait.paused_worker.clone());
         let mut context = ExplainContext {
             paused_worker: paused_worker.or_else(|| left_out.clone().filter(|_| has_no_worker)),
+            queue: schedule.and_then(|live| live.definition.target.queue()).map(ToString::to_string),
             runs_after_freeze,
             name,
             at,
@@ -221,6 +223,7 @@ impl ExplainContext<'_> {
             firings: record.firings.clone(),
             latency: steps,
             paused_worker: self.paused_worker.clone(),
+            worker_queue: self.queue.clone().filter(|_| self.paused_worker.is_some()),
             outage: record.outage.map(|outage| LeaderGap {
                 id: outage.position.to_string(),
                 from: Rfc3339(outage.from),

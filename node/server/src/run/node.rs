@@ -56,7 +56,10 @@ pub(super) async fn run(mut config: Config, args: &ServeArgs) -> Result<(), Serv
     let api = ports::bind(&config.api.listen, "api.listen", "--listen").await?;
     let greeting = api.local_addr().ok().and_then(|address| greeting(args, &config, address));
     let peers = match &config.peer.listen {
-        Some(listen) => PeerPort::Open(ports::bind(listen, "peer.listen", "--peer-listen").await?),
+        Some(listen) => {
+            let listener = ports::bind(listen, "peer.listen", "--peer-listen").await?;
+            if config.authenticates_peers() { PeerPort::Open(listener) } else { PeerPort::OwnUser(listener) }
+        }
         None => PeerPort::None,
     };
     let clock = Clock::for_node();
@@ -68,6 +71,9 @@ pub(super) async fn run(mut config: Config, args: &ServeArgs) -> Result<(), Serv
         version = env!("CARGO_PKG_VERSION"), cluster = config.cluster.name, api = %config.api.listen,
         peer = config.peer.advertise, data = %config.data_dir.display(), open_files = files.limit(), "starting"
     );
+    if let Some(file) = config.api.token_file.as_ref().filter(|_| config.api.has_generated_token) {
+        tracing::info!(file = %file.display(), "clients need the generated admin token");
+    }
     let api = ApiServer::start(api, certificates.api_tls(&config)?, files.connections(), &starting(&config));
     runtime::spawn(systemd::report_long_start());
     let options =
@@ -80,7 +86,8 @@ pub(super) async fn run(mut config: Config, args: &ServeArgs) -> Result<(), Serv
         }
         started = Consensus::start(options, peers) => started?,
     };
-    let dependencies = dependencies(&config, clock, guard, &consensus, certificates.api)?;
+    let mut dependencies = dependencies(&config, clock, guard, &consensus, certificates.api)?;
+    dependencies.secrets.needs_key = !args.dev;
     let mut node = Node::start(&config, dependencies, consensus, api);
     systemd::ready();
     if let Some(greeting) = greeting {
@@ -348,7 +355,11 @@ fn greeting(args: &ServeArgs, config: &Config, listening: SocketAddr) -> Option<
     let generated = api.token.as_ref().zip(api.token_file.as_ref()).filter(|_| api.has_generated_token);
     // A browser does not send the fragment, so the token reaches no log of a proxy.
     let sign_in = generated.map(|(token, _)| format!("/#token={}", token.expose())).unwrap_or_default();
-    let hint = if generated.is_some() { " (for a container: docker exec -it NAME sh)" } else { "" };
+    let hint = if generated.is_some() && !api.listen.is_loopback() {
+        " (for a container: docker exec -it NAME sh)"
+    } else {
+        ""
+    };
     let mut text = format!("\nDashboard: {url}{sign_in}\nProcess id: {}\n", std::process::id());
     text += &format!("\nNext, in another terminal{hint}:\n");
     if url != DEFAULT_ENDPOINT {

@@ -4,13 +4,15 @@ use std::io;
 
 use campanile_raft::transport::handshake::Credentials;
 use campanile_raft::transport::network::{Handler, Listener};
+use campanile_raft::transport::server::FilteredListener;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
 use super::ServeError;
 use crate::config::ListenAddress;
+use crate::local_user::ClientSocket;
 
 /// Listens on an address.
 ///
@@ -22,7 +24,10 @@ pub(super) async fn bind(listen: &ListenAddress, key: &str, flag: &str) -> Resul
 
 /// The port on which the other nodes reach this one.
 pub(super) enum PeerPort {
+    /// Peers show a certificate or the secret of the cluster.
     Open(TcpListener),
+    /// The cluster has neither, so only the user of this process can connect.
+    OwnUser(TcpListener),
     /// A single node without peers. It accepts no connections.
     None,
 }
@@ -36,9 +41,17 @@ impl Listener for PeerPort {
     ) -> BoxFuture<'static, ()> {
         match *self {
             Self::Open(listener) => Box::new(listener).serve(credentials, handler, stop),
+            Self::OwnUser(listener) => {
+                Box::new(FilteredListener(listener, is_own)).serve(credentials, handler, stop)
+            }
             Self::None => stop.cancelled_owned().boxed(),
         }
     }
+}
+
+fn is_own(stream: &TcpStream) -> bool {
+    let addresses = stream.local_addr().ok().zip(stream.peer_addr().ok());
+    addresses.is_some_and(|(local, remote)| ClientSocket::new(local, remote).is_own())
 }
 
 fn refused(listen: &ListenAddress, key: &str, flag: &str, error: &io::Error) -> String {

@@ -240,6 +240,7 @@ impl ClusterHandle for RaftCluster {
             api_certificate_expires_at: self.api_certificate.as_ref().map(|store| store.expires_at()),
             renew_api_certificate_by: self.api_certificate.as_ref().map(|store| store.renew_by()),
             renew_certificate_by: self.consensus.renew_certificate_by(),
+            expires_with_ca: self.consensus.expires_with_ca(),
         }
     }
 

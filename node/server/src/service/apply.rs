@@ -71,14 +71,8 @@ impl Service {
         };
         let Reply::Applied(written) = reply else { return Err(unexpected(&reply)) };
         if written.iter().any(|written| written.change != Change::Unchanged) {
-            let active = params
-                .schedules
-                .iter()
-                .map(|(_, definition)| definition)
-                .filter(|definition| !definition.paused);
-            valid.warnings.extend(
-                self.unserved_queues(active.flat_map(|definition| definition.targets()).collect()).await,
-            );
+            let all = params.schedules.iter().map(|(name, definition)| (name, &**definition));
+            valid.warnings.extend(self.worker_warnings(all.filter(|(_, it)| !it.paused).collect()).await);
         }
         let response = self
             .run_blocking_for_write(move |service| Ok(service.response(&params, &before, &written, valid)));

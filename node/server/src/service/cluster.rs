@@ -133,7 +133,6 @@ impl Service {
         warnings.extend(problems.iter().filter(|it| is_warning(&it.kind)).map(|it| it.detail.clone()));
         warnings.extend(problems::full_tables(machine.shared_fills()));
         warnings.extend(self.secret_warnings(machine, &fitness));
-        warnings.extend(super::namespace_check::open_queues(machine, now));
         let (ledger, head) = (self.history_store().ledger(), self.history_store().ledger().head());
         Cluster {
             name: status.name,

@@ -12,6 +12,7 @@ use campanile_api::dead_letter::{
     RerunDeadLettersResponse, RerunFailure, RerunFiring,
 };
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
+use campanile_api::payload::Payload;
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
 use campanile_core::machine::Machine;
@@ -129,7 +130,7 @@ impl Service {
             let firing = if letter.timer.0.is_some() { firing? } else { firing.ok().flatten() };
             let (error_line, payload) = firing.map(|it| (it.error, it.payload)).unwrap_or_default();
             let (payload, succeeded_since) = match letter.timer.0 {
-                Some(_) => (payload, false),
+                Some(_) => (payload.or_else(|| letter.payload.0.clone()?.map(Payload)), false),
                 None => (None, has_recovered_from(machine, letter)),
             };
             Ok(DeadLetter { error_line, succeeded_since, payload, ..DeadLetter::of(letter) })

@@ -48,10 +48,12 @@ impl Service {
         id: FiringId,
         namespaces: &NamespaceFilter,
     ) -> Result<RerunPlan, Problem> {
-        self.history_store().firing(machine, id)?.ok_or_else(|| no_such_firing(id))?;
+        if machine.dead_letters().get(id).is_none() {
+            self.history_store().firing(machine, id)?.ok_or_else(|| no_such_firing(id))?;
+        }
         let repair = self
             .history_store()
-            .with_past_firings(machine, |past| repair::plan(machine, id, chain_at(id, past)))?;
+            .with_past_firings(machine, |past| repair::plan(machine, id, chain_at(machine, id, past)))?;
         let name_of =
             |id: &FiringId| Some(&machine.schedule(id.uid)?.name).filter(|name| namespaces.includes(name));
         let target =
@@ -128,6 +130,7 @@ impl Service {
                 Ok(None) => (None, 0),
                 Err(problem) => return PlanOutcome::Refuse(problem),
             };
+            let kept = kept.or_else(|| machine.dead_letters().get(id)?.payload.0.clone()?);
             let overrides =
                 FiringOverrides { payload: options.overrides.payload.clone().or(kept), ..options.overrides };
             match planner.rerun(machine, id, overrides, request.clone(), past) {
@@ -256,8 +259,11 @@ pub(super) fn refuse_if_restarted(
     Ok(())
 }
 
-fn chain_at(id: FiringId, past: &dyn FiringHistory) -> Option<Timestamp> {
-    past.causes(id).last().map(|first| first.scheduled_at)
+fn chain_at(machine: &Machine, id: FiringId, past: &dyn FiringHistory) -> Option<Timestamp> {
+    past.causes(id)
+        .last()
+        .map(|first| first.scheduled_at)
+        .or_else(|| machine.dead_letters().get(id)?.chain_time())
 }
 
 /// Returns the firing that must run again first, so that this one can.
@@ -267,7 +273,7 @@ fn first_to_run(
     options: &RerunOptions,
     past: &dyn FiringHistory,
 ) -> Result<FiringId, Problem> {
-    let chain_at = chain_at(id, past);
+    let chain_at = chain_at(machine, id, past);
     let Repair { runs, missing, running } = repair::plan(machine, id, chain_at);
     if missing.is_empty() || options.ignore_upstream {
         let other = options

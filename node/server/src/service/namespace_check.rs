@@ -13,12 +13,9 @@ use std::sync::Arc;
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_core::machine::Machine;
 use campanile_core::model::definition::{Action, Definition, NotifySettings, ScheduleName, Target};
-use campanile_core::model::queue::MAX_QUEUES;
 use campanile_core::model::schedule::Schedule;
 use campanile_core::model::task::OWNER;
-use campanile_core::model::token::{Scope, Token};
 use campanile_core::primitives::format::Since;
-use campanile_core::primitives::time::Timestamp;
 use campanile_core::recurrence::spec::Exclusion;
 
 use crate::history::NamespaceFilter;
@@ -244,29 +241,6 @@ pub(super) fn has_limited_author(
         !user.is_all() && current.is_none_or(|current| !current.is_as_defined_by(definition));
     let is_marked = current.is_some_and(|current| current.definition.has_limited_author.0);
     Since(is_marked || is_limited_change)
-}
-
-/// Warns about queues that are open to all namespaces, if a token that is restricted to some namespaces can send work
-/// to them.
-pub(super) fn open_queues(machine: &Machine, now: Timestamp) -> Option<String> {
-    let is_limited_writer = |token: &Token| {
-        !token.access.covers_all() && token.access.allows(&Scope::Write) && !token.has_expired(now)
-    };
-    let (token_name, token) = machine.tokens().iter().find(|(_, token)| is_limited_writer(token))?;
-    let mut queues: BTreeSet<Arc<str>> = machine.queue_names_after(None, MAX_QUEUES).into_iter().collect();
-    queues.extend(machine.roster().workers().keys().map(|(queue, _)| queue.clone()));
-    let user = NamespaceFilter::from(&token.access);
-    queues.retain(|name| !user.owns(machine, name) && user.foreign_owner(machine, name).is_none());
-    queues.retain(|name| machine.queue(name).is_none_or(|queue| queue.settings.namespaces.0.is_all()));
-    let first = queues.first()?;
-    let others = match queues.len() {
-        1 => String::new(),
-        count => format!(" and {} more", count - 1),
-    };
-    Some(format!(
-        "the token {token_name} is for some namespaces, but can send work to queue {first}{others}: name the namespaces of \
-         each queue with `campanile queue put {first} --namespace NAME`"
-    ))
 }
 
 /// Returns the queues that `new` uses and `old` does not, each with the JSON pointer of its target.

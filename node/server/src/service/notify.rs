@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use campanile_api::notify::{NotifyTestRequest, NotifyTestResponse, Recipients};
-use campanile_api::page::{Page, decode_name_token};
+use campanile_api::page::{Page, decode_name_token, etag};
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_api::schedule::Warning;
 use campanile_core::machine::Machine;
@@ -169,5 +169,6 @@ fn shown(namespace: Option<&str>, stored: &namespace::Recipients) -> Recipients 
         source: "api".into(),
         notify: (&*stored.settings).into(),
         updated_by: Some(stored.updated_by.to_string()),
+        etag: Some(etag(stored.updated_index.0)),
     }
 }

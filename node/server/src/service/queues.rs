@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use campanile_api::page::{Page, decode_name_token};
-use campanile_api::problem::Problem;
+use campanile_api::problem::{Code, Problem};
 use campanile_api::queue::{Queue, QueueUpdate};
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{
@@ -12,6 +12,7 @@ use campanile_core::machine::command::{
 
 use super::Service;
 use super::named_resource::WrittenResource;
+use super::schedules::MAX_PATCH_ATTEMPTS;
 use super::write::{Caller, WriteError};
 use crate::history::NamespaceFilter;
 
@@ -44,9 +45,27 @@ impl Service {
         condition: Precondition,
         update: QueueUpdate,
     ) -> Result<WrittenResource<Queue>, WriteError> {
-        let settings = update.onto(self.cluster.state().queue_settings(name));
-        let command = PutQueue { name: name.clone(), settings, condition, request: caller.request() };
-        self.change_queue(caller, name, Operation::PutQueue(command)).await
+        // The update keeps some of the current settings, so it must not replace newer ones.
+        for _ in 0..MAX_PATCH_ATTEMPTS {
+            let machine = self.cluster.state();
+            let settings = update.onto(machine.queue_settings(name), machine.format_level());
+            let seen = machine
+                .queue(name)
+                .map_or(Precondition::Absent, |it| Precondition::Unchanged(it.updated_index));
+            let is_given = condition != Precondition::None;
+            let condition = if is_given { condition } else { seen };
+            let command = PutQueue { name: name.clone(), settings, condition, request: caller.request() };
+            match self.change_queue(caller, name, Operation::PutQueue(command)).await {
+                Err(WriteError::Problem(problem))
+                    if !is_given && matches!(problem.code, Code::VersionConflict | Code::AlreadyExists) => {}
+                result => return result,
+            }
+        }
+        Err(Problem::new(
+            Code::VersionConflict,
+            "the queue was changed by other requests in every attempt; try again",
+        )
+        .into())
     }
 
     /// Pauses a queue. Workers get no leases from it.

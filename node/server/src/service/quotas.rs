@@ -3,16 +3,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use campanile_api::namespace::Namespace;
+use campanile_api::namespace::{Namespace, version_of};
 use campanile_api::page::{Page, decode_name_token};
-use campanile_api::problem::Problem;
+use campanile_api::problem::{Code, Problem};
 use campanile_core::machine::Machine;
-use campanile_core::machine::command::{Operation, SetLimits};
+use campanile_core::machine::command::{Operation, Precondition, SetLimits};
 use campanile_core::model::namespace::Limits;
 use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::format::{Gate, Since};
 
 use super::Service;
 use super::write::{Caller, WriteError};
+use super::write::{PlanOutcome, PlanWrite};
 use crate::history::NamespaceFilter;
 
 /// Returns a page of namespaces. Slow: reads the schedules of those without limits.
@@ -38,9 +40,35 @@ impl Service {
         self: &Arc<Self>,
         caller: &Caller,
         name: &str,
+        condition: Precondition,
         limits: Limits,
     ) -> Result<(), WriteError> {
-        let command = SetLimits { namespace: name.into(), limits, request: caller.request(), needs: Needs };
-        self.propose_named(caller, ("namespace", name), Operation::SetLimits(command)).await.map(drop)
+        let (namespace, request) = (Arc::<str>::from(name), caller.request());
+        let plan: PlanWrite = Arc::new(move |_, _, machine| {
+            let current = machine.quotas().get(&namespace).map(|quota| quota.limits).unwrap_or_default();
+            let is_repeated = matches!(machine.requests().lookup(&request), Ok(Some(_)));
+            let holds = match condition {
+                Precondition::None => true,
+                Precondition::Absent => current == Limits::default(),
+                Precondition::Unchanged(version) => version.0 == version_of(&current),
+            };
+            if !holds && !is_repeated {
+                let detail =
+                    format!("the limits of {namespace} were changed; read them and repeat the change");
+                return PlanOutcome::Refuse(Problem::new(Code::VersionConflict, detail));
+            }
+            let seen = Since(
+                (condition != Precondition::None && machine.has(Gate::StrictLimits)).then_some(current),
+            );
+            let command = SetLimits {
+                namespace: namespace.clone(),
+                limits,
+                seen,
+                request: request.clone(),
+                needs: Needs,
+            };
+            PlanOutcome::Propose(Box::new(Operation::SetLimits(command)))
+        });
+        self.write(caller, plan).await.map(drop)
     }
 }

@@ -66,13 +66,14 @@ impl RestoreService {
         &self.writes
     }
 
-    /// Receives a backup, verifies it and stages it.
+    /// Receives a backup, verifies it and stages it. With `hold`, no job starts until a user releases the new cluster.
     ///
     /// Fails with `conflict` if the cluster is not empty or has other nodes, or `bad_request` if the file is not a
     /// complete backup.
     pub async fn stage<E: std::error::Error>(
         &self,
         service: &Arc<Service>,
+        hold: bool,
         body: impl Stream<Item = Result<Bytes, E>> + Unpin,
     ) -> Result<BackupSummary, Problem> {
         let closed = |error: NotCommitted| Problem::new(Code::NotReady, error.to_string());
@@ -88,7 +89,7 @@ impl RestoreService {
             // Waits for running writes, and delays new ones until the check has ended.
             let mut closed = writes.0.write().await;
             refuse_in_use(&service).await?;
-            blocking(move || staging.finish()).await?;
+            blocking(move || staging.finish(hold)).await?;
             *closed = true;
             Ok(contents)
         });

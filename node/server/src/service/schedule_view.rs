@@ -109,7 +109,10 @@ impl Service {
         let paused_worker =
             condition.as_ref().and_then(|condition| waits.to_resume(schedule, condition.reason));
         let status = ScheduleStatus {
-            health: Some(Box::new(Health { error, paused_worker, ..Health::of(condition.as_ref(), detail) })),
+            health: Some(Box::new(
+                Health { error, ..Health::of(condition.as_ref(), detail) }
+                    .with_paused_worker(paused_worker, &schedule.definition),
+            )),
             state: state_name(&schedule.state).into(),
             note: note.filter(|note| !note.is_empty()).map(|note| note.to_string()),
             until: until.map(Rfc3339),
@@ -135,7 +138,10 @@ impl Service {
                 .filter(|hold| hold.until() > now)
                 .map(|hold| Hold::of(hold, &schedule.definition))
                 .collect(),
-            dependents: if level == Detail::Full { dependents(machine, schedule) } else { Vec::new() },
+            dependents: match level {
+                Detail::Full => dependents(machine, schedule, |other| other == schedule.name.namespace()),
+                Detail::Summary => Vec::new(),
+            },
             period: machine
                 .joins()
                 .of(schedule.uid)
@@ -189,9 +195,8 @@ impl Service {
         let shown =
             self.run_for_write(is_short, move |service| Ok(service.view(&machine, &schedule, Detail::Full)));
         let mut shown = tokio::time::timeout(VIEW_TIMEOUT, shown).await.ok()?.ok()?;
-        shown.status.queue_warnings = self
-            .unserved_queues(written.definition.targets().filter(|_| written.is_active()).collect())
-            .await;
+        let active = written.is_active().then_some((&written.name, &*written.definition));
+        shown.status.queue_warnings = self.worker_warnings(Vec::from_iter(active)).await;
         Some(shown)
     }
 
@@ -249,11 +254,14 @@ impl Service {
     }
 }
 
-/// Returns the schedules that run after this one. Those in other namespaces are left out, because the reader may have
-/// no access to them.
-fn dependents(machine: &Machine, schedule: &Schedule) -> Vec<String> {
+/// Returns the schedules that run after this one, in the namespaces that the reader can see.
+pub(crate) fn dependents(
+    machine: &Machine,
+    schedule: &Schedule,
+    can_see: impl Fn(&str) -> bool,
+) -> Vec<String> {
     let all = machine.joins().dependents(&schedule.name).filter_map(|uid| machine.schedule(uid));
-    all.filter(|it| it.name.namespace() == schedule.name.namespace()).map(|it| it.name.to_string()).collect()
+    all.filter(|it| can_see(it.name.namespace())).map(|it| it.name.to_string()).collect()
 }
 
 /// Adds the last results to the view of a schedule.

@@ -32,7 +32,7 @@ use crate::history::{self, NamespaceFilter};
 use crate::reports::schedule_lookup::schedule_not_found;
 
 /// Maximum number of attempts to merge a patch while other requests change the schedule.
-const MAX_PATCH_ATTEMPTS: usize = 16;
+pub(super) const MAX_PATCH_ATTEMPTS: usize = 16;
 /// How long a trigger waits for the first list of workers. The leader needs about a second for it.
 const WORKER_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 

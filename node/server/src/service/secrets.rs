@@ -120,6 +120,13 @@ impl Service {
         condition: Precondition,
         (text, keep_previous): (SecretText, Span),
     ) -> Result<WrittenResource<Secret>, WriteError> {
+        let is_plain = self.secret_cipher.needs_key && self.secret_cipher.key_id().is_none();
+        // An existing secret is in plain text already, and whoever uses it must still be able to rotate it.
+        if is_plain && self.cluster.state().secret(name).is_none() {
+            let detail = "without a key, the data directories and backups would have this secret in plain text: make one with \
+                          `head -c 32 /dev/urandom | base64`, set secrets.key_file to it on all nodes, and restart them";
+            return Err(Problem::new(Code::Conflict, detail).into());
+        }
         self.check_text(name, &text).await?;
         self.check_key().await?;
         let warning = mask::too_short(text.expose()).map(|why| format!("the secret {name} {why}"));

@@ -17,6 +17,7 @@ use campanile_core::state::MachineState;
 use url::Url;
 
 use super::Service;
+use crate::dispatch::webhook::secret_url;
 use crate::egress::EgressDenied;
 
 /// What happens to an `at` spec that can no longer fire.
@@ -50,7 +51,7 @@ impl Service {
         errors
     }
 
-    /// Returns an error for each secret of a target that does not exist, or that cannot sign.
+    /// Returns an error for each secret of a target that does not exist, or whose text does not fit its use.
     fn unusable_secrets(&self, machine: &Machine, definition: &Definition) -> Vec<FieldError> {
         let mut errors = Vec::new();
         for (target_pointer, target) in definition.targets_with_pointers() {
@@ -62,6 +63,15 @@ impl Service {
                         "the secret {name} cannot sign requests, because it does not begin with whsec_"
                     );
                     let hint = "for a token, write {\"secret\": NAME} as the value of a header".into();
+                    errors.push(FieldError { pointer: pointer.clone(), detail, hint, column: None });
+                }
+                errors.extend(unknown_secret(machine, pointer, name));
+            }
+            if let Some(name) = target.secret_url() {
+                let pointer = format!("{target_pointer}/webhook/url");
+                let text = self.secret_cipher.value(machine, name);
+                if let Ok(Err(detail)) = text.map(|text| secret_url(name, &text)) {
+                    let hint = format!("set it with `campanile secret put {name}`");
                     errors.push(FieldError { pointer: pointer.clone(), detail, hint, column: None });
                 }
                 errors.extend(unknown_secret(machine, pointer, name));

@@ -1,6 +1,6 @@
 //! Records and lists workers, and decides under which name the cluster knows one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,11 +12,13 @@ use campanile_api::schedule::Warning;
 use campanile_api::time::Rfc3339;
 use campanile_api::worker::{Worker, WorkerFailures, WorkerPause};
 use campanile_core::machine::Machine;
+use campanile_core::model::definition::{Definition, ScheduleName};
 use campanile_core::model::definition::{Target, WorkerLabels};
 use campanile_core::model::queue::Namespaces;
 use campanile_core::model::token::Access;
 use campanile_core::primitives::id::SessionId;
 use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::query::worker::admits;
 use campanile_core::state::roster::{WorkerKey, WorkerProfile, function_hash};
 use tokio::time::timeout;
 
@@ -24,6 +26,7 @@ use super::{Service, lint};
 use crate::cluster::presence;
 use crate::cluster::worker_registry::{Announcement, MAX_WORKERS, SeenWorker, WorkerQuery};
 use crate::history::NamespaceFilter;
+use crate::history::pending::describe_admission;
 
 /// The maximum length of the name of a worker's program, in characters.
 const MAX_CLIENT_LENGTH: usize = 100;
@@ -152,8 +155,37 @@ impl Service {
         .await
     }
 
+    /// Warns about the jobs of these schedules that no known worker would take.
+    pub(crate) async fn worker_warnings(&self, schedules: Vec<(&ScheduleName, &Definition)>) -> Vec<Warning> {
+        let machine = self.cluster.state();
+        let (mut unadmitted, mut others) = (BTreeSet::new(), Vec::new());
+        for (name, definition) in schedules {
+            for target in definition.targets() {
+                let is_restricted = definition.has_limited_author.0 && target.command().is_some();
+                match target
+                    .queue()
+                    .filter(|queue| is_restricted && !admits(&machine, queue, name.namespace()))
+                {
+                    Some(queue) => _ = unadmitted.insert((queue, name.namespace())),
+                    None => others.push(target),
+                }
+            }
+        }
+        let mut warnings = self.unserved_queues(others).await;
+        for (queue, namespace) in unadmitted.into_iter().take(MAX_CHECKED_QUEUES) {
+            let admits = |served: &Namespaces| !served.is_all() && served.includes(namespace);
+            let is_known =
+                machine.roster().workers_in(queue).any(|(_, worker)| admits(&worker.profile.namespaces));
+            let listed = timeout(QUEUE_CHECK_TIMEOUT, self.listed_workers(queue));
+            if !is_known && listed.await.is_ok_and(|workers| !workers.values().any(admits)) {
+                warnings.push(lint::warning("not_admitted", "", describe_admission(namespace, queue)));
+            }
+        }
+        warnings
+    }
+
     /// Warns about queues of which the cluster knows no worker. Most often, the name is wrong.
-    pub(crate) async fn unserved_queues(&self, targets: Vec<&Target>) -> Vec<Warning> {
+    async fn unserved_queues(&self, targets: Vec<&Target>) -> Vec<Warning> {
         // `campanile worker` would take the jobs of an application too, and fail them.
         let mut has_only_commands = BTreeMap::<&Arc<str>, bool>::new();
         for (queue, target) in targets.into_iter().filter_map(|target| Some((target.queue()?, target))) {

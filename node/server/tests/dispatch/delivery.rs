@@ -139,7 +139,7 @@ async fn a_rejected_webhook_is_not_retried_and_redirects_are_not_followed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_response_with_status_410_pauses_the_schedule() {
+async fn a_response_with_status_410_fails_a_triggered_firing_and_pauses_nothing() {
     fn gone(_: u32) -> axum::response::Response {
         StatusCode::GONE.into_response()
     }
@@ -151,7 +151,7 @@ async fn a_response_with_status_410_pauses_the_schedule() {
         [(1, Some(AttemptResult::Gone), Some(FiringResult::Failed))]
     );
     let schedule = cluster.log.view().schedule(id.uid).unwrap().clone();
-    assert!(matches!(schedule.state, ScheduleState::Paused { .. }), "{:?}", schedule.state);
+    assert_eq!(schedule.state, ScheduleState::Active);
     cluster.close().await;
 }
 

@@ -29,7 +29,8 @@ async fn send(url: &str, ca_file: Option<&Path>, timeout: Duration) -> Result<Re
     let egress = EgressPolicy::new(EgressRules::allow_private(), Arc::new(Vec::new));
     let (transport, _) = HttpTransport::with_ca_file(Arc::new(egress), ca_file).unwrap();
     let (url, headers) = (url.parse().unwrap(), HeaderMap::new());
-    let request = OutgoingRequest { method: Method::GET, url, headers, body: "".into(), timeout };
+    let request =
+        OutgoingRequest { method: Method::GET, url, headers, body: "".into(), timeout, is_repeatable: true };
     let response = transport.send(request).await?;
     Ok((response.status, response.body.collect().await))
 }
@@ -165,7 +166,14 @@ async fn post(url: &str, rules: EgressRules, ca_file: Option<&Path>) -> Result<u
     let egress = EgressPolicy::with_lookup(rules, Arc::new(Vec::new), lookup);
     let (transport, _) = HttpTransport::with_ca_file(Arc::new(egress), ca_file).unwrap();
     let (url, headers) = (url.parse().unwrap(), HeaderMap::new());
-    let request = OutgoingRequest { method: Method::POST, url, headers, body: "".into(), timeout: LONG };
+    let request = OutgoingRequest {
+        method: Method::POST,
+        url,
+        headers,
+        body: "".into(),
+        timeout: LONG,
+        is_repeatable: true,
+    };
     Ok(transport.send(request).await?.status)
 }
 

@@ -33,7 +33,7 @@ pub(super) struct MemoryTransport;
 
 impl WebhookTransport for MemoryTransport {
     fn send(&self, outgoing: OutgoingRequest) -> BoxFuture<'_, Result<WebhookResponse, TransportError>> {
-        let OutgoingRequest { method, url, headers, body, timeout } = outgoing;
+        let OutgoingRequest { method, url, headers, body, timeout, .. } = outgoing;
         let mut request = Request::builder().method(method).uri(url.as_str()).body(Body::from(body)).unwrap();
         *request.headers_mut() = headers;
         Box::pin(async move {

@@ -88,7 +88,7 @@ async fn an_application_does_not_take_over_the_schedule_of_another() {
         json!(["a/unowned"])
     );
     let without_deployment = api.post("/v1/apply", &declared("shop", &["cleanup"])).await;
-    assert_eq!(without_deployment.body["changed"], json!(["a/cleanup"]));
+    assert_eq!(without_deployment.problem(), (409, "conflict"));
 }
 
 #[tokio::test]

@@ -19,6 +19,16 @@ async fn frozen_night(catch_up: bool) -> Api {
 }
 
 #[tokio::test]
+async fn the_dependents_of_a_schedule_include_those_of_other_namespaces() {
+    let api = frozen_night(false).await;
+    let mut dependent = api.get("/v1/schedules/a/report").await.body;
+    dependent.as_object_mut().unwrap().retain(|field, _| ["after", "target", "period"].contains(&&**field));
+    assert_eq!(api.put("/v1/schedules/b/report", &dependent).await.status, 201);
+    let shown = api.get("/v1/schedules/a/night").await.body;
+    assert_eq!(shown["status"]["dependents"], json!(["a/report", "b/report"]));
+}
+
+#[tokio::test]
 async fn a_planned_freeze_is_in_every_answer_with_what_it_does() {
     for (catch_up, times, sentence) in
         [(false, "skipped", "it is inside"), (true, "catch_up", "skipped, by its catch_up rule")]

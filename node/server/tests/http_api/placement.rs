@@ -385,7 +385,8 @@ async fn the_pause_of_the_last_worker_names_the_runs_at_risk_and_their_wait_name
     (0..3).for_each(|_| api.next_minute());
     assert_eq!(api.get("/v1/schedules/a/patient").await.body["status"]["health"]["paused_worker"], "first");
     assert_eq!(api.get("/v1/explain/a/skips?at=2026-12-01T00:02:00Z").await.body["paused_worker"], "first");
-    assert_eq!(api.get("/v1/incidents").await.body["items"][0]["next"][0], "campanile worker resume first");
+    let advice = &api.get("/v1/incidents").await.body["items"][0]["next"][0];
+    assert_eq!(advice, "campanile worker resume --queue=q first");
 }
 
 #[tokio::test(start_paused = true)]

@@ -70,6 +70,7 @@ async fn a_limited_worker_gets_and_settles_only_the_firings_of_its_namespaces() 
 #[tokio::test]
 async fn what_a_limited_user_wrote_is_untrusted_also_after_an_edit_by_an_admin() {
     let api = cluster().await;
+    api.send_as("right", "PUT", "/v1/queues/shared", &json!({"namespaces": ["a"]})).await;
     let mut applied = command("shared");
     (applied["namespace"], applied["name"]) = ("a".into(), "applied".into());
     api.send_as("write@a", "POST", "/v1/apply", &json!({"schedules": [applied]})).await;
@@ -109,21 +110,15 @@ async fn a_team_sees_its_own_queues_and_workers() {
 }
 
 #[tokio::test]
-async fn the_status_warns_about_a_queue_that_a_limited_token_can_reach() {
+async fn the_command_of_a_limited_user_waits_for_a_worker_that_names_its_namespace() {
     let api = cluster().await;
-    let warnings =
-        async || api.send_as("right", "GET", "/v1/cluster", &Value::Null).await.body["warnings"].to_string();
-    api.send_as("right", "PUT", "/v1/schedules/b/x", &command("open")).await;
-    assert!(!warnings().await.contains("queue"));
-    let token = json!({"name": "team-a", "scopes": ["write"], "namespaces": ["a"]});
-    api.send_as("right", "POST", "/v1/tokens", &token).await;
-    assert!(
-        warnings()
-            .await
-            .contains("the token team-a is for some namespaces, but can send work to queue open:")
-    );
-    api.send_as("right", "PUT", "/v1/queues/open", &json!({"namespaces": ["b"]})).await;
-    assert!(!warnings().await.contains("queue"));
+    let written = api.send_as("write@a", "PUT", "/v1/schedules/a/x", &command("shared")).await;
+    assert!(written.body["warnings"].to_string().contains("--namespace"), "{}", written.text);
+    api.next_minute();
+    assert_eq!(lease(&api, "worker", "shared/lease").await.body, json!([]));
+    let waiting = api.send_as("right", "GET", "/v1/firings?schedule=a/x", &Value::Null).await;
+    assert!(waiting.body["items"][0]["reason"].to_string().contains("--namespace"), "{}", waiting.text);
+    assert_eq!(lease(&api, "worker", "shared/lease?namespace=a").await.body[0]["schedule"], "a/x");
 }
 
 #[tokio::test]

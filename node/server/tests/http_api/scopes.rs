@@ -43,7 +43,7 @@ enum Bound {
     None,
 }
 
-const TABLE: [(&[&str], Bound, &str); 20] = [
+const TABLE: [(&[&str], Bound, &str); 21] = [
     (METRICS, Bound::All, "GET /metrics"),
     (
         ANYONE,
@@ -69,7 +69,8 @@ const TABLE: [(&[&str], Bound, &str); 20] = [
          GET /v1/schedules/{namespace}/{name}/timers GET /v1/schedules/{namespace}/{name}/timers/{key} \
          GET /v1/explain/{namespace}/{name}/timers/{key} GET /v1/firings/{id}/rerun",
     ),
-    (READ, Bound::None, "GET /v1/ledger/export GET /v1/hosts GET /v1/cluster GET /v1/restore/gap"),
+    (&["write", "backup", "admin"], Bound::None, "GET /v1/ledger/export"),
+    (READ, Bound::None, "GET /v1/hosts GET /v1/cluster GET /v1/restore/gap"),
     (OPERATE, Bound::None, "POST /v1/restore/release"),
     (READ, Bound::Prefix, "GET /v1/secrets/{name} GET /v1/queues/{name}"),
     (

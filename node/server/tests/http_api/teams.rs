@@ -202,9 +202,17 @@ async fn a_limit_refuses_what_exceeds_it_and_names_the_remedy() {
             refused.text
         );
     }
-    let expected = json!([{"name": "a", "schedules": 1, "timers": 1, "firings": 1, "limits": limits}]);
-    assert_eq!(api.get("/v1/namespaces").await.body["items"], expected);
-    api.put("/v1/namespaces/a/limits", &json!({})).await;
+    let listed = api.get("/v1/namespaces").await.body["items"].clone();
+    let etag = listed[0]["etag"].as_str().unwrap();
+    let expected =
+        json!({"name": "a", "schedules": 1, "timers": 1, "firings": 1, "limits": limits, "etag": etag});
+    assert_eq!(listed, json!([expected]));
+    for status in [200, 412] {
+        assert_eq!(
+            api.send("PUT", "/v1/namespaces/a/limits", &[("if-match", etag)], "{}").await.status,
+            status
+        );
+    }
     assert_eq!(api.put("/v1/schedules/a/two", &minutely()).await.status, 201);
 }
 

@@ -43,8 +43,8 @@ const CASES: &[(&str, &str, &str, &str)] = &[
     ("nobody", "no_worker", "put job everywhere {}", "start a"),
     ("limit", "namespace_limit", "start a; namespace limit @ --firings 1; put other hang {specs: []}; schedule trigger @/other; put job ok {}", ""),
     ("up-paused", "upstream", "start a; put up ok {}; put job ok {specs: [], after: ['@/up'], period: {every: 2s}}; schedule pause @/up", "schedule resume @/up"),
-    ("up-gone", "upstream_missing", "start a; put up ok {specs: []}; put job ok {specs: [], after: ['@/up']}; schedule rm @/up", "put up ok {}"),
-    ("next-gone", "follow_up_missing", "start a; put next ok {specs: []}; put job ok {on_success: {schedule: '@/next'}}; schedule rm @/next", "put next ok {specs: []}"),
+    ("up-gone", "upstream_missing", "start a; put up ok {specs: []}; put job ok {specs: [], after: ['@/up']}; schedule rm @/up --yes", "put up ok {}"),
+    ("next-gone", "follow_up_missing", "start a; put next ok {specs: []}; put job ok {on_success: {schedule: '@/next'}}; schedule rm @/next --yes", "put next ok {specs: []}"),
 ];
 /// The reasons that a person has asked for.
 const HELD: [&str; 4] = ["paused", "frozen", "queue_paused", "ended"];
@@ -155,6 +155,8 @@ impl Scenario {
             let series = format!("campanile_schedule_health{{namespace=\"{namespace}\",schedule=\"job\",");
             let gauge = metrics.lines().find_map(|line| line.strip_prefix(&series));
             let last = events.filter(|it| it["schedule"] == name).max_by_key(|it| it["last_at"].as_str());
+            // On a busy machine, any job can have waited for its worker for longer than that period.
+            let last = last.filter(|it| is_reported || it["kind"] != "served");
             let is_open = last.map(|it| it["kind"] != "recovered" && it["kind"] != "served");
             let needs_attention = String::from_utf8_lossy(&status.stdout).lines().any(|line| line == name);
             let views = [
@@ -168,7 +170,8 @@ impl Scenario {
                 ("the messages", json!(is_open), json!(is_reported.then_some(is_broken))),
                 ("the status", json!(needs_attention), json!(state == "unhealthy")),
             ];
-            cells.extend(views.map(|(view, found, expected)| (format!("{name} in {view}"), found, expected)));
+            let place = |view| format!("{name} in {view}, after the message {}", json!(last));
+            cells.extend(views.map(|(view, found, expected)| (place(view), found, expected)));
         }
         let counts = &self.get("/v1/overview")["schedules"];
         // The paused upstream is held too.

@@ -16,14 +16,7 @@ use super::values::{UID, at, calendar, end, name, plain, report};
 /// It also has a calendar, a paused queue, a replaced secret, a replaced token, a tzdb version and a cached reply.
 pub(crate) fn machine(version: FormatVersion) -> Machine {
     if version.0 >= 11 {
-        let mut machine = machine(FormatVersion(10));
-        let switch = Command {
-            at: machine.clock(),
-            epoch: machine.epoch(),
-            body: Operation::SetFormatVersion(version),
-        };
-        machine.apply(LogIndex(machine.applied().0 + 1), &switch);
-        return machine;
+        return super::version_11::upgrade(machine(FormatVersion(10)));
     }
     if version.0 == 10 {
         return super::version_10::upgrade(machine(FormatVersion(9)));

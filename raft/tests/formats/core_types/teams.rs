@@ -58,7 +58,13 @@ pub(super) fn operations() -> Vec<Operation> {
             request: plain(),
             needs,
         }),
-        Operation::SetLimits(SetLimits { namespace: "a".into(), limits: LIMITS, request: plain(), needs }),
+        Operation::SetLimits(SetLimits {
+            namespace: "a".into(),
+            limits: LIMITS,
+            seen: Since(None),
+            request: plain(),
+            needs,
+        }),
         Operation::SetRecipients(SetRecipients {
             namespace: Some("a".into()),
             settings: Some(recipients()),

@@ -190,7 +190,7 @@ fn throttle_host(machine: &mut Machine) {
     assert_eq!(machine.throttles().of_queue("fair", at(71)).count(), 1);
 }
 
-fn trigger(machine: &mut Machine, name: ScheduleName, second: i64) -> FiringId {
+pub(super) fn trigger(machine: &mut Machine, name: ScheduleName, second: i64) -> FiringId {
     let trigger = Trigger {
         seen: machine.named(&name).map(|schedule| schedule.seen()),
         name,
@@ -207,7 +207,7 @@ fn trigger(machine: &mut Machine, name: ScheduleName, second: i64) -> FiringId {
     fired.id
 }
 
-fn apply(machine: &mut Machine, second: i64, body: Operation) -> Reply {
+pub(super) fn apply(machine: &mut Machine, second: i64, body: Operation) -> Reply {
     let index = LogIndex(machine.applied().0 + 1);
     let (reply, _) = machine.apply(index, &Command { at: at(second), epoch: Epoch(1), body });
     assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");

@@ -60,7 +60,13 @@ fn limited(claimed: Limits) -> HistoryBuilder {
     let mut builder = HistoryBuilder::at_newest_version(every(10, Policy::default()));
     let limits = Limits { firings: Some(2), ..Limits::default() };
     let (namespace, request) = ("n".into(), request(None));
-    builder.commit(Operation::SetLimits(SetLimits { namespace, limits, request, needs: Needs }));
+    builder.commit(Operation::SetLimits(SetLimits {
+        namespace,
+        limits,
+        seen: Default::default(),
+        request,
+        needs: Needs,
+    }));
     builder.put("n/b", every(10, Policy::default()), None);
     builder.tick_at(10_000);
     builder.tick_at(20_000);

@@ -145,6 +145,7 @@ fn webhook() -> impl Strategy<Value = Target> {
         let boxed = |(key, value): (String, String)| (key.into(), value.into());
         Target::Webhook(Box::new(Webhook {
             url: "https://jobs.internal/run?a=b#c".into(),
+            secret_url: Since(None),
             method: method.into(),
             headers: headers.into_iter().map(boxed).collect(),
             timeout,

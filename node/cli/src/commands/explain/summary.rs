@@ -11,7 +11,14 @@ pub(super) fn print(io: &mut Io<'_>, explanation: &Explanation) -> std::io::Resu
     let text = io.wrapped(&io.local_times(&escape_control(&text(explanation))));
     writeln!(io.out, "{text}")?;
     if let Some(worker) = &explanation.paused_worker {
-        writeln!(io.out, "  $ {}", escape_control(&campanile_api::advice::resume_worker(worker)))?;
+        writeln!(
+            io.out,
+            "  $ {}",
+            escape_control(&campanile_api::advice::resume_worker(
+                worker,
+                explanation.worker_queue.as_deref()
+            ))
+        )?;
     }
     let outage = explanation.outage.as_ref().map(|outage| format!("outage get {}", outage.id));
     for command in next_commands(explanation).into_iter().chain(outage) {

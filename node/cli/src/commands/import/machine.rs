@@ -85,7 +85,7 @@ pub(super) async fn run(
     let machine = Machine::identify(args, root)?;
     let mut imports = convert(&machine, &crontabs, &args.shared, root, io);
     let all = imports.iter_mut().flat_map(|(_, import)| &mut import.schedules);
-    let secrets = secrets::Secrets::extract(all, args.shared.secrets, io);
+    let secrets = secrets::Secrets::extract(all, !args.shared.no_secrets, io);
     let schedules = || {
         let files = imports.iter();
         files.flat_map(|(file, import)| import.schedules.iter().map(move |found| (file, found)))

@@ -1,4 +1,4 @@
-//! Recognizes passwords in the variables and headers of imported schedules, and moves them into secrets (`--secrets`).
+//! Recognizes passwords in the variables, headers and URLs of imported schedules, and moves them into secrets.
 
 use std::collections::BTreeMap;
 
@@ -101,8 +101,7 @@ const TOKENS: [&str; 14] = [
 pub(super) struct Secrets(BTreeMap<String, String>);
 
 impl Secrets {
-    /// Finds the values that look like secrets. With `replace`, puts references in their place; otherwise prints how to
-    /// do so.
+    /// Finds the values that look like secrets. With `replace`, puts references in their place.
     ///
     /// Schedules with the same value share a secret, which is named after the first. So the import of another file never
     /// replaces it.
@@ -112,47 +111,37 @@ impl Secrets {
         io: &mut Io<'_>,
     ) -> Self {
         let mut names: BTreeMap<(String, String, String), String> = BTreeMap::new();
-        for found in schedules {
+        for found in schedules.filter(|_| replace) {
             let schedule = &found.draft.name;
             if found.draft.definition.target.command.as_ref().is_some_and(|it| has_inline_secret(&it.run)) {
                 let note = io.paint("36", "note:");
                 io.message(&format!(
                     "{note} the command of {schedule} may contain a password, and everyone who can read a schedule sees it"
                 ));
-                io.message(
-                    "  hint: set it as a variable of the job instead, which --secrets can store as a secret",
-                );
+                io.message("  hint: set it as a variable of the job instead, which is stored as a secret");
             }
+            let mut secret_for = |key: &str, value: &str| {
+                let name =
+                    format!("{}.{}.{}", schedule.namespace(), schedule.name(), key.to_ascii_lowercase());
+                let place = (schedule.namespace().to_owned(), key.to_owned(), value.to_owned());
+                (is_secret(key, value) && name.len() <= MAX_NAME)
+                    .then(|| names.entry(place).or_insert(name).clone())
+            };
             let (plain, refs) = match &mut found.draft.definition.target {
                 Target { command: Some(command), .. } => (&mut command.env, &mut command.secret_env),
-                Target { webhook: Some(webhook), .. } => (&mut webhook.headers, &mut webhook.secret_headers),
+                Target { webhook: Some(webhook), .. } => {
+                    if let Some(name) = secret_for("url", &webhook.url) {
+                        (webhook.url, webhook.secret_url) = (String::new(), Some(name));
+                    }
+                    (&mut webhook.headers, &mut webhook.secret_headers)
+                }
                 _ => continue,
             };
             plain.retain(|key, value| {
-                let name =
-                    format!("{}.{}.{}", schedule.namespace(), schedule.name(), key.to_ascii_lowercase());
-                if !is_secret(key, value) || name.len() > MAX_NAME {
-                    return true;
-                }
-                let name = names
-                    .entry((schedule.namespace().to_owned(), key.clone(), value.clone()))
-                    .or_insert(name);
-                refs.extend(replace.then(|| (key.clone(), name.clone())));
-                !replace
+                secret_for(key, value).map(|name| refs.insert(key.clone(), name)).is_none()
             });
         }
-        let mut keys: Vec<&str> = names.keys().map(|(_, key, _)| key.as_str()).collect();
-        keys.sort_unstable();
-        keys.dedup();
-        if !replace && !keys.is_empty() {
-            let note = io.paint("36", "note:");
-            io.message(&format!(
-                "{note} {} can be secret, and everyone who can read a schedule sees it",
-                keys.join(", ")
-            ));
-            io.message("  hint: add --secrets to store such values as secrets");
-        }
-        Self(names.into_iter().filter(|_| replace).map(|((.., value), name)| (name, value)).collect())
+        Self(names.into_iter().map(|((.., value), name)| (name, value)).collect())
     }
 
     /// Creates or replaces the secrets.

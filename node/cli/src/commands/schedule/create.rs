@@ -26,7 +26,7 @@ const HELP: &str = "Commands run on workers, so start at least one with `campani
 /// Flags of which at least one says when the job runs.
 const TIMES: [&str; 6] = ["cron", "every", "at", "fixed_delay", "manual", "after"];
 /// Flags of which at least one says what runs.
-const TARGETS: [&str; 6] = ["command", "words", "url", "queue", "ping", "backup_to"];
+const TARGETS: [&str; 7] = ["command", "words", "url", "secret_url", "queue", "ping", "backup_to"];
 
 /// Arguments of `campanile schedule create`.
 #[derive(Debug, Args)]

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use campanile_api::diff::ScheduleDryRun;
 use campanile_api::payload::{JsonBody, Payload};
-use campanile_client::{ApiRequest, Client, Error, Precondition};
+use campanile_client::{ApiRequest, ApiResponse, Client, Error, Precondition};
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::task::APPLICATION;
 use campanile_core::primitives::time::Span;
@@ -30,6 +30,7 @@ use super::flags::{
     warn_of_unused_retry,
 };
 use crate::commands::changes;
+use crate::commands::update::retry_on_conflict;
 use crate::connection::response::{Summary, read_as};
 use crate::connection::{path_of, without_nulls};
 use crate::input::args;
@@ -90,10 +91,20 @@ pub(super) async fn run(
              its code or its settings"
         ));
     }
-    let condition = response.etag.map_or(Precondition::None, Precondition::Unchanged);
     if !args.flags.is_empty() || args.reset_policies {
-        return edit_with_flags(client, args, &response.body, condition, format, io).await;
+        let payload =
+            args.flags.payload.as_ref().map(|text| payload(io, text)).transpose()?.map(Payload::from);
+        let mut first = Some(response);
+        return retry_on_conflict(async || {
+            let current = match first.take() {
+                Some(response) => response,
+                None => client.send(&ApiRequest::get(path_of(name))).await?,
+            };
+            edit_with_flags(client, (args, payload.clone()), &current, format, io).await
+        })
+        .await;
     }
+    let condition = response.etag.map_or(Precondition::None, Precondition::Unchanged);
     let prefix = format!("campanile-{}-", name.name());
     let file = tempfile::Builder::new().prefix(&prefix).suffix(".yaml").tempfile()?;
     let edit = Edit { client, name, condition, path: file.path() };
@@ -114,9 +125,8 @@ pub(super) async fn run(
 
 async fn edit_with_flags(
     client: &Client,
-    args: &EditArgs,
-    schedule: &Value,
-    condition: Precondition,
+    (args, payload): (&EditArgs, Option<Payload>),
+    ApiResponse { body: schedule, etag, .. }: &ApiResponse,
     format: Format,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
@@ -133,13 +143,14 @@ async fn edit_with_flags(
         campanile_api::edit::reset_policies(&mut old);
     }
     let fields = without_nulls(change::apply(&args.flags, &args.name, old)?);
-    let payload = match &args.flags.payload {
-        Some(text) => payload(io, text)?.into(),
+    let payload = match payload {
+        Some(payload) => payload,
         None if had_payload => exact_payload(client, &path).await?,
         None => Payload::default(),
     };
     let body =
         serde_json::to_string(&DefinitionWithPayload { fields, payload }).map_err(std::io::Error::from)?;
+    let condition = etag.clone().map_or(Precondition::None, Precondition::Unchanged);
     let request = ApiRequest::put_text(path, body, "application/json").precondition(condition);
     let stored = client.send(&request).await?.body;
     changes::print_for_schedule(io, args.name.as_str(), schedule, &stored);

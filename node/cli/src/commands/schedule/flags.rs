@@ -105,10 +105,11 @@ impl DefinitionFlags {
 }
 
 /// Flags that have no effect on a ping or a backup.
-const NO_JOB: [&str; 12] = [
+const NO_JOB: [&str; 13] = [
     "command",
     "words",
     "url",
+    "secret_url",
     "queue",
     "webhook_queue",
     "handler",
@@ -125,7 +126,8 @@ const NO_WEBHOOK: [&str; 2] = ["command", "words"];
 /// Flags that set the target of a schedule.
 #[derive(Debug, Default, PartialEq, Args)]
 #[command(group = ArgGroup::new("program").args(["command", "words"]))]
-#[command(group = ArgGroup::new("timed").multiple(true).args(["command", "words", "url", "backup_to"]))]
+#[command(group = ArgGroup::new("webhook").args(["url", "secret_url"]))]
+#[command(group = ArgGroup::new("timed").multiple(true).args(["command", "words", "url", "secret_url", "backup_to"]))]
 struct TargetArgs {
     /// Command line that a worker runs in a shell
     #[arg(long, value_name = "LINE")]
@@ -136,6 +138,9 @@ struct TargetArgs {
     /// URL of the webhook to call
     #[arg(long, value_name = "URL", conflicts_with_all = NO_WEBHOOK)]
     url: Option<String>,
+    /// Secret with the URL of the webhook to call
+    #[arg(long, value_name = "SECRET", value_parser = segment, conflicts_with_all = NO_WEBHOOK)]
+    secret_url: Option<String>,
     /// Queue whose workers run the job; without a command, their own handlers run it. With --url, the queue whose
     /// limits apply to the webhook [default for workers: `default`]
     #[arg(long, value_name = "QUEUE", value_parser = segment)]
@@ -157,16 +162,16 @@ struct TargetArgs {
     #[arg(long, value_name = "N", requires = "backup_to")]
     keep: Option<u32>,
     /// Name of the SDK handler that runs the job [default: chosen by the name of the schedule]
-    #[arg(long, value_name = "NAME", value_parser = segment, conflicts_with_all = ["command", "words", "url"])]
+    #[arg(long, value_name = "NAME", value_parser = segment, conflicts_with_all = ["command", "words", "url", "secret_url"])]
     handler: Option<String>,
     /// Priority in the queue, from -100 to 100; higher priorities run first [default: 0]
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     priority: Option<i8>,
     /// Label that a worker must have, such as gpu=yes (repeatable)
-    #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with = "url")]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with_all = ["url", "secret_url"])]
     worker_label: Vec<(String, String)>,
     /// Run on every worker of the queue, instead of on one
-    #[arg(long, conflicts_with = "url")]
+    #[arg(long, conflicts_with_all = ["url", "secret_url"])]
     every_worker: bool,
     /// User that runs the command; the worker must allow it [default: the user of the worker]
     #[arg(long, value_name = "NAME", requires = "program")]
@@ -207,7 +212,7 @@ struct TargetArgs {
     #[arg(long, value_name = "HEADER", value_parser = header, conflicts_with_all = NO_WEBHOOK)]
     header: Vec<(String, String)>,
     /// HTTP header that gets the value of a secret (repeatable)
-    #[arg(long, value_name = "NAME=SECRET", value_parser = pair, requires = "url")]
+    #[arg(long, value_name = "NAME=SECRET", value_parser = pair, requires = "webhook")]
     secret_header: Vec<(String, String)>,
     /// Content type of the webhook request; a payload that is a JSON string is then sent without its quotes
     #[arg(long, value_name = "TYPE", conflicts_with_all = NO_WEBHOOK)]
@@ -230,7 +235,7 @@ struct PolicyArgs {
     retry: Option<u32>,
     /// Exit codes after which a command is retried: `any`, or a list such as 1,75 [default: 75, or any with
     /// --retry]
-    #[arg(long, value_name = "any|CODES", value_parser = retry_on, conflicts_with = "url")]
+    #[arg(long, value_name = "any|CODES", value_parser = retry_on, conflicts_with_all = ["url", "secret_url"])]
     retry_on: Option<RetryOnCodes>,
     /// Time limit for a whole run, including queueing and retries: a duration or `unlimited`
     #[arg(long, value_name = "DURATION", value_parser = deadline)]
@@ -353,8 +358,9 @@ pub(super) fn warn_of_unused_retry(args: &DefinitionFlags, name: &str, stored: &
 
 /// Warns if `--queue` alone has replaced a webhook, because it looks as if it would limit the webhook.
 pub(super) fn warn_of_replaced_webhook(args: &DefinitionFlags, name: &str, before: &Value, io: &mut Io<'_>) {
-    let TargetArgs { queue, url, command, words, handler, .. } = &args.target;
-    let has_no_target = url.is_none() && command.is_none() && words.is_empty() && handler.is_none();
+    let TargetArgs { queue, url, secret_url, command, words, handler, .. } = &args.target;
+    let has_no_target =
+        url.is_none() && secret_url.is_none() && command.is_none() && words.is_empty() && handler.is_none();
     if queue.is_some() && has_no_target && before["target"]["webhook"].is_object() {
         io.warn(&format!(
             "{name}: workers now run the job, and its webhook is gone; to limit a webhook instead, use --webhook-queue. \

@@ -4,13 +4,16 @@
 use std::path::PathBuf;
 
 use campanile_api::diff::ScheduleDryRun;
-use campanile_client::{ApiRequest, ApiResponse, Client, Error, Precondition};
+use campanile_client::{ApiRequest, ApiResponse, Client, Precondition};
+use campanile_core::model::definition::ScheduleName;
+use serde::Deserialize;
 
 use super::apply;
 use crate::commands::changes;
+use crate::commands::update::{retry_on_conflict, unchanged};
 use crate::connection::path_of;
 use crate::connection::response::{Summary, read_as};
-use crate::input::manifest::{ScheduleManifest, read_all};
+use crate::input::manifest::{ScheduleManifest, StoredVersion, read_all};
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format;
 use crate::terminal::io::Io;
@@ -68,8 +71,7 @@ async fn put_each(
                 };
                 warnings.extend(found.into_iter().map(|warning| (document.name.to_string(), warning)));
             }
-            Err(error) => {
-                let failure = CliError::Api(error);
+            Err(failure) => {
                 io.message(&format!("{} ({}):", document.name, format::escape_control(&document.source)));
                 failure.print(io);
                 first_failure.get_or_insert(failure.exit());
@@ -94,18 +96,55 @@ async fn put_one(
     condition: &Precondition,
     mode: PutMode,
     io: &mut Io<'_>,
-) -> Result<ApiResponse, Error> {
+) -> Result<ApiResponse, CliError> {
     let path = path_of(&document.name);
     let request = ApiRequest::put(path.as_str(), document.body.clone()).precondition(condition.clone());
-    if mode == PutMode::Dry {
-        return client.send(&request.query("dry_run", "true")).await;
+    let dry_run = async || client.send(&request.clone().query("dry_run", "true")).await;
+    let copy_of = document.copy_of.as_ref().filter(|_| *condition == Precondition::None);
+    if mode == PutMode::Dry && copy_of.is_none() {
+        return Ok(dry_run().await?);
     }
-    let before = changes::read_current(client, &path).await?;
-    let response = client.send(&request).await?;
-    if response.status != 201 {
+    let (before, response) = retry_on_conflict(async || {
+        let (before, etag) = changes::read_current(client, &path).await?;
+        let current = StoredVersion::deserialize(&before).ok();
+        // A file that is put a second time changes nothing, and so undoes nothing.
+        if let Some((copy, current)) =
+            copy_of.zip(current).filter(|(copy, current)| copy.is_outdated_by(current))
+            && dry_run().await?.body["change"] != "unchanged"
+        {
+            return Err(outdated(&document.name, copy.revision, current.revision));
+        }
+        let response = match (mode, copy_of) {
+            (PutMode::Dry, _) => dry_run().await,
+            (PutMode::Real, Some(_)) => {
+                client.send(&request.clone().precondition(unchanged(etag.as_deref()))).await
+            }
+            (PutMode::Real, None) => client.send(&request).await,
+        };
+        match response {
+            // The version that the user has named does not come back.
+            Err(error) if copy_of.is_none() => Ok((before, Err(error))),
+            response => Ok((before, Ok(response?))),
+        }
+    })
+    .await?;
+    let response = response?;
+    if mode == PutMode::Real && response.status != 201 {
         changes::print_for_schedule(io, document.name.as_str(), &before, &response.body);
     }
     Ok(response)
+}
+
+fn outdated(name: &ScheduleName, in_file: u32, current: u32) -> CliError {
+    CliError::Input {
+        exit: ExitStatus::Conflict,
+        detail: format!(
+            "the file is a copy of revision {in_file}, and would undo the changes up to revision {current}"
+        ),
+        hint: format!(
+            "edit the output of `campanile schedule get {name} -o yaml`, or remove `revision` from the file to replace them"
+        ),
+    }
 }
 
 /// Prints the result of one document, or of its dry run.

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{ScheduleState, Sort};
 use crate::connection::path_of;
-use crate::connection::response::{Summary, has_code, read_as};
+use crate::connection::response::{Summary, has_code, list_in, read_as};
 use crate::input::args::{name, pair, segment};
 use crate::input::files::confirm_or_fail;
 use crate::terminal::error::{CliError, ExitStatus};
@@ -37,7 +37,7 @@ pub(crate) struct RemoveArgs {
     /// List the matching schedules without deleting them
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation when deleting by filter
+    /// Do not ask for confirmation when deleting by filter, or with timers, dead letters or dependents
     #[arg(short, long)]
     yes: bool,
 }
@@ -51,12 +51,18 @@ pub(super) async fn run(
     if args.names.is_empty() {
         return by_filter(client, args, format, io).await;
     }
-    let mut before = None;
+    let (mut before, mut losses) = (None, Vec::new());
     for name in &args.names {
-        before = client.send(&ApiRequest::get(path_of(name))).await?.applied_index;
+        let response = client.send(&ApiRequest::get(path_of(name))).await?;
+        losses.extend(describe_losses(client, name, &read_as(&response.body)?, &args.names).await?);
+        before = response.applied_index;
+    }
+    if args.yes || args.dry_run {
+        losses.iter().for_each(|loss| io.warn(loss));
+    } else if !losses.is_empty() {
+        confirm_or_fail(io, losses.join("; "), "add --yes to delete anyway; nothing was deleted")?;
     }
     for name in &args.names {
-        warn_of_dependents(client, name, &args.names, io).await;
         if !args.dry_run {
             client.send(&ApiRequest::delete(path_of(name))).await?;
         }
@@ -77,13 +83,32 @@ fn print_undo(io: &mut Io<'_>, names: &[ScheduleName], index: u64) {
     let _ = writeln!(io.err, "{}", wrap_command(&undo, io.columns.unwrap_or(usize::MAX)));
 }
 
-/// Warns of the schedules that run after one, and are not deleted with it.
-async fn warn_of_dependents(client: &Client, name: &ScheduleName, deleted: &[ScheduleName], io: &mut Io<'_>) {
-    let Ok(schedule) = client.send(&ApiRequest::get(path_of(name))).await else { return };
-    let dependents = read_as::<Summary>(&schedule.body).map(|it| it.status.dependents).unwrap_or_default();
-    for dependent in dependents.iter().filter(|it| deleted.iter().all(|name| name.as_str() != *it)) {
-        io.warn(&format!("{dependent} runs after {name}, and does not start without it; change its `after`"));
+/// Describes the pending work that the deletion of a schedule drops, and the dependents that are not deleted with it.
+async fn describe_losses(
+    client: &Client,
+    name: &ScheduleName,
+    schedule: &Summary,
+    deleted: &[ScheduleName],
+) -> Result<Vec<String>, CliError> {
+    let letters = ApiRequest::get("/v1/dead_letters").query("schedule", name.as_str()).query("limit", "1");
+    let has_letters = !list_in(&client.send(&letters).await?.body, "items").is_empty();
+    let mut fired = 0;
+    if schedule.waiting() > 0 {
+        let mut pages = client
+            .pages(ApiRequest::get(format!("{}/firings", path_of(name))).query("state", "queued"), None);
+        while let Some(firings) = pages.next().await? {
+            fired += firings.iter().filter(|firing| firing["timer"].is_string()).count() as u64;
+        }
     }
+    let timers = Some(schedule.status.timers.unwrap_or_default() + fired).filter(|count| *count > 0);
+    let timers = timers.map(|count| format!("deleting {name} cancels its {}", plural(count, "timer")));
+    let letters = has_letters.then(|| format!("deleting {name} discards its dead letters"));
+    Ok(timers.into_iter().chain(letters).chain(describe_dependents(name, schedule, deleted)).collect())
+}
+
+fn describe_dependents(name: &ScheduleName, schedule: &Summary, deleted: &[ScheduleName]) -> Vec<String> {
+    let left = schedule.status.dependents.iter().filter(|it| deleted.iter().all(|name| name.as_str() != *it));
+    left.map(|dependent| format!("{dependent} runs after {name}, and does not start without it")).collect()
 }
 
 async fn by_filter(
@@ -102,7 +127,12 @@ async fn by_filter(
     }
     let (mut result, names) = (Ok(()), Vec::from_iter(listed.iter().map(|(name, _)| name.clone())));
     for (name, version) in &listed {
-        warn_of_dependents(client, name, &names, io).await;
+        // The items of a list have no dependents.
+        if let Ok(schedule) = client.send(&ApiRequest::get(path_of(name))).await {
+            describe_dependents(name, &read_as(&schedule.body)?, &names)
+                .iter()
+                .for_each(|loss| io.warn(loss));
+        }
         if args.dry_run || delete_unchanged(client, name, version).await? {
             print(io, format, name, args.dry_run)?;
         } else {

@@ -138,7 +138,8 @@ impl Details {
                 let queue = it.queue.map(|queue| format!(", in queue {queue}")).unwrap_or_default();
                 let priority =
                     it.priority.map(|priority| format!(", priority {priority}")).unwrap_or_default();
-                format!("{} {}{queue}{priority}", it.method.as_deref().unwrap_or("POST"), it.url)
+                let url = it.secret_url.map_or(it.url, |name| format!("the URL in the secret {name}"));
+                format!("{} {url}{queue}{priority}", it.method.as_deref().unwrap_or("POST"))
             }
             Target { queue: Some(it), .. } => format!("queue {}, priority {}", it.name, it.priority),
             Target { command: Some(it), .. } => format!("{}, in queue {}", it.run, it.queue),

@@ -90,7 +90,11 @@ async fn in_a_week_no_failing_job_is_without_a_page_for_more_than_an_hour() {
     }
     for (_, payload) in pager.about("No space left").iter().flat_map(|it| &it.triggers) {
         assert!(payload["summary"].as_str().unwrap().contains(" on worker web-1: "), "{payload:#}");
-        assert!(payload["custom_details"]["commands"].to_string().contains("campanile worker pause web-1"));
+        assert!(
+            payload["custom_details"]["commands"]
+                .to_string()
+                .contains("campanile worker pause --queue=web web-1")
+        );
     }
     assert!(
         pager.about(MISSING).iter().all(|it| it.closed.is_none() || it.is_acknowledged),

@@ -32,6 +32,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt};
 use url::Url;
 
+use super::failure_of;
 use super::proxy::ProxyClient;
 use super::{
     ClientBuildError, OutgoingRequest, TransportError, WebhookResponse, WebhookTransport,
@@ -44,9 +45,17 @@ use crate::platform;
 /// Maximum time for a connection, with its TLS handshake. A running receiver accepts at once, and a longer wait would
 /// block a permit.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// Maximum idle time of a connection. Servers close idle connections after 5 seconds or more. A shorter time here
-/// avoids requests on connections that the receiver is just closing, which would look like a lost response.
-const IDLE_LIMIT: Duration = Duration::from_secs(4);
+/// Maximum idle time of a connection. gunicorn closes one after 2 seconds, and most servers later. A request on a connection
+/// that the receiver is just closing looks like a lost response.
+const IDLE_LIMIT: Duration = Duration::from_millis(1_500);
+
+/// The same for requests that would then end as `unknown`. They share connections only in a burst, when no server closes one for
+/// being idle.
+const BURST_IDLE_LIMIT: Duration = Duration::from_millis(200);
+
+/// How often a request is sent within its attempt, while the receiver says that it has not processed it.
+const MAX_SENDS: usize = 5;
+
 /// Time between two TCP probes of a silent connection. They keep it open in firewalls during a long request.
 const PROBE_EVERY: Duration = Duration::from_secs(15);
 /// A connection fails if the receiver does not acknowledge data or probes for this long.
@@ -61,8 +70,15 @@ type Client = legacy::Client<Connector, Full<Bytes>>;
 #[derive(Debug)]
 pub struct HttpTransport {
     egress: Arc<EgressPolicy>,
-    client: Client,
-    cluster_port_client: Client,
+    for_repeatable: Clients,
+    for_unrepeatable: Clients,
+}
+
+/// A client for each route.
+#[derive(Debug)]
+struct Clients {
+    direct: Client,
+    cluster_port: Client,
     proxy: Option<ProxyClient>,
 }
 
@@ -81,30 +97,37 @@ impl HttpTransport {
         ca_file: Option<&Path>,
     ) -> Result<(Self, Option<String>), ClientBuildError> {
         let (tls, warning) = tls_config(ca_file)?;
-        let proxy = egress
-            .proxy()
-            .map(|url| ProxyClient::new(url, tls.clone(), CONNECT_LIMIT, IDLE_LIMIT))
-            .transpose()?;
-        let cluster_port_client = client(&egress, ClientKind::SharesClusterPort, tls.clone());
-        let client = client(&egress, ClientKind::Default, tls);
-        Ok((Self { egress, client, cluster_port_client, proxy }, warning))
+        let clients = |idle| {
+            let proxy = egress.proxy().map(|url| ProxyClient::new(url, tls.clone(), CONNECT_LIMIT, idle));
+            Ok(Clients {
+                direct: client(&egress, ClientKind::Default, tls.clone(), idle),
+                cluster_port: client(&egress, ClientKind::SharesClusterPort, tls.clone(), idle),
+                proxy: proxy.transpose()?,
+            })
+        };
+        let (for_repeatable, for_unrepeatable) = (clients(IDLE_LIMIT)?, clients(BURST_IDLE_LIMIT)?);
+        Ok((Self { egress, for_repeatable, for_unrepeatable }, warning))
     }
 
     /// Checks a URL, and returns the way to it. It is checked each time, because a client does not use its resolver for
     /// IP addresses. The check may resolve names.
-    async fn route(&self, url: &Url) -> Result<Route<'_>, TransportError> {
+    async fn route(
+        &self,
+        OutgoingRequest { url, is_repeatable, .. }: &OutgoingRequest,
+    ) -> Result<Route<'_>, TransportError> {
+        let clients = if *is_repeatable { &self.for_repeatable } else { &self.for_unrepeatable };
         let denied =
             |denied: EgressDenied| TransportError::new(RequestFailure::InvalidRequest, denied.to_string());
         let kind = self.egress.check_request(url).await.map_err(denied)?;
-        match (self.proxy.as_ref().filter(|_| self.egress.uses_proxy(url)), kind) {
+        match (clients.proxy.as_ref().filter(|_| self.egress.uses_proxy(url)), kind) {
             (Some(proxy), _) => {
                 let checked = self.egress.check_for_proxy(url, kind).await;
                 checked
                     .map_err(|error| TransportError::new(RequestFailure::NotConnected, error.to_string()))?;
                 Ok(Route::Proxy(proxy))
             }
-            (None, ClientKind::Default) => Ok(Route::Direct(&self.client)),
-            (None, ClientKind::SharesClusterPort) => Ok(Route::Direct(&self.cluster_port_client)),
+            (None, ClientKind::Default) => Ok(Route::Direct(&clients.direct)),
+            (None, ClientKind::SharesClusterPort) => Ok(Route::Direct(&clients.cluster_port)),
         }
     }
 }
@@ -114,6 +137,22 @@ enum Route<'a> {
     Proxy(&'a ProxyClient),
 }
 
+impl Route<'_> {
+    async fn send(
+        &self,
+        request: Request<Bytes>,
+        deadline: Instant,
+    ) -> Result<WebhookResponse, TransportError> {
+        Ok(match self {
+            Self::Direct(client) => {
+                let response = client.request(request.map(Full::new)).await;
+                webhook_response(response.map_err(|error| transport_error(&error))?, deadline)
+            }
+            Self::Proxy(proxy) => webhook_response(Box::pin(proxy.send(request)).await?, deadline),
+        })
+    }
+}
+
 impl WebhookTransport for HttpTransport {
     fn send(&self, outgoing: OutgoingRequest) -> BoxFuture<'_, Result<WebhookResponse, TransportError>> {
         async move {
@@ -121,17 +160,19 @@ impl WebhookTransport for HttpTransport {
             let late = |_| {
                 TransportError::new(RequestFailure::NotConnected, "the host name was not resolved in time")
             };
-            let route = timeout_at(deadline, self.route(&outgoing.url)).await.map_err(late)??;
+            let route = timeout_at(deadline, self.route(&outgoing)).await.map_err(late)??;
             let invalid = |error| TransportError::new(RequestFailure::InvalidRequest, error_chain(&error));
             let request = request(outgoing).map_err(invalid)?;
             let response = async {
-                Ok(match route {
-                    Route::Direct(client) => {
-                        let response = client.request(request.map(Full::new)).await;
-                        webhook_response(response.map_err(|error| transport_error(&error))?, deadline)
+                let mut sends = 1;
+                loop {
+                    match route.send(request.clone(), deadline).await {
+                        Err(error) if error.failure == RequestFailure::Unprocessed && sends < MAX_SENDS => {
+                            sends += 1
+                        }
+                        result => return result,
                     }
-                    Route::Proxy(proxy) => webhook_response(Box::pin(proxy.send(request)).await?, deadline),
-                })
+                }
             };
             let late = |_| TransportError::new(RequestFailure::TimedOut, "the request timed out");
             timeout_at(deadline, response).await.map_err(late)?
@@ -140,7 +181,7 @@ impl WebhookTransport for HttpTransport {
     }
 }
 
-fn client(egress: &Arc<EgressPolicy>, way: ClientKind, tls: ClientConfig) -> Client {
+fn client(egress: &Arc<EgressPolicy>, way: ClientKind, tls: ClientConfig, idle: Duration) -> Client {
     let mut tcp = HttpConnector::new_with_resolver(FilteringResolver { egress: Arc::clone(egress), way });
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
@@ -156,12 +197,12 @@ fn client(egress: &Arc<EgressPolicy>, way: ClientKind, tls: ClientConfig) -> Cli
     });
     legacy::Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
-        .pool_idle_timeout(IDLE_LIMIT)
+        .pool_idle_timeout(idle)
         .build(Connector::new(limited))
 }
 
 fn request(outgoing: OutgoingRequest) -> Result<Request<Bytes>, hyper::http::Error> {
-    let OutgoingRequest { method, mut url, mut headers, body, timeout: _ } = outgoing;
+    let OutgoingRequest { method, mut url, mut headers, body, .. } = outgoing;
     if let Some(credentials) = take_credentials(&mut url) {
         let mut value = HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(credentials)))?;
         value.set_sensitive(true);
@@ -179,8 +220,8 @@ fn request(outgoing: OutgoingRequest) -> Result<Request<Bytes>, hyper::http::Err
     Ok(request)
 }
 
-/// Removes the user and the password from a URL, and returns them as `user:password`. Only the URLs in the
-/// configuration can have them.
+/// Removes the user and the password from a URL, and returns them as `user:password`. Only the URLs in secrets and
+/// in the configuration can have them.
 fn take_credentials(url: &mut Url) -> Option<Vec<u8>> {
     if url.username().is_empty() && url.password().is_none() {
         return None;
@@ -219,6 +260,6 @@ fn transport_error(error: &legacy::Error) -> TransportError {
     if error.is_connect() {
         TransportError::new(RequestFailure::NotConnected, format!("cannot connect: {why}"))
     } else {
-        TransportError::new(RequestFailure::Broken, why)
+        TransportError::new(failure_of(error), why)
     }
 }

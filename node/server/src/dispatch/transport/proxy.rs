@@ -7,6 +7,7 @@ use hyper::{Request, Response};
 use reqwest::{Body, Client, Proxy, redirect, retry};
 use rustls::ClientConfig;
 
+use super::failure_of;
 use super::{ClientBuildError, TransportError, certificate_problem};
 use crate::dispatch::response_verdict::RequestFailure;
 
@@ -34,8 +35,7 @@ impl ProxyClient {
     pub(super) async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>, TransportError> {
         let sent = async { self.0.execute(request.try_into()?).await };
         sent.await.map(Response::from).map_err(|error| {
-            let failure =
-                if error.is_connect() { RequestFailure::NotConnected } else { RequestFailure::Broken };
+            let failure = if error.is_connect() { RequestFailure::NotConnected } else { failure_of(&error) };
             let cause = certificate_problem(&error)
                 .unwrap_or_else(|| anyhow::Error::new(error.without_url()).root_cause().to_string());
             TransportError::new(failure, format!("no response through the proxy: {cause}"))

@@ -1,7 +1,7 @@
 //! The API server of a node. It answers from the moment the port is open, although a new cluster may have to wait for
 //! its other nodes.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -45,7 +45,7 @@ impl ApiServer {
             listener,
             limit,
             move |server, io, address: SocketAddr, connection| {
-                serve_socket(server, tls.clone(), io, address.ip(), connection)
+                serve_socket(server, tls.clone(), io, address, connection)
             },
         );
         Self { server, accept_loop: runtime::spawn(accept_loop) }
@@ -91,7 +91,7 @@ async fn serve_socket(
     server: Arc<Server>,
     tls: Option<Arc<ApiTls>>,
     io: WriteTimeoutStream<TcpStream>,
-    address: IpAddr,
+    address: SocketAddr,
     connection: Arc<Connection>,
 ) {
     let opened = tokio::select! {

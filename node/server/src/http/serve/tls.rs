@@ -6,7 +6,7 @@
 //! | plain HTTP | 400: use `https://` | served | served |
 
 use std::io;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use campanile_raft::tls::CertificateStore;
@@ -19,6 +19,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::Client;
 use super::write_timeout::WriteTimeoutStream;
+use crate::local_user::ClientSocket;
 
 /// The first byte of a TLS connection. No HTTP request starts with it.
 const HANDSHAKE: u8 = 0x16;
@@ -79,17 +80,17 @@ fn server_config(certificates: &CertificateStore) -> Result<Arc<ServerConfig>, S
 /// Waits for the first byte of a client, and completes its TLS handshake.
 pub(super) async fn open(
     io: WriteTimeoutStream<TcpStream>,
-    address: IpAddr,
+    address: SocketAddr,
     tls: Option<&ApiTls>,
 ) -> io::Result<Client> {
     let mut first = [0];
     // 0 bytes: the client has closed the connection. The HTTP server handles this.
     let uses_tls = io.get_ref().peek(&mut first).await? == 1 && first[0] == HANDSHAKE;
-    let address = Some(address);
+    let socket = Some(Arc::new(ClientSocket::new(io.get_ref().local_addr()?, address)));
     match tls {
         Some(tls) if uses_tls => {
             let io = tls.acceptor().accept(io).await?;
-            Ok(Client { io: Box::new(io), address, must_use_tls: false })
+            Ok(Client { io: Box::new(io), socket, must_use_tls: false })
         }
         None if uses_tls => Err(io::Error::new(
             io::ErrorKind::InvalidData,
@@ -98,7 +99,7 @@ pub(super) async fn open(
         _ => {
             // A client without TLS has no certificate.
             let must_use_tls = tls.is_some_and(|tls| !tls.allow_plain || tls.certificates.roots().is_some());
-            Ok(Client { io: Box::new(io), address, must_use_tls })
+            Ok(Client { io: Box::new(io), socket, must_use_tls })
         }
     }
 }

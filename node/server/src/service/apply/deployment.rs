@@ -136,10 +136,10 @@ pub(super) fn check_deployment(
     params: &ApplyParams,
     now: Timestamp,
 ) -> Result<(), Problem> {
-    let Some(deployment) = params.deployment.as_ref().filter(|_| params.only.is_none()) else {
+    if params.only.is_some() {
         return Ok(());
-    };
-    if machine.is_superseded(deployment, now) {
+    }
+    if let Some(deployment) = params.deployment.as_ref().filter(|it| machine.is_superseded(it, now)) {
         let detail = format!("a newer deployment of {} runs, so nothing was changed", deployment.application);
         return Err(Problem::new(Code::VersionConflict, detail));
     }
@@ -148,8 +148,12 @@ pub(super) fn check_deployment(
         Some((name, machine.named(name)?.definition.about.labels.get(key).filter(|owner| *owner != own)?))
     });
     foreign.map_or(Ok(()), |(name, owner)| {
+        let relabel = match params.deployment {
+            Some(_) => String::new(),
+            None => format!("; to take it over, run `campanile schedule edit {name} --label {key}={own}` first"),
+        };
         let detail = format!(
-            "{name} belongs to {key}={owner}, so nothing was changed: use another name or namespace, or delete that schedule"
+            "{name} belongs to {key}={owner}, so nothing was changed: use another name or namespace, or delete that schedule{relabel}"
         );
         Err(Problem::new(Code::Conflict, detail))
     })

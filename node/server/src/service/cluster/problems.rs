@@ -251,6 +251,10 @@ fn certificates(status: &ClusterStatus, now: Timestamp) -> Vec<ClusterProblem> {
     let (id, node) = (status.node.0, status.nodes.iter().find(|node| node.id == status.node.0));
     let own = node.and_then(|node| node.certificate_expires_at).map(|at| at.0);
     let peer = expiry(own, status.renew_certificate_by).map(|when| {
+        if status.expires_with_ca {
+            return ClusterProblem::of_node("certificate", id, format!("the CA of the certificate of node {id} {when}"))
+                .with_detail("make a new CA with `campanile cert init`, add it to tls.ca_file on all nodes and clients, and then renew the certificates");
+        }
         let host = node.and_then(|node| node.peer_address.rsplit_once(':')).map_or("HOST", |(host, _)| host);
         let remedy = format!("make a new one with `campanile cert node {host} --force`, and copy it to the node; no restart is needed");
         ClusterProblem::of_node("certificate", id, format!("the certificate of node {id} {when}")).with_detail(&remedy)

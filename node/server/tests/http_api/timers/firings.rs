@@ -171,7 +171,7 @@ async fn a_rerun_keeps_key_and_payload_among_the_timers_of_one_millisecond() {
 }
 
 #[tokio::test]
-async fn a_timer_runs_again_at_most_127_times_and_only_while_the_ledger_has_it() {
+async fn a_timer_runs_again_at_most_127_times_and_for_as_long_as_it_is_a_dead_letter() {
     let api = cluster().await;
     set(&api, &["a", "b"]).await;
     api.next_minute();
@@ -186,10 +186,15 @@ async fn a_timer_runs_again_at_most_127_times_and_only_while_the_ledger_has_it()
     let refused = rerun(&api, &leases[0]["firing"]).await;
     assert!(refused.status.is_client_error(), "{}", refused.text);
     api.log.checkpoint_and_truncate();
-    let refused = rerun(&api, &leases[1]["firing"]).await;
-    assert!(refused.status.is_client_error(), "{}", refused.text);
     let letters = items(&api, "/v1/dead_letters").await;
     assert_eq!(column(&letters, "timer"), json!([leases[1]["timer"]]));
+    let again = rerun(&api, &leases[1]["firing"]).await;
+    assert_eq!(
+        (&again.body["run"], &again.body["timer"]),
+        (&json!(1), &leases[1]["timer"]),
+        "{}",
+        again.text
+    );
 }
 
 #[tokio::test]

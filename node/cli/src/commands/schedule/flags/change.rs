@@ -232,6 +232,9 @@ fn target(flags: &TargetArgs, kind: &str, old: &Value) -> Value {
             values.retain(|old, _| named.into_iter().flatten().all(|(new, _)| !is_same(old, new)));
         }
     }
+    if flags.url.is_some() || flags.secret_url.is_some() {
+        fields = merge(fields, &json!({ "url": null, "secret_url": null }));
+    }
     // A later file overrides an earlier one, so the given files come last.
     let mut env_files = list_in(&fields, "env_file").to_vec();
     env_files.retain(|old| flags.env_file.iter().all(|new| old != new));
@@ -256,7 +259,7 @@ fn kind_of(flags: &TargetArgs) -> Option<&'static str> {
     let kinds = [
         (PING, flags.ping.is_some()),
         (BACKUP, flags.backup_to.is_some()),
-        (WEBHOOK, flags.url.is_some()),
+        (WEBHOOK, flags.url.is_some() || flags.secret_url.is_some()),
         (COMMAND, flags.command.is_some() || !flags.words.is_empty()),
         (QUEUE, flags.handler.is_some()),
     ];
@@ -290,6 +293,7 @@ fn target_fields(flags: &TargetArgs, kind: &str) -> Vec<TargetField> {
     vec![
         ("command", &[COMMAND], "run", json!(flags.command.clone().or(words))),
         ("url", &[WEBHOOK], "url", json!(flags.url)),
+        ("secret-url", &[WEBHOOK], "secret_url", json!(flags.secret_url)),
         ("queue", &[COMMAND, QUEUE, WEBHOOK], queue_field(kind), json!(flags.queue)),
         ("webhook-queue", &[WEBHOOK], "queue", json!(flags.webhook_queue)),
         // `target` removes the field.
