@@ -67,15 +67,17 @@ pub(super) fn keep_only_latest(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> O
     }
     let (now, inherits) = (cx.commit.at, cx.has(Gate::OneGrace));
     // A firing of this log entry has not waited yet.
-    let mut waiting =
-        idle(cx, uid, |firing| firing.can_be_missed() && waits_from(firing).is_some_and(|at| at < now));
-    let own = waiting.iter().filter_map(|firing| waits_from(firing));
-    let inherited =
-        waiting.iter().filter_map(|firing| firing.queued_since.0.as_deref().copied()).filter(|_| inherits);
-    let since = own.chain(inherited).chain(cx.state.roster.missed_since(uid)).min()?;
+    let has_waited =
+        |firing: &Firing| firing.can_be_missed() && waits_from(firing).is_some_and(|at| at < now);
+    let waiting = cx.state.live_firings_of(uid).filter(|firing| is_idle(firing) && has_waited(firing));
+    let own = waiting.flat_map(|firing| {
+        waits_from(firing).into_iter().chain(firing.queued_since.0.as_deref().copied().filter(|_| inherits))
+    });
+    let since = own.chain(cx.state.roster.missed_since(uid)).min()?;
     if cx.has(ReplayGate::FailoverKeepsQueuedRun) && now.since(since) <= cx.state.failover_grace() {
         return None;
     }
+    let mut waiting = idle(cx, uid, has_waited);
     // Blocked firings first, so that cancelling the others does not release them.
     waiting.sort_by_key(|firing| firing.phase != Phase::Blocked);
     for id in waiting.iter().map(|firing| firing.id) {
@@ -118,7 +120,9 @@ pub(super) fn cancel_missed(cx: &mut ApplyContext<'_>, firing: &Firing) {
 
 /// Returns the selected firings of a schedule that have no running attempt, without notifications.
 fn idle(cx: &ApplyContext<'_>, uid: ScheduleUid, selects: impl Fn(&Firing) -> bool) -> Vec<Arc<Firing>> {
-    let idle =
-        cx.state.live_firings_of(uid).filter(|firing| firing.lease().is_none() && !firing.is_notification());
-    idle.filter(|firing| selects(firing)).cloned().collect()
+    cx.state.live_firings_of(uid).filter(|firing| is_idle(firing) && selects(firing)).cloned().collect()
+}
+
+fn is_idle(firing: &Firing) -> bool {
+    firing.lease().is_none() && !firing.is_notification()
 }

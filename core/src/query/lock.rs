@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::model::firing::{ConcurrencyGroup, Firing, FiringId, FiringKind, Lock};
+use crate::model::firing::{ConcurrencyGroup, Firing, FiringId, FiringKind, Lock, Phase};
 use crate::state::MachineState;
 
 /// Returns the firing that keeps another from starting, if that one waits for the lock.
@@ -22,6 +22,11 @@ pub(crate) fn holder(
 ) -> Option<FiringId> {
     let of_key = key.and_then(|key| state.due().key_holders(key).find(|other| *other != id));
     let of_schedule = || {
+        // A blocked firing holds nothing, so a backlog need not be read.
+        let is_unblocked = state.firing(id).is_some_and(|own| own.phase != Phase::Blocked);
+        if state.schedule(id.uid).is_some_and(|it| it.unfinished == it.held + u32::from(is_unblocked)) {
+            return None;
+        }
         let mut others = state.live_firings_of(id.uid).filter(|other| other.id != id);
         others.find(|other| other.kind.is_scheduled() && other.holds_lock()).map(|other| other.id)
     };
