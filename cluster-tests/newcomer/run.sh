@@ -189,11 +189,13 @@ task "three nodes: failover, an empty disk, backup, restore"
 cat > cluster.toml <<END
 api.token_file = "admin.token"
 peer.secret_file = "cluster.secret"
+secrets.key_file = "secrets.key"
 cluster.peers = ["127.0.0.1:$((port + 4))", "127.0.0.1:$((port + 5))", "127.0.0.1:$((port + 6))"]
 END
 umask 077
 echo "token-$RANDOM-$RANDOM-$RANDOM-$RANDOM" > admin.token
 echo "secret-$RANDOM-$RANDOM-$RANDOM-$RANDOM" > cluster.secret
+head -c 32 /dev/urandom | base64 > secrets.key
 export CAMPANILE_TOKEN_FILE=admin.token
 export CAMPANILE_ENDPOINT=http://127.0.0.1:$((port + 1)),http://127.0.0.1:$((port + 2)),http://127.0.0.1:$((port + 3))
 nodes=()
@@ -221,13 +223,14 @@ rm -r "node$leader"
 start_node $leader
 exits 0 campanile health --wait 60s
 exits 0 campanile verify --wait
-exits 0 campanile backup nightly.campanile --require-current
+exits 0 campanile backup nightly.campanile
 kill "${nodes[@]}"
 wait "${nodes[@]}" || true
 rm -r node1 node2 node3
 exits 0 campanile restore nightly.campanile --data node1
 for node in 1 2 3; do start_node $node; done
 exits 0 campanile health --wait 60s
+exits 0 campanile cluster release --run
 see 'default/tick *active' schedule ls
 exits 0 campanile verify --wait
 

@@ -222,6 +222,7 @@ def restore(cluster, backup):
     for node in cluster.nodes:
         node.start()
     cluster.wait_for_voters(len(cluster.nodes))
+    cluster.run("cluster", "release", "--run")
 
 
 def lose_everything(cluster):
@@ -239,7 +240,7 @@ def lose_majority(cluster):
         if node is not survivor:
             node.lose_disk()
     backup = cluster.folder / "survivor.campanile"
-    cluster.run("backup", backup, "--endpoint", survivor.url)
+    cluster.run("backup", backup, "--stale", "--endpoint", survivor.url)
     survivor.lose_disk()
     restore(cluster, backup)
 

@@ -76,6 +76,9 @@ def test_serve(listen: str, hosts: list[str]) -> None:
 def test_demo() -> None:
     with Lab(ordinary_user=True) as lab:
         demo = lab.start("demo", BINARY, "demo")
+        # Only the demo can stop its nodes, which have process groups of their own.
+        lab.callback(demo.wait)
+        lab.callback(demo.terminate)
         log = Path(lab.folder, "demo.log")
         port = wait_for("the demo", lambda: re.search(r"node 1.*http://127.0.0.1:(\d+)", log.read_text()))[1]
         api = ("127.0.0.1", int(port))

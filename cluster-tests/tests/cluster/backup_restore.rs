@@ -152,7 +152,8 @@ fn take(cluster: &Cluster, file: &Path) -> u64 {
 
 fn restore(cluster: &Cluster, file: &Path) {
     let data = cluster.data(FOUNDER).to_str().unwrap();
-    let put = || run_to_end(binary::campanile(["restore", file.to_str().unwrap(), "--data", data]));
+    let put =
+        || run_to_end(binary::campanile(["restore", file.to_str().unwrap(), "--data", data, "--no-hold"]));
     let output = put();
     assert_eq!(output.code, Some(0), "{output}");
     let second = put();
@@ -356,7 +357,7 @@ async fn both_run(receiver: &Receiver) {
 async fn restore_held(cluster: &mut Cluster, file: &Path) -> CommandOutput {
     cluster.node_numbers().for_each(|node| cluster.wipe(node));
     let data = cluster.data(FOUNDER).to_str().unwrap();
-    let output = run_to_end(binary::campanile(["restore", file.to_str().unwrap(), "--data", data, "--hold"]));
+    let output = run_to_end(binary::campanile(["restore", file.to_str().unwrap(), "--data", data]));
     assert_eq!(output.code, Some(0), "{output}");
     cluster.node_numbers().for_each(|node| cluster.spawn(node));
     cluster.wait_ready().await;
@@ -482,7 +483,7 @@ async fn upload(api: &Api, file: &[u8]) -> ApiResponse {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_without_a_quorum_is_written_with_a_warning_unless_it_must_be_current() {
+async fn a_backup_without_a_quorum_is_written_only_on_request_and_replaces_no_file() {
     let mut cluster = Cluster::start(Options::new(Seed::from_environment())).await;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("backup");
@@ -498,15 +499,16 @@ async fn a_backup_without_a_quorum_is_written_with_a_warning_unless_it_must_be_c
 
     cluster.kill(1);
     cluster.kill(2);
-    let refused = run_to_end(cluster.command(&["backup", path, "--require-current"]));
+    let refused = run_to_end(cluster.command(&["backup", path]));
     assert!(refused.code == Some(6) && refused.stderr.contains("no quorum"), "{refused}");
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
 
-    let stale = run_to_end(cluster.command(&["backup", path]));
+    let stale = run_to_end(cluster.command(&["backup", path, "--stale"]));
     assert!(
         stale.code == Some(0) && stale.stderr.contains("MAY BE STALE") && stale.stderr.contains(" ago"),
         "{stale}"
     );
+    assert_ne!(run_to_end(cluster.command(&["backup", path, "--stale"])).code, Some(0));
     let checked = run_to_end(binary::campanile(["restore", path, "--verify-only"]));
     assert!(checked.code == Some(0) && checked.stdout.contains("May be stale since"), "{checked}");
 }

@@ -55,13 +55,11 @@ async fn a_leader_that_has_skipped_entries_is_reported_until_a_third_node_outvot
     }
     let file = cluster.token_file().with_file_name("backup");
     let backup = ["backup", file.to_str().unwrap(), "--timeout", "3s"];
-    let refused = cluster
-        .wait_for_command(&[&backup[..], &["--require-current"]].concat(), |output| {
-            output.stderr.contains("differs")
-        })
-        .await;
+    let refused = cluster.wait_for_command(&backup, |output| output.stderr.contains("differs")).await;
     assert!(refused.code != Some(0) && !file.exists(), "{refused}");
-    let saved = cluster.wait_for_command(&backup, |output| output.code == Some(0)).await;
+    let saved = cluster
+        .wait_for_command(&[&backup[..], &["--stale"]].concat(), |output| output.code == Some(0))
+        .await;
     assert!(saved.stderr.contains("MAY BE STALE"), "{saved}");
 
     cluster.spawn(absent);

@@ -74,7 +74,7 @@ async fn a_directory_with_a_snapshot_opens_and_its_work_continues() {
 async fn the_backup_restores_and_its_work_continues() {
     for release in frozen::releases() {
         let mut node = Node::prepare(release, FULL).await;
-        let mut restore = campanile(["restore"]);
+        let mut restore = campanile(["restore", "--no-hold"]);
         restore.arg(write(release, &node.files, "backup.campanile")).arg("--data").arg(node.cluster.data(1));
         frozen::succeed(restore);
         node.is_restored = true;

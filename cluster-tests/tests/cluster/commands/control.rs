@@ -101,6 +101,9 @@ async fn a_root_worker_runs_the_command_of_a_limited_token_only_if_it_names_the_
     );
     let _workers =
         [site.worker("all", &["-q", "all"]), site.worker("own", &["-q", "own", "--namespace", "team"])];
+    // That is enough for a worker of an ordinary user.
+    let listed = site.cluster.api(1).put("/v1/queues/all", &json!({"namespaces": ["team"]})).await.unwrap();
+    assert!(listed.is_success(), "{}", listed.body);
     let of_others = site.trigger("own", "of-others", Rule::Overlapping).await;
     for (queue, state, text) in
         [("all", "failed", "start the worker with --namespace team"), ("own", "succeeded", "uid=0")]

@@ -75,13 +75,13 @@ async fn one_node_with_older_data_is_not_ready_but_its_backup_restores() {
     assert_eq!(api.get("/readyz").await.unwrap().status, 503);
     let rows = ledger(&api).await;
     assert!(!rows.is_empty());
-    killed.save(&["backup"], &backup);
+    killed.save(&["backup", "--stale"], &backup);
     killed.save(&["ledger", "export", "-o", "segments"], &export);
     let recorded = killed.recorded.take();
     drop(killed);
 
     let mut restored = prepare_cluster(1, &recorded).await;
-    let mut restore = campanile(["restore"]);
+    let mut restore = campanile(["restore", "--no-hold"]);
     restore.arg(&backup).arg("--data").arg(restored.data(1));
     frozen::succeed(restore);
     restored.spawn(1);

@@ -42,7 +42,7 @@ pub(super) enum ClusterCommand {
     /// Accept a leader's clock that jumped ahead by more than cluster.max_clock_jump; check the clock first, because
     /// the cluster's time never goes back
     AcceptClock,
-    /// List the in-doubt work after `restore --hold`; with --run or --skip, let jobs start again
+    /// List the in-doubt work after a restore; with --run or --skip, let jobs start again
     Release(release::ReleaseArgs),
     /// Remove a node permanently; its ID cannot be reused
     Remove {

@@ -113,7 +113,7 @@ async fn a_team_sees_its_own_queues_and_workers() {
 async fn the_command_of_a_limited_user_waits_for_a_worker_that_names_its_namespace() {
     let api = cluster().await;
     let written = api.send_as("write@a", "PUT", "/v1/schedules/a/x", &command("shared")).await;
-    assert!(written.body["warnings"].to_string().contains("--namespace"), "{}", written.text);
+    assert!(written.body["status"]["queue_warnings"].to_string().contains("--namespace"), "{}", written.text);
     api.next_minute();
     assert_eq!(lease(&api, "worker", "shared/lease").await.body, json!([]));
     let waiting = api.send_as("right", "GET", "/v1/firings?schedule=a/x", &Value::Null).await;

@@ -67,7 +67,7 @@ pub(super) async fn measure(
     queries: &[(Picked, Query)],
 ) -> Result<()> {
     let mut cluster = Cluster::prepare(Options { nodes: 1, ..Options::as_shipped(plan.seed) }).await;
-    let mut restore = campanile(["restore"]);
+    let mut restore = campanile(["restore", "--no-hold"]);
     restore.arg(backup).arg("--data").arg(cluster.data(NODE));
     let restored = run_to_end(restore);
     ensure!(restored.code == Some(0), "restore: {restored}");

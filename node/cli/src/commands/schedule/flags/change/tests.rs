@@ -42,7 +42,7 @@ const FLAGS: &str = "\
 --command new | @/run @/shell
 -- other | @/run @/shell
 --url http://new.example/ | @/url
---secret-url hook | @/url
+--secret-url hook | @/secret_url @/url | @/url
 --queue new | @/queue | @/run
 --queue new | @/name
 --webhook-queue new | @/queue | @/url
