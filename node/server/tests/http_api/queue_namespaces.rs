@@ -3,7 +3,7 @@
 //! The token `right` is the admin, and the others are users such as `write@a`.
 
 use campanile_core::model::attempt::AttemptResult;
-use campanile_core::primitives::time::Timestamp;
+use campanile_core::primitives::time::{Span, Timestamp};
 use serde_json::{Value, json};
 
 use crate::fake_api::{Api, Response, minutely};
@@ -116,6 +116,7 @@ async fn the_command_of_a_limited_user_waits_for_a_worker_that_names_its_namespa
     assert!(written.body["status"]["queue_warnings"].to_string().contains("--namespace"), "{}", written.text);
     api.next_minute();
     assert_eq!(lease(&api, "worker", "shared/lease").await.body, json!([]));
+    api.advance(Span::from_secs(10));
     let waiting = api.send_as("right", "GET", "/v1/firings?schedule=a/x", &Value::Null).await;
     assert!(waiting.body["items"][0]["reason"].to_string().contains("--namespace"), "{}", waiting.text);
     assert_eq!(lease(&api, "worker", "shared/lease?namespace=a").await.body[0]["schedule"], "a/x");

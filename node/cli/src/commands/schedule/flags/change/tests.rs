@@ -41,7 +41,7 @@ const FLAGS: &str = "\
 --after-completion keep | /after_completion
 --command new | @/run @/shell
 -- other | @/run @/shell
---url http://new.example/ | @/url
+--url http://new.example/ | @/url @/secret_url
 --secret-url hook | @/secret_url @/url | @/url
 --queue new | @/queue | @/run
 --queue new | @/name
