@@ -505,7 +505,7 @@ async fn a_backup_without_a_quorum_is_written_only_on_request_and_replaces_no_fi
 
     let stale = run_to_end(cluster.command(&["backup", path, "--stale"]));
     assert!(
-        stale.code == Some(0) && stale.stderr.contains("MAY BE STALE") && stale.stderr.contains(" ago"),
+        stale.code == Some(0) && stale.stderr.contains("may be stale") && stale.stderr.contains(" ago"),
         "{stale}"
     );
     assert_ne!(run_to_end(cluster.command(&["backup", path, "--stale"])).code, Some(0));

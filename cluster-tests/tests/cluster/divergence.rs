@@ -60,7 +60,7 @@ async fn a_leader_that_has_skipped_entries_is_reported_until_a_third_node_outvot
     let saved = cluster
         .wait_for_command(&[&backup[..], &["--stale"]].concat(), |output| output.code == Some(0))
         .await;
-    assert!(saved.stderr.contains("MAY BE STALE"), "{saved}");
+    assert!(saved.stderr.contains("may be stale"), "{saved}");
 
     cluster.spawn(absent);
     assert_eq!(cluster.exit_code(wrong).await, Some(1));

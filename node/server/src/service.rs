@@ -156,6 +156,8 @@ pub struct Service {
     /// A queue of its own, so that millions of new timers do not delay heartbeats.
     timer_commands: LeaseCommands,
     staged_timers: Semaphore,
+    /// Shared by the writes of queues. One that has met a conflict takes it alone, so that it cannot lose every race.
+    queue_writes: tokio::sync::RwLock<()>,
     pub(crate) workers: Arc<WorkerDirectory>,
     egress: Option<Arc<EgressPolicy>>,
     verify_permit: verify::VerifyPermit,
@@ -209,6 +211,7 @@ impl Service {
             replica,
             timer_commands: LeaseCommands::start(cluster.clone(), clock),
             staged_timers: Semaphore::new(timers::MAX_STAGED),
+            queue_writes: Default::default(),
             cluster,
             history,
             planners: Planners::new(options.plan),

@@ -9,6 +9,7 @@ use campanile_core::machine::Machine;
 use campanile_core::machine::command::{
     DeleteQueue, Operation, PauseQueue, Precondition, PutQueue, ResumeQueue,
 };
+use futures_util::future::Either;
 
 use super::Service;
 use super::named_resource::WrittenResource;
@@ -46,7 +47,11 @@ impl Service {
         update: QueueUpdate,
     ) -> Result<WrittenResource<Queue>, WriteError> {
         // The update keeps some of the current settings, so it must not replace newer ones.
-        for _ in 0..MAX_PATCH_ATTEMPTS {
+        for attempt in 0..MAX_PATCH_ATTEMPTS {
+            let _lock = match attempt {
+                0 => Either::Left(self.queue_writes.read().await),
+                _ => Either::Right(self.queue_writes.write().await),
+            };
             let machine = self.cluster.state();
             let settings = update.onto(machine.queue_settings(name), machine.format_level());
             let seen = machine
