@@ -273,6 +273,19 @@ impl Cluster {
         fs::remove_dir_all(self.data(node)).expect("the data directory goes");
     }
 
+    /// Like [`Cluster::start`], with the key that secrets need.
+    pub async fn start_with_key(options: Options) -> Self {
+        let mut cluster = Self::prepare(options).await;
+        let key = cluster.token_file().with_file_name("secrets.key");
+        std::fs::write(&key, "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=").expect("a writable folder");
+        for node in cluster.node_numbers() {
+            cluster.configure(node, &format!("secrets.key_file = {key:?}").parse().expect("valid TOML"));
+            cluster.spawn(node);
+        }
+        cluster.wait_ready().await;
+        cluster
+    }
+
     /// Waits until every running node is ready. Panics if a node is not ready in time, or exits.
     pub async fn wait_ready(&mut self) {
         for node in self.node_numbers() {

@@ -42,7 +42,7 @@ fn example_unit_tests_pass() {
 async fn sdk_worker_survives_a_node_failure() {
     let Some(mut command) = language::sdk_worker() else { return };
     let folder = tempfile::tempdir().unwrap();
-    let mut cluster = start_cluster().await;
+    let mut cluster = Cluster::start_with_key(Options::new(Seed::from_environment())).await;
     // The options for all endpoints and the token, as on the command line.
     command.args(cluster.command(&[]).get_args());
     let mut worker = Example::start(command, "python", folder.path());
@@ -67,7 +67,7 @@ async fn sdk_worker_survives_a_node_failure() {
 async fn example_receiver_verifies_signatures() {
     let folder = tempfile::tempdir().unwrap();
     let capture = Capture::start();
-    let cluster = start_cluster().await;
+    let cluster = Cluster::start_with_key(Options::new(Seed::from_environment())).await;
     let api = cluster.api(1);
     put_secret(&api, FIRST_SECRET).await;
     put_schedule(&api, "captured", webhook(&capture.url())).await;
@@ -130,19 +130,6 @@ async fn start_receivers(folder: &TempDir) -> Vec<(Example, String)> {
         receivers.push((receiver, url));
     }
     receivers
-}
-
-/// Starts nodes with a key, which secrets need.
-async fn start_cluster() -> Cluster {
-    let mut cluster = Cluster::prepare(Options::new(Seed::from_environment())).await;
-    let key = cluster.token_file().with_file_name("secrets.key");
-    std::fs::write(&key, "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=").unwrap();
-    for node in cluster.node_numbers() {
-        cluster.configure(node, &format!("secrets.key_file = {key:?}").parse().unwrap());
-        cluster.spawn(node);
-    }
-    cluster.wait_ready().await;
-    cluster
 }
 
 fn webhook(url: &str) -> Value {

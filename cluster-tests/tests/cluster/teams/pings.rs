@@ -14,7 +14,7 @@ use crate::cluster::put;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pings_become_firings_and_a_missing_one_fails() {
-    let mut cluster = Cluster::start(Options::new(Seed::from_environment())).await;
+    let mut cluster = Cluster::start_with_key(Options::new(Seed::from_environment())).await;
     let leader = cluster.leader().await;
     let api = cluster.api(leader % 3 + 1);
     let due = now() + Span::from_secs(3);
