@@ -277,7 +277,7 @@ impl Cluster {
     pub async fn start_with_key(options: Options) -> Self {
         let mut cluster = Self::prepare(options).await;
         let key = cluster.token_file().with_file_name("secrets.key");
-        std::fs::write(&key, "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=").expect("a writable folder");
+        fs::write(&key, "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=").expect("a writable folder");
         for node in cluster.node_numbers() {
             cluster.configure(node, &format!("secrets.key_file = {key:?}").parse().expect("valid TOML"));
             cluster.spawn(node);
