@@ -30,18 +30,19 @@ fn plain_runs<'a>(end: &'a FinalState<'_>) -> impl Iterator<Item = (&'a Schedule
     end.history.job_runs.iter().filter_map(|run| Some((plain_job(end.machine, run.firing.uid)?, run)))
 }
 
-/// Returns the faults whose effects can last until a moment.
-fn faults_before(history: &History, moment: SimMillis) -> impl Iterator<Item = &Fault> {
+/// Returns the faults that have begun by a moment, and have not ended more than `within` before it.
+fn faults_before(history: &History, moment: SimMillis, within: SimMillis) -> impl Iterator<Item = &Fault> {
     history
         .faults
         .iter()
-        .filter(move |it| it.at <= moment && moment <= (it.at + it.lasts).saturating_add(AFTERMATH))
+        .filter(move |it| it.at <= moment && moment <= (it.at + it.lasts).saturating_add(within))
 }
 
 /// Returns true if, in the time before a moment, nothing worse has happened than the kill or the suspension of one node.
-fn is_single_failure(history: &History, moment: SimMillis) -> bool {
+fn is_single_failure(history: &History, moment: SimMillis, within: SimMillis) -> bool {
     use FaultKind::{Kill, Pause, PowerCut, Restart, Snapshot, Transfer};
-    let faults = faults_before(history, moment).filter(|fault| !matches!(fault.kind, Transfer | Snapshot));
+    let faults =
+        faults_before(history, moment, within).filter(|fault| !matches!(fault.kind, Transfer | Snapshot));
     matches!(faults.map(|fault| fault.kind).collect::<Vec<_>>()[..], [] | [Kill | Pause | PowerCut | Restart])
 }
 
@@ -88,10 +89,10 @@ impl Invariant for NoRunBesideItself {
                 let was_cut_off = |(other, from, to): &(&str, SimMillis, SimMillis)| {
                     *other == &**name && *from <= moment && moment <= to + AFTERMATH
                 };
-                is_single_failure(history, moment) && !history.partitions.iter().any(was_cut_off)
+                is_single_failure(history, moment, AFTERMATH) && !history.partitions.iter().any(was_cut_off)
             }
             // The one failure may be that of its node.
-            Some(Holder::Node(_)) | None => faults_before(history, moment).next().is_none(),
+            Some(Holder::Node(_)) | None => faults_before(history, moment, AFTERMATH).next().is_none(),
         };
         let mut running: BTreeMap<ScheduleUid, Vec<Work>> = BTreeMap::new();
         // Clients re-run firings that they have seen, and those are not scheduled runs.
@@ -187,7 +188,8 @@ impl Invariant for LastTimeRuns {
 /// The kill or the suspension of a node, and of a worker, costs no run of a job that has another worker.
 #[derive(Debug, Default)]
 pub(super) struct FailuresSkipNothing {
-    dropped: Vec<(SimMillis, String)>,
+    /// When a run was dropped, how long it had waited, and which it was.
+    dropped: Vec<(SimMillis, SimMillis, String)>,
     /// When a freeze of the whole cluster last held the jobs. It ends with one run.
     frozen_at: Option<SimMillis>,
 }
@@ -219,15 +221,32 @@ impl Invariant for FailuresSkipNothing {
             let has_worker =
                 |job: &&Schedule| job.definition.target.queue().is_none_or(|it| &**it == plain::QUEUE);
             if let Some(job) = plain_job(step.after, uid).filter(has_worker) {
-                self.dropped
-                    .push((step.seen, format!("entry {} has dropped {at:?} of {}", step.index, job.name)));
+                let what = format!("entry {} has dropped {at:?} of {}", step.index, job.name);
+                self.dropped.push((step.seen, row.at.since(at).as_millis(), what));
             }
         }
     }
 
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
-        for (_, what) in self.dropped.iter().filter(|(moment, _)| is_single_failure(end.history, *moment)) {
-            found.add(self.name(), || what.clone());
+        for (moment, waited, what) in &self.dropped {
+            // Each fault while it has waited can have restarted the long run before it.
+            if is_single_failure(end.history, *moment, AFTERMATH.max(*waited)) {
+                found.add(self.name(), || what.clone());
+            }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fault::Target;
+
+    #[test]
+    fn only_several_faults_during_its_wait_excuse_a_dropped_run() {
+        let kill = |at| Fault { at, lasts: 1_000, kind: FaultKind::Kill, target: Target::Leader };
+        let history = History { faults: vec![kill(10_000), kill(50_000)], ..History::default() };
+        assert!(!is_single_failure(&history, 100_000, 90_000));
+        assert!(is_single_failure(&history, 110_000, 90_000));
     }
 }

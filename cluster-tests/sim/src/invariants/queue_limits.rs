@@ -19,6 +19,8 @@ use crate::history::CommittedEntry;
 #[derive(Debug, Default)]
 pub(super) struct QueueLimits {
     rates: BTreeMap<Arc<str>, RateWindows>,
+    /// The format version at the last edit of each queue. A rate of an older one than 11 keeps its burst.
+    edited_in: BTreeMap<Arc<str>, u16>,
     /// Until when a host has asked a queue and a namespace to wait.
     waits: BTreeMap<(Arc<str>, HostKey), Timestamp>,
 }
@@ -44,11 +46,17 @@ impl Invariant for QueueLimits {
 
 impl QueueLimits {
     fn follow_edits(&mut self, step: &CommittedEntry<'_>) {
+        for row in step.rows {
+            if let Event::QueuePut { name, .. } = &row.event {
+                self.edited_in.insert(name.clone(), step.before.format_level().0);
+            }
+        }
         self.rates.retain(|name, _| step.after.queue(name).is_some_and(|it| it.settings.rate.is_some()));
         for (name, queue) in step.after.queues() {
             let Some(rate) = queue.settings.rate else { continue };
             let (burst, per_millis) = (queue.settings.burst.0, rate.per.as_millis());
-            let limit = Limit { count: rate.count, per_millis, burst, is_strict: burst.is_none() };
+            let is_strict = burst.is_none() && self.edited_in.get(name).is_some_and(|format| *format >= 11);
+            let limit = Limit { count: rate.count, per_millis, burst, is_strict };
             self.rates.entry(name.clone()).or_default().set_limit(step.after.clock().as_millis(), limit);
         }
     }
