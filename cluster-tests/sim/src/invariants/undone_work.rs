@@ -19,8 +19,11 @@ pub(super) struct UndoneWork {
     pub(super) jobs: BTreeMap<ScheduleUid, Job>,
     /// Each version of each window, until it ends as planned.
     windows: Vec<Arc<Maintenance>>,
-    /// Queues that have had limits or a pause.
-    managed: BTreeSet<Arc<str>>,
+    /// When each queue was last edited or resumed, which restarts the grace period.
+    changed_at: BTreeMap<Arc<str>, Timestamp>,
+    paused: BTreeSet<Arc<str>>,
+    /// The queues that have a rate or a `max_in_flight` now. A wait for these is only a miss.
+    limited: BTreeSet<Arc<str>>,
 }
 
 #[derive(Debug)]
@@ -44,8 +47,21 @@ impl UndoneWork {
     pub(super) fn read(&mut self, row: &EventRow) {
         match &row.event {
             Event::MaintenancePut { window, .. } => self.windows.push(window.clone()),
-            Event::QueuePut { name, .. } | Event::QueuePaused { name, .. } => {
-                _ = self.managed.insert(name.clone())
+            Event::QueuePaused { name, .. } => _ = self.paused.insert(name.clone()),
+            Event::QueuePut { name, settings, .. } => {
+                match settings.rate.is_some() || settings.max_in_flight.is_some() {
+                    true => self.limited.insert(name.clone()),
+                    false => self.limited.remove(name),
+                };
+                self.changed_at.insert(name.clone(), row.at);
+            }
+            Event::QueueResumed { name, .. } => {
+                self.paused.remove(name);
+                self.changed_at.insert(name.clone(), row.at);
+            }
+            Event::QueueDeleted { name, .. } => {
+                self.paused.remove(name);
+                self.limited.remove(name);
             }
             Event::ActionRecorded { action, target, .. } if &**action == DISMISS_FAILURE => {
                 for job in self.jobs.values_mut().filter(|job| job.name.as_str() == &**target) {
@@ -88,8 +104,10 @@ impl UndoneWork {
     ) -> Option<&'static str> {
         let thawed = self.window_end(MaintenanceKind::Freeze, job, now);
         let queue = job.definition.target.limiting_queue();
-        let is_managed = queue.is_some_and(|queue| self.managed.contains(queue));
-        let is_older = |since: &Timestamp, age: Span| !is_managed && now.since(thawed.max(*since)) > age;
+        let is_paused = queue.is_some_and(|queue| self.paused.contains(queue));
+        let restarted =
+            queue.and_then(|queue| self.changed_at.get(queue)).map_or(thawed, |at| thawed.max(*at));
+        let is_older = |since: &Timestamp, age: Span| !is_paused && now.since(restarted.max(*since)) > age;
         let expected = job.definition.policy.expect_duration.0.unwrap_or_default();
         let missed_runs_grace =
             grace_period.max(expected).max(Span::from_millis(2 * job.longest.as_millis()));
@@ -97,6 +115,8 @@ impl UndoneWork {
             Some("has failed")
         } else if job.lost.len() >= 3 && is_older(&job.lost[0], missed_runs_grace) {
             Some("has lost three times")
+        } else if queue.is_some_and(|queue| self.limited.contains(queue)) {
+            None
         } else {
             job.free.values().any(|since| is_older(since, grace_period)).then_some("does not start")
         }
@@ -173,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_edit_of_a_queue_excuses_only_the_webhooks_in_that_queue() {
+    fn an_edit_of_a_queue_restarts_the_grace_period_only_of_the_webhooks_in_that_queue() {
         for (queue, expected) in
             [(Some("q"), None), (Some("other"), Some("does not start")), (None, Some("does not start"))]
         {
@@ -182,11 +202,22 @@ mod tests {
             webhook.queue = Since(queue.map(Into::into));
             let mut builder = HistoryBuilder::at_newest_version(definition);
             builder.tick_at(4_000);
-            builder.put_queue(Some(1), 1);
+            builder.tick_at(50_000);
+            builder.put_queue(None, 1);
             let mut work = UndoneWork::default();
             builder.rows().iter().for_each(|(_, row)| work.read(row));
             let job = work.jobs.values().next().expect("one schedule");
             assert_eq!(work.unhealthy_reason(job, instant(100_000), Span::from_secs(60)), expected);
+            assert!(work.unhealthy_reason(job, instant(120_000), Span::from_secs(60)).is_some());
+
+            builder.put_queue(Some(1), 1);
+            builder.rows().last().iter().for_each(|(_, row)| work.read(row));
+            let job = work.jobs.values().next().expect("one schedule");
+            assert_eq!(
+                work.unhealthy_reason(job, instant(900_000), Span::from_secs(60)),
+                expected,
+                "with a limit"
+            );
         }
     }
 }
