@@ -10,6 +10,7 @@
 //! | [`LIVE_FOR`] | it gets no firings of schedules with `deliver: every_worker` |
 //! | [`LISTED_FOR`] | the nodes forget it |
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,6 +99,43 @@ impl KnownWorker {
                 Err(Obstacle::Failed) => matches!(reason, Obstacle::Outlier(_)),
                 result => result.is_ok(),
             }
+    }
+}
+
+/// The workers of a queue. A fleet has few kinds of workers, so most questions need not look at each of them.
+#[derive(Debug)]
+pub(crate) struct Fleet {
+    /// By name.
+    pub(crate) workers: Vec<KnownWorker>,
+    /// The position of the first worker of each kind, in order, with the number of workers of that kind.
+    kinds: Vec<(usize, usize)>,
+}
+
+impl Fleet {
+    pub(crate) fn new(machine: &Machine, queue: &Arc<str>, workers: Vec<KnownWorker>) -> Self {
+        let (roster, mut kinds) = (machine.roster(), BTreeMap::new());
+        for (position, KnownWorker { name, profile, is_present, is_away, running }) in
+            workers.iter().enumerate()
+        {
+            let is_singled_out = roster.pause_for(queue, name, &profile.namespaces).is_some()
+                || roster.outliers().of(queue, name, machine.clock()).next().is_some();
+            let WorkerProfile { labels, namespaces, functions, owned_in } = profile;
+            let abilities = (labels, &namespaces.0, &functions.0, owned_in.0.as_ref().map(|it| &it.0));
+            let kind = (is_singled_out.then_some(name), abilities, is_present, is_away, running.is_empty());
+            kinds.entry(kind).or_insert((position, 0)).1 += 1;
+        }
+        let mut kinds = Vec::from_iter(kinds.into_values());
+        kinds.sort_unstable();
+        Self { workers, kinds }
+    }
+
+    /// Returns the positions of workers that stand for all, each with the number of those to which a job is the same.
+    pub(crate) fn samples(&self, job: Job<'_>) -> Cow<'_, [(usize, usize)]> {
+        let names_workers = job.firing.is_some_and(|it| it.worker.is_some() || it.placement.0.is_some());
+        match names_workers {
+            true => (0..self.workers.len()).map(|position| (position, 1)).collect(),
+            false => Cow::Borrowed(&self.kinds),
+        }
     }
 }
 

@@ -35,10 +35,10 @@ use tokio::time::{Instant, sleep, timeout};
 use super::contact::{ContactLog, LivenessSignal, Report};
 use super::handle::ClusterHandle;
 use super::peer::{self, FrameType, forward_frame};
-use super::presence::KnownWorker;
+use super::presence::{Fleet, KnownWorker};
 use super::worker_registry::{Announcement, IdleWorkers, SeenWorker, WorkerQuery, WorkerRegistry};
 use crate::clock::Now;
-use campanile_core::primitives::id::NodeId;
+use campanile_core::primitives::id::{LogIndex, NodeId};
 
 /// How long an answer of the other nodes is used before they are asked again.
 const REFRESH_AFTER: Duration = Duration::from_secs(1);
@@ -52,6 +52,14 @@ const RELAY_TIMEOUT: Duration = Duration::from_millis(250);
 const EXPLAIN_AFTER: Duration = Duration::from_secs(2);
 /// The maximum number of such queues. The others are looked up when someone asks.
 const MAX_EXPLAINED_QUEUES: usize = 100;
+
+/// One response can explain thousands of waits. So a fleet with more workers and leases than this is built once for a state, and
+/// reused for [`REUSE_FOR`].
+const LARGE_FLEET: usize = 32;
+const REUSE_FOR: Duration = Duration::from_millis(250);
+
+/// Fleets by their queue and the last entry of their state, each with the time at which it was built.
+type Fleets = BTreeMap<(Arc<str>, LogIndex), (Instant, Arc<Fleet>)>;
 
 /// The workers of a queue at one moment.
 #[derive(Clone)]
@@ -70,6 +78,7 @@ pub struct WorkerDirectory {
     cluster: Arc<dyn ClusterHandle>,
     by_queue: Cache<Arc<str>, QueueWorkers>,
     idle_elsewhere: Cache<(), Vec<IdleWorkers>>,
+    large_fleets: Mutex<Fleets>,
 }
 
 impl fmt::Debug for WorkerDirectory {
@@ -81,9 +90,15 @@ impl fmt::Debug for WorkerDirectory {
 impl WorkerDirectory {
     /// Starts its task in the current runtime.
     pub(crate) fn start(cluster: Arc<dyn ClusterHandle>, clock: Now) -> Arc<Self> {
-        let (local, contacts) = Default::default();
-        let directory =
-            Arc::new(Self { local, contacts, cluster, by_queue: Cache::new(), idle_elsewhere: Cache::new() });
+        let (local, contacts, large_fleets) = Default::default();
+        let directory = Arc::new(Self {
+            local,
+            contacts,
+            cluster,
+            by_queue: Cache::new(),
+            idle_elsewhere: Cache::new(),
+            large_fleets,
+        });
         runtime::spawn(look_up_waiting_queues(Arc::downgrade(&directory), clock));
         directory
     }
@@ -187,9 +202,22 @@ impl WorkerDirectory {
 
     /// Returns the workers of a queue without waiting. Those of other nodes can be missing, unless its firings have waited
     /// for some seconds, or the caller has awaited [`Self::of_queue`].
-    pub(crate) fn known(&self, machine: &Machine, queue: &Arc<str>) -> Vec<KnownWorker> {
+    pub(crate) fn known(&self, machine: &Machine, queue: &Arc<str>) -> Arc<Fleet> {
+        let key = (queue.clone(), machine.applied());
+        if let Some((built_at, fleet)) = self.large_fleets.lock().get(&key)
+            && built_at.elapsed() < REUSE_FOR
+        {
+            return Arc::clone(fleet);
+        }
         let latest = self.by_queue.latest(queue);
-        self.combine(machine, queue, latest.as_ref().map_or(&[], |workers| &workers.remote))
+        let workers = self.combine(machine, queue, latest.as_ref().map_or(&[], |workers| &workers.remote));
+        let fleet = Arc::new(Fleet::new(machine, queue, workers));
+        if fleet.workers.len() + machine.due().queued().counts(queue).leased as usize > LARGE_FLEET {
+            let mut fleets = self.large_fleets.lock();
+            fleets.retain(|_, (built_at, _)| built_at.elapsed() < REUSE_FOR);
+            fleets.insert(key, (Instant::now(), Arc::clone(&fleet)));
+        }
+        fleet
     }
 
     fn look_up(self: &Arc<Self>, queue: &Arc<str>) -> Lookup<QueueWorkers> {

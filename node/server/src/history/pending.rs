@@ -18,7 +18,7 @@ use campanile_core::recurrence::cron::timestamp_text;
 
 use campanile_api::webhook_host::WebhookHost;
 
-use crate::cluster::presence::KnownWorker;
+use crate::cluster::presence::{Fleet, KnownWorker};
 use crate::cluster::worker_directory::WorkerDirectory;
 
 /// A wait in a queue is shown only after this time, because a shorter one is normal.
@@ -100,7 +100,7 @@ impl<'a> Waits<'a> {
         candidates.reason(has_waited, detail).unwrap_or_else(|| {
             Wait::from(match &firing.worker {
                 Some(worker) => format!("worker {worker:?} has not taken it from queue {name:?}"),
-                None if detail == Detail::Full && candidates.workers.is_empty() => {
+                None if detail == Detail::Full && candidates.matches.is_empty() => {
                     format!("no worker{with} has asked for work from queue {name:?}")
                 }
                 None => format!("no worker{with} has taken it from queue {name:?}"),
@@ -146,23 +146,25 @@ impl<'a> Waits<'a> {
     where
         'a: 'b,
     {
-        let all = match self.workers {
-            Some(directory) => directory.known(self.machine, queue),
-            None => KnownWorker::all(self.machine, queue, &[]),
-        };
         let Self { machine, now, .. } = self;
+        let fleet = match self.workers {
+            Some(directory) => directory.known(machine, queue),
+            None => Arc::new(Fleet::new(machine, queue, KnownWorker::all(machine, queue, &[]))),
+        };
+        let samples = fleet.samples(job);
         // A job avoids a worker only while it can wait for another one.
         let holds = |reason: &Obstacle| match reason {
-            Obstacle::Refused | Obstacle::Failed | Obstacle::Outlier(_) => {
-                all.iter().any(|other| other.is_alternative(machine, job, *reason, now))
-            }
+            Obstacle::Refused | Obstacle::Failed | Obstacle::Outlier(_) => samples
+                .iter()
+                .any(|(other, _)| fleet.workers[*other].is_alternative(machine, job, *reason, now)),
             _ => true,
         };
-        let obstacles: Vec<_> =
-            all.iter().map(|it| it.can_run(machine, job, now).err().filter(holds)).collect();
-        let checked = obstacles.into_iter().zip(all);
-        let workers = checked.filter(|(obstacle, _)| obstacle.is_none_or(Obstacle::is_temporary)).collect();
-        Candidates { waits: self, job, queue, workers }
+        let check = |&(position, count): &(usize, usize)| {
+            let obstacle = fleet.workers[position].can_run(machine, job, now).err().filter(holds);
+            obstacle.is_none_or(Obstacle::is_temporary).then_some(Match { obstacle, position, count })
+        };
+        let matches = samples.iter().filter_map(check).collect();
+        Candidates { waits: self, job, queue, fleet, matches }
     }
 }
 
@@ -253,13 +255,25 @@ struct Candidates<'a> {
     waits: Waits<'a>,
     job: Job<'a>,
     queue: &'a Arc<str>,
-    workers: Vec<(Option<Obstacle>, KnownWorker)>,
+    fleet: Arc<Fleet>,
+    matches: Vec<Match>,
+}
+
+/// A worker of the fleet, which stands for `count` that are like it.
+struct Match {
+    obstacle: Option<Obstacle>,
+    position: usize,
+    count: usize,
 }
 
 impl Candidates<'_> {
+    fn workers(&self) -> impl Iterator<Item = (&Match, &KnownWorker)> {
+        self.matches.iter().map(|found| (found, &self.fleet.workers[found.position]))
+    }
+
     /// Returns the workers that nothing holds back.
     fn available(&self) -> impl Iterator<Item = &KnownWorker> {
-        self.workers.iter().filter(|(obstacle, _)| obstacle.is_none()).map(|(_, worker)| worker)
+        self.workers().filter(|(found, _)| found.obstacle.is_none()).map(|(_, worker)| worker)
     }
 
     /// Describes why none of them has leased the job. Until it `has_waited`, that is normal, and workers of other nodes can
@@ -274,7 +288,7 @@ impl Candidates<'_> {
             return Some(limit.into());
         }
         let knows_all = has_waited || detail == Detail::Full;
-        if knows_all && self.workers.is_empty() && self.job.needs_admission(machine) {
+        if knows_all && self.matches.is_empty() && self.job.needs_admission(machine) {
             return Some(describe_admission(self.job.schedule?.name.namespace(), self.queue).into());
         }
         if !self.available().any(|worker| worker.is_present || !knows_all && !worker.is_away) {
@@ -290,7 +304,7 @@ impl Candidates<'_> {
 
     fn paused(&self) -> Option<Wait> {
         let roster = self.waits.machine.roster();
-        let paused = self.workers.iter().filter(|(obstacle, _)| *obstacle == Some(Obstacle::Paused));
+        let paused = self.workers().filter(|(found, _)| found.obstacle == Some(Obstacle::Paused));
         // The processes of a host share its pause.
         let pauses: BTreeMap<_, _> = paused
             .filter_map(|(_, it)| roster.pause_for(self.queue, &it.name, &it.profile.namespaces))
@@ -308,9 +322,9 @@ impl Candidates<'_> {
     /// Describes the wait of a firing for another worker than one that is present.
     fn avoided(&self) -> Option<String> {
         let retry_until = self.job.firing?.placement.0.as_ref().map(|placement| placement.until);
-        self.workers.iter().filter(|(_, worker)| worker.is_present).find_map(
-            |(obstacle, KnownWorker { name, .. })| {
-                let (why, until) = match (*obstacle)? {
+        self.workers().filter(|(_, worker)| worker.is_present).find_map(
+            |(found, KnownWorker { name, .. })| {
+                let (why, until) = match found.obstacle? {
                     Obstacle::Failed => (format!("it has failed on worker {name}, and"), retry_until?),
                     Obstacle::Refused => (format!("it was refused by worker {name}, and"), retry_until?),
                     Obstacle::Outlier(until) => {
@@ -325,8 +339,12 @@ impl Candidates<'_> {
 
     /// Describes a worker that runs other firings instead. Whether it is full or draining is not known here.
     fn busy(&self) -> Option<String> {
-        let mut busy = self.available().filter(|worker| worker.is_present && !worker.running.is_empty());
-        let (worker, namespace) = (busy.next()?, self.job.schedule?.name.namespace());
+        let busy = || {
+            self.workers()
+                .filter(|(found, it)| found.obstacle.is_none() && it.is_present && !it.running.is_empty())
+        };
+        let (_, worker) = busy().next()?;
+        let namespace = self.job.schedule?.name.namespace();
         let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
         for other in &worker.running {
             // The reader may have no access to other namespaces.
@@ -338,9 +356,9 @@ impl Candidates<'_> {
         let names: Vec<String> =
             counts.iter().take(MAX_NAMED_JOBS).map(|(name, count)| format!("{count} of {name}")).collect();
         let more = if counts.len() > MAX_NAMED_JOBS { " and more" } else { "" };
-        let who = match busy.count() {
-            0 => format!("worker {} is busy: it", worker.name),
-            others => format!("{} workers are busy: {}", others + 1, worker.name),
+        let who = match busy().map(|(found, _)| found.count).sum::<usize>() {
+            1 => format!("worker {} is busy: it", worker.name),
+            count => format!("{count} workers are busy: {}", worker.name),
         };
         Some(format!("{who} runs {}{more}", names.join(", ")))
     }

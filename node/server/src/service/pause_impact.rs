@@ -30,8 +30,9 @@ impl Service {
         self.workers.of_queue(&queue).await;
         self.run_short_read(move |service| {
             let (machine, now) = (service.cluster.state(), service.now());
-            let workers = service.workers.known(&machine, &queue);
-            let (meant, others): (Vec<_>, Vec<_>) = workers
+            let fleet = service.workers.known(&machine, &queue);
+            let (meant, others): (Vec<_>, Vec<_>) = fleet
+                .workers
                 .iter()
                 .partition(|it| it.name == name || all_of_host(&it.name).as_ref() == Some(&name));
             let has_lost_its_worker = |schedule: &&Arc<Schedule>| {
