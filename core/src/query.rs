@@ -42,7 +42,7 @@ pub fn next_due(state: &MachineState) -> Option<Timestamp> {
 
 /// Returns when the next firing is ready for a node to send. Reads one firing per host.
 pub fn next_work(state: &MachineState) -> Option<Timestamp> {
-    let queues = state.due().queued().webhook_queues();
+    let queues = state.due().queued().webhook_queues_from("");
     let queued =
         queues.filter_map(|name| opens_at(state, name, webhooks::ready_at(state, name)?, state.clock()));
     queued.chain(state.due().sends().first_at()).min()
@@ -146,7 +146,7 @@ fn opens_at(state: &MachineState, name: &str, ready_at: Timestamp, now: Timestam
 /// Returns from when on the first firing of a queue can start, without its pause and its limits.
 pub fn queue_ready_at(state: &MachineState, name: &Arc<str>) -> Option<Timestamp> {
     let at = state.due().queued().next_ready_at(name, None, Served::ALL);
-    at.into_iter().chain(state.due().queued().webhook_hosts(name).map(|(_, at)| at)).min()
+    at.into_iter().chain(state.due().queued().oldest_webhook(name).map(|(at, _)| at)).min()
 }
 
 /// Returns the functions of a worker with the other names that its tasks have or had, sorted. `None` if there are none.

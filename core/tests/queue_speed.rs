@@ -21,6 +21,7 @@ use campanile_core::primitives::id::{AttemptNumber, LogIndex, NodeId, Term};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
 use campanile_core::query::webhooks::WebhookBatch;
+use campanile_core::state::due::Routes;
 use campanile_testkit::stopwatch::Stopwatch;
 
 use crate::world::values::{every, leader_epoch, lease_request, write_target};
@@ -175,6 +176,45 @@ fn a_send_costs_the_same_to_one_host_and_to_ten_thousand() {
 
 #[test]
 #[ignore = "measures speed"]
+fn the_next_firing_of_a_queue_costs_the_same_with_ten_thousand_namespaces_or_hosts() {
+    let queue = Arc::from("q");
+    let choose = |namespaces: usize, hosts: usize, is_webhook: bool| {
+        let mut backlog = Backlog::new(std::iter::empty());
+        backlog.make_fair();
+        let mut planner = Planner::new(PlannerOptions::default());
+        for n in 0..SCHEDULES {
+            let url = format!("http://host-{}/", n % hosts);
+            let target = match is_webhook {
+                true => Target::Webhook(Box::new(Webhook {
+                    queue: Since(Some("q".into())),
+                    ..Webhook::new(&url)
+                })),
+                false => Target::Queue(Arc::new(QueueTarget::new("q", 0))),
+            };
+            let name = write_target(&format!("n{}/s{n}", n % namespaces));
+            let definition = Arc::new(Definition::new(vec![every(3_600)], target));
+            backlog.commit(planner.put(&backlog.machine, backlog.now, name, definition).unwrap());
+        }
+        backlog.now = backlog.now + Span::from_secs(3_600);
+        while let Some(tick) = planner.tick(&backlog.machine, backlog.now) {
+            backlog.commit(Operation::Tick(tick));
+        }
+        if !is_webhook {
+            return backlog.drain("q").0;
+        }
+        let started = Stopwatch::start();
+        let mut batch = WebhookBatch::new(&backlog.machine, &queue, backlog.now);
+        assert_eq!(std::iter::from_fn(|| batch.next(Routes::ALL, &|_| true, &|_| false)).count(), SCHEDULES);
+        started.elapsed().as_secs_f64() * 1e6 / SCHEDULES as f64
+    };
+    let one = choose(1, 1, true);
+    check_cost("webhooks, 10,000 namespaces and one", (choose(SCHEDULES, 1, true), one));
+    check_cost("webhooks, 10,000 hosts and one", (choose(1, SCHEDULES, true), one));
+    check_cost("workers, 10,000 namespaces and one", (choose(SCHEDULES, 1, false), choose(1, 1, false)));
+}
+
+#[test]
+#[ignore = "measures speed"]
 fn a_fair_queue_finds_a_single_firing_behind_a_backlog_at_the_same_cost() {
     let target = |_| (Target::Queue(Arc::new(QueueTarget::new("q", 0))), None);
     let mut of_many = Backlog::new((0..SCHEDULES).map(target));
@@ -199,7 +239,7 @@ fn a_fair_queue_finds_a_single_firing_behind_a_backlog_at_the_same_cost() {
         let choose = |_| {
             let started = Stopwatch::start();
             let mut batch = WebhookBatch::new(&backlog.machine, &queue, backlog.now + Span::from_millis(1));
-            let first_two = [(); 2].map(|()| batch.next(&|_| true, &|_| true, &|_| false).unwrap().1.uid);
+            let first_two = [(); 2].map(|()| batch.next(Routes::ALL, &|_| true, &|_| false).unwrap().1.uid);
             assert!(first_two.contains(&single));
             started.elapsed().as_secs_f64() * 1e6
         };

@@ -6,12 +6,14 @@
 
 use std::sync::Arc;
 
+use super::Taker;
+use super::worker::with_served;
 use crate::model::firing::{Firing, FiringId};
 use crate::primitives::format::Gate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::time::Timestamp;
 use crate::state::MachineState;
-use crate::state::due::{Consumer, HostKey, QueueIndex, Served, Turn};
+use crate::state::due::{Consumer, HostKey, QueueIndex, Routes, Served, Turn};
 
 /// The webhooks of one queue, in the order in which a log entry would lease them, and as many as its limits allow.
 pub struct WebhookBatch<'a> {
@@ -28,6 +30,8 @@ pub struct WebhookBatch<'a> {
 
 impl<'a> WebhookBatch<'a> {
     pub fn new(state: &'a MachineState, queue: &'a Arc<str>, now: Timestamp) -> Self {
+        // No turn is later than the time of the state.
+        let now = now.max(state.clock());
         let allowed = super::available_leases(state, queue, now);
         Self { state, queue, now, index: state.due().queued().clone(), last: None, chosen: 0, allowed }
     }
@@ -35,7 +39,7 @@ impl<'a> WebhookBatch<'a> {
     /// Returns the next firing and its host, for a node that has permits for some hosts and schedules, and skips some firings.
     pub fn next(
         &mut self,
-        can_send: &dyn Fn(&HostKey) -> bool,
+        routes: Routes<'_>,
         has_permit: &dyn Fn(ScheduleUid) -> bool,
         skips: &dyn Fn(FiringId) -> bool,
     ) -> Option<(HostKey, FiringId)> {
@@ -49,20 +53,68 @@ impl<'a> WebhookBatch<'a> {
             state.due().assume_lease(&mut self.index, last, &state.schedules, turn);
         }
         let is_open =
-            |host: &HostKey| opens_at(state, queue, host).is_some_and(|at| at <= now) && can_send(host);
+            |host: &HostKey| opens_at(state, queue, host).is_some_and(|at| at <= now) && (routes.host)(host);
         let flood = super::timer_flood(state, queue, now, self.chosen as usize);
         let served = Served { accepts: &|id| has_permit(id.uid), avoids: skips, ..Served::ALL };
-        let id = self.index.next_ready(queue, Consumer::Node(&is_open), now, flood, served)?;
-        let firing = state.firing(id)?;
-        let (webhook, _) = firing.definition.target.queued_webhook()?;
+        let id = self.index.next_ready(
+            queue,
+            Consumer::Node(Routes { host: &is_open, ..routes }),
+            now,
+            flood,
+            served,
+        )?;
         self.chosen += 1;
-        self.last = Some(firing);
-        Some((HostKey::new(state.schedule(id.uid)?.name.namespace(), webhook), id))
+        self.last = state.firing(id).map(|firing| &**firing);
+        Some((host_of(state, id)?, id))
     }
+}
+
+fn host_of(state: &MachineState, id: FiringId) -> Option<HostKey> {
+    let (webhook, _) = state.firing(id)?.definition.target.queued_webhook()?;
+    Some(HostKey::new(state.schedule(id.uid)?.name.namespace(), webhook))
+}
+
+/// Returns a webhook that is ready at `now`, and has a higher priority than the firing that a worker leases next. Does not consider
+/// the limits of the queue.
+pub fn ahead_of_worker(
+    state: &MachineState,
+    queue: &Arc<str>,
+    taker: Taker<'_>,
+    now: Timestamp,
+) -> Option<FiringId> {
+    state.due().queued().oldest_webhook(queue)?;
+    let mut batch = WebhookBatch { allowed: 1, ..WebhookBatch::new(state, queue, now) };
+    let (_, webhook) = batch.next(Routes::ALL, &|_| true, &|_| false)?;
+    let own = super::next_in_queue(state, queue, taker, now, usize::MAX)?;
+    (priority(state, webhook)? > priority(state, own)?).then_some(webhook)
+}
+
+/// Returns a firing that some worker could lease at `now`, and that has a higher priority than a webhook of its queue.
+pub fn ahead_of_webhook(
+    state: &MachineState,
+    queue: &str,
+    webhook: FiringId,
+    now: Timestamp,
+) -> Option<FiringId> {
+    let other = with_served(state, queue, None, now, |served| {
+        state.due().queued().first_for_workers(queue, now, served)
+    })?;
+    (priority(state, other)? > priority(state, webhook)?).then_some(other)
+}
+
+fn priority(state: &MachineState, id: FiringId) -> Option<i8> {
+    let target = &state.firing(id)?.definition.target;
+    target.queue_target().map(|it| it.priority).or_else(|| Some(target.queued_webhook()?.0.priority.0))
 }
 
 /// Returns from when on the first webhook of a queue can start, without its pause, its rate and its `max_in_flight`.
 pub fn ready_at(state: &MachineState, queue: &str) -> Option<Timestamp> {
+    let (at, oldest) = state.due().queued().oldest_webhook(queue)?;
+    // The other hosts matter only while that of the oldest webhook is closed.
+    if host_of(state, oldest).and_then(|host| opens_at(state, queue, &host)).is_some_and(|opens| opens <= at)
+    {
+        return Some(at);
+    }
     let hosts = state.due().queued().webhook_hosts(queue);
     hosts.filter_map(|(host, at)| Some(opens_at(state, queue, host)?.max(at))).min()
 }

@@ -119,18 +119,23 @@ pub fn can_run(
     if !job.is_in(&profile.namespaces) && !job.schedule.is_some_and(|it| owner::is_trusted(it, allowed)) {
         return Err(Obstacle::Namespace);
     }
-    let has_function = |function| {
-        let other_names = state.names_of_handler(queue, function);
-        let names = other_names.filter(|it| profile.namespaces.includes(it.namespace())).map(|it| it.name());
-        names.chain([function]).any(|name| profile.functions.0.binary_search(&function_hash(name)).is_ok())
-    };
-    if !profile.functions.0.is_empty() && !job.function().is_some_and(has_function) {
+    if !profile.functions.0.is_empty()
+        && !job.function().is_some_and(|it| has_function(state, queue, profile, it))
+    {
         return Err(Obstacle::Function);
     }
     if is_paused(state, queue, (worker, allowed)) {
         return Err(Obstacle::Paused);
     }
     check_placement(state, name, job, now)
+}
+
+/// Returns true if a worker takes the firings of a handler, or of a schedule without one, under any of its names.
+pub fn has_function(state: &MachineState, queue: &str, profile: &WorkerProfile, function: &str) -> bool {
+    let other_names = state.names_of_handler(queue, function);
+    let names = other_names.filter(|it| profile.namespaces.includes(it.namespace())).map(|it| it.name());
+    let own = &profile.functions.0;
+    own.is_empty() || names.chain([function]).any(|name| own.binary_search(&function_hash(name)).is_ok())
 }
 
 /// Returns true if a worker is paused in a queue.

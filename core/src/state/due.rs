@@ -24,10 +24,10 @@ use crate::model::secret::Secret;
 use crate::primitives::format::{FormatVersion, ReplayGate};
 use crate::primitives::id::{BackfillId, LogIndex, RerunNumber, ScheduleUid};
 use crate::primitives::time::Timestamp;
-use queued::{QueueKey, Requirement};
+use queued::{Address, QueueKey, Requirement};
 
 pub use queued::{Consumer, Counts, HostKey, LOGGED_HANDLERS, QueueIndex, Served, WorkerRef};
-pub use round_robin::{Turn, Turns};
+pub use round_robin::{Routes, Turn, Turns};
 pub use sends::{DispatchIndex, HostIndex, WaitingCounts};
 
 /// No firing has a lower id.
@@ -195,20 +195,22 @@ impl DueIndex {
     fn queue_key(&self, firing: &Firing, schedules: &Schedules) -> Option<QueueKey> {
         let target = &firing.definition.target;
         let queue = target.limiting_queue()?.clone();
-        let owner = schedules.get(&firing.id.uid).map(|schedule| schedule.name.clone());
-        let (priority, requirement) = match target.queued_webhook() {
+        let schedule = schedules.get(&firing.id.uid).map(|schedule| schedule.name.clone());
+        let (priority, requirement, host) = match target.queued_webhook() {
             Some((webhook, _)) => {
-                let host = HostKey::new(owner.as_ref().map_or("", |name| name.namespace()), webhook);
-                (webhook.priority.0, Some(Requirement::Node(host)))
+                let host = HostKey::new(schedule.as_ref().map_or("", |name| name.namespace()), webhook);
+                (webhook.priority.0, Some(Requirement::Node), Some(Arc::new(host)))
             }
-            None => target.queue_target().map(|target| (target.priority, requirement_of(firing, target)))?,
+            None => {
+                target.queue_target().map(|target| (target.priority, requirement_of(firing, target), None))?
+            }
         };
         Some(QueueKey {
             queue,
             key: self.key_in_queue(firing).cloned(),
             priority,
             group: requirement.map(Arc::new),
-            owner,
+            address: Address { schedule, host },
             counts_in_namespace: firing.timer.0.is_none() && self.has_all_limits(firing),
             is_restricted_command: firing.definition.restricted_command().is_some(),
         })

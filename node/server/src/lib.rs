@@ -51,6 +51,7 @@ pub mod disk;
 pub mod dispatch;
 pub mod egress;
 pub mod fitness;
+mod head_start;
 pub mod history;
 pub mod http;
 pub mod leader;

@@ -10,7 +10,7 @@
 //! [`crate::state::MAX_WORKER_SELECTIONS`] requirements for labels, and
 //! [`crate::state::MAX_HANDLERS`] with a handler.
 //!
-//! Webhooks are grouped by namespace and host, so a node skips a host that it cannot send to in one step.
+//! All webhooks are one group. It always has a [`Line`], in which a node skips a host that it cannot send to in one step.
 //!
 //! Firings that [avoid some workers](crate::model::placement) are in groups of their own. So a worker that must skip many of
 //! them can give up after [`MAX_SKIPPED`], and still finds all other firings.
@@ -27,7 +27,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use super::round_robin::{ScheduleLine, Turn, Turns};
+use super::round_robin::{Candidate, Host, LastTurns, Line, Routes, Turn, Turns, Wanted};
 use crate::model::definition::{ScheduleName, Webhook, WorkerLabels, WorkerSelection};
 use crate::model::firing::{Firing, FiringId};
 use crate::model::queue::QueueOrder;
@@ -108,8 +108,13 @@ impl Orders {
     }
 }
 
-/// The schedule of a firing. `None` if it was deleted.
-type Owner = Option<ScheduleName>;
+/// Whose firing it is, and where it goes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Address {
+    /// `None` if it was deleted.
+    pub(super) schedule: Option<ScheduleName>,
+    pub(super) host: Host,
+}
 
 /// Returns true if a worker with functions selects the firings of this group by the names of their schedules.
 fn is_by_name(group: &Group) -> bool {
@@ -118,16 +123,16 @@ fn is_by_name(group: &Group) -> bool {
         Some(Requirement::Labels(selection) | Requirement::Avoiding(Some(selection))) => {
             selection.handler.0.is_none()
         }
-        Some(Requirement::Name(_) | Requirement::Node(_)) => false,
+        Some(Requirement::Name(_) | Requirement::Node) => false,
     }
 }
 
 /// Returns the names under which an order has a firing.
-fn names_of<'a>(owner: &'a Owner, group: &Group) -> impl Iterator<Item = &'a str> + use<'a> {
-    // A group of webhooks has only one namespace.
-    let owner = if host_of(group).is_some() { &None } else { owner };
-    let name = owner.as_ref().filter(|_| is_by_name(group)).map(ScheduleName::as_str);
-    owner.iter().map(ScheduleName::namespace).chain(name)
+fn names_of<'a>(address: &'a Address, group: &Group) -> impl Iterator<Item = &'a str> + use<'a> {
+    // Nodes search only the line.
+    let owner = if is_of_nodes(group) { None } else { address.schedule.as_ref() };
+    let name = owner.filter(|_| is_by_name(group)).map(ScheduleName::as_str);
+    owner.map(ScheduleName::namespace).into_iter().chain(name)
 }
 
 /// Returns the names under which a worker finds its firings of a group. Empty means all.
@@ -138,22 +143,8 @@ fn names_for<'a>(worker: Option<WorkerRef<'a>>, served: Served<'a>, group: &Grou
     }
 }
 
-fn host_of(group: &Group) -> Option<&HostKey> {
-    match group.as_deref() {
-        Some(Requirement::Node(host)) => Some(host),
-        _ => None,
-    }
-}
-
-/// Returns the group within which the firings of a concurrency key keep their order. All webhooks share one, because any node can
-/// send them.
-fn key_group(group: &Group) -> Group {
-    match host_of(group) {
-        Some(_) => {
-            Some(Arc::new(Requirement::Node(HostKey { namespace: Arc::default(), host: Arc::default() })))
-        }
-        None => group.clone(),
-    }
+fn is_of_nodes(group: &Group) -> bool {
+    group.as_deref() == Some(&Requirement::Node)
 }
 
 fn is_assigned(group: &Group) -> bool {
@@ -185,22 +176,7 @@ impl HostKey {
 #[derive(Clone, Copy)]
 pub enum Consumer<'a> {
     Worker(WorkerRef<'a>),
-    /// A node that can send to the hosts for which this returns true.
-    Node(&'a dyn Fn(&HostKey) -> bool),
-}
-
-/// A firing that can be leased, ordered by which comes first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Candidate<'a> {
-    /// Negated.
-    priority: i8,
-    /// The position of its namespace. Without a round robin, it is its own.
-    namespace_position: Turn,
-    position: Turn,
-    ready_at: Timestamp,
-    id: FiringId,
-    /// Empty without a round robin.
-    namespace: &'a str,
+    Node(Routes<'a>),
 }
 
 /// A condition for whoever leases a firing.
@@ -212,8 +188,8 @@ pub(super) enum Requirement {
     Avoiding(Option<Arc<WorkerSelection>>),
     /// The worker must have this name.
     Name(Arc<str>),
-    /// A node must send it to this host.
-    Node(HostKey),
+    /// A node must send it.
+    Node,
 }
 
 /// A worker that asks for firings.
@@ -254,10 +230,12 @@ pub struct QueueIndex {
     /// The firings that can be leased next: all without a key, and the first of each key below its limit. No queue
     /// and no group is empty.
     order: OrdMap<Arc<str>, OrdMap<Group, Orders>>,
-    /// All waiting firings with a key, by their [`key_group`], each with its own group.
-    of_key: OrdMap<(Key, Group, SortKey), (Group, Owner)>,
+    /// The queues whose `order` has webhooks.
+    with_webhooks: OrdSet<Arc<str>>,
+    /// All waiting firings with a key.
+    of_key: OrdMap<(Key, Group, SortKey), Address>,
     /// The firing of each key and group that is in `order`.
-    firsts: OrdMap<(Key, Group), (SortKey, (Group, Owner))>,
+    firsts: OrdMap<(Key, Group), (SortKey, Address)>,
     /// The number of waiting firings with a key and a requirement, for queues that have any.
     restricted: OrdMap<Arc<str>, u32>,
     /// The number of waiting [restricted commands](crate::model::definition::Definition::restricted_command), for queues that
@@ -291,7 +269,7 @@ pub(super) struct QueueKey {
     pub(super) key: Option<Arc<str>>,
     pub(super) priority: i8,
     pub(super) group: Group,
-    pub(super) owner: Owner,
+    pub(super) address: Address,
     /// False for timers, which have limits of their own.
     pub(super) counts_in_namespace: bool,
     pub(super) is_restricted_command: bool,
@@ -308,12 +286,11 @@ impl QueueIndex {
         self.count_restricted(&slot, 1);
         self.count_in_namespace(&slot, 1);
         match slot.key {
-            None => self.enter_order(slot.queue, slot.group, sort_key, &slot.owner),
+            None => self.enter_order(slot.queue, slot.group, sort_key, &slot.address),
             Some(key) => {
                 let key = (slot.queue, key);
-                let group = key_group(&slot.group);
-                self.of_key.insert((key.clone(), group.clone(), sort_key), (slot.group, slot.owner));
-                self.choose_first(&key, &group);
+                self.of_key.insert((key.clone(), slot.group.clone(), sort_key), slot.address);
+                self.choose_first(&key, &slot.group);
             }
         }
     }
@@ -324,12 +301,12 @@ impl QueueIndex {
         self.count_restricted(&slot, -1);
         self.count_in_namespace(&slot, -1);
         match slot.key {
-            None => self.leave_order(&slot.queue, &slot.group, sort_key, &slot.owner),
+            None => self.leave_order(&slot.queue, &slot.group, sort_key, &slot.address),
             Some(key) => {
                 let key = (slot.queue, key);
-                let group = key_group(&slot.group);
-                self.of_key.remove(&(key.clone(), group.clone(), sort_key));
-                self.choose_first(&key, &group);
+                let removed = self.of_key.remove(&(key.clone(), slot.group.clone(), sort_key));
+                debug_assert!(removed.is_some(), "{id} does not wait for its key");
+                self.choose_first(&key, &slot.group);
             }
         }
     }
@@ -391,7 +368,7 @@ impl QueueIndex {
     /// Returns true if a group is also indexed by schedule. Webhooks always are, so that a node can skip a schedule that has used
     /// up its permits. Without turns, that line is oldest first.
     fn has_line(&self, queue: &str, group: &Group) -> bool {
-        host_of(group).is_some() || self.is_fair(queue)
+        is_of_nodes(group) || self.is_fair(queue)
     }
 
     /// Returns true if the namespaces of a queue are served round robin. By default, they are for webhooks.
@@ -403,25 +380,53 @@ impl QueueIndex {
         &self.turns
     }
 
-    /// Returns the last lease of a schedule, as far as it decides the order of a group. A firing for one worker has only its
-    /// age, because a schedule can have a thousand such groups.
-    fn turn_in(&self, queue: &str, group: &Group, uid: ScheduleUid) -> Option<Turn> {
-        if is_assigned(group) || !self.is_fair(queue) {
-            None
-        } else {
-            self.turns.get(queue)?.schedules.get(&uid).copied()
+    /// Returns the last leases of a firing's schedule and namespace. `None` if it stands in no line.
+    fn last_turns(
+        &self,
+        queue: &str,
+        group: &Group,
+        uid: ScheduleUid,
+        address: &Address,
+    ) -> Option<LastTurns> {
+        if !self.has_line(queue, group) {
+            return None;
         }
+        let namespace = address.schedule.as_ref()?.namespace();
+        let mut last = LastTurns::default();
+        if let Some(turns) = self.turns.get(queue)
+            && self.rotates_namespaces(queue, is_of_nodes(group))
+        {
+            last.namespace = turns.of_namespace(namespace);
+            // A firing for one worker has only its age, because a schedule can have a thousand such groups.
+            if self.is_fair(queue) && !is_assigned(group) {
+                last.schedule = turns.schedules.get(&uid).copied();
+            }
+        }
+        Some(last)
     }
 
     pub(super) fn record_turn(&mut self, firing: &Firing, namespace: &str, turn: Turn) {
         let target = &firing.definition.target;
         let Some(queue) = target.limiting_queue() else { return };
         if self.rotates_namespaces(queue, target.queue().is_none()) {
-            self.turns.entry(queue.clone()).or_default().set_namespace(namespace, turn);
+            let turns = self.turns.entry(queue.clone()).or_default();
+            let old = turns.of_namespace(namespace);
+            if let Some((forgotten, last)) = turns.set_namespace(namespace, turn) {
+                self.move_namespace(queue, &forgotten, Some(last), None);
+            }
+            self.move_namespace(queue, namespace, old, Some(turn));
         }
         if self.is_fair(queue) {
             self.set_schedule_turn(queue, firing.id.uid, Some(turn));
         }
+    }
+
+    fn move_namespace(&mut self, queue: &str, namespace: &str, old: Option<Turn>, new: Option<Turn>) {
+        let Some(groups) = self.order.get_mut(queue) else { return };
+        // Webhooks come last, and only a fair queue has other lines.
+        let with_lines = if self.orders.get(queue) == Some(&QueueOrder::Fair) { groups.len() } else { 1 };
+        let last = groups.keys().rev().take(with_lines).cloned().collect();
+        change_lines(groups, last, |line| line.move_namespace(namespace, old, new));
     }
 
     pub(super) fn forget_turns(&mut self, queue: &Arc<str>, finished: Option<ScheduleUid>) {
@@ -441,15 +446,12 @@ impl QueueIndex {
         if old == new || !self.is_fair(queue) {
             return;
         }
-        let Some(groups) = self.order.get_mut(queue) else { return };
+        let (Some(groups), Some(turns)) = (self.order.get_mut(queue), self.turns.get(queue)) else { return };
         let has_schedule =
             |orders: &Orders| orders.timers.line.contains(uid) || orders.others.line.contains(uid);
         let own = groups.iter().filter(|(group, orders)| !is_assigned(group) && has_schedule(orders));
-        for group in own.map(|(group, _)| group.clone()).collect::<Vec<_>>() {
-            let Some(orders) = groups.get_mut(&group) else { continue };
-            orders.timers.line.change_turn(uid, old, new);
-            orders.others.line.change_turn(uid, old, new);
-        }
+        let own = own.map(|(group, _)| group.clone()).collect();
+        change_lines(groups, own, |line| line.move_schedule(uid, old, turns));
     }
 
     fn limit_per_key(&self, queue: &str) -> u32 {
@@ -488,37 +490,47 @@ impl QueueIndex {
         if current == next {
             return;
         }
-        if let Some((sort_key, (group, owner))) = current {
-            self.leave_order(&key.0, &group, sort_key, &owner);
+        if let Some((sort_key, address)) = current {
+            self.leave_order(&key.0, group, sort_key, &address);
             self.firsts.remove(&slot);
         }
-        if let Some((sort_key, (group, owner))) = next {
-            self.enter_order(key.0.clone(), group.clone(), sort_key, &owner);
-            self.firsts.insert(slot, (sort_key, (group, owner)));
+        if let Some((sort_key, address)) = next {
+            self.enter_order(key.0.clone(), group.clone(), sort_key, &address);
+            self.firsts.insert(slot, (sort_key, address));
         }
     }
 
-    fn enter_order(&mut self, queue: Arc<str>, group: Group, sort_key: SortKey, owner: &Owner) {
-        let names = names_of(owner, &group);
-        let turn = self.has_line(&queue, &group).then(|| self.turn_in(&queue, &group, sort_key.2.uid));
+    fn enter_order(&mut self, queue: Arc<str>, group: Group, sort_key: SortKey, address: &Address) {
+        let names = names_of(address, &group);
+        let last = self.last_turns(&queue, &group, sort_key.2.uid, address);
+        if is_of_nodes(&group) && !self.with_webhooks.contains(&queue) {
+            self.with_webhooks.insert(queue.clone());
+        }
         let order = self.order.entry(queue).or_default().entry(group).or_default().order_for(sort_key);
         order.insert(sort_key, names);
-        if let (Some(turn), Some(owner)) = (turn, owner) {
-            order.line.insert(owner.namespace(), sort_key, turn);
+        if let (Some(last), Some(schedule)) = (last, &address.schedule) {
+            order.line.insert(schedule.namespace(), &address.host, sort_key, last);
         }
     }
 
-    fn leave_order(&mut self, queue: &str, group: &Group, sort_key: SortKey, owner: &Owner) {
-        let turn = self.has_line(queue, group).then(|| self.turn_in(queue, group, sort_key.2.uid));
+    fn leave_order(&mut self, queue: &str, group: &Group, sort_key: SortKey, address: &Address) {
+        let last = self.last_turns(queue, group, sort_key.2.uid, address);
+        debug_assert!(
+            self.order.get(queue).is_some_and(|it| it.contains_key(group)),
+            "{sort_key:?} has no group"
+        );
         let Some(groups) = self.order.get_mut(queue) else { return };
         let Some(orders) = groups.get_mut(group) else { return };
         let order = orders.order_for(sort_key);
-        order.remove(sort_key, names_of(owner, group));
-        if let (Some(turn), Some(_)) = (turn, owner) {
-            order.line.remove(sort_key, turn);
+        order.remove(sort_key, names_of(address, group));
+        if let Some(last) = last {
+            order.line.remove(&address.host, sort_key, last);
         }
         if orders.timers.len() + orders.others.len() == 0 {
             groups.remove(group);
+            if is_of_nodes(group) {
+                self.with_webhooks.remove(queue);
+            }
         }
         if groups.is_empty() {
             self.order.remove(queue);
@@ -555,7 +567,7 @@ impl QueueIndex {
     }
 
     fn count_in_namespace(&mut self, slot: &QueueKey, by: i32) {
-        let Some(owner) = slot.owner.as_ref().filter(|_| slot.counts_in_namespace) else { return };
+        let Some(owner) = slot.address.schedule.as_ref().filter(|_| slot.counts_in_namespace) else { return };
         let key = (slot.queue.clone(), SmolStr::from(owner.namespace()));
         match self.of_namespace.get(&key).copied().unwrap_or(0).strict_add_signed(by) {
             0 => self.of_namespace.remove(&key),
@@ -602,53 +614,64 @@ impl QueueIndex {
         flood: usize,
         served: Served<'_>,
     ) -> Option<FiringId> {
-        let (worker, can_send) = match consumer {
-            Consumer::Worker(worker) => (Some(worker), None),
-            Consumer::Node(can_send) => (None, Some(can_send)),
+        let (worker, routes) = match consumer {
+            Consumer::Worker(worker) => (Some(worker), Routes::ALL),
+            Consumer::Node(routes) => (None, routes),
         };
-        let of_workers = worker.into_iter().flat_map(|worker| self.groups_for(queue, Some(worker)));
-        let of_nodes = can_send.into_iter().flat_map(|_| self.webhook_groups(queue));
-        let mut timers = Vec::new();
-        let mut others = Vec::new();
-        let mut waiting_timers = 0;
-        for (group, orders) in of_workers.chain(of_nodes) {
-            waiting_timers += orders.timers.len();
-            if host_of(group).zip(can_send).is_some_and(|(host, can_send)| !can_send(host)) {
-                continue;
-            }
-            let search =
-                Search { index: self, queue, group, names: names_for(worker, served, group), served, now };
-            search.add_candidates(&orders.timers, &mut timers);
-            search.add_candidates(&orders.others, &mut others);
-        }
-        let first = timers.iter().chain(&others).min()?;
-        if waiting_timers <= flood {
+        let groups: Vec<_> = match worker {
+            Some(_) => self.groups_for(queue, worker).collect(),
+            None => self.webhooks(queue).into_iter().collect(),
+        };
+        let search = Search { index: self, queue, worker, routes, served, now };
+        let orders =
+            groups.iter().flat_map(|(group, orders)| [(*group, &orders.timers), (*group, &orders.others)]);
+        let first = orders.filter_map(|(group, order)| search.first(group, order, "")).min()?;
+        if groups.iter().map(|(_, orders)| orders.timers.len()).sum::<usize>() <= flood {
             return Some(first.id);
         }
-        let rivals =
-            others.iter().filter(|it| (it.priority, it.namespace) == (first.priority, first.namespace));
+        let others =
+            groups.iter().filter_map(|(group, orders)| search.first(group, &orders.others, first.namespace));
+        let rivals = others.filter(|it| (it.priority, it.namespace) == (first.priority, first.namespace));
         Some(rivals.min().unwrap_or(first).id)
     }
 
-    /// Returns the hosts for which webhooks wait in a queue, each with the time at which the first can start. Does not consider
-    /// pauses, rates and limits of the queue, apart from that for each key.
-    pub fn webhook_hosts(&self, queue: &str) -> impl Iterator<Item = (&HostKey, Timestamp)> + use<'_> {
-        self.webhook_groups(queue).filter_map(|(group, orders)| {
-            let firsts =
-                [&orders.timers, &orders.others].into_iter().flat_map(|order| order.firsts(&[], Served::ALL));
-            Some((host_of(group)?, firsts.map(|(_, at, _)| at).min()?))
-        })
+    /// Returns the firing with the highest priority that some worker could lease at `now`.
+    pub(crate) fn first_for_workers(
+        &self,
+        queue: &str,
+        now: Timestamp,
+        served: Served<'_>,
+    ) -> Option<FiringId> {
+        let orders = self.groups_for(queue, None).flat_map(|(_, orders)| [&orders.timers, &orders.others]);
+        let firsts = orders.flat_map(|order| order.firsts(&[], served));
+        firsts.filter(|(_, at, _)| *at <= now).min().map(|(_, _, id)| id)
     }
 
-    /// Returns the queues in which webhooks wait.
-    pub fn webhook_queues(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.order.keys().filter(|queue| self.webhook_groups(queue).next().is_some())
+    /// Returns the webhook of a queue that can start first, and when. Does not consider pauses, rates and limits of the queue,
+    /// apart from that for each key.
+    pub(crate) fn oldest_webhook(&self, queue: &str) -> Option<(Timestamp, FiringId)> {
+        let (_, orders) = self.webhooks(queue)?;
+        let firsts = [&orders.timers, &orders.others].into_iter().flat_map(Order::priorities);
+        firsts.map(|(_, at, id)| (at, id)).min()
     }
 
-    fn webhook_groups(&self, queue: &str) -> impl Iterator<Item = (&Group, &Orders)> + use<'_> {
+    /// Returns the hosts for which webhooks wait in a queue, each at least once with the time from which one can start.
+    pub(crate) fn webhook_hosts(&self, queue: &str) -> impl Iterator<Item = (&HostKey, Timestamp)> + use<'_> {
+        let orders =
+            self.webhooks(queue).into_iter().flat_map(|(_, orders)| [&orders.timers, &orders.others]);
+        orders.flat_map(|order| order.line.hosts())
+    }
+
+    /// Returns the queues in which webhooks wait, by name. After the last one, it continues with those before `first`.
+    pub fn webhook_queues_from<'a>(&'a self, first: &'a str) -> impl Iterator<Item = &'a Arc<str>> {
+        let before = self.with_webhooks.iter().take_while(move |name| &***name < first);
+        self.with_webhooks.range::<_, str>((Bound::Included(first), Bound::Unbounded)).chain(before)
+    }
+
+    fn webhooks(&self, queue: &str) -> Option<(&Group, &Orders)> {
         // They come last.
-        let groups = self.order.get(queue).into_iter().flat_map(|groups| groups.iter().rev());
-        groups.take_while(|(group, _)| host_of(group).is_some())
+        let (group, orders) = self.order.get(queue)?.get_max()?;
+        is_of_nodes(group).then_some((group, orders))
     }
 
     /// Returns when the next firing can be leased: by this worker, or by any worker that meets its
@@ -669,7 +692,7 @@ impl QueueIndex {
     /// Returns true if a firing in a queue is only for one worker.
     pub fn has_assignments(&self, queue: &str) -> bool {
         let mut groups = self.order.get(queue).into_iter().flat_map(|groups| groups.keys().rev());
-        groups.find(|group| host_of(group).is_none()).is_some_and(is_assigned)
+        groups.find(|group| !is_of_nodes(group)).is_some_and(is_assigned)
     }
 
     /// Returns true if a firing in a queue avoids some workers, or has done so.
@@ -758,63 +781,57 @@ impl QueueIndex {
             groups.get_key_value(&Some(Arc::new(Requirement::Name(worker.name.clone()))))
         });
         let is_searched =
-            move |group: &Group| host_of(group).is_none() && (worker.is_none() || !is_assigned(group));
+            move |group: &Group| !is_of_nodes(group) && (worker.is_none() || !is_assigned(group));
         let others = groups.into_iter().flatten().take_while(move |(group, _)| is_searched(group));
         others.filter(move |(group, _)| is_met(group)).chain(own)
     }
 }
 
-/// The search for the next firing in one group.
-struct Search<'a, 'b> {
+/// Changes the lines of some groups.
+fn change_lines(groups: &mut OrdMap<Group, Orders>, selected: Vec<Group>, change: impl Fn(&mut Line)) {
+    for group in selected {
+        let orders = &mut groups[&group];
+        change(&mut orders.timers.line);
+        change(&mut orders.others.line);
+    }
+}
+
+/// The search for the next firing of a queue.
+struct Search<'a> {
     index: &'a QueueIndex,
-    queue: &'b str,
-    group: &'a Group,
-    /// See [`names_for`].
-    names: &'b [Box<str>],
-    served: Served<'b>,
+    queue: &'a str,
+    /// `None` for a node.
+    worker: Option<WorkerRef<'a>>,
+    routes: Routes<'a>,
+    served: Served<'a>,
     now: Timestamp,
 }
 
-impl<'a> Search<'a, '_> {
-    /// Adds the firing that is next in an order. With a round robin, adds that of each namespace.
-    fn add_candidates(&self, order: &'a Order, found: &mut Vec<Candidate<'a>>) {
-        if order.len() == 0 {
-            return;
-        }
-        let rotates = self.index.rotates_namespaces(self.queue, host_of(self.group).is_some());
-        let turns = self.index.turns.get(self.queue);
-        let candidate = |namespace: &'a str, (position, (priority, ready_at, id)): (Turn, SortKey)| {
-            let namespace = if rotates { namespace } else { "" };
-            let last = if rotates { turns.and_then(|it| it.of_namespace(namespace)) } else { None };
-            Candidate {
-                priority,
-                namespace_position: position.behind(last),
-                position,
-                ready_at,
-                id,
-                namespace,
+impl Search<'_> {
+    /// Returns the firing that is next in an order. Unless `namespace` is empty, the line is searched only for that one.
+    fn first<'a>(&self, group: &Group, order: &'a Order, namespace: &str) -> Option<Candidate<'a>> {
+        let Self { index, queue, worker, routes, served, now } = *self;
+        let no_turns = Turns::default();
+        let rotates = index.rotates_namespaces(queue, worker.is_none());
+        let turns = rotates.then(|| index.turns.get(queue).unwrap_or(&no_turns));
+        let in_line = |priority| {
+            let wanted = Wanted { priority, now, served, routes, turns };
+            match (namespace, served.namespaces) {
+                ("", []) => order.line.first(wanted),
+                ("", some) => some.iter().filter_map(|name| order.line.first_of(name, wanted)).min(),
+                (only, _) => order.line.first_of(only, wanted),
             }
         };
-        let in_line = |namespace, priority| order.line.first(namespace, priority, self.now, self.served);
-        if let Some(HostKey { namespace, .. }) = host_of(self.group) {
-            let mut priorities = by_priority(|from| order.all.range(from..).next().copied());
-            let first = priorities.find_map(|(priority, ..)| in_line(namespace, priority));
-            return found.extend(first.map(|first| candidate(namespace, first)));
+        if worker.is_none() {
+            return order.priorities().find_map(|(priority, ..)| in_line(priority));
         }
-        let ready = order.firsts(self.names, self.served).into_iter().filter(|(_, at, _)| *at <= self.now);
-        let Some(oldest) = ready.min() else { return };
-        let before = found.len();
-        if rotates {
-            let served = self.served.namespaces;
-            let is_served = |name: &&str| served.is_empty() || served.iter().any(|it| **it == **name);
-            for namespace in order.namespaces().map(SmolStr::as_str).filter(is_served) {
-                found.extend(in_line(namespace, oldest.0).map(|first| candidate(namespace, first)));
-            }
-        }
+        let firsts = order.firsts(names_for(worker, served, group), served);
+        let (priority, ready_at, id) = firsts.into_iter().filter(|(_, at, _)| *at <= now).min()?;
         // With a round robin, this finds the firings that stand in no line, such as those of a deleted schedule.
-        if found.len() == before {
-            found.push(candidate("", (Turn::ready_at(oldest.1), oldest)));
-        }
+        let position = Turn::ready_at(ready_at);
+        let oldest =
+            Candidate { priority, namespace_position: position, position, ready_at, id, namespace: "" };
+        Some(if rotates { in_line(priority).unwrap_or(oldest) } else { oldest })
     }
 }
 
@@ -827,7 +844,7 @@ struct Order {
     all: OrdSet<SortKey>,
     by_name: OrdSet<(SmolStr, SortKey)>,
     /// Empty for workers, unless the order of the queue is `fair`.
-    line: ScheduleLine,
+    line: Line,
 }
 
 impl Order {
@@ -841,8 +858,14 @@ impl Order {
     }
 
     fn remove<'a>(&mut self, sort_key: SortKey, names: impl Iterator<Item = &'a str>) {
-        self.all.remove(&sort_key);
+        let removed = self.all.remove(&sort_key);
+        debug_assert!(removed.is_some(), "{sort_key:?} is not in its order");
         names.for_each(|name| drop(self.by_name.remove(&(SmolStr::from(name), sort_key))));
+    }
+
+    /// Returns the first firing of each priority, the highest priority first.
+    fn priorities(&self) -> impl Iterator<Item = SortKey> {
+        by_priority(|from| self.all.get_next(&from).copied())
     }
 
     /// Returns all served firings.
@@ -873,8 +896,7 @@ impl Order {
 
     /// Returns the firings of any worker that are ready at `now`.
     fn ready(&self, now: Timestamp) -> impl Iterator<Item = FiringId> {
-        let firsts = by_priority(|from| self.all.range(from..).next().copied());
-        let ready = firsts.flat_map(move |first| {
+        let ready = self.priorities().flat_map(move |first| {
             self.all.range(first..).take_while(move |(priority, at, _)| *priority == first.0 && *at <= now)
         });
         ready.map(|(_, _, id)| *id)
@@ -928,7 +950,7 @@ mod tests {
             key: key.map(Into::into),
             priority,
             group: None,
-            owner: None,
+            address: Address::default(),
             counts_in_namespace: true,
             is_restricted_command: false,
         }
@@ -1051,7 +1073,10 @@ mod tests {
     #[test]
     fn a_worker_reads_no_firing_of_another_namespace_or_function() {
         let mut queued = QueueIndex::default();
-        let of = |name| QueueKey { owner: ScheduleName::parse(name).ok(), ..slot(None, 0) };
+        let of = |name| QueueKey {
+            address: Address { schedule: ScheduleName::parse(name).ok(), host: None },
+            ..slot(None, 0)
+        };
         (0..1_000).for_each(|n| queued.enter_waiting(of("b/flood"), at(n), id(n)));
         queued.enter_waiting(of("a/job"), at(1_000), id(1_000));
         let (name, labels) = ("w".into(), labels(&[]));

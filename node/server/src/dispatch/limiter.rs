@@ -21,7 +21,7 @@ use campanile_core::primitives::id::{AttemptNumber, ScheduleUid};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
 use campanile_core::query::webhooks::{self, WebhookBatch};
-use campanile_core::state::due::{HostIndex, HostKey};
+use campanile_core::state::due::{HostIndex, HostKey, Routes};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
@@ -29,9 +29,12 @@ use super::affinity::{AffinityKey, Unanswered};
 use super::breaker::{BreakerDecision, BreakerState, Breakers, Probe, RequestResult};
 use super::cancellation::StopSignal;
 use super::next_attempt;
+use crate::head_start::HeadStarts;
 
-/// Maximum number of schedules of a namespace, or of hosts of a queue, that one check visits: about a millisecond.
+/// Maximum number of schedules of a namespace that one check visits: about a millisecond.
 const MAX_SCANNED: usize = 4_096;
+/// Maximum number of queues with ready webhooks that one check visits. The next one continues behind them.
+const MAX_QUEUES: usize = 256;
 /// Maximum number of runs without an applied result, as a multiple of the maximum number of requests. Above it, nothing
 /// starts.
 const MAX_UNSETTLED_FACTOR: usize = 4;
@@ -51,6 +54,7 @@ pub struct DispatchLimits {
 pub struct DispatchLimiter {
     limits: DispatchLimits,
     shared: Arc<SharedState>,
+    head_starts: HeadStarts,
 }
 
 #[derive(Debug)]
@@ -68,6 +72,8 @@ struct LimiterState {
     /// By namespace. A namespace is removed when it has no failing host.
     breakers: BTreeMap<Arc<str>, Breakers>,
     unanswered: Unanswered,
+    /// The queue with which the next check begins.
+    next_queue: Arc<str>,
 }
 
 /// The running requests to one host.
@@ -160,7 +166,8 @@ impl DispatchLimiter {
     /// Creates a limiter without running requests.
     pub fn new(limits: DispatchLimits) -> Self {
         let state = LimiterState { permits: FairSemaphore::new(limits.in_flight), ..LimiterState::default() };
-        Self { limits, shared: Arc::new(SharedState { state: Mutex::new(state), freed: Arc::default() }) }
+        let shared = Arc::new(SharedState { state: Mutex::new(state), freed: Arc::default() });
+        Self { limits, shared, head_starts: HeadStarts::default() }
     }
 
     /// Returns up to `max` runs that can start at `now`, with their permits: round robin across namespaces, and oldest
@@ -185,7 +192,12 @@ impl DispatchLimiter {
         }
         let mut found = Candidates::default();
         let mut chosen = Vec::new();
-        for queue in machine.due().queued().webhook_queues() {
+        let first = std::mem::take(&mut state.next_queue);
+        for queue in machine.due().queued().webhook_queues_from(&first) {
+            if chosen.len() == MAX_QUEUES {
+                (state.next_queue, found.is_saturated) = (queue.clone(), true);
+                break;
+            }
             if query::available_leases(machine, queue, now) == 0 {
                 continue;
             }
@@ -252,10 +264,10 @@ impl DispatchLimiter {
         let mut batch = WebhookBatch::new(machine, queue, now);
         let mut chosen: Vec<(HostKey, FiringId)> = Vec::new();
         let mut by_host: BTreeMap<HostKey, usize> = BTreeMap::new();
+        let mut by_namespace: BTreeMap<Arc<str>, usize> = BTreeMap::new();
         // The permits that each schedule has left. Its runs in a queue nearly always have one host.
         let by_schedule: RefCell<BTreeMap<ScheduleUid, usize>> = RefCell::default();
         let is_saturated = Cell::new(false);
-        let scanned = Cell::new(0);
         let check = |is_free: bool| {
             is_saturated.set(is_saturated.get() || !is_free);
             is_free
@@ -275,14 +287,25 @@ impl DispatchLimiter {
             wait > Span::ZERO
                 && machine.firing(id).and_then(|it| it.ready_at()).is_some_and(|at| now.since(at) < wait)
         };
-        while chosen.len() < max && scanned.get() < MAX_SCANNED {
-            let can_send = |key: &HostKey| {
-                scanned.set(scanned.get() + 1);
-                let route = Route { namespace: &key.namespace, host: &key.host };
-                let free = self.sendable(state, route).min(state.permits.available(&key.namespace));
-                check(by_host.get(key).copied().unwrap_or(0) < free)
+        let available = query::available_leases(machine, queue, now) as usize;
+        while chosen.len() < max {
+            let routes = Routes {
+                namespace: &|name| {
+                    check(by_namespace.get(name).copied().unwrap_or(0) < state.permits.available(name))
+                },
+                host: &|key| {
+                    let route = Route { namespace: &key.namespace, host: &key.host };
+                    check(by_host.get(key).copied().unwrap_or(0) < self.sendable(state, route))
+                },
             };
-            let Some((key, id)) = batch.next(&can_send, &has_permit, &skips) else { break };
+            let Some((key, id)) = batch.next(routes, &has_permit, &skips) else { break };
+            if chosen.len() + 1 == available
+                && let Some(job) = webhooks::ahead_of_webhook(machine, queue, id, now)
+                && !self.head_starts.remaining(queue, job).is_zero()
+            {
+                break;
+            }
+            *by_namespace.entry(key.namespace.clone()).or_default() += 1;
             *by_host.entry(key.clone()).or_default() += 1;
             by_schedule.borrow_mut().entry(id.uid).and_modify(|left| *left -= 1);
             chosen.push((key, id));

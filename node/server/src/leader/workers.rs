@@ -15,13 +15,14 @@ use std::time::Duration;
 
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{Operation, UpdateRoster, UpdateWorkers};
+use campanile_core::model::definition::WorkerSelection;
 use campanile_core::model::queue::Namespaces;
 use campanile_core::model::reply::Reply;
 use campanile_core::model::schedule::Schedule;
 use campanile_core::primitives::format::Since;
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
-use campanile_core::query::worker::{Job, can_run};
+use campanile_core::query::worker::{Job, can_run, has_function};
 use campanile_core::state::WorkerGroup;
 use campanile_core::state::roster::{WorkerKey, WorkerProfile};
 use campanile_raft::runtime::run_blocking;
@@ -32,7 +33,7 @@ use super::LeaderTask;
 use crate::clock::Clock;
 use crate::cluster::leadership::LeaderHandle;
 use crate::cluster::presence::View;
-use crate::cluster::worker_registry::{SeenWorker, WorkerQuery};
+use crate::cluster::worker_registry::{Announcement, SeenWorker, WorkerQuery};
 
 /// Longest time between two updates of the lists. A new worker waits this long for its first firing.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -63,12 +64,13 @@ impl WorkerFinder {
     }
 
     /// Asks for all workers, page by page.
-    async fn update(&self, view: &mut View) {
+    async fn update(&self, view: &mut View, with_functions: bool) {
         view.advance();
         let mut after = None;
         loop {
             let asked_at = Instant::now();
-            let page = (self.0)(WorkerQuery { after, limit: PAGE, ..WorkerQuery::default() }).await;
+            let page =
+                (self.0)(WorkerQuery { after, limit: PAGE, with_functions, ..WorkerQuery::default() }).await;
             after = page.get(PAGE - 1).map(SeenWorker::key);
             page.into_iter().for_each(|worker| view.record(worker, asked_at));
             if after.is_none() {
@@ -116,7 +118,9 @@ impl<O: LeaderHandle> LeaderTask for WorkersTask<O> {
         if tables.lists.is_empty() && !tables.has_roster {
             return self.wait_for_change(&tables).await;
         }
-        self.finder.update(&mut self.view).await;
+        // A worker can have thousands of functions, so they are fetched only if a list depends on them.
+        let with_functions = tables.lists.iter().any(|(_, selection)| selection.handler.0.is_some());
+        self.finder.update(&mut self.view, with_functions).await;
         let mut interval = self.view.grace_period() / CHECKS;
         for group in &tables.lists {
             while self.propose(|state| plan_list(state, &self.view, group)).await {}
@@ -171,11 +175,20 @@ fn plan_list(state: &Machine, view: &View, group: &WorkerGroup) -> Option<Operat
     let names = listed.map_or(&[][..], |names| names);
     let before: BTreeSet<&Arc<str>> = names.iter().collect();
     let mut seen = view.live(&group.0, names);
-    seen.retain(|_, announced| announced.is_none_or(|announced| group.1.matches(&announced.labels)));
-    // Permanent workers stay in the list while they are away, so that each scheduled time records that.
-    let permanent =
-        state.roster().workers_in(&group.0).filter(|(_, worker)| group.1.matches(&worker.profile.labels));
-    let all: BTreeSet<&Arc<str>> = seen.keys().copied().chain(permanent.map(|(name, _)| name)).collect();
+    let (queue, WorkerSelection { handler: Since(handler), .. }) = (&group.0, &*group.1);
+    // Permanent workers stay in the list while they are away, so that each scheduled time records that. The roster does not
+    // have their handlers, so only those that were seen with this one can stay.
+    let permanent = state.roster().workers_in(queue).filter(|(name, worker)| {
+        group.1.matches(&worker.profile.labels)
+            && (handler.is_none() || before.contains(name) && !seen.contains_key(name))
+    });
+    let permanent: Vec<&Arc<str>> = permanent.map(|(name, _)| name).collect();
+    let is_selected = |said: &Announcement| {
+        group.1.matches(&said.labels)
+            && handler.as_ref().is_none_or(|name| has_function(state, queue, &said.profile(), name))
+    };
+    seen.retain(|_, announced| announced.is_none_or(is_selected));
+    let all: BTreeSet<&Arc<str>> = seen.keys().copied().chain(permanent).collect();
     let live: BTreeSet<&Arc<str>> = all.into_iter().take(state.capacities().live_workers).collect();
     let mut bytes = 0;
     let mut fits = |size: usize| {
@@ -291,11 +304,19 @@ fn only_missed(state: &Machine, schedule: &Schedule, ready: &Ready<'_>, now: Tim
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
 
+    use campanile_core::machine::command::Command;
+    use campanile_core::model::definition::{Definition, DeliverTo, QueueTarget, Target};
+    use campanile_core::plan::{Planner, PlannerOptions};
+    use campanile_core::primitives::format::FormatVersion;
+    use campanile_core::primitives::id::{LogIndex, NodeId, Term};
+    use campanile_core::state::roster::function_hash;
+    use campanile_testkit::values::{every, leader_epoch, write_target};
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::cluster::worker_registry::{Announcement, WorkerRegistry};
+    use crate::cluster::worker_registry::WorkerRegistry;
 
     #[tokio::test(start_paused = true)]
     async fn the_view_has_all_workers_of_a_fleet_with_several_pages() {
@@ -306,8 +327,41 @@ mod tests {
             }
             let finder = WorkerFinder::new(move |query| std::future::ready(registry.find(&query)).boxed());
             let mut view = View::new(Duration::from_secs(60));
-            finder.update(&mut view).await;
+            finder.update(&mut view, false).await;
             assert_eq!(view.not_silent().count(), count);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_job_for_every_worker_leaves_out_those_without_its_handler() {
+        let registry = WorkerRegistry::default();
+        for (name, handlers) in [("all", &[][..]), ("with", &["b"]), ("without", &["a"])] {
+            let functions = handlers.iter().copied().map(function_hash).collect();
+            registry.record(("q".into(), name.into()), Announcement { functions, ..Announcement::default() });
+        }
+        let finder = WorkerFinder::new(move |query| std::future::ready(registry.find(&query)).boxed());
+        let mut view = View::new(Duration::from_secs(60));
+        finder.update(&mut view, true).await;
+
+        let mut machine = Machine::default();
+        let mut commit = |plan: &dyn Fn(&Machine) -> Operation| {
+            let command = Command { at: Timestamp::EPOCH, epoch: machine.epoch(), body: plan(&machine) };
+            machine.apply(LogIndex(machine.applied().0 + 1), &command);
+        };
+        commit(&|_| leader_epoch(NodeId(1), Term(1)));
+        commit(&|_| Operation::SetFormatVersion(FormatVersion::NEWEST));
+        let workers = WorkerSelection::of(BTreeMap::new(), DeliverTo::EveryWorker, Some("b".into()));
+        let target = Target::Queue(Arc::new(QueueTarget { workers, ..QueueTarget::new("q", 0) }));
+        let definition = Arc::new(Definition::new(vec![every(60)], target));
+        commit(&|machine| {
+            let mut planner = Planner::new(PlannerOptions::default());
+            planner.put(machine, Timestamp::EPOCH, write_target("job"), definition.clone()).unwrap()
+        });
+
+        let group = machine.every_worker_groups().next().unwrap();
+        let Some(Operation::UpdateWorkers(update)) = plan_list(&machine, &view, group) else {
+            panic!("no list")
+        };
+        assert_eq!(update.added, ["all".into(), "with".into()]);
     }
 }

@@ -36,6 +36,7 @@ use campanile_api::time::Rfc3339;
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{LeaseFromQueue, SettleAttempt};
 use campanile_core::model::attempt::{AttemptReport, AttemptResult};
+use campanile_core::model::firing::FiringId;
 use campanile_core::model::placement;
 use campanile_core::model::reply::{LeasedFiring, Reply};
 use campanile_core::primitives::format::Since;
@@ -64,6 +65,7 @@ use crate::cluster::handle::NotCommitted;
 use crate::cluster::worker_directory::WorkerDirectory;
 use crate::cluster::worker_registry::Response;
 use crate::dispatch::firing_request::{body_of, traceparent};
+use crate::head_start::HeadStarts;
 use crate::history::HistoryStore;
 use crate::lease_commands::LeaseCommands;
 use crate::metrics::Metrics;
@@ -144,6 +146,7 @@ pub struct Leases {
     pub(crate) commands: LeaseCommands,
     waiters: LeaseWaiters,
     pauses: PauseDetector,
+    head_starts: HeadStarts,
     history: HistoryStore,
     /// The threads that read the history for a write.
     writes: Arc<BlockingQueue>,
@@ -174,7 +177,20 @@ impl Leases {
         let commands = LeaseCommands::start(replica.cluster.clone(), replica.clock.clone());
         let waiters = LeaseWaiters::default();
         let pauses = PauseDetector::start();
-        Self { replica, commands, waiters, pauses, history, writes, outputs, workers, secret_cipher, metrics }
+        let head_starts = HeadStarts::default();
+        Self {
+            replica,
+            commands,
+            waiters,
+            pauses,
+            head_starts,
+            history,
+            writes,
+            outputs,
+            workers,
+            secret_cipher,
+            metrics,
+        }
     }
 
     /// Leases runs of a queue for a worker. Waits as long as the worker asks if there are none.
@@ -402,7 +418,22 @@ impl Leases {
         let now = self.replica.now().max(view.clock());
         let take = resolve(&view, take, now);
         let opens = query::queue_opens_at(&view, &take.queue, Some(take.taker()), now)?;
-        Some(Duration::from(opens.since(now)))
+        let is_last = opens <= now && query::available_leases(&view, &take.queue, now) == 1;
+        match is_last.then(|| self.webhook_ahead(&view, &take)).flatten() {
+            Some(webhook) => Some(self.head_starts.remaining(&take.queue, webhook)),
+            None => Some(Duration::from(opens.since(now))),
+        }
+    }
+
+    /// Returns a webhook with a higher priority, to which a request leaves the last lease that the limits of its queue allow.
+    fn webhook_ahead(&self, machine: &Machine, take: &LeaseFromQueue) -> Option<FiringId> {
+        let now = self.replica.now().max(machine.clock());
+        if query::available_leases(machine, &take.queue, now) == u32::MAX
+            || self.head_starts.is_suspended(&take.queue)
+        {
+            return None;
+        }
+        query::webhooks::ahead_of_worker(machine, &take.queue, take.taker(), now)
     }
 
     /// Waits for an entry after `applied`, at most for `within`, but at least for the polling delay of all waiting
@@ -445,6 +476,11 @@ impl Leases {
         let machine = self.replica.cluster.state();
         let mut command = command_for_log(&machine, take, self.replica.now());
         command.most = self.share(&machine, &command).unwrap_or(command.most);
+        if self.webhook_ahead(&machine, &command).is_some() {
+            let available =
+                query::available_leases(&machine, &command.queue, self.replica.now().max(machine.clock()));
+            command.most = command.most.min(available.saturating_sub(1)).max(1);
+        }
         drop(machine);
         Ok(Taken::Leases(self.commit_take(command, deadline).await?))
     }

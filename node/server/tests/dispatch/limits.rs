@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use campanile_core::machine::command::{Operation, PauseQueue, Precondition, PutQueue, ResumeQueue};
 use campanile_core::model::attempt::Lease;
-use campanile_core::model::definition::Webhook;
+use campanile_core::model::definition::{Definition, QueueTarget, Target, Webhook};
 use campanile_core::model::event::Event;
 use campanile_core::model::firing::FiringId;
 use campanile_core::model::queue::{QueueOrder, QueueSettings, Rate};
@@ -326,6 +326,43 @@ async fn all_nodes_keep_the_order_and_the_spacing_of_a_queue() {
         let gap = pair[1].1.started_at.since(pair[0].1.started_at).as_millis();
         assert!((200..250).contains(&gap), "{gap} ms");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_with_a_higher_priority_gets_a_head_start_for_the_last_slot_but_blocks_no_webhook() {
+    let receiver = Receiver::start(ok).await;
+    for (priority, waits) in [(1, true), (0, false)] {
+        let settings = QueueSettings { max_in_flight: Some(1), ..QueueSettings::default() };
+        let cluster = with_backlog(settings, &receiver.url, 5).await;
+        let target = Target::Queue(Arc::new(QueueTarget::new("partner", priority)));
+        cluster.put("a/job", &Definition { target, ..on_demand(&receiver.url) }).await;
+        cluster.trigger("a/job").await;
+        let resumed_at = cluster.now();
+        let started = attempts(cluster, 5).await;
+        let delays =
+            Vec::from_iter(started.iter().map(|(_, lease)| lease.started_at.since(resumed_at).as_millis()));
+        assert_eq!(delays[0] >= 500, waits, "{delays:?}");
+        assert!(delays[4] < 1_000, "a job without a worker is waited for only once: {delays:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hundreds_of_queues_for_a_host_that_hangs_do_not_hide_another_queue() {
+    let (hanging, healthy) = (Receiver::held(ok).await, Receiver::start(ok).await);
+    let cluster = TestCluster::with_limits(DispatchLimits { in_flight: 64, per_host: 2 });
+    cluster.propose(|_, _| Some(Operation::SetFormatVersion(FormatVersion::NEWEST))).await;
+    for (number, url) in (100..).zip(std::iter::repeat_n(&hanging.url, 300).chain([&healthy.url])) {
+        let (name, queue) = (format!("a/job{number}"), format!("q{number}"));
+        cluster
+            .put(&name, &with_webhook(on_demand(url), |webhook| webhook.queue.0 = Some(queue.into())))
+            .await;
+        cluster.trigger(&name).await;
+    }
+    healthy.wait_for(1).await;
+    assert_eq!(hanging.wait_for(2).await.len(), 2);
+    hanging.release(1_000);
+    cluster.settled(301).await;
+    cluster.close().await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -409,3 +409,28 @@ async fn a_worker_is_told_to_ask_again_before_a_known_firing_and_then_gets_it_wi
     };
     assert_eq!(tokio::join!(ask(), due).0.body[0]["attempt"], 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_leaves_the_last_slot_to_a_webhook_with_a_higher_priority_for_half_a_second() {
+    let api = Api::leader();
+    api.put("/v1/queues/q", &json!({"max_in_flight": 3})).await;
+    let webhook = json!({"webhook": {"url": "https://partner.example/", "queue": "q", "priority": 1}});
+    for (name, target, runs) in [("hook", webhook, 1), ("job", json!({"queue": {"name": "q"}}), 9)] {
+        api.put(&format!("/v1/schedules/a/{name}"), &json!({"specs": [], "target": target})).await;
+        for _ in 0..runs {
+            api.advance(Span::from_millis(1));
+            api.post(&format!("/v1/schedules/a/{name}/trigger"), &json!({})).await;
+        }
+    }
+    let leases = lease(&api, "w").await;
+    assert_eq!(leases.len(), 2);
+    let reports = json!([{"lease": leases[0]["lease"], "outcome": "succeeded"}]);
+    let batch = json!({"reports": reports, "lease": {"worker": "w", "max": 9}});
+    assert_eq!(api.post("/v1/queues/q/settle", &batch).await.body["leases"], json!([]));
+    assert_eq!(lease(&api, "w").await.len(), 1);
+
+    // No node sends webhooks in this test.
+    let began = tokio::time::Instant::now();
+    assert_eq!(ask(&api, "w", "5s", "wait=1").await.body.as_array().unwrap().len(), 1);
+    assert!((SECOND / 2..SECOND).contains(&began.elapsed()), "{:?}", began.elapsed());
+}

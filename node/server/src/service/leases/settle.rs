@@ -301,10 +301,12 @@ impl Leases {
         }
 
         let deadline = self.replica.write_deadline();
+        // The same entry would fill the slots that the reports free, before a node could ask for one.
+        let leaves_slots = |take| self.webhook_ahead(&self.replica.cluster.state(), take).is_some();
         // With slow disks, a worker stops waiting and repeats its batch. Without a request for leases, that needs no commit
         // once the reports are recorded.
         let logged = match &take {
-            Some(take) if self.slack().is_none() && !may_be_stale => {
+            Some(take) if self.slack().is_none() && !may_be_stale && !leaves_slots(take) => {
                 Some(command_for_log(&self.replica.cluster.state(), take, self.replica.now()))
             }
             Some(take) if is_final && self.granted(take)?.is_none() => Some(finalizing(take)),
