@@ -241,6 +241,15 @@ impl LogChecker {
                 for fill in self.machine.fills().into_iter().filter(|fill| fill.len >= fill.capacity) {
                     *self.branches.entry(fill.table).or_default() += 1;
                 }
+                if self
+                    .machine
+                    .roster()
+                    .outliers()
+                    .iter()
+                    .any(|it| &*it.key.host == super::workload::fleet::BROKEN)
+                {
+                    *self.branches.entry("broken worker found").or_default() += 1;
+                }
                 let step = CommittedEntry {
                     index,
                     term,

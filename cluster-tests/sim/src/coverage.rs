@@ -120,6 +120,7 @@ pub const WANTED: &[&str] = &[
     "message not accepted",
     "missing success reported",
     "absent worker reported",
+    "broken worker found",
     "backup taken",
     "cluster restored",
     "held restore released",

@@ -10,6 +10,7 @@ mod at_most_once;
 mod backups_open;
 mod bad_worker;
 mod begin_before_send;
+mod blame;
 mod catch_up_policy;
 mod chained_firings;
 mod clock_gain;
@@ -194,6 +195,7 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
         Box::new(namespace_limits::NamespaceLimits::default()),
         Box::new(worker_selection::WorkerSelection),
         Box::new(bad_worker::BadWorker::default()),
+        Box::new(blame::Blame::default()),
         Box::new(problems_are_reported::ProblemsAreReported::new(bounds)),
         Box::new(no_false_alarm::NoFalseAlarm::new(bounds)),
         Box::new(slow_disks::SlowDisks::new(bounds)),

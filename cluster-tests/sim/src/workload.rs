@@ -12,6 +12,7 @@
 mod administration;
 mod bad_worker;
 pub mod coverage;
+pub mod fleet;
 pub mod generators;
 pub mod names;
 mod operations;
@@ -90,6 +91,11 @@ pub fn start(seed: Seed, api_network: &ApiNetwork, time: SimTime, quiet_from: u6
         tasks.spawn(worker.run(number, seed.rng(worker.name), api_network.clone(), phases.clone()));
     }
     tasks.spawn(plain::create(client(first + 2 + REAL_WORKERS.len(), "plain"), phases.clone()));
+    let first = first + 3 + REAL_WORKERS.len();
+    tasks.spawn(fleet::set_timers(client(first, "fleet"), phases.clone()));
+    for (number, name) in (first + 1..).zip(fleet::WORKERS) {
+        tasks.spawn(fleet::work(client(number, "fleet"), name, phases.clone()));
+    }
     tasks.spawn(take_backups(seed.rng("backups"), api_network.clone(), phases));
     Workload { tasks, over, fault_announced }
 }

@@ -17,7 +17,7 @@ mod audience;
 mod cause;
 mod cluster_problems;
 mod email;
-pub(crate) mod faulty_worker;
+mod faulty_worker;
 mod fingerprint;
 mod flapping;
 mod impact;

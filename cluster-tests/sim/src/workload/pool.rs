@@ -39,7 +39,7 @@ pub(super) async fn run_bad(mut client: RetryingClient, phases: Phases) {
     while !phases.is_quiet() {
         let defect = client.rng.pick(&[Defect::Fails, Defect::Refuses, Defect::Dies]);
         let sent_at = phases.time.moment();
-        let leases = lease(&mut client).await;
+        let leases = lease(&mut client, QUEUE, BAD).await;
         if defect == Defect::Dies && phases.time.moment() > sent_at + 1_000 {
             client.pause(2_000, 6_000).await;
             continue;
@@ -54,25 +54,21 @@ pub(super) async fn run_bad(mut client: RetryingClient, phases: Phases) {
     }
 }
 
-/// Returns the ids of the leases.
-async fn lease(client: &mut RetryingClient) -> Vec<String> {
-    let body = json!({ "worker": BAD, "max": 2, "ttl": "20s", "wait": format!("{WAIT}s") });
-    let request = Request::with("POST", format!("/v1/queues/{QUEUE}/lease"), body).asking_again();
+pub(super) async fn lease(client: &mut RetryingClient, queue: &str, worker: &str) -> Vec<Value> {
+    let body = json!({ "worker": worker, "max": 2, "ttl": "20s", "wait": format!("{WAIT}s") });
+    let request = Request::with("POST", format!("/v1/queues/{queue}/lease"), body).asking_again();
     let key = client.key();
     for _ in 0..3 {
         match client.send(&request, Some(key.clone()), Duration::from_secs(WAIT + 2)).await.0 {
-            CallResult::Ok(_, leases) => {
-                let ids =
-                    leases.as_array().into_iter().flatten().filter_map(|leased| leased["lease"].as_str());
-                return ids.map(str::to_owned).collect();
-            }
+            CallResult::Ok(_, leases) => return leases.as_array().cloned().unwrap_or_default(),
             _ => client.pause(200, 1_000).await,
         }
     }
     Vec::new()
 }
 
-async fn report(client: &mut RetryingClient, lease: &str, body: Value) {
+pub(super) async fn report(client: &mut RetryingClient, leased: &Value, body: Value) {
+    let lease = leased["lease"].as_str().expect("the id of a lease");
     let request = Request::with("POST", format!("/v1/leases/{lease}/settle"), body);
     for _ in 0..6 {
         if is_final(&client.send(&request, None, Duration::from_secs(3)).await.0) {

@@ -2,7 +2,6 @@
 //! its text.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use campanile_api::firing::Firing;
@@ -14,6 +13,7 @@ use campanile_api::time::Rfc3339;
 use campanile_core::machine::Machine;
 use campanile_core::model::definition::{NoticeKind, Target};
 use campanile_core::model::firing::FiringId;
+use campanile_core::model::schedule::Schedule;
 use campanile_core::model::schedule::ScheduleState;
 use campanile_core::primitives::format::Needs;
 use campanile_core::primitives::time::Timestamp;
@@ -47,7 +47,6 @@ pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &
         unsent.iter().flat_map(|unsent| events_of(unsent, records.waits(machine, machine.clock()))).collect();
     events
         .sort_by_cached_key(|(event, _)| (layout::rank(event), Reverse(event.count), event.schedule.clone()));
-    let mut faulty_workers = BTreeMap::new();
     let with_run = |(position, (event, id)): (usize, (NotifyEvent, Option<FiringId>))| {
         // If its run cannot be read, the event is sent without it.
         match id
@@ -56,14 +55,11 @@ pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &
         {
             Some(firing) => {
                 let is_dead_letter = id.is_some_and(|id| machine.dead_letters().get(id).is_some());
-                let schedule = id.and_then(|id| machine.schedule(id.uid));
-                let queue = schedule.and_then(|it| it.definition.target.queue());
-                with_faulty_worker(
-                    with_firing(event, firing, is_dead_letter),
-                    &mut faulty_workers,
-                    queue,
-                    || faulty_worker::find(records, machine, schedule?),
-                )
+                let event = with_firing(event, firing, is_dead_letter);
+                match id.and_then(|id| machine.schedule(id.uid)) {
+                    Some(schedule) => with_faulty_worker(event, machine, schedule),
+                    None => event,
+                }
             }
             None => event,
         }
@@ -257,20 +253,15 @@ fn with_firing(mut event: NotifyEvent, firing: Firing, is_dead_letter: bool) -> 
     NotifyEvent { reason, machine, output, error: firing.error.clone(), firing: Some(firing), ..event }
 }
 
-/// Names the worker to which the failures of an incident are confined. `known` has it for the incidents of earlier events.
-fn with_faulty_worker(
-    mut event: NotifyEvent,
-    known: &mut BTreeMap<String, Option<String>>,
-    queue: Option<&Arc<str>>,
-    find: impl FnOnce() -> Option<String>,
-) -> NotifyEvent {
-    if event.kind != "failed" || event.machine.is_none() || !event.workers.is_empty() {
+/// Names the worker of a failure if it is to blame.
+fn with_faulty_worker(mut event: NotifyEvent, machine: &Machine, schedule: &Schedule) -> NotifyEvent {
+    if event.kind != "failed" || !event.workers.is_empty() {
         return event;
     }
-    let key = event.incident.clone().unwrap_or_else(|| event.schedule.clone());
     if let Some(name) =
-        known.entry(key).or_insert_with(find).clone().filter(|name| event.machine.as_ref() == Some(name))
+        event.machine.clone().filter(|name| faulty_worker::is_outlier(machine, schedule, name))
     {
+        let queue = schedule.definition.target.queue();
         // Otherwise a re-run can fail there again.
         (event.failing_worker, event.worker_queue) = (Some(name.clone()), queue.map(ToString::to_string));
         event.workers = vec![name];

@@ -153,10 +153,8 @@ impl<'a> Observer<'a> {
         if faulty_worker::is_paused(self.machine, schedule, worker) {
             return None;
         }
-        let queue = schedule.definition.target.queue()?;
-        let mut marks = self.machine.roster().outliers().of(queue, worker, self.now);
         Some(WorkerFailure {
-            is_outlier: marks.any(|it| *it.key.namespace == *schedule.name.namespace()),
+            is_outlier: faulty_worker::is_outlier(self.machine, schedule, worker),
             age: self.now.since(firing.attempts.last()?.settled_at?.0),
             worker: worker.to_owned(),
         })

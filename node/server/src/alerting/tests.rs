@@ -248,8 +248,8 @@ async fn an_incident_of_format_8_keeps_its_key_and_is_joined_and_resolved_after_
 #[tokio::test(start_paused = true)]
 async fn a_worker_is_blamed_only_if_the_jobs_have_succeeded_elsewhere() {
     for (fault, is_blamed) in [(Fault::BrokenWorker, true), (Fault::Volatile("web"), false)] {
-        let mut site = site(&[(fault, 20, 60)]);
-        assert_eq!(site.pages_at(40).await, (1, 1));
+        let mut site = site(&[(fault, 20, 100)]);
+        assert_eq!(site.pages_at(90).await, (1, 1));
         let incident = site.status(&NamespaceFilter::default()).remove(0);
         assert_eq!(incident.machines, ["web-1"]);
         assert_eq!(incident.next[0] == "campanile worker pause --queue=web web-1", is_blamed, "{incident:?}");
@@ -276,7 +276,9 @@ async fn a_broken_worker_is_one_page_until_it_is_repaired() {
         assert_eq!(site.pages_at(minute).await, (1, 1), "{:#?}", site.inbox.lock().unwrap().pager);
         let status = site.status(&NamespaceFilter::default());
         site.check_truth_of(&status);
-        assert_eq!(status[0].failing_worker.as_deref(), Some("web-1"), "in minute {minute}: {status:#?}");
+        // In minute 12, the jobs may just have recovered. Then they fail there again.
+        let blamed = (minute > 12).then_some("web-1");
+        assert_eq!(status[0].failing_worker.as_deref(), blamed, "in minute {minute}: {status:#?}");
     }
     assert_eq!(site.pages_at(105).await, (1, 0));
 }

@@ -20,6 +20,9 @@ use super::{advice, cluster_incident, cluster_problems, faulty_worker, id_text, 
 use crate::history::NamespaceFilter;
 use crate::reports::health::detail;
 
+/// The maximum number of failures of an incident whose workers are read from the ledger.
+const MAX_FAILURES_READ: usize = 20;
+
 const MAX_INCIDENTS: usize = 1_000;
 /// Maximum number of schedules that an incident names.
 const MAX_NAMED: usize = 100;
@@ -254,9 +257,11 @@ fn describe<'a>(observer: Observer<'a>, visible: &NamespaceFilter, members: &Mem
     if incident.paused_worker.is_some() && !may_manage_workers(schedule) {
         incident.detail += "; if it also serves other teams, only an operator of the cluster can resume it";
     }
-    if let Some(faulty) = failing(members).next().filter(|_| incident.machines.len() == 1)
-        && let Some(name) = faulty_worker::find(observer.records, observer.machine, faulty.schedules[0])
+    if let Some(faulty) = failing(members).next()
+        && let [name] = &incident.machines[..]
+        && faulty_worker::is_outlier(observer.machine, faulty.schedules[0], name)
     {
+        let name = name.clone();
         let lead = if seen.condition.is_some() { ", only" } else { "; the failures were only" };
         incident.detail += &format!("{lead} on {}", layout::workers(&incident.machines));
         let may_pause = may_manage_workers(faulty.schedules[0]);
@@ -277,11 +282,7 @@ fn describe<'a>(observer: Observer<'a>, visible: &NamespaceFilter, members: &Mem
 
 /// Returns the first members whose problem is a failure.
 fn failing<'a, 'b>(members: &'b Members<'a>) -> impl Iterator<Item = &'b Observation<'a>> {
-    members
-        .iter()
-        .map(|(seen, _)| seen)
-        .filter(|seen| seen.failure().is_some())
-        .take(faulty_worker::MAX_SCHEDULES_READ)
+    members.iter().map(|(seen, _)| seen).filter(|seen| seen.failure().is_some()).take(MAX_FAILURES_READ)
 }
 
 fn machines(observer: Observer<'_>, members: &Members<'_>) -> Vec<String> {

@@ -1,48 +1,46 @@
 //! Finds the [outliers](campanile_core::state::outliers) among the machines of each queue and namespace.
 //!
-//! It starts from the verdict of the alerts. An alert can name a worker after a single failure, because a person then
-//! decides. Here, it must also be clear that the jobs have not just begun to fail everywhere: one of them has succeeded
-//! elsewhere since, or many have failed on this machine and none on another.
+//! The leader follows the ledger, and keeps a [`Tally`] of the latest attempts wherever one has failed. Its mark is the only
+//! verdict on a machine: placement, alerts and the list of workers all read it from the state.
 
-use std::cmp::Reverse;
+mod tally;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::problem::Problem;
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{Operation, UpdateRoster};
-use campanile_core::model::firing::{FiringId, FiringResult};
-use campanile_core::model::schedule::{RecentFiring, Schedule};
+use campanile_core::model::attempt::{AttemptResult, Holder, Lease};
+use campanile_core::model::event::{Event, EventRow};
+use campanile_core::model::firing::FiringId;
 use campanile_core::primitives::format::Since;
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::state::outliers::{OutlierKey, host};
 use campanile_raft::runtime::run_blocking;
+use campanile_storage::ledger::Position;
 use tokio::time::sleep;
 
+use self::tally::{Attempt, Tally};
 use super::LeaderTask;
-use crate::alerting::faulty_worker::{self, MAX_SCHEDULES_READ};
 use crate::clock::Clock;
 use crate::cluster::leadership::LeaderHandle;
 use crate::history::HistoryStore;
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// A machine must have failed this many runs, and this many times as many as one on which a job has succeeded since.
-const MIN_FAILURES: usize = 3;
-/// This many jobs do not fail on the same machine by chance.
-const MIN_JOBS: usize = 5;
-/// The failures of other machines count from this long before the first one of a blamed machine.
-const SAME_PERIOD: Span = Span::from_secs(60);
-/// Maximum number of runs that are read of each failing schedule, and of schedules whose last success is read.
-const MAX_RUNS_READ: usize = 10;
+/// The maximum number of rows that one step reads. In a busier cluster, they are a sample.
+const MAX_ROWS_READ: usize = 20_000;
 /// Maximum number of machines in one log entry.
 const MAX_PER_ENTRY: usize = 50;
-/// An older failure does not count.
+/// An older attempt does not count.
 const MAX_AGE: Span = Span::from_secs(86_400);
-/// A new leader counts the failures of this time before its term. The machine of older ones may have recovered since.
+/// A new leader counts the attempts of this time before its term. The machine of older ones may have recovered since.
 const BEFORE_TERM: Span = Span::from_secs(600);
 
 /// A queue and a namespace.
-type Group<'a> = (&'a Arc<str>, &'a str);
+type Group = (Arc<str>, Arc<str>);
 
 /// Marks outliers while this node leads.
 #[derive(Debug)]
@@ -69,78 +67,54 @@ impl<O: LeaderHandle> LeaderTask for OutlierTask<O> {
     }
 }
 
-/// Reads the recent runs in the ledger.
+/// Reads the attempts in the ledger.
 #[derive(Debug)]
 pub struct OutlierDetector {
     records: HistoryStore,
-    counts_from: Timestamp,
-    /// When each machine was last seen to be marked. Its failures until then have had their effect.
-    marked_at: BTreeMap<OutlierKey, Timestamp>,
-    /// The last failures of the groups in which no machine is to blame, so that they are not read again.
-    cleared: BTreeSet<Vec<FiringId>>,
+    began_at: Timestamp,
+    /// The last row that was read. `None` until there is one.
+    position: Option<Position>,
+    /// Only of groups with a failure.
+    tallies: BTreeMap<Group, Tally>,
+    /// The groups that need a new verdict: they have new attempts, or their outliers are not marked yet.
+    changed: BTreeSet<Group>,
 }
-
-/// A run that has ended on a worker.
-struct Run {
-    host: String,
-    ended_at: Timestamp,
-    has_failed: bool,
-}
-
-/// The failures that are confined to one machine.
-struct Evidence {
-    /// When they ended, in order. There are at least [`MIN_FAILURES`].
-    times: Vec<Timestamp>,
-    jobs: usize,
-    /// True if a job has succeeded on another machine after it has failed on this one.
-    has_succeeded_since: bool,
-}
-
-/// The failing schedules of a group, each with its last runs, the newest first.
-type Histories<'a> = [(&'a Schedule, Vec<Run>)];
 
 impl OutlierDetector {
     /// Creates the detector for a term that starts at `now`.
     pub fn new(records: HistoryStore, now: Timestamp) -> Self {
-        Self { records, counts_from: now - BEFORE_TERM, marked_at: BTreeMap::new(), cleared: BTreeSet::new() }
+        Self { records, began_at: now, position: None, tallies: BTreeMap::new(), changed: BTreeSet::new() }
     }
 
     /// Returns the command that marks new outliers. Slow.
     pub fn plan(&mut self, machine: &Machine, now: Timestamp) -> Option<Operation> {
-        self.counts_from = self.counts_from.max(now - MAX_AGE);
-        self.marked_at.retain(|_, at| *at > self.counts_from);
-        for outlier in machine.roster().outliers().iter() {
-            let OutlierKey { queue, host, .. } = &outlier.key;
-            if machine.roster().outliers().of(queue, host, now).any(|current| current == outlier) {
-                self.marked_at.insert(outlier.key.clone(), now);
+        if let Err(problem) = self.read(machine) {
+            tracing::debug!(?problem, "the attempts of workers cannot be read");
+        }
+        // These failures have had their effect, and must not mark the machine again after its repair.
+        let outliers = machine.roster().outliers();
+        for OutlierKey { queue, host, namespace } in outliers.iter().map(|it| &it.key) {
+            if outliers.of(queue, host, now).any(|it| it.key.namespace == *namespace)
+                && let Some(tally) = self.tallies.get_mut(&(queue.clone(), namespace.clone()))
+            {
+                tally.forget(host);
             }
         }
-        let (was_cleared, mut found) = (std::mem::take(&mut self.cleared), Vec::new());
-        for (group, failing) in failing_schedules(machine) {
-            let last_failures: Vec<FiringId> =
-                failing.iter().filter_map(|it| Some(it.newest_outcomes().next()?.id(it.uid))).collect();
-            if was_cleared.contains(&last_failures) {
-                self.cleared.insert(last_failures);
-                continue;
-            }
-            let histories: Vec<_> =
-                failing.iter().map(|it| (*it, self.runs(machine, it).collect::<Vec<_>>())).collect();
-            let hosts: BTreeSet<&str> =
-                histories.iter().filter_map(|(_, runs)| Some(&*runs.first()?.host)).collect();
-            let blame = |host: &str| {
-                let key = OutlierKey { queue: group.0.clone(), host: host.into(), namespace: group.1.into() };
-                Some((self.evidence(machine, &key, &histories)?, key))
+        self.tallies.retain(|_, tally| tally.expire(now - MAX_AGE));
+
+        let has_succeeded = |uid| machine.schedule(uid).is_some_and(|it| it.last_success_at().is_some());
+        let mut found = Vec::new();
+        self.changed.retain(|group @ (queue, namespace)| {
+            let hosts =
+                self.tallies.get(group).map(|tally| tally.outliers(has_succeeded)).unwrap_or_default();
+            let key = |host: &Arc<str>| OutlierKey {
+                queue: queue.clone(),
+                host: host.clone(),
+                namespace: namespace.clone(),
             };
-            let blamed: Vec<_> = hosts.into_iter().filter_map(blame).collect();
-            if blamed.is_empty() {
-                self.cleared.insert(last_failures);
-                continue;
-            }
-            let successes = self.last_successes(machine, group);
-            let confirmed =
-                blamed.into_iter().filter(|(it, key)| it.is_conclusive(&key.host, &histories, &successes));
-            found.extend(confirmed.map(|(_, key)| key));
-        }
+            found.extend(hosts.iter().map(key));
+            !hosts.is_empty()
+        });
         found.truncate(MAX_PER_ENTRY);
         for OutlierKey { queue, host, namespace } in &found {
             tracing::warn!(%queue, %host, %namespace, "a worker fails jobs that succeed elsewhere, serving it last");
@@ -149,104 +123,69 @@ impl OutlierDetector {
         (!update.outliers.0.is_empty()).then_some(Operation::UpdateRoster(update))
     }
 
-    /// Returns the failures of the jobs that fail only on one machine, if there are enough, and the alerts would blame it.
-    fn evidence(&self, machine: &Machine, key: &OutlierKey, histories: &Histories<'_>) -> Option<Evidence> {
-        let from = self.marked_at.get(key).copied().unwrap_or(self.counts_from);
-        let is_here = |run: &Run| *run.host == *key.host;
-        let mut evidence = Evidence { times: Vec::new(), jobs: 0, has_succeeded_since: false };
-        let mut confined = Vec::new();
-        for (schedule, runs) in histories {
-            if !runs.iter().take_while(|run| run.has_failed).all(is_here) {
-                continue;
-            }
-            // Back to a failure on another machine, or a success on this one.
-            let alike =
-                || runs.iter().take_while(|run| run.has_failed == is_here(run) && run.ended_at > from);
-            evidence.times.extend(alike().filter(|run| run.has_failed).map(|run| run.ended_at));
-            evidence.jobs += usize::from(alike().next().is_some());
-            evidence.has_succeeded_since |=
-                alike().skip_while(|run| run.has_failed).any(|run| run.has_failed);
-            confined.push(*schedule);
+    /// Adds the attempts that have ended since the last call.
+    fn read(&mut self, machine: &Machine) -> Result<(), Problem> {
+        let records = self.records.clone();
+        // Whatever happens below, the next call starts behind these rows.
+        let head = records.ledger().head().position;
+        let after = match std::mem::replace(&mut self.position, head) {
+            Some(position) => Some(position),
+            None => records.first_index_at(self.began_at - BEFORE_TERM)?.checked_sub(1).map(Position::end_of),
+        };
+        if machine.queue_names_after(None, 1).is_empty() {
+            return Ok(());
         }
-        evidence.times.sort_unstable();
-        let is_enough = evidence.times.len() >= MIN_FAILURES;
-        (is_enough && faulty_worker::confined_to(&self.records, machine, &confined).is_some())
-            .then_some(evidence)
+        let mut running = BTreeMap::new();
+        records.for_each_row(after, MAX_ROWS_READ, |position, row| {
+            if Some(position) > head {
+                return Ok(ControlFlow::Break(()));
+            }
+            self.count(machine, row, &mut running).map(ControlFlow::Continue)
+        })?;
+        Ok(())
     }
 
-    /// Returns the last successes of the schedules of a group that have succeeded last.
-    fn last_successes(&self, machine: &Machine, group: Group<'_>) -> Vec<Run> {
-        let mut all: Vec<_> =
-            machine.schedules_in(group.0).filter(|it| group_of(it) == Some(group)).collect();
-        all.sort_by_key(|schedule| Reverse(schedule.last_success_at()));
-        all.into_iter()
-            .take(MAX_RUNS_READ)
-            .filter_map(|it| self.run(machine, it, last_success(it)?))
-            .collect()
-    }
-
-    /// Returns the last runs of a schedule, the newest first.
-    fn runs(&self, machine: &Machine, schedule: &Schedule) -> impl Iterator<Item = Run> {
-        let ended = schedule.newest_outcomes().filter(|past| past.state != FiringResult::Cancelled);
-        ended.take(MAX_RUNS_READ).filter_map(move |past| self.run(machine, schedule, past))
-    }
-
-    fn run(&self, machine: &Machine, schedule: &Schedule, past: &RecentFiring) -> Option<Run> {
-        let firing = self.records.firing(machine, past.id(schedule.uid)).ok()??;
-        let host = host(faulty_worker::workers(&firing).last()?).to_owned();
-        Some(Run {
-            host,
-            ended_at: firing.attempts.last()?.settled_at?.0,
-            has_failed: past.state.is_failure(),
-        })
+    /// `running` has the leases that this step has read.
+    fn count(
+        &mut self,
+        machine: &Machine,
+        row: EventRow,
+        running: &mut BTreeMap<FiringId, Lease>,
+    ) -> Result<(), Problem> {
+        let (firing, number, result) = match row.event {
+            Event::AttemptStarted { firing, lease: lease @ Lease { holder: Holder::Worker(_), .. } } => {
+                running.insert(firing, lease);
+                return Ok(());
+            }
+            // Without a report, the worker is away rather than broken.
+            Event::AttemptEnded { firing, attempt, report: Some(report), .. } => {
+                (firing, attempt, report.result)
+            }
+            _ => return Ok(()),
+        };
+        let Some(group) = group_of(machine, firing) else { return Ok(()) };
+        let has_failed = result != AttemptResult::Succeeded;
+        let says_nothing = matches!(result, AttemptResult::NotSent | AttemptResult::Stopped);
+        if says_nothing || !has_failed && !self.tallies.contains_key(&group) {
+            return Ok(());
+        }
+        let lease = match running.remove(&firing).filter(|lease| lease.attempt == number) {
+            Some(lease) => Some(lease),
+            None => self.records.attempt(firing, number)?.started,
+        };
+        if let Some(Lease { holder: Holder::Worker(worker), started_at, .. }) = lease {
+            let attempt = Attempt { started_at, ended_at: row.at, has_failed };
+            self.tallies.entry(group.clone()).or_default().add(firing.uid, host(&worker), attempt);
+            self.changed.insert(group);
+        }
+        Ok(())
     }
 }
 
-impl Evidence {
-    /// Returns true if the machine is to blame, and not the jobs.
-    fn is_conclusive(&self, host: &str, histories: &Histories<'_>, successes: &[Run]) -> bool {
-        // A job that has failed on several machines, and has never succeeded, says nothing about any of them.
-        let fails_everywhere = |(schedule, runs): &&(&Schedule, Vec<Run>)| {
-            last_success(schedule).is_none() && runs.iter().any(|run| run.host != runs[0].host)
-        };
-        let runs = histories.iter().filter(|history| !fails_everywhere(history)).flat_map(|(_, runs)| runs);
-        let elsewhere: Vec<&Run> = runs
-            .filter(|run| run.has_failed && run.host != host && run.ended_at > self.times[0] - SAME_PERIOD)
-            .collect();
-        let is_much_better = |other: &str| {
-            elsewhere.iter().filter(|run| run.host == other).count() * MIN_FAILURES <= self.times.len()
-        };
-        let mut since =
-            successes.iter().filter(|run| run.ended_at > self.times[MIN_FAILURES - 1] && run.host != host);
-        (self.has_succeeded_since || self.jobs >= MIN_JOBS && elsewhere.is_empty())
-            && since.any(|run| is_much_better(&run.host))
-    }
-}
-
-/// Returns the schedules that have failed last in each group, unless the state alone shows that no machine is to blame.
-fn failing_schedules(machine: &Machine) -> BTreeMap<Group<'_>, Vec<&Schedule>> {
-    let mut groups = BTreeMap::<_, Vec<&Schedule>>::new();
-    for schedule in machine.schedules_after(None).filter(|it| faulty_worker::is_failing(it)) {
-        group_of(schedule).into_iter().for_each(|group| groups.entry(group).or_default().push(schedule));
-    }
-    groups.retain(|_, failing| failing.iter().any(|schedule| last_success(schedule).is_some()));
-    for failing in groups.values_mut() {
-        // Only a job that has succeeded can show that a machine is to blame.
-        let rank = |it: &&Schedule| {
-            (last_success(it).is_some(), it.newest_outcomes().next().map(|past| past.scheduled_at))
-        };
-        failing.sort_by_cached_key(|schedule| Reverse(rank(schedule)));
-        failing.truncate(MAX_SCHEDULES_READ);
-    }
-    groups
-}
-
-/// Returns `None` unless any of several workers can run the schedule.
-fn group_of(schedule: &Schedule) -> Option<Group<'_>> {
+/// Returns `None` unless any of several workers can run the firing.
+fn group_of(machine: &Machine, firing: FiringId) -> Option<Group> {
+    let schedule = machine.schedule(firing.uid)?;
     let target = &schedule.definition.target;
-    Some((target.queue().filter(|_| !target.is_for_every_worker())?, schedule.name.namespace()))
-}
-
-fn last_success(schedule: &Schedule) -> Option<&RecentFiring> {
-    schedule.newest_outcomes().find(|past| past.state == FiringResult::Succeeded)
+    let queue = target.queue().filter(|_| !target.is_for_every_worker())?;
+    Some((queue.clone(), schedule.name.namespace().into()))
 }

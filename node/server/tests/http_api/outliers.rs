@@ -170,3 +170,24 @@ async fn the_only_worker_is_never_held_back_and_a_backlog_hides_no_job_of_anothe
     }
     assert_eq!(ask().await.as_array().unwrap().len(), 9);
 }
+
+#[tokio::test(start_paused = true)]
+async fn attempts_that_time_out_on_one_worker_count_although_their_retries_succeed() {
+    let Fleet { api, mut detector, .. } = Fleet::start(&["a"]).await;
+    let job = json!({"specs": [], "target": {"queue": {"name": "other"}}, "retry": {"max_attempts": 2}});
+    assert_eq!(api.put("/v1/schedules/a/hangs", &job).await.status, 201);
+    for round in 1..=3 {
+        // A trigger would wait for the next millisecond.
+        api.advance(Span::from_secs(1));
+        api.post("/v1/schedules/a/hangs/trigger", &json!({})).await;
+        for (worker, outcome) in [(BROKEN, "timed_out"), ("web-1", "succeeded")] {
+            api.advance(Span::from_secs(5));
+            let leased = api.post("/v1/queues/other/lease", &json!({"worker": worker})).await.body;
+            assert_eq!(leased[0]["schedule"], "a/hangs", "{worker} in round {round}: {leased}");
+            let path = format!("/v1/leases/{}/settle", leased[0]["lease"].as_str().unwrap());
+            assert_eq!(api.post(&path, &json!({"outcome": outcome})).await.status, 200);
+        }
+        let update = detector.plan(&api.app.service.cluster_handle().state(), api.log.now());
+        assert_eq!(update.is_some(), round == 3, "{update:?}");
+    }
+}

@@ -88,14 +88,11 @@ async fn in_a_week_no_failing_job_is_without_a_page_for_more_than_an_hour() {
     for text in ["db.example", "web.example", "batch.example", "No space left", MISSING] {
         assert_eq!(keys(text).len(), 1, "{text}: {:?}", keys(text));
     }
-    for (_, payload) in pager.about("No space left").iter().flat_map(|it| &it.triggers) {
-        assert!(payload["summary"].as_str().unwrap().contains(" on worker web-1: "), "{payload:#}");
-        assert!(
-            payload["custom_details"]["commands"]
-                .to_string()
-                .contains("campanile worker pause --queue=web web-1")
-        );
-    }
+    // The first failures blame nobody.
+    let (_, payload) = pager.about("No space left").last().unwrap().triggers.last().unwrap();
+    assert!(payload["summary"].as_str().unwrap().contains(" on worker web-1"), "{payload:#}");
+    let commands = payload["custom_details"]["commands"].to_string();
+    assert!(commands.contains("campanile worker pause --queue=web web-1"), "{commands}");
     assert!(
         pager.about(MISSING).iter().all(|it| it.closed.is_none() || it.is_acknowledged),
         "an edit has resolved it"

@@ -497,8 +497,9 @@ impl Site {
             self.rerun_failing();
         }
         let mut machines = MACHINES;
-        // The first machine takes all the work, so the jobs succeed elsewhere until `web-1` breaks.
-        if self.faults.iter().any(|(fault, time)| *fault == Fault::BrokenWorker && second < time.start) {
+        // The first machine takes all the work. `web-2` does that until `web-1` breaks, and then in two minutes of seven.
+        let is_turn_of_second = |time: &Range<u64>| second < time.start || second / MINUTE % 7 >= 5;
+        if self.faults.iter().any(|(fault, time)| *fault == Fault::BrokenWorker && is_turn_of_second(time)) {
             machines.swap(0, 1);
         }
         if self.faults.iter().any(|(fault, _)| *fault == Fault::BrokenOfTwo) && second / MINUTE % 2 == 1 {
@@ -583,7 +584,7 @@ impl Site {
                         "{time} job[{pid}]: error: read tcp 192.0.2.5:{port}->{namespace}.example:5432: reset"
                     ))
                 }
-                Fault::BrokenWorker if worker == "web-1" && name.name().starts_with("job") => {
+                Fault::BrokenWorker if worker == "web-1" && name.name() != "everywhere" => {
                     fails("cp: No space left on device")
                 }
                 Fault::BrokenOfTwo if worker == "web-1" && name.name() != "everywhere" => {
