@@ -13,7 +13,7 @@
 SHELL       := bash -euo pipefail
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui check fix test test-all sdks adapters compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
+.PHONY: help demo ui check fix test test-all sdks adapters compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers growth sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
 .PHONY: check-macos test-gate test-nightly test-short test-failover test-dashboard test-new-seeds test-computing test-long test-slow
 .PHONY: test-smoke test-docs test-recipes test-real-clock test-waiting test-portable test-binaries program optimized
 # Prerequisites run in their order. Cargo uses all cores by itself.
@@ -234,6 +234,12 @@ bench-peers:
 	@$(if $(BINARY),,echo "Building the release binary (some minutes the first time) ..."; \
 		$(CARGO) build --release --locked -p campanile --bin campanile)
 	go -C cluster-tests/peers run . -campanile "$(abspath $(or $(BINARY),target/release/campanile))" -nats "$(abspath $(NATS))" $(LOADS)
+
+# DIMENSIONS="workers bursts" measures only these. cluster-tests/growth/sites.py has the names.
+growth: test-setup ui
+	@$(if $(BINARY),,$(CARGO) build --release --locked -p campanile --bin campanile)
+	CAMPANILE_BINARY=$(abspath $(or $(BINARY),target/release/campanile)) PYTHONPATH=deploy/tests \
+		python3 -B cluster-tests/growth/run.py $(DIMENSIONS)
 
 SIM := -p campanile-sim --bin sim
 DETERMINISM := -p campanile-sim --test simulation same_seed -- --nocapture
