@@ -126,8 +126,9 @@ pagerduty = "${"a".repeat(32)}"
   });
 
   test("a worker on which alone a job fails is paused from the incident, only in its queue", LIMIT, async () => {
-    await run("render/video", undefined, "good");
-    await run("render/video", "no GPU found", "bad");
+    for (const worker of ["bad", "bad", "good", "bad"])
+      await run("render/video", worker === "bad" && "no GPU found", worker);
+    await waitFor("the verdict", async () => (await cluster.get("/v1/workers?failing=true")).items.length > 0);
     await cluster.api("POST", "/v1/queues/another-team/lease", { worker: "bad", wait: "0s" });
     await open("schedules?namespace=render", async (page) => {
       await find(page, "link", "Details: render/video").click();
