@@ -104,6 +104,11 @@ pub(super) fn keep_position(cx: &mut ApplyContext<'_>, id: FiringId, replaced_si
             && !matches!(firing.phase, Phase::Waiting { .. })
             && waits_from(firing).is_some()
     });
+    // Only one run stands for the missed ones. Another would still look overdue after that one has started, and be replaced.
+    let has_heir = || cx.state.live_firings_of(id.uid).any(|it| it.queued_since.0.is_some() && is_idle(it));
+    if replaced_since.is_none() && cx.has(Gate::OneGrace) && has_heir() {
+        return;
+    }
     if is_in_line && cx.has(ReplayGate::ReplacementKeepsPosition) {
         let since = since.min(cx.commit.at);
         cx.state.change_firing(id, |firing| firing.queued_since = Since(Some(Box::new(since))));

@@ -87,6 +87,13 @@ fn the_check_of_a_period_that_an_edit_has_dropped_opens_no_period() {
 }
 
 #[test]
+fn the_runs_behind_one_that_has_caught_up_get_the_whole_grace() {
+    let script = "clock 12:00:00; put b/y every=2s overlap=auto catch-up=latest in-queue; clock 12:00:16.001; tick; \
+        clock 12:02:36.006; tick; work-until 12:02:56.006";
+    (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
+}
+
+#[test]
 fn a_fixed_delay_counts_from_the_end_of_the_first_run_after_a_restore_of_definitions() {
     let script = "clock 12:00:00; put b/y fixed-delay=5s deadline=10s; recreate; clock 12:00:03.001; pause b/y; clock 12:00:14.501; \
         tick; put b/y fixed-delay=5s; clock 12:02:10.011; drain";

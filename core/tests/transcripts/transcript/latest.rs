@@ -29,9 +29,15 @@ impl Latest {
                         leaves_no_backlog(entry, *firing, grace);
                     }
                 }
-                Event::AttemptStarted { firing, .. } => self.unserved.retain(|id| {
-                    id != firing && (id.uid != firing.uid || entry.before.firing(*id).is_some())
-                }),
+                Event::AttemptStarted { firing, lease } => {
+                    // A trigger, a timer or a retry makes up for no missed run.
+                    let has_caught_up = lease.attempt.0 == 1
+                        && entry.before.firing(*firing).is_none_or(|it| it.kind.is_scheduled());
+                    self.unserved.retain(|id| {
+                        id != firing
+                            && !(has_caught_up && id.uid == firing.uid && entry.before.firing(*id).is_none())
+                    });
+                }
                 Event::Cancelled { firing, by } if &**by == BY_CATCH_UP => {
                     let window =
                         entry.before.firing(*firing).and_then(|it| it.definition.policy.catch_up.window);
