@@ -42,6 +42,13 @@ pub struct Entry<'a> {
     pub after: &'a Machine,
 }
 
+impl Entry<'_> {
+    /// Returns true if the promises apply that the changelog of format 11 marks with "(all nodes)".
+    pub fn has_format_11(&self) -> bool {
+        self.before.format_level().0 >= 11
+    }
+}
+
 /// The name of a list, and of one of its cases.
 pub type Case = (&'static str, &'static str);
 

@@ -35,7 +35,8 @@ fn queue_of(firing: &Firing) -> Option<&Arc<str>> {
 fn receiver_of(entry: &Entry<'_>, firing: &Firing) -> Option<(Arc<str>, String, String)> {
     let Target::Webhook(webhook) = &firing.definition.target else { return None };
     let namespace = entry.before.schedule(firing.id.uid)?.name.namespace();
-    Some((webhook.queue.0.clone()?, namespace.to_owned(), webhook.host().to_lowercase()))
+    let host = if entry.has_format_11() { webhook.host().to_lowercase() } else { webhook.host().to_owned() };
+    Some((webhook.queue.0.clone()?, namespace.to_owned(), host))
 }
 
 impl QueueLimits {

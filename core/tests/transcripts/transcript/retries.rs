@@ -11,7 +11,7 @@ use campanile_core::primitives::time::Span;
 use super::audit::Entry;
 
 pub fn check(entry: &Entry<'_>) {
-    if entry.before.format_level().0 < 11 {
+    if !entry.has_format_11() {
         return;
     }
     for row in entry.rows {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::Operation;
 use campanile_core::model::definition::{Deadline, Definition, ScheduleName};
-use campanile_core::model::event::{AfterAttempt, Event, EventRow};
+use campanile_core::model::event::{AfterAttempt, Event, EventRow, SkipReason};
 use campanile_core::model::firing::{FiringId, FiringKind, FiringResult, UpstreamResult};
 use campanile_core::model::follow_up::FollowUpAction;
 use campanile_core::model::maintenance::{Maintenance, MaintenanceKind, Selector};
@@ -55,7 +55,9 @@ impl Rules {
         self.a_ping_belongs_to_its_run(entry);
         self.a_time_in_a_freeze_stays_skipped(entry);
         a_stall_ends_no_waiting_firing(entry);
-        only_a_scheduled_run_pauses_as_gone(entry);
+        if entry.has_format_11() {
+            only_a_scheduled_run_pauses_as_gone(entry);
+        }
     }
 
     /// No period starts whose last result of an upstream schedule, or of one of its machines, is a failure.
@@ -256,7 +258,12 @@ fn a_stall_ends_no_waiting_firing(entry: &Entry<'_>) {
             key.is_some()
                 && entry.before.schedule(uid).and_then(|it| it.definition.concurrency_key.as_ref()) == key
         };
-        let replaces = |event: &Event| matches!(event, Event::Fired { firing: new, .. } if new.uid == firing.uid || shares_key(new.uid));
+        let replaces = |event: &Event| match event {
+            Event::Fired { firing: new, .. } => new.uid == firing.uid || shares_key(new.uid),
+            // The newer one can then meet the quota of its namespace, with or without a stall.
+            Event::Skipped { uid, reason: SkipReason::NamespaceLimit(_), .. } => *uid == firing.uid,
+            _ => false,
+        };
         let is_replaced =
             state == FiringResult::Cancelled && entry.rows.iter().any(|row| replaces(&row.event));
         assert!(has_deadline || is_replaced, "a firing has timed out while the leader was stalled");

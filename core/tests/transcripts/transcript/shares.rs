@@ -117,7 +117,7 @@ fn only_a_large_holder_loses_dead_letters(entry: &Entry<'_>) {
         let kept = |name: &ScheduleName| after.iter().filter(|it| it.schedule == *name).count();
         let mut neighbours = after.iter().filter(|it| it.schedule.namespace() == lost.schedule.namespace());
         assert!(
-            neighbours.all(|it| kept(&it.schedule) <= kept(&lost.schedule) + added),
+            !entry.has_format_11() || neighbours.all(|it| kept(&it.schedule) <= kept(&lost.schedule) + added),
             "a schedule has lost a dead letter to one that has more"
         );
     }

@@ -101,7 +101,9 @@ pub fn check(entry: &Entry<'_>) {
     an_open_problem_keeps_its_incident(entry);
     no_worker_gets_a_second_suspect(entry);
     an_application_gets_only_its_own_work(entry);
-    a_restricted_command_runs_only_where_it_is_admitted(entry);
+    if entry.has_format_11() {
+        a_restricted_command_runs_only_where_it_is_admitted(entry);
+    }
 }
 
 /// "A command that a restricted token has written runs only where its namespace is admitted by name."
@@ -161,7 +163,8 @@ fn a_prune_loses_no_work_of_a_task(entry: &Entry<'_>) {
     for row in entry.rows {
         let Event::Deleted { uid, by } = &row.event else { continue };
         let has_fired_timer = entry.before.live_firings_of(*uid).any(|firing| firing.timer.0.is_some());
-        assert!(!has_fired_timer || &**by == "campanile", "a prune has deleted a timer that has fired");
+        let is_spared = entry.has_format_11() && &**by != "campanile";
+        assert!(!(has_fired_timer && is_spared), "a prune has deleted a timer that has fired");
         if entry.before.schedule(*uid).is_some_and(|it| it.is_task()) && &**by != "campanile" {
             let has_work = entry.before.timers_of(*uid).is_some()
                 || entry.after.live_firings_of(*uid).next().is_some()
