@@ -30,13 +30,16 @@ impl Latest {
                     }
                 }
                 Event::AttemptStarted { firing, lease } => {
-                    // A trigger, a timer or a retry makes up for no missed run.
-                    let has_caught_up = lease.attempt.0 == 1
+                    // A missed run is made up for by a later one, and not by an earlier one, a trigger, a timer or a retry.
+                    let is_new_run = lease.attempt.0 == 1
                         && entry.before.firing(*firing).is_none_or(|it| it.kind.is_scheduled());
-                    self.unserved.retain(|id| {
-                        id != firing
-                            && !(has_caught_up && id.uid == firing.uid && entry.before.firing(*id).is_none())
-                    });
+                    let is_made_up = |id: &FiringId| {
+                        is_new_run
+                            && id.uid == firing.uid
+                            && id < firing
+                            && entry.before.firing(*id).is_none()
+                    };
+                    self.unserved.retain(|id| id != firing && !is_made_up(id));
                 }
                 Event::Cancelled { firing, by } if &**by == BY_CATCH_UP => {
                     let window =
