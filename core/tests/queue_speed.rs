@@ -21,7 +21,7 @@ use campanile_core::primitives::id::{AttemptNumber, LogIndex, NodeId, Term};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
 use campanile_core::query::webhooks::WebhookBatch;
-use campanile_core::state::due::Routes;
+use campanile_core::state::due::RouteFilter;
 use campanile_testkit::stopwatch::Stopwatch;
 
 use crate::world::values::{every, leader_epoch, lease_request, write_target};
@@ -204,7 +204,10 @@ fn the_next_firing_of_a_queue_costs_the_same_with_ten_thousand_namespaces_or_hos
         }
         let started = Stopwatch::start();
         let mut batch = WebhookBatch::new(&backlog.machine, &queue, backlog.now);
-        assert_eq!(std::iter::from_fn(|| batch.next(Routes::ALL, &|_| true, &|_| false)).count(), SCHEDULES);
+        assert_eq!(
+            std::iter::from_fn(|| batch.next(RouteFilter::ALL, &|_| true, &|_| false)).count(),
+            SCHEDULES
+        );
         started.elapsed().as_secs_f64() * 1e6 / SCHEDULES as f64
     };
     let one = choose(1, 1, true);
@@ -239,7 +242,8 @@ fn a_fair_queue_finds_a_single_firing_behind_a_backlog_at_the_same_cost() {
         let choose = |_| {
             let started = Stopwatch::start();
             let mut batch = WebhookBatch::new(&backlog.machine, &queue, backlog.now + Span::from_millis(1));
-            let first_two = [(); 2].map(|()| batch.next(Routes::ALL, &|_| true, &|_| false).unwrap().1.uid);
+            let first_two =
+                [(); 2].map(|()| batch.next(RouteFilter::ALL, &|_| true, &|_| false).unwrap().1.uid);
             assert!(first_two.contains(&single));
             started.elapsed().as_secs_f64() * 1e6
         };

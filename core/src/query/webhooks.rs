@@ -13,7 +13,7 @@ use crate::primitives::format::Gate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::time::Timestamp;
 use crate::state::MachineState;
-use crate::state::due::{Consumer, HostKey, QueueIndex, Routes, Served, Turn};
+use crate::state::due::{Consumer, HostKey, QueueIndex, RouteFilter, Served, Turn};
 
 /// The webhooks of one queue, in the order in which a log entry would lease them, and as many as its limits allow.
 pub struct WebhookBatch<'a> {
@@ -39,7 +39,7 @@ impl<'a> WebhookBatch<'a> {
     /// Returns the next firing and its host, for a node that has permits for some hosts and schedules, and skips some firings.
     pub fn next(
         &mut self,
-        routes: Routes<'_>,
+        routes: RouteFilter<'_>,
         has_permit: &dyn Fn(ScheduleUid) -> bool,
         skips: &dyn Fn(FiringId) -> bool,
     ) -> Option<(HostKey, FiringId)> {
@@ -58,7 +58,7 @@ impl<'a> WebhookBatch<'a> {
         let served = Served { accepts: &|id| has_permit(id.uid), avoids: skips, ..Served::ALL };
         let id = self.index.next_ready(
             queue,
-            Consumer::Node(Routes { host: &is_open, ..routes }),
+            Consumer::Node(RouteFilter { host: &is_open, ..routes }),
             now,
             flood,
             served,
@@ -82,9 +82,10 @@ pub fn ahead_of_worker(
     taker: Taker<'_>,
     now: Timestamp,
 ) -> Option<FiringId> {
+    // Most queues have no webhooks, and a batch copies the index.
     state.due().queued().oldest_webhook(queue)?;
     let mut batch = WebhookBatch { allowed: 1, ..WebhookBatch::new(state, queue, now) };
-    let (_, webhook) = batch.next(Routes::ALL, &|_| true, &|_| false)?;
+    let (_, webhook) = batch.next(RouteFilter::ALL, &|_| true, &|_| false)?;
     let own = super::next_in_queue(state, queue, taker, now, usize::MAX)?;
     (priority(state, webhook)? > priority(state, own)?).then_some(webhook)
 }

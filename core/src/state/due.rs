@@ -24,10 +24,10 @@ use crate::model::secret::Secret;
 use crate::primitives::format::{FormatVersion, ReplayGate};
 use crate::primitives::id::{BackfillId, LogIndex, RerunNumber, ScheduleUid};
 use crate::primitives::time::Timestamp;
-use queued::{Address, QueueKey, Requirement};
+use queued::{FiringRoute, QueueKey, Requirement};
 
 pub use queued::{Consumer, Counts, HostKey, LOGGED_HANDLERS, QueueIndex, Served, WorkerRef};
-pub use round_robin::{Routes, Turn, Turns};
+pub use round_robin::{RouteFilter, Turn, Turns};
 pub use sends::{DispatchIndex, HostIndex, WaitingCounts};
 
 /// No firing has a lower id.
@@ -210,7 +210,7 @@ impl DueIndex {
             key: self.key_in_queue(firing).cloned(),
             priority,
             group: requirement.map(Arc::new),
-            address: Address { schedule, host },
+            route: FiringRoute { schedule, host },
             counts_in_namespace: firing.timer.0.is_none() && self.has_all_limits(firing),
             is_restricted_command: firing.definition.restricted_command().is_some(),
         })

@@ -27,7 +27,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use super::round_robin::{Candidate, Host, LastTurns, Line, Routes, Turn, Turns, Wanted};
+use super::round_robin::{Candidate, Host, LastTurns, Line, RouteFilter, Turn, Turns, Wanted};
 use crate::model::definition::{ScheduleName, Webhook, WorkerLabels, WorkerSelection};
 use crate::model::firing::{Firing, FiringId};
 use crate::model::queue::QueueOrder;
@@ -110,7 +110,7 @@ impl Orders {
 
 /// Whose firing it is, and where it goes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Address {
+pub(super) struct FiringRoute {
     /// `None` if it was deleted.
     pub(super) schedule: Option<ScheduleName>,
     pub(super) host: Host,
@@ -128,9 +128,9 @@ fn is_by_name(group: &Group) -> bool {
 }
 
 /// Returns the names under which an order has a firing.
-fn names_of<'a>(address: &'a Address, group: &Group) -> impl Iterator<Item = &'a str> + use<'a> {
+fn names_of<'a>(route: &'a FiringRoute, group: &Group) -> impl Iterator<Item = &'a str> + use<'a> {
     // Nodes search only the line.
-    let owner = if is_of_nodes(group) { None } else { address.schedule.as_ref() };
+    let owner = if is_of_nodes(group) { None } else { route.schedule.as_ref() };
     let name = owner.filter(|_| is_by_name(group)).map(ScheduleName::as_str);
     owner.map(ScheduleName::namespace).into_iter().chain(name)
 }
@@ -176,7 +176,7 @@ impl HostKey {
 #[derive(Clone, Copy)]
 pub enum Consumer<'a> {
     Worker(WorkerRef<'a>),
-    Node(Routes<'a>),
+    Node(RouteFilter<'a>),
 }
 
 /// A condition for whoever leases a firing.
@@ -233,9 +233,9 @@ pub struct QueueIndex {
     /// The queues whose `order` has webhooks.
     with_webhooks: OrdSet<Arc<str>>,
     /// All waiting firings with a key.
-    of_key: OrdMap<(Key, Group, SortKey), Address>,
+    of_key: OrdMap<(Key, Group, SortKey), FiringRoute>,
     /// The firing of each key and group that is in `order`.
-    firsts: OrdMap<(Key, Group), (SortKey, Address)>,
+    firsts: OrdMap<(Key, Group), (SortKey, FiringRoute)>,
     /// The number of waiting firings with a key and a requirement, for queues that have any.
     restricted: OrdMap<Arc<str>, u32>,
     /// The number of waiting [restricted commands](crate::model::definition::Definition::restricted_command), for queues that
@@ -269,7 +269,7 @@ pub(super) struct QueueKey {
     pub(super) key: Option<Arc<str>>,
     pub(super) priority: i8,
     pub(super) group: Group,
-    pub(super) address: Address,
+    pub(super) route: FiringRoute,
     /// False for timers, which have limits of their own.
     pub(super) counts_in_namespace: bool,
     pub(super) is_restricted_command: bool,
@@ -286,10 +286,10 @@ impl QueueIndex {
         self.count_restricted(&slot, 1);
         self.count_in_namespace(&slot, 1);
         match slot.key {
-            None => self.enter_order(slot.queue, slot.group, sort_key, &slot.address),
+            None => self.enter_order(slot.queue, slot.group, sort_key, &slot.route),
             Some(key) => {
                 let key = (slot.queue, key);
-                self.of_key.insert((key.clone(), slot.group.clone(), sort_key), slot.address);
+                self.of_key.insert((key.clone(), slot.group.clone(), sort_key), slot.route);
                 self.choose_first(&key, &slot.group);
             }
         }
@@ -301,7 +301,7 @@ impl QueueIndex {
         self.count_restricted(&slot, -1);
         self.count_in_namespace(&slot, -1);
         match slot.key {
-            None => self.leave_order(&slot.queue, &slot.group, sort_key, &slot.address),
+            None => self.leave_order(&slot.queue, &slot.group, sort_key, &slot.route),
             Some(key) => {
                 let key = (slot.queue, key);
                 let removed = self.of_key.remove(&(key.clone(), slot.group.clone(), sort_key));
@@ -386,12 +386,12 @@ impl QueueIndex {
         queue: &str,
         group: &Group,
         uid: ScheduleUid,
-        address: &Address,
+        route: &FiringRoute,
     ) -> Option<LastTurns> {
         if !self.has_line(queue, group) {
             return None;
         }
-        let namespace = address.schedule.as_ref()?.namespace();
+        let namespace = route.schedule.as_ref()?.namespace();
         let mut last = LastTurns::default();
         if let Some(turns) = self.turns.get(queue)
             && self.rotates_namespaces(queue, is_of_nodes(group))
@@ -490,31 +490,31 @@ impl QueueIndex {
         if current == next {
             return;
         }
-        if let Some((sort_key, address)) = current {
-            self.leave_order(&key.0, group, sort_key, &address);
+        if let Some((sort_key, route)) = current {
+            self.leave_order(&key.0, group, sort_key, &route);
             self.firsts.remove(&slot);
         }
-        if let Some((sort_key, address)) = next {
-            self.enter_order(key.0.clone(), group.clone(), sort_key, &address);
-            self.firsts.insert(slot, (sort_key, address));
+        if let Some((sort_key, route)) = next {
+            self.enter_order(key.0.clone(), group.clone(), sort_key, &route);
+            self.firsts.insert(slot, (sort_key, route));
         }
     }
 
-    fn enter_order(&mut self, queue: Arc<str>, group: Group, sort_key: SortKey, address: &Address) {
-        let names = names_of(address, &group);
-        let last = self.last_turns(&queue, &group, sort_key.2.uid, address);
+    fn enter_order(&mut self, queue: Arc<str>, group: Group, sort_key: SortKey, route: &FiringRoute) {
+        let names = names_of(route, &group);
+        let last = self.last_turns(&queue, &group, sort_key.2.uid, route);
         if is_of_nodes(&group) && !self.with_webhooks.contains(&queue) {
             self.with_webhooks.insert(queue.clone());
         }
         let order = self.order.entry(queue).or_default().entry(group).or_default().order_for(sort_key);
         order.insert(sort_key, names);
-        if let (Some(last), Some(schedule)) = (last, &address.schedule) {
-            order.line.insert(schedule.namespace(), &address.host, sort_key, last);
+        if let (Some(last), Some(schedule)) = (last, &route.schedule) {
+            order.line.insert(schedule.namespace(), &route.host, sort_key, last);
         }
     }
 
-    fn leave_order(&mut self, queue: &str, group: &Group, sort_key: SortKey, address: &Address) {
-        let last = self.last_turns(queue, group, sort_key.2.uid, address);
+    fn leave_order(&mut self, queue: &str, group: &Group, sort_key: SortKey, route: &FiringRoute) {
+        let last = self.last_turns(queue, group, sort_key.2.uid, route);
         debug_assert!(
             self.order.get(queue).is_some_and(|it| it.contains_key(group)),
             "{sort_key:?} has no group"
@@ -522,9 +522,9 @@ impl QueueIndex {
         let Some(groups) = self.order.get_mut(queue) else { return };
         let Some(orders) = groups.get_mut(group) else { return };
         let order = orders.order_for(sort_key);
-        order.remove(sort_key, names_of(address, group));
+        order.remove(sort_key, names_of(route, group));
         if let Some(last) = last {
-            order.line.remove(&address.host, sort_key, last);
+            order.line.remove(&route.host, sort_key, last);
         }
         if orders.timers.len() + orders.others.len() == 0 {
             groups.remove(group);
@@ -567,7 +567,7 @@ impl QueueIndex {
     }
 
     fn count_in_namespace(&mut self, slot: &QueueKey, by: i32) {
-        let Some(owner) = slot.address.schedule.as_ref().filter(|_| slot.counts_in_namespace) else { return };
+        let Some(owner) = slot.route.schedule.as_ref().filter(|_| slot.counts_in_namespace) else { return };
         let key = (slot.queue.clone(), SmolStr::from(owner.namespace()));
         match self.of_namespace.get(&key).copied().unwrap_or(0).strict_add_signed(by) {
             0 => self.of_namespace.remove(&key),
@@ -615,7 +615,7 @@ impl QueueIndex {
         served: Served<'_>,
     ) -> Option<FiringId> {
         let (worker, routes) = match consumer {
-            Consumer::Worker(worker) => (Some(worker), Routes::ALL),
+            Consumer::Worker(worker) => (Some(worker), RouteFilter::ALL),
             Consumer::Node(routes) => (None, routes),
         };
         let groups: Vec<_> = match worker {
@@ -802,7 +802,7 @@ struct Search<'a> {
     queue: &'a str,
     /// `None` for a node.
     worker: Option<WorkerRef<'a>>,
-    routes: Routes<'a>,
+    routes: RouteFilter<'a>,
     served: Served<'a>,
     now: Timestamp,
 }
@@ -950,7 +950,7 @@ mod tests {
             key: key.map(Into::into),
             priority,
             group: None,
-            address: Address::default(),
+            route: FiringRoute::default(),
             counts_in_namespace: true,
             is_restricted_command: false,
         }
@@ -1074,7 +1074,7 @@ mod tests {
     fn a_worker_reads_no_firing_of_another_namespace_or_function() {
         let mut queued = QueueIndex::default();
         let of = |name| QueueKey {
-            address: Address { schedule: ScheduleName::parse(name).ok(), host: None },
+            route: FiringRoute { schedule: ScheduleName::parse(name).ok(), host: None },
             ..slot(None, 0)
         };
         (0..1_000).for_each(|n| queued.enter_waiting(of("b/flood"), at(n), id(n)));

@@ -112,20 +112,20 @@ pub(super) struct Wanted<'a> {
     pub(super) priority: i8,
     pub(super) now: Timestamp,
     pub(super) served: Served<'a>,
-    pub(super) routes: Routes<'a>,
-    /// `None` if the namespaces do not take turns.
+    pub(super) routes: RouteFilter<'a>,
+    /// `None` unless the namespaces are served round robin.
     pub(super) turns: Option<&'a Turns>,
 }
 
 /// Where a node can send.
 #[derive(Clone, Copy)]
-pub struct Routes<'a> {
+pub struct RouteFilter<'a> {
     /// Returns false if it can send nothing for a namespace.
     pub namespace: &'a dyn Fn(&str) -> bool,
     pub host: &'a dyn Fn(&HostKey) -> bool,
 }
 
-impl Routes<'_> {
+impl RouteFilter<'_> {
     /// Everywhere.
     pub const ALL: Self = Self { namespace: &|_| true, host: &|_| true };
 }

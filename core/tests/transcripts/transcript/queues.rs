@@ -22,7 +22,7 @@ use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
 use campanile_core::query::webhooks::WebhookBatch;
 use campanile_core::state::dead_letter::DeadLetterRecord;
-use campanile_core::state::due::{Consumer, HostKey, Routes, Served, WorkerRef};
+use campanile_core::state::due::{Consumer, HostKey, RouteFilter, Served, WorkerRef};
 use campanile_core::state::outliers::OutlierKey;
 use campanile_core::state::roster::WorkerProfile;
 
@@ -132,8 +132,9 @@ fn send(runner: &Runner, words: &Words) -> Operation {
     let queue = Arc::from(words.word(1));
     let mut batch = WebhookBatch::new(&runner.machine, &queue, runner.now());
     let can_send = |key: &HostKey| words.value("down") != Some(&*key.host);
-    let chosen =
-        std::iter::from_fn(|| batch.next(Routes { host: &can_send, ..Routes::ALL }, &|_| true, &|_| false));
+    let chosen = std::iter::from_fn(|| {
+        batch.next(RouteFilter { host: &can_send, ..RouteFilter::ALL }, &|_| true, &|_| false)
+    });
     let items = chosen.take(words.number("max").unwrap_or(1) as usize).map(|(_, firing)| BeginAttempt {
         firing,
         attempt: AttemptNumber(runner.machine.firing(firing).expect("a waiting firing").attempt.0 + 1),

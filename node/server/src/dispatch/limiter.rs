@@ -21,7 +21,7 @@ use campanile_core::primitives::id::{AttemptNumber, ScheduleUid};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
 use campanile_core::query::webhooks::{self, WebhookBatch};
-use campanile_core::state::due::{HostIndex, HostKey, Routes};
+use campanile_core::state::due::{HostIndex, HostKey, RouteFilter};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
@@ -289,7 +289,7 @@ impl DispatchLimiter {
         };
         let available = query::available_leases(machine, queue, now) as usize;
         while chosen.len() < max {
-            let routes = Routes {
+            let routes = RouteFilter {
                 namespace: &|name| {
                     check(by_namespace.get(name).copied().unwrap_or(0) < state.permits.available(name))
                 },

@@ -161,7 +161,11 @@ impl<'a> Waits<'a> {
         };
         let check = |&(position, count): &(usize, usize)| {
             let obstacle = fleet.workers[position].can_run(machine, job, now).err().filter(holds);
-            obstacle.is_none_or(Obstacle::is_temporary).then_some(Match { obstacle, position, count })
+            obstacle.is_none_or(Obstacle::is_temporary).then_some(MatchingWorker {
+                obstacle,
+                position,
+                count,
+            })
         };
         let matches = samples.iter().filter_map(check).collect();
         Candidates { waits: self, job, queue, fleet, matches }
@@ -256,18 +260,18 @@ struct Candidates<'a> {
     job: Job<'a>,
     queue: &'a Arc<str>,
     fleet: Arc<Fleet>,
-    matches: Vec<Match>,
+    matches: Vec<MatchingWorker>,
 }
 
 /// A worker of the fleet, which stands for `count` that are like it.
-struct Match {
+struct MatchingWorker {
     obstacle: Option<Obstacle>,
     position: usize,
     count: usize,
 }
 
 impl Candidates<'_> {
-    fn workers(&self) -> impl Iterator<Item = (&Match, &KnownWorker)> {
+    fn workers(&self) -> impl Iterator<Item = (&MatchingWorker, &KnownWorker)> {
         self.matches.iter().map(|found| (found, &self.fleet.workers[found.position]))
     }
 
