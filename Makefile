@@ -228,12 +228,18 @@ bench: ui
 	target/release/bench
 	@if $(HAS_BROWSER); then node node/ui/test/speed.js; fi
 
-# LOADS="burst million" runs only these. LOADS="teams ten-million schedules" needs no NATS, and 10 GB of memory.
+# LOADS="burst million" runs only these, and CLIENTS=Go,Python only with those.
+# LOADS="teams ten-million schedules" needs no NATS, and 10 GB of memory.
 bench-peers:
 	@[ -n "$(NATS)$(LOADS)" ] || { echo "error: name the peer: make bench-peers NATS=/path/to/nats-server" >&2; exit 2; }
 	@$(if $(BINARY),,echo "Building the release binary (some minutes the first time) ..."; \
 		$(CARGO) build --release --locked -p campanile --bin campanile)
-	go -C cluster-tests/peers run . -campanile "$(abspath $(or $(BINARY),target/release/campanile))" -nats "$(abspath $(NATS))" $(LOADS)
+	@python3 -m venv target/peers-python
+	@target/peers-python/bin/pip install --quiet --requirement cluster-tests/peers/drivers/requirements.txt
+	@npm --silent --prefix cluster-tests/peers/drivers ci
+	@npm --silent --prefix deploy/sdk/typescript ci && npm --silent --prefix deploy/sdk/typescript run build
+	PYTHONPATH=$(abspath deploy/sdk/python/src) go -C cluster-tests/peers run . $(if $(CLIENTS),-clients $(CLIENTS)) \
+		-campanile "$(abspath $(or $(BINARY),target/release/campanile))" -nats "$(abspath $(NATS))" $(LOADS)
 
 # DIMENSIONS="workers bursts" measures only these. cluster-tests/growth/sites.py has the names.
 growth: test-setup ui

@@ -38,7 +38,7 @@ type lease struct {
 }
 
 func newCampanile(binary string) *campanile {
-	transport := &http.Transport{MaxIdleConnsPerHost: 2 * clients}
+	transport := &http.Transport{MaxIdleConnsPerHost: 2 * callers}
 	return &campanile{binary: binary, http: &http.Client{Timeout: 2 * time.Minute, Transport: transport}}
 }
 
@@ -127,6 +127,8 @@ func (s *campanile) set(id int, at time.Time) error {
 	return s.onLeader("PUT", fmt.Sprintf("%s/%d", timers, id), "{"+timerFields(id, at)+"}")
 }
 
+func (s *campanile) setEach(first, last int) error { return setEach(first, last, s.set) }
+
 // inBatches calls do with the first and the last number of each batch.
 func inBatches(first, last int, do func(first, last int) error) error {
 	return inParallel(batchesInFlight, 0, (last-first)/batchSize, func(batch int) error {
@@ -151,8 +153,8 @@ func (s *campanile) setAllOf(path string, first, last int, at func(int) time.Tim
 
 func (s *campanile) flood(first, last int) error {
 	const schedule = "/v1/schedules/b/flood"
-	if err := s.onLeader("PUT", schedule, `{"specs":[],"target":{"queue":{"name":"b"}}}`); err != nil {
-		return err
+	if first == 0 {
+		must(s.onLeader("PUT", schedule, `{"specs":[],"target":{"queue":{"name":"b"}}}`))
 	}
 	return s.setAllOf(schedule+"/timers", first, last, inAMonth)
 }
@@ -162,8 +164,34 @@ func (s *campanile) everySecond(id int) error {
 	return s.onLeader("PUT", fmt.Sprintf("/v1/schedules/default/every-%d", id), definition)
 }
 
-func (s *campanile) consume(ctx context.Context, received func(int, string), settled func()) {
-	s.work(ctx, func(lease lease) { received(lease.Payload.ID, lease.Firing) }, settled)
+func (s *campanile) consume(ctx context.Context, received func(delivery), settled func()) {
+	s.work(ctx, func(lease lease) { received(delivery{lease.Payload.ID, lease.Firing, time.Now()}) }, settled)
+}
+
+// confirm calls settled for each started job that has ended in the cluster. An SDK does not tell when its report is
+// confirmed. The cluster is asked only while no job starts, so that the question does not delay one.
+func (s *campanile) confirm(ctx context.Context, started *atomic.Int64, settled func()) {
+	for confirmed := int64(0); ctx.Err() == nil; {
+		before := started.Load()
+		time.Sleep(20 * time.Millisecond)
+		if before == confirmed || before != started.Load() {
+			continue
+		}
+		var schedule struct{ Status struct{ Running int64 } }
+		if s.call(int(s.leads.Load()), "GET", "/v1/schedules/default/remind?consistency=stale", "", &schedule) == nil {
+			for ; confirmed < before-schedule.Status.Running; confirmed++ {
+				settled()
+			}
+		}
+	}
+}
+
+// endpoints returns the URLs of the nodes. A client stays with the first that answers, which here is the leader.
+func (s *campanile) endpoints() (urls []string) {
+	for next := range s.api {
+		urls = append(urls, "http://"+s.api[(int(s.leads.Load())+next)%len(s.api)])
+	}
+	return urls
 }
 
 // work starts the workers. Each reports its leases with the request that takes the next ones, and waits only if it has none.

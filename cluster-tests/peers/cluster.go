@@ -23,17 +23,24 @@ type system interface {
 	write(c *cluster) error
 	// leader returns the node that takes the writes, or -1.
 	leader() int
-	// set sets one timer with one request.
-	set(id int, at time.Time) error
+	// setEach sets timers that never fire, with one call each, from concurrent callers.
+	setEach(first, last int) error
 	// setAll sets the timers from first to last as fast as the client can.
 	setAll(first, last int, at func(id int) time.Time) error
-	// flood is setAll of another team, for timers that never fire.
+	// flood is setAll of another team, for timers that never fire. The call that begins with 0 creates the team.
 	flood(first, last int) error
 	// everySecond creates a schedule that fires once a second.
 	everySecond(id int) error
 	// consume calls received for each delivery, and settled when the cluster has confirmed its end.
-	consume(ctx context.Context, received func(id int, firing string), settled func())
+	consume(ctx context.Context, received func(delivery), settled func())
 	close()
+}
+
+// A delivery is the start of a handler.
+type delivery struct {
+	id     int
+	firing string
+	at     time.Time
 }
 
 // A cluster is three processes on loopback.
@@ -69,8 +76,8 @@ func newCluster(system system) *cluster {
 func (c *cluster) close() {
 	signal.Stop(c.interrupt)
 	close(c.interrupt)
-	c.killAll()
 	c.system.close()
+	c.killAll()
 	os.RemoveAll(c.dir)
 }
 

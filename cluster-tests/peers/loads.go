@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// The requests in flight when each sets one timer.
-	clients = 64
+	// The calls in flight when each sets one timer.
+	callers = 64
 	// The workers, and the most firings that each takes at once.
 	workers, fetched = 8, 100
 	// How long memory can settle before it is read.
@@ -59,41 +59,54 @@ func perSecond(count int, do func() error) float64 {
 	return float64(count) / time.Since(began).Seconds()
 }
 
-// burst sets timers with one call each, and then delivers 50,000 others that have the same time.
-func burst(c *cluster, report report) {
-	const count = 50_000
-	report("timers set a second, 64 callers", perSecond(count, func() error {
-		return inParallel(clients, count+1, 2*count, func(id int) error { return c.set(id, inAMonth(id)) })
-	}))
-	due := time.Now().Add(8 * time.Second).Truncate(time.Second)
-	deliver(c, count, func(int) time.Time { return due })
-	report("50,000 due at once: delivered and settled a second", count/time.Since(due).Seconds())
+// setEach implements the method of [system] with a function that sets one timer.
+func setEach(first, last int, set func(id int, at time.Time) error) error {
+	return inParallel(callers, first, last, func(id int) error { return set(id, inAMonth(id)) })
 }
 
-// steady delivers 500 timers in each of 20 seconds.
+// burst sets timers with one call each, and then delivers as many others that have the same time.
+func burst(c *cluster, report report) {
+	count, lead := 50_000, 8*time.Second
+	if _, ok := c.system.(*driven); ok {
+		count, lead = 20_000, 4*time.Second
+	}
+	report("timers set a second, 64 callers", perSecond(count, func() error { return c.setEach(count+1, 2*count) }))
+	due := time.Now().Add(lead).Truncate(time.Second)
+	deliver(c, count, func(int) time.Time { return due })
+	report("due at once: delivered and settled a second", float64(count)/time.Since(due).Seconds())
+}
+
+// deliverSteadily delivers 500 timers in each of 10 seconds, and returns their delays.
+func deliverSteadily(c *cluster, first time.Time) []float64 {
+	return deliver(c, 5_000, func(id int) time.Time { return first.Add(time.Duration((id-1)/500) * time.Second) })
+}
+
 func steady(c *cluster, report report) {
-	first := time.Now().Add(4 * time.Second).Truncate(time.Second)
-	delays := deliver(c, 10_000, func(id int) time.Time { return first.Add(time.Duration((id-1)/500) * time.Second) })
+	delays := deliverSteadily(c, time.Now().Add(3*time.Second).Truncate(time.Second))
 	report("500 due each second: delay p50, ms", quantile(delays, 0.5))
 	report("500 due each second: delay p99, ms", quantile(delays, 0.99))
 }
 
-// noisy delivers 500 timers in each of 10 seconds, while another team sets timers as fast as it can.
+// noisy is steady, while another team sets 8,000 timers a second. Both systems can keep that rate.
 func noisy(c *cluster, report report) {
-	const step = 20_000
-	first := time.Now().Add(4 * time.Second).Truncate(time.Second)
+	const interval = 50 * time.Millisecond
+	first := time.Now().Add(3 * time.Second).Truncate(time.Second)
+	must(c.flood(0, 0))
 	flooded := make(chan float64)
 	go func() {
-		time.Sleep(time.Until(first.Add(-time.Second)))
-		began, count := time.Now(), 0
-		for ; time.Since(first) < 10*time.Second; count += step {
-			must(c.flood(count+1, count+step))
+		began, count := first.Add(-time.Second), 0
+		for next := began; time.Since(first) < 10*time.Second; next, count = next.Add(interval), count+batchSize {
+			time.Sleep(time.Until(next))
+			must(c.flood(count+1, count+batchSize))
 		}
 		flooded <- float64(count) / time.Since(began).Seconds()
 	}()
-	delays := deliver(c, 5_000, func(id int) time.Time { return first.Add(time.Duration((id-1)/500) * time.Second) })
-	report("beside a noisy neighbour: delay p99, ms", quantile(delays, 0.99))
+	report("beside a noisy neighbour: delay p99, ms", quantile(deliverSteadily(c, first), 0.99))
 	report("the neighbour: timers set a second", <-flooded)
+}
+
+func empty(c *cluster, report report) {
+	report("memory of an empty node, MB", c.residentAfterStart()/1e6)
 }
 
 // deliver sets timers, and waits until all are settled. It returns their delays in milliseconds.
@@ -107,12 +120,12 @@ func deliver(c *cluster, count int, due func(id int) time.Time) (delays []float6
 	var lock sync.Mutex
 	var settled, doubled atomic.Int64
 	firings := map[int]string{}
-	c.consume(ctx, func(id int, firing string) {
+	c.consume(ctx, func(d delivery) {
 		lock.Lock()
 		defer lock.Unlock()
-		if first, isKnown := firings[id]; !isKnown {
-			firings[id], delays = firing, append(delays, time.Since(due(id)).Seconds()*1000)
-		} else if first != firing {
+		if first, isKnown := firings[d.id]; !isKnown {
+			firings[d.id], delays = d.firing, append(delays, d.at.Sub(due(d.id)).Seconds()*1000)
+		} else if first != d.firing {
 			doubled.Add(1)
 		}
 	}, func() { settled.Add(1) })
@@ -130,11 +143,10 @@ func deliver(c *cluster, count int, due func(id int) time.Time) (delays []float6
 // million holds a million timers through a kill of all nodes.
 func million(c *cluster, report report) {
 	const count = 1_000_000
-	empty := c.residentAfterStart()
-	report("memory of an empty node, MB", empty/1e6)
+	before := c.residentAfterStart()
 	report("timers set a second, in batches", perSecond(count, func() error { return c.setAll(1, count, inAMonth) }))
 	time.Sleep(settling)
-	report("one million: memory for each timer, bytes", (c.resident()-empty)/count)
+	report("one million: memory for each timer, bytes", (c.resident()-before)/count)
 	c.killAll()
 	report("one million: all nodes killed, until the first write, s", c.startAll())
 }
@@ -157,11 +169,11 @@ func loseLeader(c *cluster, report report, faults string, fail, repair func(node
 	defer stop()
 	var lock sync.Mutex
 	seen, last, longest := map[string]bool{}, time.Now(), time.Duration(0)
-	c.consume(ctx, func(_ int, firing string) {
+	c.consume(ctx, func(d delivery) {
 		lock.Lock()
 		defer lock.Unlock()
-		if !seen[firing] {
-			seen[firing], longest, last = true, max(longest, time.Since(last)), time.Now()
+		if !seen[d.firing] {
+			seen[d.firing], longest, last = true, max(longest, time.Since(last)), time.Now()
 		}
 	}, func() {})
 	// Each window starts at 0.9 of a second, when the firings of that second have arrived.

@@ -1,6 +1,6 @@
 // Command peers runs the same loads against Campanile and NATS JetStream, alternately, and prints the medians.
 //
-//	peers -campanile BINARY [-nats BINARY] [-rounds 3] [LOAD...]
+//	peers -campanile BINARY [-nats BINARY] [-rounds 5] [-clients Go,Python] [LOAD...]
 //
 // Each load starts three durable nodes on loopback. docs/comparison.md has the method and the figures.
 package main
@@ -19,22 +19,28 @@ type load struct {
 	run  func(*cluster, report)
 	// alone is true for a load that only Campanile runs, once, and only if it is named.
 	alone bool
-	// alsoSDK is true for a load whose figures depend on the client.
-	alsoSDK bool
-	// isSilent is true for a load in which clients must notice a silent node. Plain requests cannot.
+	// clients are those with which both systems run it.
+	clients []string
+	// isSilent is true for a load in which clients must notice a silent node.
 	isSilent bool
 }
+
+// The clients. Plain requests are compared with the Go client of NATS.
+const plain, goSDK, python, typeScript = "plain", "Go", "Python", "TypeScript"
+
+var allClients = []string{plain, goSDK, python, typeScript}
 
 // A report records one figure.
 type report func(figure string, value float64)
 
 var loads = []load{
-	{name: "burst", run: burst, alsoSDK: true},
-	{name: "steady", run: steady, alsoSDK: true},
-	{name: "noisy", run: noisy, alsoSDK: true},
-	{name: "million", run: million},
-	{name: "failover", run: failover},
-	{name: "suspend", run: suspend, alsoSDK: true, isSilent: true},
+	{name: "burst", run: burst, clients: allClients},
+	{name: "steady", run: steady, clients: allClients},
+	{name: "noisy", run: noisy, clients: []string{plain, goSDK}},
+	{name: "empty", run: empty, clients: []string{plain}},
+	{name: "million", run: million, clients: []string{plain}},
+	{name: "failover", run: failover, clients: []string{plain}},
+	{name: "suspend", run: suspend, clients: []string{goSDK}, isSilent: true},
 	{name: "idle-workers", run: idleWorkers, alone: true},
 	{name: "ten-million", run: tenMillion, alone: true},
 	{name: "teams", run: teams, alone: true},
@@ -50,7 +56,8 @@ type results struct {
 func main() {
 	campanilePath := flag.String("campanile", "", "the path of a release build of campanile")
 	natsPath := flag.String("nats", "", "the path of nats-server 2.14 or newer")
-	rounds := flag.Int("rounds", 3, "how often each system runs each load")
+	rounds := flag.Int("rounds", 5, "how often each system runs each load")
+	only := flag.String("clients", strings.Join(allClients, ","), "the clients to measure")
 	flag.Parse()
 	chosen := choose(flag.Args())
 	if *campanilePath == "" || *natsPath == "" && slices.ContainsFunc(chosen, func(l load) bool { return !l.alone }) {
@@ -62,17 +69,50 @@ func main() {
 			all.measure(load, newCampanile(*campanilePath))
 			continue
 		}
+		clients := slices.DeleteFunc(slices.Clone(load.clients), func(client string) bool {
+			return !slices.Contains(strings.Split(*only, ","), client)
+		})
 		for range *rounds {
-			if !load.isSilent {
-				all.measure(load, newCampanile(*campanilePath))
-			}
-			if load.alsoSDK {
-				all.measure(load, &throughSDK{campanile: newCampanile(*campanilePath)})
-			}
-			all.measure(load, &jetStream{binary: *natsPath, pings: load.isSilent})
+			all.compare(load, clients, *campanilePath, *natsPath)
 		}
 	}
 	all.print()
+}
+
+// compare runs a load once with each client of each system.
+func (r *results) compare(load load, clients []string, campanilePath, natsPath string) {
+	for _, client := range clients {
+		ours, theirs := newCampanile(campanilePath), &jetStream{binary: natsPath, pings: load.isSilent}
+		switch client {
+		case plain:
+			r.measure(load, ours)
+			if !slices.Contains(clients, goSDK) {
+				r.measure(load, theirs)
+			}
+		case goSDK:
+			r.measure(load, &throughSDK{campanile: ours})
+			r.measure(load, theirs)
+		default:
+			r.measure(load, &driven{system: ours, language: client})
+			r.measure(load, &driven{system: theirs, language: client})
+		}
+	}
+}
+
+// peerOf returns the name of the NATS client with which one of ours is compared.
+func peerOf(client string) string {
+	if client == plain || client == goSDK {
+		return "NATS"
+	}
+	return "NATS, " + client
+}
+
+// nameOf returns the name of Campanile with a client.
+func nameOf(client string) string {
+	if client == plain {
+		return "Campanile"
+	}
+	return "Campanile, " + client
 }
 
 func choose(names []string) (chosen []load) {
@@ -99,7 +139,7 @@ func (r *results) measure(load load, system system) {
 	defer nodes.close()
 	nodes.startAll()
 	record := func(figure string, value float64) {
-		fmt.Fprintf(os.Stderr, "%-10s %s: %s\n", system.name(), figure, number(value))
+		fmt.Fprintf(os.Stderr, "%-21s %s: %s\n", system.name(), figure, number(value))
 		if !slices.Contains(r.figures, figure) {
 			r.figures = append(r.figures, figure)
 		}
@@ -113,23 +153,22 @@ func (r *results) measure(load load, system system) {
 }
 
 func (r *results) print() {
-	fmt.Println("| figure | NATS | Campanile | ratio | through the Go SDK | ratio |\n|---|---|---|---|---|---|")
+	fmt.Println("| figure | client | NATS | Campanile | ratio |\n|---|---|---|---|---|")
 	for _, figure := range r.figures {
-		theirs := r.values[[2]string{figure, "NATS"}]
-		row := []string{figure, "", "", "", "", ""}
-		if len(theirs) > 0 {
-			row[1] = number(median(theirs))
-		}
-		for place, name := range []string{"Campanile", "Go SDK"} {
-			ours := r.values[[2]string{figure, name}]
-			if len(ours) > 0 {
-				row[2+2*place] = number(median(ours))
+		for _, client := range allClients {
+			ours, theirs := r.values[[2]string{figure, nameOf(client)}], r.values[[2]string{figure, peerOf(client)}]
+			if len(ours) == 0 {
+				continue
 			}
-			if len(ours) > 0 && median(theirs) > 0 {
-				row[3+2*place] = fmt.Sprintf("%.2f", median(ours)/median(theirs))
+			row := []string{figure, client, "", number(median(ours)), ""}
+			if len(theirs) > 0 {
+				row[2] = number(median(theirs))
 			}
+			if median(theirs) > 0 {
+				row[4] = fmt.Sprintf("%.2f", median(ours)/median(theirs))
+			}
+			fmt.Println("|", strings.Join(row, " | "), "|")
 		}
-		fmt.Println("|", strings.Join(row, " | "), "|")
 	}
 }
 

@@ -94,9 +94,11 @@ func timerMessage(id int, at time.Time) *nats.Msg {
 	return message(id, "@at "+at.UTC().Format(time.RFC3339))
 }
 
-func (s *jetStream) set(id int, at time.Time) error {
-	_, err := s.client.PublishMsg(context.Background(), timerMessage(id, at))
-	return err
+func (s *jetStream) setEach(first, last int) error {
+	return setEach(first, last, func(id int, at time.Time) error {
+		_, err := s.client.PublishMsg(context.Background(), timerMessage(id, at))
+		return err
+	})
 }
 
 func (s *jetStream) setAll(first, last int, at func(int) time.Time) error {
@@ -105,9 +107,10 @@ func (s *jetStream) setAll(first, last int, at func(int) time.Time) error {
 
 // flood uses a stream of its own.
 func (s *jetStream) flood(first, last int) error {
-	config := jetstream.StreamConfig{Name: "B", Subjects: []string{"b.>"}, Replicas: 3, AllowMsgSchedules: true}
-	if _, err := s.client.CreateStream(context.Background(), config); err != nil {
-		return err
+	if first == 0 {
+		config := jetstream.StreamConfig{Name: "B", Subjects: []string{"b.>"}, Replicas: 3, AllowMsgSchedules: true}
+		_, err := s.client.CreateStream(context.Background(), config)
+		must(err)
 	}
 	return s.publishAll(first, last, func(id int) *nats.Msg {
 		message := timerMessage(id, inAMonth(id))
@@ -146,7 +149,7 @@ func (s *jetStream) everySecond(id int) error {
 	return err
 }
 
-func (s *jetStream) consume(ctx context.Context, received func(int, string), settled func()) {
+func (s *jetStream) consume(ctx context.Context, received func(delivery), settled func()) {
 	for range workers {
 		go func() {
 			for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
@@ -162,7 +165,7 @@ func (s *jetStream) consume(ctx context.Context, received func(int, string), set
 }
 
 // fetch takes one batch, and waits until the server has confirmed the acknowledgement of each message.
-func fetch(ctx context.Context, consumer jetstream.Consumer, received func(int, string), settled func()) error {
+func fetch(ctx context.Context, consumer jetstream.Consumer, received func(delivery), settled func()) error {
 	batch, err := consumer.Fetch(fetched, jetstream.FetchMaxWait(time.Second))
 	if err != nil {
 		return err
@@ -176,7 +179,7 @@ func fetch(ctx context.Context, consumer jetstream.Consumer, received func(int, 
 		must(json.Unmarshal(message.Data(), &body))
 		metadata, err := message.Metadata()
 		must(err)
-		received(body.ID, strconv.FormatUint(metadata.Sequence.Stream, 10))
+		received(delivery{body.ID, strconv.FormatUint(metadata.Sequence.Stream, 10), time.Now()})
 		acks.Go(func() {
 			if message.DoubleAck(ctx) == nil {
 				settled()

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"io"
 	"log/slog"
 	"net/http"
 	"strconv"
@@ -18,7 +17,7 @@ type throughSDK struct {
 	*campanile
 	app      *sdk.App
 	task     *sdk.Task
-	received func(id int, firing string)
+	received func(delivery)
 	// strayed counts the requests of the API that went to another node than the first.
 	strayed atomic.Int64
 }
@@ -28,17 +27,13 @@ type transport func(*http.Request) (*http.Response, error)
 
 func (t transport) RoundTrip(request *http.Request) (*http.Response, error) { return t(request) }
 
-func (s *throughSDK) name() string { return "Go SDK" }
+func (s *throughSDK) name() string { return nameOf(goSDK) }
 
 func (s *throughSDK) write(c *cluster) error {
 	if err := s.campanile.write(c); err != nil || s.app != nil {
 		return err
 	}
-	// The client stays with the first node that answers. As in the other loads, that is the leader.
-	client := &sdk.Client{Logger: slog.New(slog.NewTextHandler(io.Discard, nil))}
-	for next := range s.api {
-		client.Endpoints = append(client.Endpoints, "http://"+s.api[(int(s.leads.Load())+next)%len(s.api)])
-	}
+	client := &sdk.Client{Endpoints: s.endpoints(), Logger: slog.New(slog.DiscardHandler)}
 	client.HTTPClient = &http.Client{Transport: transport(func(request *http.Request) (*http.Response, error) {
 		if "http://"+request.URL.Host != client.Endpoints[0] && request.URL.Path != "/readyz" {
 			s.strayed.Add(1)
@@ -48,16 +43,18 @@ func (s *throughSDK) write(c *cluster) error {
 	s.app = &sdk.App{Name: "q", Client: client, Concurrency: workers * fetched, TTL: 5 * time.Second}
 	s.task = s.app.Task("remind", sdk.TaskOptions{}, sdk.WithPayload(
 		func(_ context.Context, job *sdk.Job, payload struct{ ID int }) error {
-			s.received(payload.ID, job.Firing)
+			s.received(delivery{payload.ID, job.Firing, time.Now()})
 			return nil
 		}))
 	return nil
 }
 
-func (s *throughSDK) set(id int, at time.Time) error {
-	options := sdk.TimerOptions{Key: strconv.Itoa(id), Payload: json.RawMessage(payload(id))}
-	_, err := s.task.At(context.Background(), at, options)
-	return err
+func (s *throughSDK) setEach(first, last int) error {
+	return setEach(first, last, func(id int, at time.Time) error {
+		options := sdk.TimerOptions{Key: strconv.Itoa(id), Payload: json.RawMessage(payload(id))}
+		_, err := s.task.At(context.Background(), at, options)
+		return err
+	})
 }
 
 func (s *throughSDK) setAll(first, last int, at func(int) time.Time) error {
@@ -71,23 +68,12 @@ func (s *throughSDK) setAll(first, last int, at func(int) time.Time) error {
 	})
 }
 
-// consume asks the cluster which firings have ended, because the SDK does not tell when a report is confirmed.
-func (s *throughSDK) consume(ctx context.Context, received func(int, string), settled func()) {
-	var count atomic.Int64
-	s.received = func(id int, firing string) {
-		received(id, firing)
-		count.Add(1)
+func (s *throughSDK) consume(ctx context.Context, received func(delivery), settled func()) {
+	var started atomic.Int64
+	s.received = func(d delivery) {
+		received(d)
+		started.Add(1)
 	}
 	go s.app.Work(ctx)
-	go func() {
-		for confirmed := int64(0); ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
-			var schedule struct{ Status struct{ Running int64 } }
-			before := count.Load()
-			if s.call(int(s.leads.Load()), "GET", "/v1/schedules/default/remind?consistency=stale", "", &schedule) == nil {
-				for ; confirmed < before-schedule.Status.Running; confirmed++ {
-					settled()
-				}
-			}
-		}
-	}()
+	go s.confirm(ctx, &started, settled)
 }
