@@ -9,6 +9,7 @@ mod backfill;
 mod catch_up;
 mod error;
 mod follow_up;
+mod forecast;
 mod freezes;
 mod prepared;
 mod recompute;
@@ -35,8 +36,8 @@ use crate::state::MachineState;
 use crate::state::recovery_window::{Gap, WorkOrigin};
 
 pub use backfill::{BackfillPreview, FiringHistory};
-pub use catch_up::first_run_after;
 pub use error::PlanError;
+pub use forecast::Forecast;
 pub use freezes::Freezes;
 pub use prepared::Prepared;
 pub use rerun::FiringOverrides;

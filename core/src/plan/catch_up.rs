@@ -63,7 +63,7 @@ pub(super) fn decide(
 impl Freezes {
     /// Returns the first time that runs at the end of the freezes that defer the time `at`. Earlier ones are skipped.
     /// `watermark` is the time up to which the schedule is decided.
-    pub fn first_run(
+    pub(super) fn first_run(
         &self,
         options: &PlannerOptions,
         rule: CatchUp,
@@ -78,19 +78,6 @@ impl Freezes {
         let outcome = apply_rule(self, options, rule, series, from, until);
         outcome.late.first().or(outcome.fresh.first()).copied().unwrap_or(until)
     }
-}
-
-/// [`Freezes::first_run`] for freezes that all catch up.
-pub fn first_run_after(
-    freezes: &[Deferral],
-    options: &PlannerOptions,
-    rule: CatchUp,
-    series: &Occurrences,
-    at: Timestamp,
-) -> Timestamp {
-    let mut all = Freezes::default();
-    all.deferring.extend(freezes);
-    all.first_run(options, rule, series, Timestamp::EPOCH, at)
 }
 
 fn apply_rule(

@@ -218,7 +218,7 @@ impl Planner {
     /// failover grace. Beside other specs, whose times since then fire too, it must be [recent](RECENT).
     pub fn reaches(&self, definition: &Definition, scheduled_at: Timestamp, now: Timestamp) -> bool {
         let reached = scheduled_at + self.options.failover_grace >= now
-            || definition.policy.catch_up.reach().is_none_or(|reach| scheduled_at + reach >= now);
+            || definition.catch_up().reach().is_none_or(|reach| scheduled_at + reach >= now);
         scheduled_at > now || reached && (definition.specs.len() == 1 || scheduled_at + RECENT >= now)
     }
 }

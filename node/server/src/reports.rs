@@ -3,14 +3,13 @@
 
 pub mod as_of;
 mod explain;
-pub(crate) mod forecast;
 pub(crate) mod health;
 pub mod outages;
 pub(crate) mod planners;
 pub mod schedule_lookup;
 mod stats;
 pub mod timeline;
-mod upcoming;
+pub(crate) mod upcoming;
 
 use campanile_core::primitives::time::Timestamp;
 

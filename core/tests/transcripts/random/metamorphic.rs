@@ -12,7 +12,7 @@ use campanile_core::machine::command::{Precondition, RequestMeta};
 use campanile_core::model::definition::{Deadline, Definition, ScheduleName};
 use campanile_core::model::event::{AfterAttempt, Event, SkipReason};
 use campanile_core::model::firing::FiringId;
-use campanile_core::plan::{BulkWrite, Freezes, PlannerOptions, WriteTarget};
+use campanile_core::plan::{BulkWrite, Forecast, PlannerOptions, WriteTarget};
 use campanile_core::primitives::id::ScheduleUid;
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
@@ -250,23 +250,11 @@ fn preview(runner: &mut Runner, end: Timestamp) -> Vec<(ScheduleUid, Timestamp, 
     let (machine, mut previews) = (&runner.machine, Vec::new());
     for schedule in machine.by_name(Bound::Unbounded).filter(|it| it.is_active()) {
         let series = runner.planner.series(machine, &schedule.definition).unwrap();
-        let rule = schedule.definition.catch_up();
-        let first_run = |at| {
-            Freezes::of(machine, schedule).first_run(
-                &PlannerOptions::default(),
-                rule,
-                &series,
-                schedule.watermark,
-                at,
-            )
-        };
+        let mut forecast = Forecast::of(machine, schedule, &series, PlannerOptions::default());
         let times = std::iter::successors(series.next(runner.clock), |last| series.next(last.at));
         for at in times.map(|it| it.at).take_while(|at| *at <= end) {
             let Some(hold) = hold::for_schedule(machine, schedule, at) else { continue };
-            let will_run = match hold.kind().times_of(&schedule.definition) {
-                Times::CatchUp => at >= first_run(at),
-                times => times != Times::Skipped,
-            };
+            let will_run = forecast.outcome(hold.kind(), at) != Times::Skipped;
             previews.push((schedule.uid, at, will_run));
         }
     }

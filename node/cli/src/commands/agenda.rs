@@ -21,7 +21,7 @@ use campanile_api::problem::{Code, Problem};
 use campanile_client::{ApiRequest, Client, Error};
 use campanile_core::model::definition::{Definition, ScheduleName};
 use campanile_core::model::describe::{describe, describe_definition, describe_moves};
-use campanile_core::plan::{Freezes, PlannerOptions};
+use campanile_core::plan::{Forecast, Freezes};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query::hold::{Kind, Times};
 use campanile_core::query::start_estimate::StartEstimator;
@@ -53,11 +53,8 @@ pub(super) struct AgendaArgs {
     /// or directory is read as with --file [default: now]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     from: Vec<PathBuf>,
-    /// More files in the older form `--from FILE FILE`
-    #[arg(value_name = "FILE", requires = "from", hide = true)]
-    more_files: Vec<PathBuf>,
-    /// Older form of --from
-    #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true, hide = true)]
+    /// The time that `from` names.
+    #[arg(skip)]
     after: Option<Timestamp>,
     /// End of the time range (exclusive). HH:MM means its first occurrence after the start
     #[arg(long, value_name = "TIME", value_parser = TimeText::parse, allow_hyphen_values = true)]
@@ -97,8 +94,7 @@ fn length(text: &str) -> Result<Span, String> {
 }
 
 impl AgendaArgs {
-    /// Sorts the values of `--from` into the start and the files. Releases up to 0.0.6 took only files there, so an
-    /// existing path stays a file, even if its name is a time.
+    /// Sorts the values of `--from` into the start and the files. An existing path is a file, even if its name is a time.
     fn resolve_from(&mut self) -> Result<(), CliError> {
         let may_be_file = self.files.is_empty();
         for value in std::mem::take(&mut self.from) {
@@ -113,7 +109,6 @@ impl AgendaArgs {
                 }
             }
         }
-        self.files.append(&mut self.more_files);
         Ok(())
     }
 
@@ -331,25 +326,26 @@ impl<'a> Agenda<'a> {
             definition.is_some_and(|it| freeze.window.selector().matches(namespace, it))
         };
         let own = || self.freezes.iter().filter(selects);
+        let mut forecast = definition.zip(series).map(|(definition, series)| {
+            let mut freezes = Freezes::default();
+            for Maintenance { window, .. } in own() {
+                let from = window.from.map_or(Timestamp::EPOCH, |from| from.0);
+                freezes.add(definition, from..window.until.0, window.deferral());
+            }
+            Forecast::new(definition, series, freezes)
+        });
         let holds = own().filter_map(|Maintenance { name, window, .. }| {
             let (definition, held) = (definition?, window.from.map_or(at, |from| from.0.max(at)));
             if held > last || at >= window.until.0 {
                 return None;
             }
-            let times = Kind::of_freeze(window.deferral().is_some()).times_of(definition);
-            let is_dropped = series.filter(|_| times == Times::CatchUp).is_some_and(|series| {
-                let mut freezes = Freezes::default();
-                for Maintenance { window, .. } in own() {
-                    let from = window.from.map_or(Timestamp::EPOCH, |from| from.0);
-                    freezes.add(definition, from..window.until.0, window.deferral());
-                }
-                let (rule, first) = (definition.catch_up(), series.next(held - Span::from_millis(1)));
-                first.is_some_and(|it| {
-                    it.at
-                        < freezes.first_run(&PlannerOptions::default(), rule, series, Timestamp::EPOCH, held)
-                })
-            });
-            Some((name.clone(), if is_dropped { Times::Skipped } else { times }))
+            let kind = Kind::of_freeze(window.deferral().is_some());
+            let first = series.and_then(|series| series.next(held - Span::from_millis(1)));
+            let times = match (&mut forecast, first.filter(|first| first.at < window.until.0)) {
+                (Some(forecast), Some(first)) => forecast.outcome(kind, first.at),
+                _ => kind.times_of(definition),
+            };
+            Some((name.clone(), times))
         });
         let freeze = holds.max_by_key(|(_, times)| *times == Times::Skipped);
         Entry { at, count, schedule: name.into(), text: text.clone(), freeze }

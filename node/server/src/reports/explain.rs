@@ -24,6 +24,7 @@ use campanile_core::model::definition::{Definition, Jitter, Overlap, ScheduleNam
 use campanile_core::model::describe;
 use campanile_core::model::event::SkipReason;
 use campanile_core::model::schedule::{Schedule, ScheduleState};
+use campanile_core::plan::Forecast;
 use campanile_core::plan::Planner;
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query::hold::{self, Hold, Times};
@@ -36,7 +37,6 @@ use super::Reports;
 use crate::history::changes::ScheduleAt;
 use crate::history::occurrence::{ActiveDefinition, NOTABLE_DELAY, OccurrenceRecord, SkipRecord};
 use crate::history::pending::{Detail, describe_hold};
-use crate::reports::forecast::Forecast;
 use text::format_time;
 
 /// Daylight saving gaps and overlaps are not longer than this: 3 hours.
@@ -122,7 +122,8 @@ impl Reports<'_> {
                 let hold =
                     hold::for_schedule(machine, live, at).filter(|hold| matches!(hold, Hold::Freeze(_)))?;
                 let series = self.planners.with(|planner| planner.series_of(machine, live)).ok()?;
-                Some(Forecast::new(machine, live, &series, self.planners).outcome(hold, at) != Times::Skipped)
+                let mut forecast = Forecast::of(machine, live, &series, self.planners.options);
+                Some(forecast.outcome(hold.kind(), at) != Times::Skipped)
             });
         let waits = self.history.waits(machine, now);
         let [pending, blocker] =

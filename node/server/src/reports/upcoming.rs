@@ -8,6 +8,7 @@ use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::firing::FiringResult;
 use campanile_core::model::maintenance::Deferral;
 use campanile_core::model::schedule::{Schedule, ScheduleState};
+use campanile_core::plan::Forecast;
 use campanile_core::primitives::id::ScheduleUid;
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query::hold::{self, Hold};
@@ -17,12 +18,11 @@ use campanile_core::recurrence::period::Period;
 use campanile_core::state::MachineState;
 
 use super::Reports;
-use crate::reports::forecast::Forecast;
 use crate::reports::planners::report_budget;
-use campanile_api::hold::Hold as ShownHold;
+use campanile_api::hold::{Hold as ShownHold, times_name};
 use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
-use campanile_api::upcoming::{Upcoming, UpcomingWork};
+use campanile_api::upcoming::{FrozenTimes, Upcoming, UpcomingWork};
 
 /// Maximum number of schedules that are evaluated.
 const MAX_SCHEDULES: u64 = 10_000;
@@ -85,18 +85,22 @@ impl Reports<'_> {
                 let Ok(series) = self.planners.with(|planner| planner.series_of(machine, schedule)) else {
                     continue;
                 };
-                let mut forecast = Forecast::new(machine, schedule, &series, self.planners);
+                let mut forecast = Forecast::of(machine, schedule, &series, self.planners.options);
                 let (times, count) = own_times(machine, schedule, &range, &series, &mut forecast, &budget);
                 // The end of an active freeze also decides the times that it has held so far.
-                let held = deferral.and_then(|freeze| forecast.held_before(freeze.from));
+                let held = deferral.and_then(|freeze| held_before(machine, schedule, &series, freeze.from));
                 let deferral = deferral
                     .map(|freeze| Deferral { from: held.map_or(freeze.from, |(first, _)| first), ..freeze });
                 let frozen = count + held.map_or(0, |(_, count)| count);
                 // A freeze cannot hold a job that runs elsewhere and only pings.
-                if freeze.is_some() && frozen > 0 && schedule.definition.target.ping().is_none() {
-                    found.frozen.extend(
-                        (found.frozen.len() < MAX_ITEMS).then(|| forecast.frozen_times(deferral, frozen)),
-                    );
+                let is_held = freeze.is_some() && frozen > 0 && schedule.definition.target.ping().is_none();
+                if is_held && found.frozen.len() < MAX_ITEMS {
+                    let late = forecast.late_runs(deferral, frozen);
+                    found.frozen.push(FrozenTimes {
+                        schedule: schedule.name.to_string(),
+                        late,
+                        skipped: frozen - late,
+                    });
                 }
                 (times, count)
             } else {
@@ -148,6 +152,32 @@ impl Reports<'_> {
     }
 }
 
+/// Returns what holds a scheduled time, with the outcome for that time.
+pub(crate) fn hold_at(
+    state: &MachineState,
+    schedule: &Schedule,
+    forecast: &mut Forecast<'_>,
+    at: Timestamp,
+) -> Option<ShownHold> {
+    let hold = hold::for_schedule(state, schedule, at)?;
+    let times = times_name(forecast.outcome(hold.kind(), at)).into();
+    Some(ShownHold { times, ..ShownHold::of(hold, &schedule.definition) })
+}
+
+/// Returns the first of the undecided times that a freeze still holds at `at`, and their number.
+fn held_before(
+    state: &MachineState,
+    schedule: &Schedule,
+    series: &Occurrences,
+    at: Timestamp,
+) -> Option<(Timestamp, u64)> {
+    let first = state.first_undecided(schedule)?;
+    let is_held = first < at
+        && schedule.next_at != Some(first)
+        && hold::for_schedule(state, schedule, first)?.covers(at);
+    is_held.then(|| (first, series.count(first - MILLISECOND, at - MILLISECOND)))
+}
+
 /// Returns the part of a range in which the state of a schedule lets it have times.
 fn open_part(schedule: &Schedule, range: &Range<Timestamp>) -> Option<Range<Timestamp>> {
     let from = match schedule.state {
@@ -174,7 +204,7 @@ fn own_times(
         std::iter::successors(next(after), |at| next(*at)).take(count.min(MAX_LISTED as u64 + 1) as usize);
     let first_held = freeze_starts(state, schedule, range).filter_map(|from| next(from - MILLISECOND));
     let later = first_held.filter(|at| count > MAX_LISTED as u64 && range.contains(at));
-    (listed.chain(later).map(|at| (at, forecast.hold_at(at))).collect(), count)
+    (listed.chain(later).map(|at| (at, hold_at(state, schedule, forecast, at))).collect(), count)
 }
 
 fn period_times(

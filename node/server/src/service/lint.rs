@@ -317,7 +317,7 @@ fn runs_now(definition: &Definition, current: Option<&Schedule>, now: Timestamp)
     let [Spec::At(at)] = &*definition.specs else { return false };
     match current {
         Some(current) => current.next_at == Some(*at),
-        None => definition.policy.catch_up.reach().is_none_or(|reach| *at + reach >= now),
+        None => definition.catch_up().reach().is_none_or(|reach| *at + reach >= now),
     }
 }
 

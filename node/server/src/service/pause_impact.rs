@@ -57,7 +57,7 @@ impl Service {
     /// Returns when a schedule first loses a run if no worker takes its firings.
     fn first_loss(&self, machine: &Machine, schedule: &Schedule) -> Option<RunAtRisk> {
         let (definition, policy) = (&schedule.definition, &schedule.definition.policy);
-        let series = self.planners.with(|planner| planner.series(machine, definition)).ok()?;
+        let series = self.planners.with(|planner| planner.series_of(machine, schedule)).ok()?;
         let mut times =
             super::schedule_view::next_times(machine, schedule, Some(&series)).into_iter().map(|at| at.0);
         let (first, second) = (times.next()?, times.next());

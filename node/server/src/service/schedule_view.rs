@@ -20,6 +20,7 @@ use campanile_core::model::describe;
 use campanile_core::model::firing::Phase;
 use campanile_core::model::maintenance::MaintenanceKind;
 use campanile_core::model::schedule::{Schedule, ScheduleState};
+use campanile_core::plan::Forecast;
 use campanile_core::primitives::id::ScheduleUid;
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::query::health::{self, Condition, HealthContext, Reason};
@@ -32,9 +33,9 @@ use super::diff::local;
 use super::validate::cannot_evaluate;
 use super::{Service, lint};
 use crate::history::pending;
-use crate::reports::forecast::Forecast;
 use crate::reports::health::detail;
 use crate::reports::planners::MAX_SEARCH_UNITS;
+use crate::reports::upcoming::hold_at;
 
 /// Number of next scheduled times in the view of one schedule.
 const NEXT_SHOWN: usize = 5;
@@ -216,9 +217,10 @@ impl Service {
         let series = self.series(machine, known.as_ref().unwrap_or(definition))?;
         let (mut items, is_truncated) =
             upcoming(&series, specs, after, count, &SearchBudget::up_to(MAX_SEARCH_UNITS));
-        let (now, mut forecast) = (self.now(), Forecast::new(machine, schedule, &series, &self.planners));
+        let now = self.now();
+        let mut forecast = Forecast::of(machine, schedule, &series, self.planners.options);
         for run in items.iter_mut().filter(|run| run.scheduled_at.0 >= now) {
-            run.hold = forecast.hold_at(run.scheduled_at.0);
+            run.hold = hold_at(machine, schedule, &mut forecast, run.scheduled_at.0);
         }
         let warnings = is_truncated.then(|| lint::cut_short(items.len())).into_iter().collect();
         let text = self.planners.english(definition);
