@@ -1,6 +1,5 @@
 //! The limits and recipients of namespaces. Only namespaces with limits have counters.
 
-use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -36,11 +35,16 @@ impl MachineState {
 
     /// Returns the names of the namespaces that have schedules.
     pub fn namespaces(&self) -> impl Iterator<Item = &str> {
+        self.namespaces_from("")
+    }
+
+    /// Like [`Self::namespaces`], from the first schedule whose name is not before `text`. They come in the order of the
+    /// names of their schedules, so `a-b` precedes `a`.
+    pub fn namespaces_from(&self, text: &str) -> impl Iterator<Item = &str> + use<'_> {
+        let first_from = move |text: &str| self.schedule(self.names.iter_from_text(text).next()?);
         // '0' follows '/'.
-        let next = |last: &&Arc<Schedule>| {
-            self.schedule(self.names.iter_from_text(&format!("{}0", last.name.namespace())).next()?)
-        };
-        std::iter::successors(self.by_name(Bound::Unbounded).next(), next).map(|first| first.name.namespace())
+        let next = move |last: &&Arc<Schedule>| first_from(&format!("{}0", last.name.namespace()));
+        std::iter::successors(first_from(text), next).map(|first| first.name.namespace())
     }
 
     /// Counts what a namespace has. Reads all its schedules.

@@ -25,9 +25,17 @@ pub(crate) fn namespaces(
     page_token: Option<&str>,
 ) -> Result<Page<Namespace>, Problem> {
     let after = decode_name_token(page_token)?;
-    let all = machine.namespaces().chain(machine.quotas().keys().map(|name| &**name));
+    let is_wanted = |name: &&str| visible.has(name) && Some(*name) > after.as_deref();
+    // One more than a page shows whether another page follows.
+    let following = machine.namespaces_from(after.as_deref().unwrap_or_default());
+    let read: Vec<&str> = following.filter(is_wanted).take(limit + 1).collect();
+    // Of the namespaces that were not read, only a prefix of the last one can belong before it.
+    let last = read.last().copied().unwrap_or_default();
+    let prefixes = (1..last.len()).filter_map(|end| last.get(..end));
+    let prefixes = prefixes.filter(|name| machine.in_namespace(name).next().is_some());
+    let with_limits = machine.quotas().keys().map(|name| &**name).filter(is_wanted).take(limit + 1);
     let names: BTreeSet<&str> =
-        all.filter(|name| visible.has(name) && Some(*name) > after.as_deref()).collect();
+        read.into_iter().chain(prefixes.filter(is_wanted)).chain(with_limits).collect();
     let shown = names.into_iter().map(|name| match machine.quotas().get(name) {
         Some(quota) => Namespace::of(name, quota.usage, &quota.limits),
         None => Namespace::of(name, machine.count_usage(name), &Limits::default()),

@@ -315,3 +315,21 @@ async fn a_definition_cannot_act_in_another_namespace() {
     let changed = api.bound("PATCH", &path, &json!({"description": "new"})).await;
     assert_eq!(changed.status, 200, "{}", changed.text);
 }
+
+#[tokio::test]
+async fn pages_list_each_namespace_once_also_if_one_is_a_prefix_of_others() {
+    let api = crate::fake_api::Api::leader();
+    let names = ["a", "a-a", "a-b", "a-b-c", "a-c", "a.b", "a0", "b"];
+    for name in names {
+        api.put(&format!("/v1/schedules/{name}/job"), &crate::fake_api::minutely()).await;
+    }
+    for limit in 1..=3 {
+        let (mut listed, mut query) = (Vec::new(), Some(String::new()));
+        while let Some(token) = query {
+            let page = api.get(&format!("/v1/namespaces?limit={limit}{token}")).await.body;
+            listed.extend(page["items"].as_array().unwrap().iter().map(|item| item["name"].clone()));
+            query = page["next_page_token"].as_str().map(|token| format!("&page_token={token}"));
+        }
+        assert_eq!(listed, names, "pages of {limit}");
+    }
+}
