@@ -10,6 +10,7 @@
 //! | work could start and has not, or was missed and no other run is pending | after [`GRACE_PERIOD`] |
 //! | three misses: skipped runs, failed attempts, or a backlog | after [`GRACE_PERIOD`], or twice its usual duration |
 //! | one miss | after [`LONG_GRACE_PERIOD`] |
+//! | with a fixed delay, a run that has not ended | after [`GRACE_PERIOD`], or far longer than its delay and its earlier runs |
 //!
 //! So a daily job that hangs becomes unhealthy when it blocks its next run, while a frequent job can skip a run now and
 //! then. If work has stopped after a failure, the stoppage is the reason and not the failure, because users can filter
@@ -44,6 +45,8 @@ pub const LONG_GRACE_PERIOD: Span = Span::from_secs(2 * 3_600);
 /// From this many misses on, the cause is assumed to be persistent, and the short grace period applies. A miss is a
 /// skipped run, a failed attempt, or a run that waits behind another.
 const REPEATED_MISSES: u64 = 3;
+/// With a fixed delay, a run is stuck when it has lasted this many times as long as the delay and as its earlier runs.
+const OVERRUN_FACTOR: u64 = 3;
 /// The maximum number of firings of a schedule that are read at each end of its backlog.
 const MAX_FIRINGS_READ: usize = 100;
 
@@ -281,6 +284,20 @@ impl HealthContext<'_> {
             .or_else(|| self.lost(schedule, missed?.loss?, is_idle).filter(is_new))
             .or_else(|| self.delayed(schedule, &firings, missed).filter(|it| is_new(it) || has_old_firing()))
             .or_else(|| keeps_failing(&firings).filter(|_| failed_at.is_none()))
+            .or_else(|| self.overrunning(schedule, &firings))
+    }
+
+    /// With a fixed delay, a run that hangs stops the job without any miss, because no later time exists until it ends.
+    fn overrunning(self, schedule: &Schedule, firings: &[&Firing]) -> Option<Condition> {
+        let delay = schedule.definition.fixed_delay()?;
+        let firing = firings.iter().find(|firing| firing.kind.is_scheduled())?;
+        let since = firing.lease()?.started_at;
+        let overrun = |span: Span| Span::from_millis(span.as_millis().saturating_mul(OVERRUN_FACTOR));
+        let usual = usual_duration(schedule, delay, firing).map_or(LONG_GRACE_PERIOD, overrun);
+        let expected = schedule.definition.policy.expect_duration.0.unwrap_or(Span::ZERO);
+        let limit = self.grace_period.max(overrun(delay)).max(usual).max(expected);
+        (self.now.since(since) >= limit)
+            .then(|| Condition { firing: Some(firing.id), ..Condition::new(Reason::Stuck, since) })
     }
 
     /// Returns the oldest unfinished firings, and the newest whose grace period can have passed, by scheduled time. The
@@ -433,6 +450,27 @@ fn is_lost_after(failed_at: Timestamp, schedule: &Schedule, condition: &Conditio
     });
     !matches!(condition.reason, Reason::Stuck | Reason::FollowUpMissing)
         && (condition.since > failed_at || has_lost_last_time)
+}
+
+/// Returns how long the successful runs of a job with a fixed delay have taken, before the `running` one.
+///
+/// The state has no durations, but each run has ended one delay before the next was due. A pause or an outage in between looks
+/// like a long run, so the longest one counts only up to a limit, unless most are that long.
+fn usual_duration(schedule: &Schedule, delay: Span, running: &Firing) -> Option<Span> {
+    let first_runs = schedule.newest_outcomes().filter(|past| past.run.0 == 0);
+    let mut runs: Vec<_> =
+        first_runs.map(|past| (past.scheduled_at, past.state == FiringResult::Succeeded)).collect();
+    runs.push((running.id.scheduled_at, false));
+    runs.sort_unstable();
+    // Runs that are closer than the delay include a trigger.
+    let duration = |pair: &[(Timestamp, bool)]| {
+        let ((start, has_succeeded), (next, _)) = (pair[0], pair[1]);
+        (has_succeeded && start + delay <= next).then(|| next.since(start + delay))
+    };
+    let mut durations: Vec<Span> = runs.windows(2).filter_map(duration).collect();
+    durations.sort_unstable();
+    let longest = *durations.last()?;
+    Some(longest.min(LONG_GRACE_PERIOD).max(durations[durations.len() / 2]))
 }
 
 fn keeps_failing(firings: &[&Firing]) -> Option<Condition> {

@@ -348,12 +348,20 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
             let after = time_args::exclusive_start(from, after);
             let request = ApiRequest::get(format!("{}/next", path_of(&name))).query("count", &count);
             let response = client.send(&request.query_if("after", after.map(timestamp_text))).await?;
+            if format != Format::Table {
+                return preview::print(io, format, &response.body);
+            }
+            // The response has only the scheduled times, so the rest takes another request.
+            let schedule = client.send(&ApiRequest::get(path_of(&name))).await?.body;
+            if schedule["status"]["next_after_run"] == true {
+                let text = shown(&response.body["text"].as_str().unwrap_or_default());
+                return Ok(writeln!(
+                    io.out,
+                    "{text}\n\nThe next time is known when the present run has ended."
+                )?);
+            }
             preview::print(io, format, &response.body)?;
-            // The response has only the scheduled times, so the jitter takes another request.
-            if format == Format::Table
-                && let Some(jitter) =
-                    preview::jitter(&client.send(&ApiRequest::get(path_of(&name))).await?.body)
-            {
+            if let Some(jitter) = preview::jitter(&schedule) {
                 io.message(&format!("each run starts at its scheduled time, {jitter}"));
             }
             Ok(())

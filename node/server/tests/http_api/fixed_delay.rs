@@ -61,6 +61,42 @@ async fn the_next_time_is_known_after_the_end_and_a_late_run_starts_once() {
 }
 
 #[tokio::test]
+async fn a_run_is_stuck_when_it_lasts_far_longer_than_the_delay_and_the_earlier_runs() {
+    // The delay, the seconds of an earlier success, and the minutes after which a run is stuck.
+    for (delay, earlier, minutes) in
+        [("2s", Some(1), 1), ("2s", Some(590), 30), ("10m", Some(1), 30), ("2s", None, 120)]
+    {
+        let api = Api::leader();
+        api.put(PATH, &poller(&json!({"specs": [{"fixed_delay": delay}], "deadline": "unlimited"}))).await;
+        let take = async || {
+            let request = json!({"worker": "w", "ttl": "1h"});
+            loop {
+                api.advance(Span::from_secs(1));
+                if let Some(lease) = api.post("/v1/queues/batch/lease", &request).await.body.get(0) {
+                    return lease.clone();
+                }
+            }
+        };
+        if let Some(seconds) = earlier {
+            let lease = take().await;
+            api.advance(Span::from_secs(seconds));
+            settle(&api, &lease, "succeeded").await;
+        }
+        let heartbeat = format!("/v1/leases/{}/heartbeat", take().await["lease"].as_str().unwrap());
+        for minute in 1..=minutes {
+            api.advance(Span::from_secs(60));
+            api.post(&heartbeat, &json!({"ttl": "1h"})).await;
+            let health = api.get(PATH).await.body["status"]["health"].clone();
+            assert_eq!(
+                health["reason"] == "stuck",
+                minute == minutes,
+                "{delay} {earlier:?}, minute {minute}: {health}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
 async fn what_has_no_meaning_with_a_fixed_delay_is_refused() {
     let api = Api::leader();
     for (fields, pointer) in [
