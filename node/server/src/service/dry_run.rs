@@ -137,7 +137,8 @@ impl Service {
         found.extend(lint::check_remote_retry(definition));
         found.extend(lint::check_webhook_queues(machine, definition));
         found.extend(lint::check_webhook_key(definition));
-        found.extend(lint::check_old_queue(machine, current, definition));
+        let old_queue = lint::check_old_queue(machine, current, definition);
+        found.extend(old_queue.or_else(|| lint::check_old_target(machine, current, definition)));
         found.extend(lint::check_backup_directory(current, definition));
         found.extend(self.notify_warning(current, definition));
         found

@@ -264,6 +264,32 @@ pub(super) fn check_old_queue(
     Some(warning("old_queue", "/target", message))
 }
 
+/// Warns if unfinished firings keep a target that an edit replaces. Someone who has just corrected a command does not expect
+/// the old one to run again.
+pub(super) fn check_old_target(
+    state: &MachineState,
+    current: Option<&Schedule>,
+    definition: &Definition,
+) -> Option<Warning> {
+    let schedule = current.filter(|current| current.definition.target != definition.target)?;
+    let oldest = state.live_firings_of(schedule.uid).take(MAX_FIRINGS_READ);
+    let waiting = oldest.filter(|firing| firing.lease().is_none() && !firing.is_notification());
+    let runs = match waiting.filter(|firing| firing.definition.target != definition.target).count() {
+        0 => return None,
+        1 => "1 waiting run keeps".to_owned(),
+        count if schedule.unfinished as usize > MAX_FIRINGS_READ => {
+            format!("at least {count} waiting runs keep")
+        }
+        count => format!("{count} waiting runs keep"),
+    };
+    let message = format!(
+        "{runs} the earlier target; to use the new one, run `campanile firing cancel --schedule {}`, and repeat those that you \
+         need with `campanile firing rerun ID`",
+        schedule.name
+    );
+    Some(warning("old_target", "/target", message))
+}
+
 /// Warns about calendars whose dates and spans are all in the past.
 pub(super) fn check_calendars(state: &MachineState, definition: &Definition, now: Timestamp) -> Vec<Warning> {
     let expired = |(index, exclusion): (usize, &Exclusion)| {
