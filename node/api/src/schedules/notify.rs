@@ -120,12 +120,15 @@ pub struct NotifyEvent {
     /// The `error` of the last run, if it has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// The command line of the schedule.
+    /// The command line of the run, or else of the schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
     /// The URL of its webhook, without credentials and query.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
+    /// The revision to which `command` and `url` belong, if the run had another target than the schedule has now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earlier_revision: Option<u32>,
     /// The worker of the last attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<String>,

@@ -371,7 +371,9 @@ fn title(same: &[&NotifyEvent]) -> String {
 
 fn target(event: &NotifyEvent) -> Option<(&'static str, String)> {
     let command = event.command.as_ref().map(|command| ("Command", command));
-    command.or(event.url.as_ref().map(|url| ("URL", url))).map(|(label, text)| (label, one_line(text)))
+    let (label, text) = command.or(event.url.as_ref().map(|url| ("URL", url)))?;
+    let changed = event.earlier_revision.map(|revision| format!(" (revision {revision}, changed since)"));
+    Some((label, one_line(text) + &changed.unwrap_or_default()))
 }
 
 /// Returns all output if that is the event, or else the last lines of a failure, unless its error has them.

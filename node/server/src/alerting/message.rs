@@ -57,7 +57,9 @@ pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &
                 let is_dead_letter = id.is_some_and(|id| machine.dead_letters().get(id).is_some());
                 let event = with_firing(event, firing, is_dead_letter);
                 match id.and_then(|id| machine.schedule(id.uid)) {
-                    Some(schedule) => with_faulty_worker(event, machine, schedule),
+                    Some(schedule) => {
+                        with_faulty_worker(with_own_target(event, records, schedule), machine, schedule)
+                    }
                     None => event,
                 }
             }
@@ -184,6 +186,7 @@ pub(super) fn event(unsent: &UnsentNotice, waits: Waits<'_>) -> NotifyEvent {
         error: None,
         command: target.and_then(Target::command).map(|command| command.run.to_string()),
         url: target.and_then(public_url),
+        earlier_revision: None,
         machine: None,
         next: resume_step(waits, notice).into_iter().chain(next_steps(notice, can_rerun)).collect(),
         flapping: about.reason.is_some() && member.is_some_and(|member| member.is_flapping),
@@ -251,6 +254,19 @@ fn with_firing(mut event: NotifyEvent, firing: Firing, is_dead_letter: bool) -> 
     let printed = || firing.attempts.iter().rev().find_map(|attempt| attempt.output.clone());
     let output = event.output.map(|_| printed().unwrap_or_default());
     NotifyEvent { reason, machine, output, error: firing.error.clone(), firing: Some(firing), ..event }
+}
+
+/// Shows the target that the firing of an event has run, which an edit may have replaced since.
+fn with_own_target(event: NotifyEvent, records: &HistoryStore, schedule: &Schedule) -> NotifyEvent {
+    let revision =
+        event.firing.as_ref().map(|firing| firing.revision).filter(|it| *it != schedule.revision.0);
+    let earlier = revision.and_then(|it| records.definition_by_revision(schedule.uid, it).ok().flatten());
+    let Some(earlier) = earlier.filter(|it| it.definition.target != schedule.definition.target) else {
+        return event;
+    };
+    let target = &earlier.definition.target;
+    let command = target.command().map(|command| command.run.to_string());
+    NotifyEvent { command, url: public_url(target), earlier_revision: Some(earlier.revision), ..event }
 }
 
 /// Names the worker of a failure if it is to blame.

@@ -289,7 +289,7 @@ impl HistoryReader<'_> {
         index: u64,
     ) -> Result<Option<ActiveDefinition>, Problem> {
         if let Some(found) =
-            revision.map(|revision| self.definition_by_revision(uid, revision)).transpose()?.flatten()
+            revision.map(|revision| self.store.definition_by_revision(uid, revision)).transpose()?.flatten()
         {
             return Ok(Some(found));
         }
@@ -307,7 +307,7 @@ impl HistoryReader<'_> {
             Ok(if is_it { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         // For a schedule that was created later, use its first definition.
-        let later = || self.definition_by_revision(uid, 1);
+        let later = || self.store.definition_by_revision(uid, 1);
         let found = match found.or(newest) {
             Some(found) => Some(found),
             None => later()?,
@@ -323,19 +323,6 @@ impl HistoryReader<'_> {
                 mark: live.created_at,
             })
         }))
-    }
-
-    fn definition_by_revision(
-        &self,
-        uid: ScheduleUid,
-        revision: u32,
-    ) -> Result<Option<ActiveDefinition>, Problem> {
-        let (under, revision) = (index_keys::definitions_of(uid), i64::from(revision));
-        let window = Window { after: Some(revision - 1), before: Some(revision + 1) };
-        let Some(entry) = self.store.first_entry(under, window, Order::Descending)? else {
-            return Ok(None);
-        };
-        Ok(self.store.row_of(&entry)?.and_then(definition_in))
     }
 
     /// Returns all firings with this scheduled time, in the order of their runs.
@@ -569,6 +556,20 @@ impl HistoryReader<'_> {
             }
         }
         Ok(true)
+    }
+}
+
+impl HistoryStore {
+    /// Returns a revision of a schedule, unless retention has dropped it.
+    pub(crate) fn definition_by_revision(
+        &self,
+        uid: ScheduleUid,
+        revision: u32,
+    ) -> Result<Option<ActiveDefinition>, Problem> {
+        let (under, revision) = (index_keys::definitions_of(uid), i64::from(revision));
+        let window = Window { after: Some(revision - 1), before: Some(revision + 1) };
+        let Some(entry) = self.first_entry(under, window, Order::Descending)? else { return Ok(None) };
+        Ok(self.row_of(&entry)?.and_then(definition_in))
     }
 }
 
