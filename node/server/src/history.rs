@@ -93,6 +93,8 @@ impl std::fmt::Debug for HistoryStore {
 pub struct FiringFilter {
     /// Only firings in this state.
     pub state: Option<&'static str>,
+    /// Only firings with an attempt on this worker, or on a process of this host.
+    pub worker: Option<String>,
     /// Only schedules in these namespaces. Applies to lists of all schedules.
     pub namespaces: NamespaceFilter,
     /// With a scheduled time after this.
@@ -103,6 +105,17 @@ pub struct FiringFilter {
     pub limit: usize,
     /// Continues after the item that this token names.
     pub page_token: Option<String>,
+}
+
+impl FiringFilter {
+    /// Checks the conditions that need the whole firing.
+    fn accepts(&self, firing: &Firing) -> bool {
+        let has_run_on = |wanted: &String| {
+            let mut rests = firing.workers().filter_map(|name| name.strip_prefix(wanted.as_str()));
+            rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        self.state.is_none_or(|state| firing.state == state) && self.worker.as_ref().is_none_or(has_run_on)
+    }
 }
 
 /// The records of an attempt. Empty if it never existed or if retention has dropped them.
@@ -404,7 +417,7 @@ impl<'a> HistoryReader<'a> {
         // The rows were read newest first, but a firing is built in log order.
         entries.reverse();
         let firing = self.build(index_keys::firing_of(last), &entries)?;
-        items.extend(firing.filter(|firing| filter.state.is_none_or(|state| firing.state == state)));
+        items.extend(firing.filter(|firing| filter.accepts(firing)));
         Ok(Some(cursor_token(last)))
     }
 

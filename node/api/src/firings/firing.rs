@@ -204,6 +204,14 @@ impl Attempt {
 }
 
 impl Firing {
+    /// Returns the worker of each attempt that had one.
+    pub fn workers(&self) -> impl Iterator<Item = &str> {
+        self.attempts.iter().filter_map(|attempt| match &attempt.holder {
+            LeaseHolder::Worker(name) => Some(name.as_str()),
+            LeaseHolder::Node(_) => None,
+        })
+    }
+
     /// Returns true if its last attempt has ended without a report. Its job may have run, may still run, or may be run again
     /// by the cluster when its worker returns, so a re-run could run it twice.
     #[must_use]

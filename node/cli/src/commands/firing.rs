@@ -85,6 +85,9 @@ pub(super) enum FiringCommand {
         /// unknown, skipped
         #[arg(long, value_name = "STATE")]
         state: Option<String>,
+        /// Only firings with an attempt on this worker, or on a process of this host
+        #[arg(long, value_name = "NAME")]
+        worker: Option<String>,
         /// Only firings scheduled at or after this time, such as -1h or yesterday. HH:MM means its most recent
         /// occurrence
         #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
@@ -151,15 +154,17 @@ pub(super) async fn run(args: RemoteArgs<FiringCommand>, io: &mut Io<'_>) -> Res
     let client = connect(&args.connect)?;
     let format = args.output.format;
     match args.command {
-        FiringCommand::Ls { schedule, namespace, state, from, after, until, limit, stale } => {
+        FiringCommand::Ls { schedule, namespace, state, worker, from, after, until, limit, stale } => {
             let after = time_args::exclusive_start(from, after);
-            let unfiltered = schedule.clone().filter(|_| state.is_none() && after.or(until).is_none());
+            let unfiltered =
+                schedule.clone().filter(|_| state.is_none() && worker.is_none() && after.or(until).is_none());
             let path = schedule
                 .map_or_else(|| "/v1/firings".to_owned(), |name| format!("{}/firings", path_of(&name)));
             let request = stale
                 .apply_to(ApiRequest::get(path))
                 .query_if("namespace", namespace)
                 .query_if("state", state)
+                .query_if("worker", worker)
                 .query_if("after", after.map(timestamp_text))
                 .query_if("before", until.map(timestamp_text));
             match (print_list(&client, request, Some(limit), &FIRINGS, format, io).await, unfiltered) {
@@ -496,7 +501,9 @@ pub(super) static FIRINGS: TableSpec<Firing> = TableSpec {
         Column::new("SCHEDULE", |firing: &Firing| optional(firing.schedule.as_ref())),
         Column::new("STATE", state).prose(),
         Column::new("KIND {text}", kind).minor(1),
-        Column::new("LATE", lateness).minor(3).keep_if(|firing| late_by(firing) >= NOTABLY_LATE_MS),
+        Column::new("LATE", lateness)
+            .minor(3)
+            .keep_if(|firing| firing.start_delay_ms >= Some(NOTABLY_LATE_MS)),
         Column::new("ATTEMPTS", |firing: &Firing| shown(&firing.counted_attempts())).minor(2),
         Column::new("FIRING", |firing: &Firing| shown(&firing.id)).minor(4),
         Column::new("REASON", reason).prose(),
@@ -700,11 +707,7 @@ fn kind(firing: &Firing) -> String {
     escape_control(&format!("{}{key}{worker}", firing.kind))
 }
 
-/// Returns the time until the first attempt. Without an attempt, it is the time until the decision.
-fn late_by(firing: &Firing) -> u64 {
-    firing.start_delay_ms.unwrap_or(firing.lateness_ms)
-}
-
+/// Returns the time until the first attempt, if there is one.
 fn lateness(firing: &Firing) -> String {
-    milliseconds(late_by(firing))
+    optional(firing.start_delay_ms.map(milliseconds))
 }

@@ -3,7 +3,6 @@
 //! Alerts blame a worker only if its machine is an [outlier](crate::leader::OutlierDetector), so that they agree with the placement
 //! of jobs and with the list of workers.
 
-use campanile_api::firing::{Firing, LeaseHolder};
 use campanile_core::machine::Machine;
 use campanile_core::model::queue::Namespaces;
 use campanile_core::model::schedule::Schedule;
@@ -26,12 +25,4 @@ pub(super) fn is_paused(machine: &Machine, schedule: &Schedule, worker: &str) ->
     let namespaces = Namespaces(vec![schedule.name.namespace().into()]);
     let queue = schedule.definition.target.queue();
     queue.is_some_and(|queue| machine.roster().pause_for(queue, &worker.into(), &namespaces).is_some())
-}
-
-/// Returns the workers of the attempts of a firing, the last one last.
-pub(super) fn workers(firing: &Firing) -> impl Iterator<Item = &str> {
-    firing.attempts.iter().filter_map(|attempt| match &attempt.holder {
-        LeaseHolder::Worker(name) => Some(name.as_str()),
-        LeaseHolder::Node(_) => None,
-    })
 }

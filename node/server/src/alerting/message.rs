@@ -250,7 +250,7 @@ fn with_firing(mut event: NotifyEvent, firing: Firing, is_dead_letter: bool) -> 
         "skipped" => firing.reason.clone(),
         _ => event.reason,
     };
-    let machine = faulty_worker::workers(&firing).last().map(str::to_owned);
+    let machine = firing.workers().last().map(str::to_owned);
     let printed = || firing.attempts.iter().rev().find_map(|attempt| attempt.output.clone());
     let output = event.output.map(|_| printed().unwrap_or_default());
     NotifyEvent { reason, machine, output, error: firing.error.clone(), firing: Some(firing), ..event }

@@ -149,7 +149,7 @@ impl<'a> Observer<'a> {
     pub(super) fn worker_failure(self, seen: &Observation<'_>) -> Option<WorkerFailure> {
         let schedule = seen.schedules.first().filter(|it| faulty_worker::can_move(it))?;
         let firing = self.records.firing(self.machine, seen.failure()?).ok()??;
-        let worker = faulty_worker::workers(&firing).last()?;
+        let worker = firing.workers().last()?;
         if faulty_worker::is_paused(self.machine, schedule, worker) {
             return None;
         }
@@ -168,8 +168,7 @@ impl<'a> Observer<'a> {
         let is_paged = member.is_some_and(|it| self.stored().pages_of(it.incident).next().is_some());
         let schedule = seen.schedules.first()?;
         let latest = self.records.firing(self.machine, schedule.newest_outcomes().next()?.id(schedule.uid));
-        let has_moved =
-            faulty_worker::workers(&latest.ok()??).last().is_some_and(|other| host(other) != host(&worker));
+        let has_moved = latest.ok()??.workers().last().is_some_and(|other| host(other) != host(&worker));
         let is_suspect = is_paged && has_moved && age.as_millis() < 2 * pace.grace_period.as_millis();
         (is_suspect || is_outlier && age < pace.stable_after).then_some(worker)
     }

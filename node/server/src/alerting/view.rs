@@ -289,7 +289,7 @@ fn machines(observer: Observer<'_>, members: &Members<'_>) -> Vec<String> {
     let firings = failing(members)
         .filter_map(|seen| observer.records.firing(observer.machine, seen.failure()?).ok()?);
     let names: BTreeSet<String> =
-        firings.filter_map(|firing| faulty_worker::workers(&firing).last().map(str::to_owned)).collect();
+        firings.filter_map(|firing| firing.workers().last().map(str::to_owned)).collect();
     names.into_iter().collect()
 }
 

@@ -119,7 +119,7 @@ fn firing_of_row(
         Event::Skipped { .. } => reader.complete_firing(id, FiringBuilder::from_row(row.position, &read))?,
         _ => reader.firing(id)?,
     };
-    Ok(firing.filter(|firing| filter.state.is_none_or(|state| firing.state == state)))
+    Ok(firing.filter(|firing| filter.accepts(firing)))
 }
 
 fn read_token(given: &str) -> Result<Position, Problem> {

@@ -33,6 +33,7 @@ use crate::service::write::Caller;
     params(
         ("namespace" = String, Path), ("name" = String, Path),
         ("state" = Option<String>, Query, description = "Only in this state."),
+        ("worker" = Option<String>, Query, description = "Only with an attempt on this worker, or on a process of this host."),
         ("after" = Option<String>, Query, description = "Only scheduled times after this time."),
         ("before" = Option<String>, Query, description = "Only scheduled times before this time."),
         ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
@@ -60,6 +61,7 @@ pub(crate) async fn list_for_schedule(
         ("schedule" = Option<String>, Query, description = "Only this schedule, `namespace/name`."),
         ("namespace" = Option<String>, Query, description = "Only schedules in this namespace."),
         ("state" = Option<String>, Query, description = "Only in this state."),
+        ("worker" = Option<String>, Query, description = "Only with an attempt on this worker, or on a process of this host."),
         ("after" = Option<String>, Query, description = "Only scheduled times after this time."),
         ("before" = Option<String>, Query, description = "Only scheduled times before this time."),
         ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "The page size. The default is 100."),
@@ -203,6 +205,7 @@ async fn schedule_page(
 fn filter(params: &mut QueryParams) -> Result<FiringFilter, Problem> {
     Ok(FiringFilter {
         state: params.enum_value("state", &STATES)?,
+        worker: params.one("worker")?,
         namespaces: NamespaceFilter::default(),
         after: params.instant("after")?,
         before: params.instant("before")?,

@@ -174,3 +174,20 @@ async fn the_ledger_lists_its_rows_in_log_order() {
     }
     assert_eq!(positions, rows.iter().map(|row| row["position"].clone()).collect::<Vec<_>>());
 }
+
+#[tokio::test]
+async fn firings_are_listed_by_their_worker_or_its_host() {
+    let api = Api::leader();
+    api.put("/v1/schedules/a/job", &json!({"specs": [], "target": {"queue": {"name": "q"}}})).await;
+    for worker in ["web-1/42", "web-1/43", "web-10"] {
+        api.next_minute();
+        api.post("/v1/schedules/a/job/trigger", &json!({})).await;
+        api.post("/v1/queues/q/lease", &json!({"worker": worker, "ttl": "1h"})).await;
+    }
+    for (worker, count) in [("web-1", 2), ("web-1%2F42", 1), ("web-10", 1), ("web", 0)] {
+        for list in ["/v1/firings", "/v1/schedules/a/job/firings"] {
+            let page = api.get(&format!("{list}?worker={worker}")).await.body;
+            assert_eq!(page["items"].as_array().unwrap().len(), count, "{list} of {worker}");
+        }
+    }
+}

@@ -89,12 +89,12 @@ async fn a_recreated_schedule_lists_only_its_own_revisions() {
 
 #[tokio::test]
 async fn an_edit_of_the_target_counts_the_waiting_runs_that_keep_the_old_one() {
-    let (api, path) = (crate::fake_api::Api::leader(), "/v1/schedules/a/job");
-    let job = |run: &str| serde_json::json!({"specs": [], "target": {"command": {"run": run}}});
+    let (api, path) = (Api::leader(), "/v1/schedules/a/job");
+    let job = |run: &str| json!({"specs": [], "target": {"command": {"run": run}}});
     api.put(path, &job("old")).await;
     for _ in 0..2 {
-        api.advance(campanile_core::primitives::time::Span::from_secs(1));
-        api.post(&format!("{path}/trigger"), &serde_json::json!({})).await;
+        api.advance(Span::from_secs(1));
+        api.post(&format!("{path}/trigger"), &json!({})).await;
     }
     assert!(!api.put(path, &job("old")).await.text.contains("old_target"));
     let edited = api.put(path, &job("new")).await.text;
