@@ -12,6 +12,8 @@ pub struct MissedRuns {
     pub missed: u64,
     /// The number of runs that a pause or a freeze held, or that a user skipped or cancelled.
     pub intended: u64,
+    /// How many of the `missed` runs have been made up.
+    pub made_up: u64,
     /// The runs of both kinds, newest first, with at most 5,000 items of each kind.
     pub items: Vec<MissedRun>,
     /// Whether the whole range was searched. If false, older runs are not counted.
@@ -42,4 +44,6 @@ pub struct MissedRun {
     pub fired: bool,
     /// Whether a re-run of the firing has been requested since.
     pub rerun: bool,
+    /// For how many of its times a re-run, a backfill or a trigger has started since.
+    pub made_up: u64,
 }

@@ -56,10 +56,12 @@ impl HistoryStore {
             let schedule = machine.schedule(run.id.uid).map(|schedule| &**schedule);
             let reason = run.hold(|at| holds.at(name.namespace(), schedule, at)).unwrap_or(run.reason);
             let intended = INTENDED.contains(&reason);
+            let made_up = search.made_up(run);
             if intended {
                 found.intended += run.count;
             } else {
                 found.missed += run.count;
+                found.made_up += made_up;
             }
             if listed[usize::from(intended)] == filter.limit {
                 continue;
@@ -76,6 +78,7 @@ impl HistoryStore {
                 intended,
                 fired: run.fired,
                 rerun: run.rerun,
+                made_up,
             });
         }
         Ok(found)
@@ -110,6 +113,8 @@ struct UnstartedRun {
     reason: &'static str,
     fired: bool,
     rerun: bool,
+    /// The only worker that it was for.
+    worker: Option<Arc<str>>,
 }
 
 impl UnstartedRun {
@@ -142,7 +147,11 @@ struct Search {
     ends: BTreeMap<FiringId, (Timestamp, &'static str)>,
     /// The workers of firings with `deliver: every_worker`, until their decision is read.
     workers: BTreeMap<FiringId, Arc<str>>,
-    reruns: BTreeSet<(ScheduleUid, Timestamp, Option<Arc<str>>)>,
+    /// The firings with an attempt, until their decision is read.
+    started: BTreeSet<FiringId>,
+    reruns: BTreeSet<(ScheduleUid, Option<Arc<str>>, Timestamp)>,
+    /// The scheduled times for which a requested run has started, each with the time of the last such request.
+    late_starts: BTreeMap<(ScheduleUid, Option<Arc<str>>, Timestamp), Timestamp>,
     /// The rows that start or end a hold, newest first.
     hold_rows: Vec<EventRow>,
 }
@@ -212,6 +221,7 @@ impl Search {
                 reason: reason.as_str(),
                 fired: false,
                 rerun: false,
+                worker: None,
             }),
             Event::AttemptEnded { firing, attempt, outcome: AfterAttempt::End { state, .. }, .. }
                 if attempt.0 == 0 =>
@@ -238,13 +248,27 @@ impl Search {
             Event::WorkerAssigned { firing, worker } => {
                 self.workers.insert(*firing, worker.clone());
             }
-            Event::Fired { firing, kind, .. } => self.add_decision(*firing, *kind),
+            Event::AttemptStarted { firing, .. } => {
+                self.started.insert(*firing);
+            }
+            Event::Fired { firing, kind, .. } => self.add_decision(*firing, *kind, row.at),
             _ => self.add_hold(row),
         }
     }
 
-    fn add_decision(&mut self, id: FiringId, kind: FiringKind) {
-        let key = (id.uid, id.scheduled_at, self.workers.remove(&id));
+    /// Returns for how many times of a run another one has started. A request is not enough, because it can be missed too.
+    fn made_up(&self, run: &UnstartedRun) -> u64 {
+        let key = |at| (run.id.uid, run.worker.clone(), at);
+        let starts = self.late_starts.range(key(run.from)..=key(run.id.scheduled_at));
+        (starts.filter(|(_, requested_at)| **requested_at >= run.ended_at).count() as u64).min(run.count)
+    }
+
+    fn add_decision(&mut self, id: FiringId, kind: FiringKind, at: Timestamp) {
+        let key = (id.uid, self.workers.remove(&id), id.scheduled_at);
+        let is_requested = matches!(kind, FiringKind::Rerun | FiringKind::Backfill(_) | FiringKind::Manual);
+        if self.started.remove(&id) && is_requested {
+            self.late_starts.entry(key.clone()).or_insert(at);
+        }
         match (kind, self.ends.remove(&id)) {
             (FiringKind::Rerun | FiringKind::Backfill(_), None) => {
                 self.reruns.insert(key);
@@ -259,6 +283,7 @@ impl Search {
                     reason,
                     fired: true,
                     rerun,
+                    worker: key.1,
                 });
             }
             _ => {}

@@ -30,7 +30,7 @@ async fn the_runs_that_a_dead_worker_loses_are_missed() {
     assert_eq!(summary(&api).await, json!([3, 0, "not_taken"]));
     assert_eq!(api.get("/v1/missed?namespace=b").await.body["missed"], 0);
     let counted = api.get("/v1/missed?count_only=true&after=2026-12-01T00:01:00Z").await.body;
-    assert_eq!(counted, json!({"missed": 2, "intended": 0, "items": [], "complete": true}));
+    assert_eq!(counted, json!({"missed": 2, "intended": 0, "made_up": 0, "items": [], "complete": true}));
 
     let waiting = api.get("/v1/firings?state=queued").await.body["items"][0]["id"].clone();
     api.post(&format!("/v1/firings/{}/cancel", waiting.as_str().unwrap()), &json!({})).await;
@@ -39,6 +39,24 @@ async fn the_runs_that_a_dead_worker_loses_are_missed() {
     api.post(&format!("/v1/firings/{}/rerun", waiting.as_str().unwrap()), &json!({})).await;
     let items = api.get("/v1/missed").await.body["items"].clone();
     assert_eq!(json!([items[0]["rerun"], items[1]["rerun"]]), json!([true, false]));
+}
+
+#[tokio::test]
+async fn a_missed_time_is_made_up_only_when_a_run_for_it_has_started() {
+    let api = without_worker().await;
+    api.advance(Span::from_secs(330));
+    api.post("/v1/schedules/a/job/pause", &json!({})).await;
+    let made_up = async || {
+        let all = api.get("/v1/missed").await.body;
+        assert_eq!(api.get("/v1/missed?schedule=a/job").await.body, all);
+        json!([all["missed"], all["made_up"]])
+    };
+    let request = json!({"scheduled_at": "2026-12-01T00:02:00Z", "overlap": "allow"});
+    let triggered = api.post("/v1/schedules/a/job/trigger", &request).await;
+    assert!(triggered.status.is_success(), "{}", triggered.text);
+    assert_eq!(made_up().await, json!([4, 0]));
+    api.post("/v1/queues/db/lease", &json!({"worker": "w", "max": 9})).await;
+    assert_eq!(made_up().await, json!([4, 1]));
 }
 
 #[tokio::test]
