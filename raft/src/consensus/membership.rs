@@ -40,9 +40,19 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 type Changed = Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
 impl Consensus {
-    /// Removes a node permanently: its id is never used again. Fails unless a quorum of the remaining voters is
-    /// responding, because the change could not be committed and would block all later entries.
+    /// Removes a node permanently: its id is never used again.
     pub async fn remove_node(&self, node: NodeId) -> Result<(), MembershipError> {
+        change_membership(&self.0, self.removal(node)?).await
+    }
+
+    /// Fails if [`Consensus::remove_node`] would be refused now.
+    pub fn check_removal(&self, node: NodeId) -> Result<(), MembershipError> {
+        self.removal(node).map(drop)
+    }
+
+    /// Fails unless a quorum of the remaining voters is responding, because the change could not be committed and would block
+    /// all later entries.
+    fn removal(&self, node: NodeId) -> Result<ChangeMembers<u64, Peer>, MembershipError> {
         let status = self.status();
         let member = status.members.iter().find(|member| member.node == node);
         let is_voter = member.ok_or(MembershipError::NoSuchNode(node))?.voter;
@@ -54,30 +64,33 @@ impl Consensus {
                        start them, or first remove one that does not answer";
             return Err(MembershipError::Failed(why.into()));
         }
-        let wanted = match is_voter {
+        Ok(match is_voter {
             true => ChangeMembers::RemoveVoters([node.0].into()),
             false => ChangeMembers::RemoveNodes([node.0].into()),
-        };
-        change_membership(&self.0, wanted).await
+        })
     }
 
     /// Transfers the leadership to another voter. Returns when the transfer is requested. It is complete when this node
-    /// has lost its [`crate::Proposer`]. Fails with [`MembershipError::Failed`] if `to` leads already, does not vote,
-    /// or does not respond.
+    /// has lost its [`crate::Proposer`].
     pub async fn transfer(&self, to: NodeId) -> Result<(), MembershipError> {
+        self.check_transfer(to)?;
+        request_transfer(&self.0, to).await
+    }
+
+    /// Fails with [`MembershipError::Failed`] if `to` leads already, does not vote, or does not respond.
+    pub fn check_transfer(&self, to: NodeId) -> Result<(), MembershipError> {
         let status = self.status();
         if status.leader != Some(self.0.node) {
             return Err(MembershipError::NotLeader);
         }
         let refused = |why: &str| Err(MembershipError::Failed(format!("node {to} {why}")));
         match status.members.iter().find(|member| member.node == to) {
-            None => return Err(MembershipError::NoSuchNode(to)),
-            Some(_) if to == self.0.node => return refused("is the leader already"),
-            Some(member) if !member.voter => return refused("does not vote yet: only a voter can lead"),
-            Some(member) if member.answers() == Some(false) => return refused("does not answer the leader"),
-            Some(_) => {}
+            None => Err(MembershipError::NoSuchNode(to)),
+            Some(_) if to == self.0.node => refused("is the leader already"),
+            Some(member) if !member.voter => refused("does not vote yet: only a voter can lead"),
+            Some(member) if member.answers() == Some(false) => refused("does not answer the leader"),
+            Some(_) => Ok(()),
         }
-        request_transfer(&self.0, to).await
     }
 }
 

@@ -143,6 +143,16 @@ pub trait ClusterHandle: Send + Sync + 'static {
         self.propose(now, Box::new(|_, _| Some(Operation::Tick(Tick::default()))))
     }
 
+    /// Fails if a transfer of the leadership would be refused now.
+    fn check_transfer(&self, _to: Option<NodeId>) -> Result<(), MembershipChangeError> {
+        Ok(())
+    }
+
+    /// Fails if the removal of a node would be refused now.
+    fn check_removal(&self, _node: NodeId) -> Result<(), MembershipChangeError> {
+        Ok(())
+    }
+
     /// Removes a node from the cluster.
     fn remove_node(&self, node: NodeId) -> BoxFuture<'_, Result<(), MembershipChangeError>>;
 }

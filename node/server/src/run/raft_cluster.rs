@@ -86,6 +86,11 @@ impl RaftCluster {
         (self.consensus.leader().map(|(node, _)| node), self.consensus.machine().epoch().0, self.is_leader())
     }
 
+    fn transfer_target(&self, to: Option<NodeId>) -> Result<NodeId, MembershipChangeError> {
+        let no_voter = || MembershipChangeError::Refused("there is no other reachable voter".into());
+        to.or_else(|| self.successor()).ok_or_else(no_voter)
+    }
+
     /// Returns the voter that lags least, among the fittest ones that respond.
     fn successor(&self) -> Option<NodeId> {
         let (status, fitness) = (self.consensus.status(), self.fitness());
@@ -301,12 +306,16 @@ impl ClusterHandle for RaftCluster {
     }
 
     fn transfer_leadership(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), MembershipChangeError>> {
-        async move {
-            let no_voter = || MembershipChangeError::Refused("there is no other reachable voter".into());
-            let to = to.or_else(|| self.successor()).ok_or_else(no_voter)?;
-            self.consensus.transfer(to).await.map_err(change_failure)
-        }
-        .boxed()
+        async move { self.consensus.transfer(self.transfer_target(to)?).await.map_err(change_failure) }
+            .boxed()
+    }
+
+    fn check_transfer(&self, to: Option<NodeId>) -> Result<(), MembershipChangeError> {
+        self.consensus.check_transfer(self.transfer_target(to)?).map_err(change_failure)
+    }
+
+    fn check_removal(&self, node: NodeId) -> Result<(), MembershipChangeError> {
+        self.consensus.check_removal(node).map_err(change_failure)
     }
 
     fn jump(&self) -> Option<ClockJump> {

@@ -179,6 +179,8 @@ impl Service {
             return Ok(());
         }
         let target = request.to.map(|node| format!("node {node}")).unwrap_or_default();
+        // Afterwards this node cannot record anything, so only the check keeps a refusal out of the audit log.
+        self.cluster_handle().check_transfer(request.to.map(NodeId)).map_err(failure)?;
         self.record_action(caller, TRANSFER_LEADERSHIP, &target).await?;
         self.cluster_handle().transfer_leadership(request.to.map(NodeId)).await.map_err(failure)
     }
@@ -228,6 +230,7 @@ impl Service {
             let removed = self.recorded_entry(caller, REMOVE_NODE).is_some();
             return if removed { Ok(()) } else { Err(failure(MembershipChangeError::NoSuchNode(node))) };
         }
+        self.cluster_handle().check_removal(node).map_err(failure)?;
         self.record_action(caller, REMOVE_NODE, &format!("node {node}")).await?;
         self.cluster_handle().remove_node(node).await.map_err(failure)
     }
