@@ -87,6 +87,7 @@ impl<'a> Waits<'a> {
                         "this node sends nothing to {host} until {until}, after {failures} requests without an answer"
                     ),
                     _ => limit_reached(machine, Job::of_firing(machine, firing), now)
+                        .or_else(|| behind_key(machine, firing, now))
                         .unwrap_or_else(|| "no node has sent it yet".to_owned()),
                 }
             }
@@ -230,6 +231,16 @@ pub(crate) fn waiting_since(machine: &Machine, schedule: &Schedule, now: Timesta
 pub(crate) fn limit_reached(machine: &Machine, job: Job<'_>, now: Timestamp) -> Option<String> {
     let queue = job.definition.target.limiting_queue()?;
     Some(describe_limit(machine, job.definition, queue, query::queue_limit(machine, job, now)?))
+}
+
+/// Describes the wait of a webhook for an earlier one of its concurrency key, which cannot be sent yet.
+fn behind_key(machine: &Machine, firing: &Firing, now: Timestamp) -> Option<String> {
+    let (queue, key) =
+        (firing.definition.target.limiting_queue()?, firing.definition.concurrency_key.as_ref()?);
+    let first = machine.due().queued().first_webhook_of(queue, key).filter(|first| *first != firing.id)?;
+    let why = limit_reached(machine, Job::of_firing(machine, machine.firing(first)?), now);
+    let why = why.map(|why| format!(": {why}")).unwrap_or_default();
+    Some(format!("it waits for {first}, which has the same key {key:?}{why}"))
 }
 
 fn describe_limit(machine: &Machine, definition: &Definition, name: &Arc<str>, limit: QueueLimit) -> String {

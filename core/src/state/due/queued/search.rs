@@ -70,6 +70,13 @@ impl QueueIndex {
         orders.flat_map(|order| order.line.hosts())
     }
 
+    /// Returns the waiting webhook with which a concurrency key continues in a queue.
+    pub fn first_webhook_of(&self, queue: &Arc<str>, key: &Arc<str>) -> Option<FiringId> {
+        let (group, _) = self.webhooks(queue)?;
+        let ((_, _, id), _) = self.firsts.get(&((queue.clone(), key.clone()), group.clone()))?;
+        Some(*id)
+    }
+
     /// Returns the queues in which webhooks wait, by name. After the last one, it continues with those before `first`.
     pub fn webhook_queues_from<'a>(&'a self, first: &'a str) -> impl Iterator<Item = &'a Arc<str>> {
         let before = self.with_webhooks.iter().take_while(move |name| &***name < first);
