@@ -254,7 +254,8 @@ fn describe<'a>(observer: Observer<'a>, visible: &NamespaceFilter, members: &Mem
         let queue = schedule.definition.target.queue();
         queue.is_some_and(|queue| visible.is_voluntary || visible.owns_queue(observer.machine, queue))
     };
-    if incident.paused_worker.is_some() && !may_manage_workers(schedule) {
+    let queue = schedule.definition.target.queue().filter(|_| incident.paused_worker.is_some());
+    if queue.is_some_and(|queue| !visible.manages_workers(observer.machine, queue)) {
         incident.detail += "; if it also serves other teams, only an operator of the cluster can resume it";
     }
     if let Some(faulty) = failing(members).next()

@@ -100,6 +100,12 @@ impl NamespaceFilter {
             || machine.queue(queue).is_some_and(|queue| self.is_named_in(&queue.settings.namespaces.0))
     }
 
+    /// Returns true if its user can certainly pause and resume the workers of a queue. In a shared queue, that depends on whom
+    /// each worker serves.
+    pub(crate) fn manages_workers(&self, machine: &Machine, queue: &str) -> bool {
+        self.is_voluntary || self.has_queue_alone(machine, queue)
+    }
+
     /// Returns true if no other than the selected namespaces can use a queue.
     pub fn has_queue_alone(&self, machine: &Machine, queue: &str) -> bool {
         match machine.queue(queue).map(|queue| &queue.settings.namespaces.0).filter(|it| !it.is_all()) {

@@ -67,6 +67,7 @@ pub(crate) async fn explain(
     mut params: QueryParams,
 ) -> ApiResult {
     let at = params.instant("at")?;
+    let visible = params.visible_namespaces();
     let consistency = params.finish_read()?;
     let hosts = (app.hosts)();
     let schedule = app.service.cluster_handle().state().named(&name).cloned();
@@ -76,7 +77,14 @@ pub(crate) async fn explain(
     }
     search_ledger(&app, consistency, move |service, machine| {
         let is_led = service.cluster_handle().leader().is_some();
-        service.reports().explain(machine, &name, at, &hosts, is_led)
+        let mut explanation = service.reports().explain(machine, &name, at, &hosts, is_led)?;
+        if explanation.worker_queue.as_ref().is_some_and(|queue| !visible.manages_workers(machine, queue)) {
+            for text in explanation.summary.iter_mut().chain([&mut explanation.text]) {
+                *text +=
+                    " If the worker also serves other teams, only an operator of the cluster can resume it.";
+            }
+        }
+        Ok(explanation)
     })
     .await
 }
