@@ -217,8 +217,9 @@ impl Planner {
     /// Returns true if the time of an `at` spec would still fire: it is in the future, or within the catch-up window or the
     /// failover grace. Beside other specs, whose times since then fire too, it must be [recent](RECENT).
     pub fn reaches(&self, definition: &Definition, scheduled_at: Timestamp, now: Timestamp) -> bool {
+        // The rule as it is written counts, because a one-off time that is stored runs however late it is.
         let reached = scheduled_at + self.options.failover_grace >= now
-            || definition.catch_up().reach().is_none_or(|reach| scheduled_at + reach >= now);
+            || definition.policy.catch_up.reach().is_none_or(|reach| scheduled_at + reach >= now);
         scheduled_at > now || reached && (definition.specs.len() == 1 || scheduled_at + RECENT >= now)
     }
 }

@@ -84,7 +84,7 @@ fn the_agenda_has_one_line_a_minute_in_local_time() {
 #[test]
 fn other_formats_of_the_agenda_have_each_run_in_utc() {
     let node = node();
-    let args = ["agenda", "--from", "tomorrow", "--for", "3h", "-o", "jsonl", "--endpoint", &node.url()];
+    let args = ["agenda", "--after", "tomorrow", "--for", "3h", "-o", "jsonl", "--endpoint", &node.url()];
     let ran = cli_in_zone(&args, "Europe/Berlin");
     let runs: Vec<Value> = ran.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let text = "At 02:30 every day, Berlin time";
@@ -103,7 +103,7 @@ fn the_agenda_of_files_needs_no_cluster() {
     let files = "name: a\nlabels: {team: web}\nspecs: [{cron: 0 6 * * *}]\n---\n\
         name: b\nspecs: [{cron: 0 7 * * *}]\n---\n\
         name: c\nlabels: {team: web}\npaused: true\nspecs: [{every: 1h}]\n";
-    let args = ["agenda", "--for", "2d", "--from", "2026-12-24", "-l", "team=web", "--file", "-"];
+    let args = ["agenda", "--for", "2d", "--after", "2026-12-24", "-l", "team=web", "--from", "-"];
     let ran = cli_reading(&args, files);
     assert_eq!(ran.exit, ExitStatus::Done, "{}", ran.err);
     let times: Vec<Vec<&str>> = ran.out.lines().skip(1).map(|line| cells(line)[..2].to_vec()).collect();

@@ -53,8 +53,11 @@ pub(super) struct AgendaArgs {
     /// or directory is read as with --file [default: now]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     from: Vec<PathBuf>,
-    /// The time that `from` names.
-    #[arg(skip)]
+    /// More files in the older form `--from FILE FILE`
+    #[arg(value_name = "FILE", requires = "from", hide = true)]
+    more_files: Vec<PathBuf>,
+    /// Older form of --from
+    #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true, hide = true)]
     after: Option<Timestamp>,
     /// End of the time range (exclusive). HH:MM means its first occurrence after the start
     #[arg(long, value_name = "TIME", value_parser = TimeText::parse, allow_hyphen_values = true)]
@@ -109,6 +112,7 @@ impl AgendaArgs {
                 }
             }
         }
+        self.files.append(&mut self.more_files);
         Ok(())
     }
 

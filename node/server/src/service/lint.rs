@@ -271,7 +271,7 @@ pub(super) fn check_old_target(
     current: Option<&Schedule>,
     definition: &Definition,
 ) -> Option<Warning> {
-    let schedule = current.filter(|current| current.definition.target != definition.target)?;
+    let schedule = current?;
     let oldest = state.live_firings_of(schedule.uid).take(MAX_FIRINGS_READ);
     let waiting = oldest.filter(|firing| firing.lease().is_none() && !firing.is_notification());
     let runs = match waiting.filter(|firing| firing.definition.target != definition.target).count() {
@@ -343,7 +343,7 @@ fn runs_now(definition: &Definition, current: Option<&Schedule>, now: Timestamp)
     let [Spec::At(at)] = &*definition.specs else { return false };
     match current {
         Some(current) => current.next_at == Some(*at),
-        None => definition.catch_up().reach().is_none_or(|reach| *at + reach >= now),
+        None => definition.policy.catch_up.reach().is_none_or(|reach| *at + reach >= now),
     }
 }
 

@@ -318,7 +318,7 @@ async fn a_definition_cannot_act_in_another_namespace() {
 
 #[tokio::test]
 async fn pages_list_each_namespace_once_also_if_one_is_a_prefix_of_others() {
-    let api = crate::fake_api::Api::leader();
+    let api = Api::leader();
     let names = ["a", "a-a", "a-b", "a-b-c", "a-c", "a.b", "a0", "b"];
     for name in names {
         api.put(&format!("/v1/schedules/{name}/job"), &crate::fake_api::minutely()).await;
