@@ -192,6 +192,16 @@ pub(super) struct FailuresSkipNothing {
     dropped: Vec<(SimMillis, SimMillis, String)>,
     /// When a freeze of the whole cluster last held the jobs. It ends with one run.
     frozen_at: Option<SimMillis>,
+    /// When the cluster last had no room for another idempotency key, and so refused every request for a lease.
+    full_at: Option<SimMillis>,
+}
+
+impl FailuresSkipNothing {
+    fn record_drop(&mut self, moment: SimMillis, waited: SimMillis, what: String) {
+        if self.full_at.is_none_or(|full_at| full_at + waited < moment) {
+            self.dropped.push((moment, waited, what));
+        }
+    }
 }
 
 impl Invariant for FailuresSkipNothing {
@@ -205,6 +215,9 @@ impl Invariant for FailuresSkipNothing {
             |job: &Schedule| machine.windows().of(MaintenanceKind::Freeze, job, machine.clock()).is_some();
         if machine.schedules_in(plain::QUEUE).any(|job| freeze(job)) {
             self.frozen_at = Some(step.seen);
+        }
+        if machine.requests().short_len() >= machine.capacities().short_replies {
+            self.full_at = Some(step.seen);
         }
         if self.frozen_at.is_some_and(|at| step.seen <= at + AFTERMATH) {
             return;
@@ -222,7 +235,7 @@ impl Invariant for FailuresSkipNothing {
                 |job: &&Schedule| job.definition.target.queue().is_none_or(|it| &**it == plain::QUEUE);
             if let Some(job) = plain_job(step.after, uid).filter(has_worker) {
                 let what = format!("entry {} has dropped {at:?} of {}", step.index, job.name);
-                self.dropped.push((step.seen, row.at.since(at).as_millis(), what));
+                self.record_drop(step.seen, row.at.since(at).as_millis(), what);
             }
         }
     }
@@ -248,5 +261,13 @@ mod tests {
         let history = History { faults: vec![kill(10_000), kill(50_000)], ..History::default() };
         assert!(!is_single_failure(&history, 100_000, 90_000));
         assert!(is_single_failure(&history, 110_000, 90_000));
+    }
+
+    #[test]
+    fn a_full_table_of_keys_excuses_only_a_run_that_has_waited_meanwhile() {
+        let mut oracle = FailuresSkipNothing { full_at: Some(50_000), ..FailuresSkipNothing::default() };
+        oracle.record_drop(80_000, 31_000, "excused".into());
+        oracle.record_drop(90_000, 31_000, "due after the table had room again".into());
+        assert_eq!(oracle.dropped, [(90_000, 31_000, "due after the table had room again".to_owned())]);
     }
 }
