@@ -20,8 +20,9 @@ import { SignInPage } from "./pages/sign-in";
 import { UpcomingPage } from "./pages/upcoming";
 import { VerifyPage } from "./pages/verify";
 import { href, parts, path } from "./router";
-import { currentSection, sections } from "./sections";
+import { canOpen, currentSection, sections } from "./sections";
 import { can, cluster, now, theme, user, zone } from "./state";
+import { Boundary } from "./ui/boundary";
 import { Button } from "./ui/controls";
 import { Icon } from "./ui/icons";
 import { Empty, Page } from "./ui/layout";
@@ -33,21 +34,24 @@ import { alarm, check } from "./vitals";
 
 function Route() {
   const [page, first, second] = parts.value;
-  // On the first page, Tab begins at the top, as in any document.
-  const isFirst = useRef(true);
-  useLayoutEffect(() => {
-    if (!isFirst.current) recoverFocus();
-    isFirst.current = false;
-  }, [path.value]);
+  if (!canOpen(path.value)) {
+    return (
+      <Page title="No access">
+        <Empty title="Your token cannot open this page">
+          <a href={href(["settings"])}>See its scopes and namespaces, or sign out</a>
+        </Empty>
+      </Page>
+    );
+  }
   switch (page) {
     case "schedules":
-      return second ? <SchedulePage key={path.value} name={`${first}/${second}`} /> : <SchedulesPage />;
+      return second ? <SchedulePage name={`${first}/${second}`} /> : <SchedulesPage />;
     case "incidents":
-      return first ? <IncidentPage key={first} id={first} /> : <SchedulesPage />;
+      return first ? <IncidentPage id={first} /> : <SchedulesPage />;
     case "upcoming":
       return <UpcomingPage />;
     case "firings":
-      return first ? <FiringPage key={first} id={first} /> : <FiringsPage />;
+      return first ? <FiringPage id={first} /> : <FiringsPage />;
     case "missed":
       return <MissedPage />;
     case "dead-letters":
@@ -77,6 +81,12 @@ function Route() {
 }
 
 export function App() {
+  // On the first page, Tab begins at the top, as in any document.
+  const isFirst = useRef(true);
+  useLayoutEffect(() => {
+    if (!isFirst.current) recoverFocus();
+    isFirst.current = false;
+  }, [path.value]);
   if (user.value === null) return <SignInPage />;
   if (user.value === undefined) return <Banner />;
   return (
@@ -97,7 +107,7 @@ export function App() {
           ))}
         </nav>
         <div class="bar-end">
-          <PaletteButton />
+          {can("read") && <PaletteButton />}
           {cluster.value && <ClusterBadge />}
           <a class="pill clock" href={href(["settings"])} title={`Signed in as ${user.value.principal}. Time zone and theme`}>
             <strong>{clock(now.value, true)}</strong> {zone.value === "utc" ? "UTC" : zoneLabel(now.value)}
@@ -107,8 +117,10 @@ export function App() {
       </header>
       <Banner />
       {can("read") && <RestoreBanner />}
-      <Route />
-      <Palette />
+      <Boundary key={path.value}>
+        <Route />
+      </Boundary>
+      {can("read") && <Palette />}
       <Shortcuts />
       <Toasts />
     </>

@@ -46,7 +46,7 @@ export const firstOf = (texts: string[], most = 5) => `${texts.slice(0, most).jo
 export const capitalize = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 
 /** Returns labels by their values as the choices of a switch. */
-export const choicesOf = <T extends string>(labels: Record<T, string>) => (Object.keys(labels) as T[]).map((value) => ({ value, label: labels[value] }));
+export const choicesOf = <T extends string>(labels: Record<T, string>) => (Object.keys(labels) as T[]).map((value) => ({ value, label: labels[value] as string }));
 
 /** Writes a duration of the API, such as `1h30m`, as `1 h 30 min`. */
 export const spoken = (text: string) => text.replace(/(\d+)(ms|[dhms])/g, (_, number, unit) => `${number} ${unit === "m" ? "min" : unit} `).trim();
@@ -86,11 +86,12 @@ export function clock(at: number | string, seconds = false, own?: string): strin
   return format({ hour: "2-digit", minute: "2-digit", second, hourCycle: "h23", timeZone: zoneName(own) }).format(new Date(at));
 }
 
+const yearOf = (date: Date) => (date.getFullYear() === new Date().getFullYear() ? undefined : "numeric");
+
 /** `Tue 1 Dec`, with the year if it is another one. */
 export function day(at: number | string, own?: string): string {
   const date = new Date(at);
-  const year = date.getFullYear() === new Date().getFullYear() ? undefined : "numeric";
-  return format({ weekday: "short", day: "numeric", month: "short", year, timeZone: zoneName(own) }).format(date).replace(",", "");
+  return format({ weekday: "short", day: "numeric", month: "short", year: yearOf(date), timeZone: zoneName(own) }).format(date).replace(",", "");
 }
 
 /** The day and the time in a given zone, whatever the page shows: `Tue 1 Dec` and `05:07`. */
@@ -98,7 +99,7 @@ export function inZone(at: string, timeZone: string, seconds = false): { day: st
   const date = new Date(at);
   const second = seconds ? "2-digit" : undefined;
   return {
-    day: format({ weekday: "short", day: "numeric", month: "short", timeZone }).format(date).replace(",", ""),
+    day: format({ weekday: "short", day: "numeric", month: "short", year: yearOf(date), timeZone }).format(date).replace(",", ""),
     time: format({ hour: "2-digit", minute: "2-digit", second, hourCycle: "h23", timeZone }).format(date),
   };
 }

@@ -12,7 +12,12 @@ export interface Loaded<T> {
   reload: () => Promise<void>;
 }
 
-/** Calls `load` now, when `key` changes, and every `interval` milliseconds while the page is visible. */
+const RETRY_MS = 2_000;
+
+/**
+ * Calls `load` now, when `key` changes, and every `interval` milliseconds while the page is visible. After a temporary
+ * error, it keeps the data and tries again by itself.
+ */
 export function useLoad<T>(key: string, load: (signal: AbortSignal) => Promise<T>, interval = 0): Loaded<T> {
   const [state, setState] = useState<{ key: string; data?: T; error?: ApiError }>({ key });
   const latest = useRef(load);
@@ -28,7 +33,7 @@ export function useLoad<T>(key: string, load: (signal: AbortSignal) => Promise<T
     } catch (error) {
       if (controller.signal.aborted) return;
       const problem = error instanceof ApiError ? error : new ApiError(0, "internal", String(error));
-      setState((old) => ({ key, data: old.key === key ? old.data : undefined, error: problem }));
+      setState((old) => ({ key, data: old.key === key && problem.isTemporary ? old.data : undefined, error: problem }));
     }
   };
 
@@ -47,6 +52,10 @@ export function useLoad<T>(key: string, load: (signal: AbortSignal) => Promise<T
   }, [key, interval, hasProblem]);
 
   const isCurrent = state.key === key;
+  useEffect(() => {
+    const timer = isCurrent && state.error?.isTemporary ? setTimeout(reload, RETRY_MS) : undefined;
+    return () => clearTimeout(timer);
+  }, [state, isCurrent]);
   return { data: isCurrent ? state.data : undefined, error: isCurrent ? state.error : undefined, reload };
 }
 

@@ -3,11 +3,35 @@
 import { computed, signal } from "@preact/signals";
 
 const hash = signal(location.hash);
+/** The scroll positions of the pages that the user has left, by their address. */
+const tops = new Map<string, number>();
+history.scrollRestoration = "manual";
+if (history.state === null) history.replaceState({}, "");
+
 addEventListener("hashchange", () => {
   const before = path.peek();
+  tops.set(hash.peek(), scrollY);
+  // Only an entry of the history that was shown before has a state.
+  const top = history.state === null ? 0 : (tops.get(location.hash) ?? 0);
+  if (history.state === null) history.replaceState({ from: before }, "");
   hash.value = location.hash;
-  if (path.peek() !== before) scrollTo(0, 0);
+  if (path.peek() !== before) scrollWhenLoaded(top, location.hash, performance.now() + 3_000);
 });
+
+function scrollWhenLoaded(top: number, address: string, deadline: number): void {
+  requestAnimationFrame(() => {
+    if (location.hash !== address) return;
+    scrollTo(0, top);
+    if (scrollY < top - 1 && performance.now() < deadline) scrollWhenLoaded(top, address, deadline);
+  });
+}
+
+/** Makes a link return to its page as the user has left it, if they have come from there. */
+export function returnIfVisited(event: MouseEvent & { currentTarget: HTMLAnchorElement }): void {
+  if (event.ctrlKey || event.metaKey || history.state?.from !== pathOf(event.currentTarget.hash)) return;
+  event.preventDefault();
+  history.back();
+}
 
 const pathOf = (address: string): string => address.slice(1).split("?")[0]?.replace(/\/$/, "") || "/schedules";
 
@@ -37,7 +61,7 @@ export function setParams(change: Record<string, string | null>): void {
   const search = new URLSearchParams(params.value);
   for (const [name, value] of Object.entries(change)) value ? search.set(name, value) : search.delete(name);
   const text = search.toString();
-  history.replaceState(null, "", `#${path.value}${text && `?${text}`}`);
+  history.replaceState(history.state, "", `#${path.value}${text && `?${text}`}`);
   hash.value = location.hash;
 }
 

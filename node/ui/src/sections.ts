@@ -15,14 +15,20 @@ interface Section {
   pages: Place[];
 }
 
+/** Returns false if the user's token cannot read what a page shows. */
+export function canOpen(page: string): boolean {
+  if (page === "/settings") return true;
+  return can(page === "/settings/tokens" ? "admin" : "read") && !(page === "/cluster" && isBound());
+}
+
 /** Leaves out what the user cannot open. */
 export const sections = computed<Section[]>(() => {
-  const all: Record<string, Record<string, string | false>> = {
+  const all: Record<string, Record<string, string>> = {
     Schedules: { "/schedules": "Schedules" },
     Upcoming: { "/upcoming": "Upcoming" },
     Firings: { "/firings": "Firings", "/missed": "Missed", "/dead-letters": "Dead letters", "/backfills": "Backfills" },
     Workers: { "/workers": "Workers" },
-    Cluster: { "/cluster": !isBound() && "Nodes", "/audit": "Audit", "/verify": "Verify" },
+    Cluster: { "/cluster": "Nodes", "/audit": "Audit", "/verify": "Verify" },
     Settings: {
       "/settings": "General",
       "/settings/maintenance": "Maintenance",
@@ -30,13 +36,15 @@ export const sections = computed<Section[]>(() => {
       "/settings/secrets": "Secrets",
       "/settings/calendars": "Calendars",
       "/settings/namespaces": "Namespaces",
-      "/settings/tokens": can("admin") && "Tokens",
+      "/settings/tokens": "Tokens",
     },
   };
-  return Object.entries(all).map(([title, pages]) => ({
-    title,
-    pages: Object.entries(pages).flatMap(([path, title]) => (title ? { path, title } : [])),
-  }));
+  return Object.entries(all)
+    .map(([title, pages]) => ({
+      title,
+      pages: Object.entries(pages).flatMap(([path, title]) => (canOpen(path) ? { path, title } : [])),
+    }))
+    .filter(({ pages }) => pages.length > 0);
 });
 
 export const currentSection = computed(() => {

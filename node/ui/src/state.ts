@@ -37,11 +37,17 @@ effect(() => {
 export const cluster = signal<Api["Cluster"] | null>(null);
 /** The signed-in user; `null` if a token is needed, `undefined` until this is known. */
 export const user = signal<Api["Whoami"] | null | undefined>(undefined);
+// Drafts, names of secrets and other data of a session must not reach the next user.
+let identity: string | undefined;
+user.subscribe((current) => {
+  if (!current) return;
+  const own = JSON.stringify([current.principal, current.scopes, current.namespaces]);
+  identity ??= own;
+  if (own !== identity) location.reload();
+});
+
 /** The last failure that concerns the whole page: the node does not respond, or no majority does. */
 export const problem = signal<ApiError | null>(null);
-
-/** False if writes would fail: there is no majority, or the node does not respond. */
-const isWritable = computed(() => problem.value === null && cluster.value?.leader !== null);
 
 listeners.onResult = (error) => {
   if (error && ["offline", "no_quorum", "not_ready"].includes(error.code)) problem.value = error;
@@ -85,7 +91,8 @@ export const owns = (name: string) => !isBound() || Boolean(user.value?.namespac
 /** Returns why a write with this scope would fail now, or `undefined`. */
 export function denied(scope: Scope): string | undefined {
   if (!can(scope)) return `Your token does not have the scope "${scope}"`;
-  return isWritable.value ? undefined : "Read-only: the cluster has no quorum";
+  if (problem.value) return `Read-only: ${problem.value.message}`;
+  return hasLeader.value ? undefined : "Read-only: the cluster has no quorum";
 }
 
 export async function loadUser(): Promise<void> {

@@ -2,12 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { cluster, confirm, dialog, find, message, press, receiver, withPage } from "./session.js";
+import { cluster, confirm, dialog, field, find, message, press, receiver, withPage } from "./session.js";
 
 const LIMIT = { timeout: 120_000 };
 const WINDOW = { namespace: "race", from: "2098-01-01T00:00:00Z", until: "2098-01-02T00:00:00Z" };
 
-const field = (page, label) => dialog(page).getByLabel(label, { exact: true });
 const listed = (path, isWanted) => async () => (await cluster.get(path)).items.find(isWanted);
 const isRace = ({ name, namespace }) => (name ?? namespace) === "race";
 const edit = (action) => async (page) => {

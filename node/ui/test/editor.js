@@ -10,6 +10,7 @@ import {
   cluster,
   confirm,
   dialog,
+  field,
   find,
   hasFocus,
   press,
@@ -21,7 +22,6 @@ import {
 
 const LIMIT = { timeout: 120_000 };
 
-const field = (page, label) => dialog(page).getByLabel(label, { exact: true });
 const callOf = (what, isWanted) => waitFor(what, () => receiver.calls.find(isWanted));
 
 /** The titles of the sections of the form that are open. */

@@ -1,9 +1,11 @@
 /** What the dashboard shows while requests, nodes and the quorum fail, and that it recovers by itself. */
 
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 import { waitFor } from "./cluster.js";
-import { cluster, find, press, receiver, withPage } from "./session.js";
+import { cluster, find, press, receiver, settle, withPage } from "./session.js";
 
 const LIMIT = { timeout: 180_000 };
 /** Failed requests and connections, which the browser reports. */
@@ -26,9 +28,24 @@ test("an error shows its reason, and can be tried again", LIMIT, () =>
     await page.route("**/v1/firings?*", (route) => route.fulfill({ status: 500, contentType: "application/problem+json", body: JSON.stringify(problem) }));
     await find(page, "link", "Firings").click();
     await page.getByRole("alert").getByText(problem.detail).waitFor();
+    await Promise.all([page.waitForRequest("**/v1/firings?*"), press(page, "Try again")]);
     await page.unroute("**/v1/firings?*");
-    await press(page, "Try again");
     await page.getByRole("table", { name: "Firings" }).waitFor();
+  }),
+);
+
+test("data stays after a failed request, marked as out of date, and a button says why it is disabled", LIMIT, () =>
+  withPage({ path: "backfills", allowed }, async (page, context) => {
+    const [table, mark] = [page.getByRole("table", { name: "Backfills" }), page.getByText("This may be out of date")];
+    await table.waitFor();
+    await page.route("**/v1/backfills?*", (route) => route.fulfill({ status: 502 }));
+    await mark.waitFor();
+    assert.ok(await table.isVisible());
+    await page.unroute("**/v1/backfills?*");
+    await mark.waitFor({ state: "detached" });
+
+    await context.setOffline(true);
+    await page.getByTitle("Read-only: This node is not responding.").waitFor();
   }),
 );
 
@@ -69,6 +86,49 @@ test("a new leader continues, and the page shows each run once", LIMIT, async ()
   await cluster.api("DELETE", `/v1/schedules/${schedule}`);
 });
 
+test("live output continues through a failover without losing a line, on the lost node and on another", LIMIT, async (context) => {
+  const { place } = await cluster.leader();
+  // The worker sends its output to the first endpoint, so the node that stores it is lost too.
+  const endpoints = [0, 1, 2].flatMap((step) => ["--endpoint", cluster.nodes[(place + step) % 3].url]);
+  const worker = cluster.run("counter", ["worker", "--name", "counter", "--queue", "counter", "--ephemeral", ...endpoints, "--token-file", "admin.token"]);
+  context.after(() => worker.kill());
+  const stop = join(cluster.folder, "stop-counting");
+  const run = `i=0; until [ -e ${stop} ]; do i=$((i + 1)); echo "line $i"; sleep 0.1; done; echo end`;
+  await cluster.api("PUT", "/v1/schedules/tests/counter", { specs: [], target: { command: { run, queue: "counter" } } });
+  const { id } = await cluster.api("POST", "/v1/schedules/tests/counter/trigger", {});
+
+  /** Returns the number of lines. Fails if one is missing or repeated. */
+  const counted = async (page) => {
+    const lines = (await page.locator("[data-line]").allTextContents()).filter((line) => line !== "end");
+    assert.deepEqual(lines, lines.map((_, place) => `line ${place + 1}`));
+    return lines.length;
+  };
+  const grows = async (page, least) => waitFor(`more than ${least} lines`, async () => (await counted(page)) > least, 60_000);
+  const open = (node, use) => withPage({ path: `firings/${id}`, node, allowed }, use);
+  await open(place, (lost) =>
+    open((place + 1) % 3, async (other) => {
+      for (const page of [lost, other]) await grows(page, 3);
+      await other.getByLabel("Search the output").fill("line");
+      const match = await other.locator("[data-line]:has(mark.current)").textContent();
+      await without([place], async () => {
+        const before = await counted(other);
+        await lost.getByText("This may be out of date").waitFor();
+        assert.ok((await counted(lost)) > 3);
+        await cluster.leader();
+        await grows(other, before + 20);
+      });
+      await grows(lost, await counted(other));
+      assert.equal(await other.locator("[data-line]:has(mark.current)").textContent(), match);
+      writeFileSync(stop, "");
+      for (const page of [lost, other]) {
+        await find(page, "log", "Output").getByText("end", { exact: true }).waitFor();
+        await page.getByText("Running, new lines").waitFor({ state: "detached" });
+      }
+      assert.equal(await counted(lost), await counted(other));
+    }),
+  );
+});
+
 test("without a quorum the page is read-only, and names the missing nodes", LIMIT, () =>
   withPage({ path: "schedules/billing/send-receipts", allowed }, async (page) => {
     const run = find(page, "button", "Run now");
@@ -82,6 +142,13 @@ test("without a quorum the page is read-only, and names the missing nodes", LIMI
         await find(page, "link", name).click();
         await page.getByRole("table", { name }).getByRole("link").first().waitFor();
       }
+      await find(page, "link", "Workers").click();
+      await settle(page);
+      assert.equal(await page.getByText("query parameter").count(), 0);
+      await find(page, "link", "Cluster").click();
+      await page.getByText("An outage is in progress").waitFor();
+      assert.doesNotMatch(await find(page, "table", "Nodes").innerText(), /In sync/);
+      await find(page, "link", "Schedules").click();
     });
     await page.getByText("Read-only").waitFor({ state: "detached" });
     await waitFor("the page to be writable", () => find(page, "button", "New schedule").isEnabled());

@@ -108,7 +108,7 @@ describe("health", () => {
 
       cluster.startWorker("worker-render", "--queue", "render-video");
       await other.getByText("Started late by").waitFor();
-      await find(other, "region", "Summary").getByText("Late", { exact: true }).waitFor();
+      await find(other, "region", "Summary").locator(".status-text.late", { hasText: "Succeeded" }).waitFor();
       await page.getByText(sentence).waitFor({ state: "detached" });
       await find(page, "radio", "All").check();
       await allWell(page).waitFor();

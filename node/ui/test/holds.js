@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { Cluster, waitFor } from "./cluster.js";
 import { inspect, violations } from "./inspect.js";
-import { confirm, dialog, find, message, press, receiver, withPage } from "./session.js";
+import { confirm, dialog, field, find, message, press, receiver, withPage } from "./session.js";
 
 const LIMIT = { timeout: 180_000 };
 const HOUR = 3_600_000;
@@ -33,7 +33,6 @@ const create = (name, fields) =>
 const nightly = { specs: [{ cron: "0 2 * * *" }], retry: { max_attempts: 1 } };
 const punctual = { catch_up: { mode: "all", window: "1m" } };
 const firingsOf = async (name) => (await cluster.get(`/v1/firings?schedule=${name}`)).items;
-const field = (page, label) => dialog(page).getByLabel(label, { exact: true });
 
 /** Ends the next firing of a schedule, as a worker does, and returns its id. */
 async function work(name, outcome, result) {
@@ -178,7 +177,7 @@ describe("holds", () => {
       await press(page, "New freeze");
       await field(page, "Name").fill("db");
       await press(dialog(page), "Save");
-      await dialog(page).getByText("Choose which schedules it applies to").waitFor();
+      await dialog(page).getByText("This field is required").waitFor();
       await find(page, "radio", "A namespace").check();
       await field(page, "Namespace").fill("elt");
       await dialog(page).getByText("No schedule matches").waitFor();

@@ -132,7 +132,7 @@ pagerduty = "${"a".repeat(32)}"
     await cluster.api("POST", "/v1/queues/another-team/lease", { worker: "bad", wait: "0s" });
     await open("schedules?namespace=render", async (page) => {
       await find(page, "link", "Details: render/video").click();
-      await press(page, "Pause bad");
+      await press(page, "Pause bad in render-video");
       await find(page, "button", "Resume bad").waitFor();
       const { items } = await cluster.get("/v1/workers");
       assert.deepEqual(

@@ -3,11 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { waitFor } from "./cluster.js";
-import { cluster, confirm, dialog, find, press, receiver, rowsOf, withPage } from "./session.js";
+import { cluster, confirm, dialog, field, find, press, receiver, rowsOf, withPage } from "./session.js";
 
 const LIMIT = { timeout: 120_000 };
-
-const field = (page, label) => dialog(page).getByLabel(label, { exact: true });
 
 /** Creates a schedule that is deleted after the test, and returns its path. */
 async function create(context, name, fields) {

@@ -6,6 +6,7 @@ import { chromium } from "playwright-core";
 import { Cluster, waitFor } from "./cluster.js";
 import { serveDist } from "./dist.js";
 import { fill, HISTORY_MS, startReceiver } from "./samples.js";
+import { typeKeyByKey } from "./typing.js";
 
 const CHROMIUM = process.env.CHROMIUM ?? "/usr/bin/chromium";
 /** A name for loopback under which a page is no secure context. */
@@ -27,7 +28,8 @@ after(async () => {
  * Opens a page in a browser of its own, and gives it to `use`. Fails if the page then has an error in its console, which
  * includes violations of the content security policy.
  *
- * `allowed` matches errors that the test causes. Without a `token`, nobody is signed in. `time` sets the clock of the browser.
+ * An exception or an unhandled rejection always fails. `allowed` matches the other errors that the test causes.
+ * Without a `token`, nobody is signed in. `time` sets the clock of the browser.
  */
 export async function withPage({ path = "schedules", token = cluster.token, node = 0, url = cluster.nodes[node].url, allowed, time, ...options }, use) {
   const context = await browser.newContext({ baseURL: url, viewport: { width: 1440, height: 900 }, locale: "en-GB", timezoneId: "Europe/Berlin", reducedMotion: "reduce", ...options });
@@ -35,13 +37,16 @@ export async function withPage({ path = "schedules", token = cluster.token, node
   await serveDist(context);
   if (time) await context.clock.setSystemTime(time);
   const errors = [];
-  context.on("weberror", (error) => errors.push(String(error.error().stack)));
+  const exceptions = [];
+  context.on("weberror", (error) => exceptions.push(String(error.error().stack)));
   context.on("console", (message) => message.type() === "error" && errors.push(`${message.text()} ${message.location().url}`));
   try {
     if (token) await signIn(context, token);
     const page = await context.newPage();
+    typeKeyByKey(page);
     await page.goto(`/#/${path}`);
-    await use(page, context);
+    // An exception explains a step that has failed.
+    await use(page, context).finally(() => assert.deepEqual(exceptions, [], "exceptions in the page"));
     assert.deepEqual(errors.filter((error) => !allowed?.test(error)), [], "errors in the console");
   } finally {
     await context.close();
@@ -81,6 +86,8 @@ export async function recordMessages(page) {
 export const hasFocus = (locator) => locator.and(locator.page().locator(":focus")).waitFor();
 
 export const dialog = (page) => page.getByRole("dialog").last();
+
+export const field = (page, label) => dialog(page).getByLabel(label, { exact: true });
 
 /** Clicks the button of the open dialog, and waits until it is closed. */
 export async function confirm(page, name) {

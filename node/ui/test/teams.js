@@ -4,13 +4,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { waitFor } from "./cluster.js";
 import { violations } from "./inspect.js";
-import { cluster, confirm, dialog, find, press, receiver, withPage } from "./session.js";
+import { cluster, confirm, dialog, field, find, press, receiver, withPage } from "./session.js";
 
 const LIMIT = { timeout: 120_000 };
 const ICAL =
   "BEGIN:VCALENDAR\r\nBEGIN:VEVENT\r\nUID:1\r\nDTSTART;VALUE=DATE:20991225\r\nEND:VEVENT\r\nEND:VCALENDAR\r\n";
 
-const field = (page, label) => dialog(page).getByLabel(label, { exact: true });
 const create = (name, fields) =>
   cluster.api("PUT", `/v1/schedules/${name}`, {
     specs: [],

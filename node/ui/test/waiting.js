@@ -96,7 +96,7 @@ test("a worker that is away is forgotten", LIMIT, async () => {
     const row = find(page, "row", "worker-gpu-1");
     await row.getByText("Away").waitFor();
     await find(page, "row", /^gpu No worker/).waitFor();
-    await press(row, "Forget worker-gpu-1");
+    await press(row, "Forget worker-gpu-1 in gpu");
     await confirm(page, "Forget");
     await row.waitFor({ state: "detached" });
     assert.equal(await worker(), undefined);
@@ -111,7 +111,9 @@ test("a queue without a worker offers a token and a command, and that command ru
     await notice.waitFor();
     await press(page, "Add a worker for a-new-queue");
     await dialog(page)
-      .getByText(/^\(umask 077; campanile token create a-new-queue-worker \\\s+--scope worker:a-new-queue >/)
+      .getByText(
+        /^\(umask 077; token=\$\(campanile token create a-new-queue-worker \\\s+--scope worker:a-new-queue\) && /,
+      )
       .waitFor();
     await inspect(page, "add-worker");
     await press(page, "Create a worker token");

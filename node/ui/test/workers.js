@@ -17,15 +17,18 @@ async function trigger(name, queue) {
   return cluster.api("POST", `/v1/schedules/${name}/trigger`, {});
 }
 
-test("a worker is paused and resumed in all its queues, and the audit log shows both", LIMIT, async (context) => {
+test("a worker is paused and resumed in each of its queues, and the audit log shows both", LIMIT, async (context) => {
   const worker = cluster.startWorker("repair-1", "--queue", "repair-a", "--queue", "repair-b", "--ephemeral");
   context.after(() => worker.kill());
   await waitFor("the worker", async () => (await entriesOf("repair-1")).length === 2);
   await withPage({ path: "workers" }, async (page) => {
-    const row = find(page, "row", /^repair-1 /);
-    await press(row, "Pause repair-1");
+    const [row, other] = ["a", "b"].map((queue) => find(page, "row", new RegExp(`^repair-1 .*repair-${queue} `)));
+    await press(row, "Pause repair-1 in repair-a");
     await find(row, "cell", /^Paused by \S+ .*(ago|now)$/).waitFor();
-    assert.deepEqual(await pausedQueues("repair-1"), ["repair-a", "repair-b"]);
+    await other.getByText("Ready").waitFor();
+    assert.deepEqual(await pausedQueues("repair-1"), ["repair-a"]);
+    await press(other, "Pause repair-1 in repair-b");
+    await waitFor("the pause in both queues", async () => (await pausedQueues("repair-1")).length === 2);
 
     const { id } = await trigger("repair/job", "repair-a");
     await find(page, "row", /^repair-a No worker in service/).waitFor();
@@ -34,14 +37,8 @@ test("a worker is paused and resumed in all its queues, and the audit log shows 
 
     await press(page, "Resume worker repair-1");
     await waitFor("the resume in one queue", async () => String(await pausedQueues("repair-1")) === "repair-b");
-    await cluster.api("POST", "/v1/queues/repair-b/workers/repair-1/resume");
-    await press(row, "Pause repair-1");
-    await waitFor("the pause in both queues", async () => (await pausedQueues("repair-1")).length === 2);
-
-    await cluster.api("POST", "/v1/queues/repair-b/workers/repair-1/resume");
-    await row.getByText("in repair-a by").waitFor();
-    await find(row, "button", "Pause repair-1").waitFor();
-    await press(row, "Resume repair-1");
+    await press(other, "Resume repair-1 in repair-b");
+    await other.getByText("Ready").waitFor();
     await row.getByText("Ready").waitFor();
     await waitFor("the firing", async () => (await cluster.get(`/v1/firings/${id}`)).state === "succeeded", 60_000);
 
@@ -66,9 +63,9 @@ test("a team pauses its own worker, and a reader cannot", LIMIT, async () => {
     await find(page, "button", "Pause depot-1", { disabled: true }).waitFor();
   });
   await withPage({ path: "workers", token: await create("depot-operator", "operate") }, async (page) => {
-    await press(page, "Pause depot-1");
+    await press(page, "Pause depot-1 in depot");
     await find(page, "row", /^depot-1 .*Paused by depot-operator/).waitFor();
-    await press(page, "Resume depot-1");
+    await press(page, "Resume depot-1 in depot");
     await find(page, "row", /^depot-1 .*Ready/).waitFor();
   });
 });

@@ -19,6 +19,11 @@ export class ApiError extends Error {
   ) {
     super(detail);
   }
+
+  /** True if the same request can succeed later. */
+  get isTemporary(): boolean {
+    return this.code === "offline" || this.status === 429 || this.status >= 500;
+  }
 }
 
 /** Returns the URL of a path of the API. A proxy can serve the page and the API below a prefix. */
@@ -43,8 +48,12 @@ interface Options {
 /** `onResult` is called after each response that the node accepted, and after each failure. The shell shows the state. */
 export const listeners: { onResult?: (error: ApiError | null) => void; hasMajority: boolean } = { hasMajority: true };
 
+/** These routes respond without a quorum, or not at all, and reject the parameter `consistency`. */
+const WITHOUT_CONSISTENCY = /^\/v1\/(cluster|hosts|session|verify|whoami|workers)\b/;
+
 /** Returns the data of the cluster. Without a majority, it returns that of the node, which can be old. */
 export async function get<T>(path: string, query?: Query, signal?: AbortSignal): Promise<T> {
+  if (WITHOUT_CONSISTENCY.test(path)) return request<T>("GET", path, { query, signal });
   if (listeners.hasMajority) {
     try {
       return await request<T>("GET", path, { query, signal });
@@ -170,6 +179,7 @@ async function exchange<T>(method: string, path: string, options: Options): Prom
     headers["Content-Type"] ??= method === "PATCH" ? "application/merge-patch+json" : "application/json";
   const url = urlOf(path) + queryText(query);
   let response: Response;
+  let text: string;
   try {
     response = await fetch(url, {
       method,
@@ -179,11 +189,11 @@ async function exchange<T>(method: string, path: string, options: Options): Prom
       credentials: "same-origin",
       keepalive,
     });
+    text = await response.text();
   } catch (error) {
     if (signal?.aborted) throw error;
     throw new ApiError(0, "offline", "This node is not responding.");
   }
-  const text = await response.text();
   const json = text && response.headers.get("Content-Type")?.includes("json") ? parse(text) : text;
   if (response.ok) return [json as T, response.headers];
   const { code = "internal", detail = response.statusText, errors, missing_nodes } = Object(json);

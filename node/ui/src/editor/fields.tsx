@@ -1,11 +1,11 @@
 /** The form of the editor: the name, the target and the time. All other fields of a definition are folded. */
 
 import type { ComponentChildren } from "preact";
-import { useRef, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import type { Api } from "../api/client";
 import { qualified } from "../api/names";
-import { Check, More, Row, Text } from "../form/fields";
-import { useForm, useUnfold } from "../form/form";
+import { Check, More, Name, Row, Text } from "../form/fields";
+import { useForm, useSwitch, useUnfold } from "../form/form";
 import { Pairs } from "../form/pairs";
 import { Payload } from "../form/payload";
 import { RecipientFields, TestMessage } from "../form/recipients";
@@ -29,15 +29,15 @@ function Section({ title, children }: { title: string; children: ComponentChildr
   );
 }
 
-export function DefinitionFields({ isNew, preview }: { isNew: boolean; preview: Api["Preview"] | undefined }) {
+export function DefinitionFields({ isNew, preview }: { isNew: boolean; preview: ComponentChildren }) {
   return (
     <>
-      {isNew && <Text at="/name" label="Name" placeholder="namespace/name" required />}
+      {isNew && <Name at="/name" label="Name" placeholder="namespace/name" required />}
       <Section title="What to run">
         <Target />
       </Section>
       <Section title="When">
-        <Times preview={preview} />
+        <Times preview={preview} isNew={isNew} />
       </Section>
       <Section title="More options">
         <More title="Retries and deadline">
@@ -66,18 +66,13 @@ export function DefinitionFields({ isNew, preview }: { isNew: boolean; preview: 
 function Target() {
   const { get, set } = useForm();
   const kind = kindOf(get("/target"));
-  /** What the user has written for the other kinds. */
-  const before = useRef<Partial<Record<TargetKind, unknown>>>({});
-  /** Only a command can have `retry_on`. */
-  const retryOn = useRef<unknown>(undefined);
+  const switchTo = useSwitch(kind);
   const change = (to: TargetKind) => {
     const key = get(keyPointer(kind));
-    before.current[kind] = get("/target");
     set(keyPointer(kind), undefined);
-    set("/target", before.current[to] ?? { [to]: EMPTY_TARGETS[to] });
+    // Only a command can have `retry_on`.
+    switchTo(to, { "/target": { [to]: EMPTY_TARGETS[to] }, "/retry_on": undefined });
     set(keyPointer(to), key);
-    if (kind === "command") retryOn.current = get("/retry_on");
-    set("/retry_on", to === "command" ? retryOn.current : undefined);
   };
   // Without a content type, a text is sent with the quotes of JSON.
   const changeFormat = (format: string) => {
@@ -98,19 +93,18 @@ function Target() {
 }
 
 function Alerts() {
-  const { get, set } = useForm();
+  const { get } = useForm();
   const notify = get<Api["Notify"]>("/notify");
   const [audience, setAudience] = useState<keyof typeof AUDIENCES>(
     notify ? (recipientsOf(notify).length > 0 || notify.inherit ? "own" : "none") : "inherited",
   );
   useUnfold(audience !== "inherited");
-  const own = useRef<Api["Notify"]>(undefined);
+  const switchTo = useSwitch(audience);
   const change = (to: typeof audience) => {
-    if (audience === "own") own.current = notify;
     setAudience(to);
-    set("/notify", { inherited: undefined, own: own.current ?? {}, none: {} }[to]);
+    switchTo(to, { "/notify": to === "inherited" ? undefined : {} });
   };
-  const [namespace] = qualified(get<string>("/name")?.trim() ?? "").split("/");
+  const [namespace] = qualified(get<string>("/name") ?? "").split("/");
   return (
     <>
       <Choices label="Notification channels" value={audience} choices={choicesOf(AUDIENCES)} onChange={change} />

@@ -1,10 +1,10 @@
 /** The fields for retries, overlaps, missed runs and follow-ups. The node fills in each policy that is left out. */
 
 import type { Api } from "../api/client";
-import { Choice, type FieldProps, Integer, Items, Row, Select, Text, toInteger } from "../form/fields";
-import { useError, useForm, useUnfold } from "../form/form";
+import { Choice, type FieldProps, Integer, Items, Row, Select, Text } from "../form/fields";
+import { useError, useForm, useSwitch, useUnfold } from "../form/form";
+import { parseIntegers } from "../form/input";
 import { SchedulePicker } from "../form/pickers";
-import { words } from "../format";
 import { Button, Field } from "../ui/controls";
 import { actionsOf, kindOf, type TargetKind } from "../ui/targets";
 import { EMPTY_TARGETS, TARGET_FIELDS } from "./targets";
@@ -34,14 +34,17 @@ const ACTIONS = {
 export const keyPointer = (kind: TargetKind): string =>
   kind === "queue" ? "/target/queue/concurrency_key" : "/concurrency_key";
 
+/** A fixed delay is the only rule of its schedule, and has no scheduled times to exclude or catch up. */
+export const useFixedDelay = () => useForm().get("/specs/0/fixed_delay") !== undefined;
+
 /** A boolean policy. A checkbox could not leave it to the node. */
-function YesOrNo({ at, label, hint }: FieldProps) {
+export function YesOrNo({ at, label, hint }: FieldProps) {
   const { get, set } = useForm();
   const value = String(get<boolean>(at) ?? "");
   useUnfold(value !== "");
   const change = (to: string) => set(at, to ? to === "true" : undefined);
   return (
-    <Field label={label} hint={hint} error={useError(at)}>
+    <Field label={label} hint={hint} error={useError([at])}>
       {(ids) => <Select {...ids} data-pointer={at} value={value} options={ANSWERS} onChange={change} />}
     </Field>
   );
@@ -49,6 +52,7 @@ function YesOrNo({ at, label, hint }: FieldProps) {
 
 export function Retries() {
   const { get, set } = useForm();
+  const hasTimes = !useFixedDelay();
   const reset = () => {
     for (const at of ["/retry", "/retry_on", "/delivery"]) set(at, undefined);
   };
@@ -71,7 +75,7 @@ export function Retries() {
             label="Retry on exit codes"
             placeholder={DEFAULT}
             hint="any, or a list such as 1, 75. By default any, if you set retries."
-            parse={(text) => (/^\s*\d/.test(text) ? words(text).map(toInteger) : text)}
+            parse={(text) => (/^\s*\d/.test(text) ? parseIntegers(text) : text)}
           />
         )}
       </Row>
@@ -82,11 +86,13 @@ export function Retries() {
       </Row>
       <Row>
         <YesOrNo at="/retry/jitter" label="Random delays" hint="By default, each is between zero and the backoff." />
-        <YesOrNo
-          at="/retry/until_next"
-          label="Stop at the next run"
-          hint="By default yes, unless every run is caught up or queued."
-        />
+        {hasTimes && (
+          <YesOrNo
+            at="/retry/until_next"
+            label="Stop at the next run"
+            hint="By default yes, unless every run is caught up or queued."
+          />
+        )}
         <Choice
           at="/delivery"
           label="Delivery guarantee"
@@ -107,6 +113,7 @@ export function Retries() {
 
 export function Concurrency() {
   const kind = kindOf(useForm().get("/target"));
+  const hasTimes = !useFixedDelay();
   return (
     <>
       <Row>
@@ -123,20 +130,22 @@ export function Concurrency() {
         label="Concurrency key"
         hint="The overlap policy applies across all schedules with the same key."
       />
-      <Row>
-        <MissedRuns />
-        <Text
-          at="/catch_up/window"
-          label="Catch-up window"
-          placeholder={DEFAULT}
-          hint="How late a missed run can start, such as 6h. By default, unlimited."
-        />
-        <YesOrNo
-          at="/catch_up/in_queue"
-          label="Apply to waiting runs too"
-          hint="By default, a new run replaces those that still wait to start, unless you set a window."
-        />
-      </Row>
+      {hasTimes && (
+        <Row>
+          <MissedRuns />
+          <Text
+            at="/catch_up/window"
+            label="Catch-up window"
+            placeholder={DEFAULT}
+            hint="How late a missed run can start, such as 6h. By default, unlimited."
+          />
+          <YesOrNo
+            at="/catch_up/in_queue"
+            label="Apply to waiting runs too"
+            hint="By default, a new run replaces those that still wait to start, unless you set a window."
+          />
+        </Row>
+      )}
     </>
   );
 }
@@ -150,7 +159,7 @@ function MissedRuns() {
   const change = (to: string) => (to ? set(at, to) : set("/catch_up", undefined));
   const hint = "By default, the latest missed run starts once. If you set a window, all runs within it start.";
   return (
-    <Field label="Missed runs (catch-up)" hint={hint} error={useError(at)}>
+    <Field label="Missed runs (catch-up)" hint={hint} error={useError([at])}>
       {(ids) => <Select {...ids} data-pointer={at} value={value} options={CATCH_UP} onChange={change} />}
     </Field>
   );
@@ -173,10 +182,11 @@ export function FollowUps({ at, unit }: { at: string; unit: string }) {
 }
 
 function FollowUp({ at, label }: { at: string; label: string }) {
-  const { get, set } = useForm();
+  const { get } = useForm();
   const kind = get(`${at}/schedule`) === undefined ? kindOf(get(at)) : "schedule";
   const Fields = kind === "schedule" ? undefined : TARGET_FIELDS[kind];
-  const change = (to: string) => set(at, { [to]: EMPTY_TARGETS[to as TargetKind] ?? "" });
+  const switchTo = useSwitch<string>(kind);
+  const change = (to: string) => switchTo(to, { [at]: { [to]: EMPTY_TARGETS[to as TargetKind] ?? "" } });
   return (
     <>
       <Row>

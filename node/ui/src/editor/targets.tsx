@@ -1,11 +1,11 @@
 /** The fields of each kind of target. `at` is its place: in the target of the schedule, or in a follow-up. */
 
 import type { ComponentChildren } from "preact";
-import { Check, Choice, Integer, More, Row, Text, toInteger } from "../form/fields";
+import { Check, Choice, Integer, More, Row, Text } from "../form/fields";
+import { parseIntegers } from "../form/input";
 import { Pairs } from "../form/pairs";
 import { QueuePicker } from "../form/pickers";
 import { SecretPicker, TextOrSecret } from "../form/secret";
-import { words } from "../format";
 
 interface TargetProps {
   at: string;
@@ -72,7 +72,7 @@ function Command({ at, children }: TargetProps) {
             label="Exit codes that count as success"
             placeholder="only 0"
             hint="In addition to 0, such as 1 for grep or 24 for rsync"
-            parse={(text) => words(text).map(toInteger)}
+            parse={parseIntegers}
           />
           {children}
           <Text at={`${at}/stdin`} label="Standard input" rows={2} mono placeholder="the payload" />

@@ -1,14 +1,16 @@
 /** The fields that say when a schedule runs, with a preview of its next times. */
 
+import type { ComponentChildren } from "preact";
 import { useRef } from "preact/hooks";
 import type { Api } from "../api/client";
 import { Check, Choice, Integer, List, More, Row, Select, Text, Time, Words } from "../form/fields";
-import { useForm } from "../form/form";
+import { useForm, useSwitch } from "../form/form";
 import { CalendarPicker, SchedulePicker, ZonePicker } from "../form/pickers";
-import { choicesOf, localZone, ownZone } from "../format";
+import { choicesOf, localZone } from "../format";
 import { Button, Choices, Field } from "../ui/controls";
 import { Icon } from "../ui/icons";
 import { NextTimes } from "../ui/next-times";
+import { useFixedDelay } from "./policies";
 
 const MODES = { specs: "At set times", after: "After other jobs", none: "On demand" };
 type Mode = keyof typeof MODES;
@@ -46,18 +48,29 @@ const EXCLUSIONS: Kinds = {
   cron: ["Cron", () => ({ cron: "* * * * sat,sun", time_zone: localZone() })],
 };
 
+const NO_TIMES = {
+  "/catch_up": undefined,
+  "/exclude": undefined,
+  "/if_excluded": undefined,
+  "/retry/until_next": undefined,
+};
+
 /** Returns the kind of the object at a place, and the field that changes it. */
 function useKind(at: string, kinds: Kinds, label: string) {
-  const { get, set } = useForm();
+  const { get } = useForm();
   const names = Object.keys(kinds);
   // An emptied field is removed, and the object then shows no kind.
   const last = useRef(names[0] ?? "");
   const kind = names.find((name) => get(`${at}/${name}`) !== undefined) ?? last.current;
   last.current = kind;
-  const options = Object.fromEntries(Object.entries(kinds).map(([name, [text]]) => [name, text]));
+  const isAlone = at === "/specs/0" && !get("/specs/1");
+  const offered = Object.entries(kinds).filter(([name]) => name !== "fixed_delay" || isAlone);
+  const options = Object.fromEntries(offered.map(([name, [text]]) => [name, text]));
+  const switchKind = useSwitch(kind);
+  const switchDelay = useSwitch(kind === "fixed_delay");
   const change = (to: string) => {
-    set(at, kinds[to]?.[1]());
-    if (to === "fixed_delay") set("/catch_up", undefined);
+    switchKind(to, { [at]: kinds[to]?.[1]() });
+    switchDelay(to === "fixed_delay", NO_TIMES);
   };
   const field = (
     <Field label={label}>{(ids) => <Select {...ids} value={kind} options={options} onChange={change} />}</Field>
@@ -79,9 +92,14 @@ function Spec({ at }: { at: string }) {
         {kind === "every" && <Text at={`${at}/every`} label="Interval" required hint="Such as 30s, 15m or 1h30m" />}
         {kind === "every" && <Time at={`${at}/anchor`} label="Aligned to" />}
         {kind === "fixed_delay" && (
-          <Text at={`${at}/fixed_delay`} label="Delay" required hint="From the end of each run to the next" />
+          <Text
+            at={`${at}/fixed_delay`}
+            label="Delay"
+            required
+            hint="The first run is due immediately. The delay begins at the end of each run."
+          />
         )}
-        {kind === "at" && <Time at={`${at}/at`} label="Time" />}
+        {kind === "at" && <Time at={`${at}/at`} label="Time" required />}
         {kind === "rrule" && (
           <Text at={`${at}/rrule`} label="Recurrence rule" mono required hint="An RRULE, as in RFC 5545" />
         )}
@@ -134,12 +152,11 @@ function Exclusion({ at }: { at: string }) {
   );
 }
 
-function Preview({ of: { text, next, warnings } }: { of: Api["Preview"] }) {
-  const specs = useForm().get<Api["Spec"][]>("/specs") ?? [];
+export function Preview({ text, next, warnings, zone }: Api["Preview"] & { zone: string }) {
   return (
     <div class="preview" role="status">
       <strong>{text}</strong>
-      {next.length > 0 && <NextTimes runs={next} zone={ownZone({ specs })} />}
+      {next.length > 0 && <NextTimes runs={next} zone={zone} />}
       {warnings.map(({ message }) => (
         <p key={message} class="late">
           <Icon name="warning" /> {message}
@@ -149,34 +166,37 @@ function Preview({ of: { text, next, warnings } }: { of: Api["Preview"] }) {
   );
 }
 
-function SetTimes({ preview }: { preview: Api["Preview"] | undefined }) {
+function SetTimes({ preview }: { preview: ComponentChildren }) {
+  const hasDelay = useFixedDelay();
   return (
     <>
-      <List at="/specs" unit="rule" least={1} create={firstSpec}>
+      <List at="/specs" unit="rule" least={1} isFull={hasDelay} create={firstSpec}>
         {(at) => <Spec at={at} />}
       </List>
-      {preview && <Preview of={preview} />}
-      <More title="Holidays and other exclusions">
-        <List at="/exclude" unit="exclusion" create={() => ({ calendar: "" })}>
-          {(at) => <Exclusion at={at} />}
-        </List>
-        <Choice
-          at="/if_excluded"
-          label="A run at an excluded time"
-          options={{
-            drop: "Does not run",
-            next_day: "Moves to the next allowed day",
-            previous_day: "Moves to the previous allowed day",
-          }}
-        />
-      </More>
+      {preview}
+      {!hasDelay && (
+        <More title="Holidays and other exclusions">
+          <List at="/exclude" unit="exclusion" create={() => ({ calendar: "" })}>
+            {(at) => <Exclusion at={at} />}
+          </List>
+          <Choice
+            at="/if_excluded"
+            label="A run at an excluded time"
+            options={{
+              drop: "Does not run",
+              next_day: "Moves to the next allowed day",
+              previous_day: "Moves to the previous allowed day",
+            }}
+          />
+        </More>
+      )}
     </>
   );
 }
 
 function After() {
-  const { get, set } = useForm();
-  const hasPeriod = get("/period") !== undefined;
+  const hasPeriod = useForm().get("/period") !== undefined;
+  const switchTo = useSwitch(hasPeriod);
   return (
     <>
       <p class="muted">The schedule runs once per period, after all of these upstream schedules have succeeded.</p>
@@ -187,7 +207,9 @@ function After() {
         label="Period"
         value={hasPeriod ? "own" : "day"}
         choices={choicesOf({ day: "Daily period", own: "Custom period" })}
-        onChange={(to) => set("/period", to === "own" ? { ...firstSpec(), cron: "0 0 * * mon" } : undefined)}
+        onChange={(to) =>
+          switchTo(to === "own", { "/period": to === "own" ? { ...firstSpec(), cron: "0 0 * * mon" } : undefined })
+        }
       />
       {hasPeriod && <Spec at="/period" />}
       <Choice
@@ -201,26 +223,21 @@ function After() {
 
 /** The fields that belong to each mode, with their first values. */
 const fieldsOf = (mode: Mode): Record<string, unknown> => ({
-  specs: mode === "specs" ? [firstSpec()] : [],
-  after: mode === "after" ? [""] : undefined,
-  exclude: undefined,
-  if_excluded: undefined,
-  period: undefined,
-  wait_for: undefined,
+  "/specs": mode === "specs" ? [firstSpec()] : [],
+  "/after": mode === "after" ? [""] : undefined,
+  "/exclude": undefined,
+  "/if_excluded": undefined,
+  "/period": undefined,
+  "/wait_for": undefined,
 });
 
-export function Times({ preview }: { preview: Api["Preview"] | undefined }) {
-  const { get, set } = useForm();
+export function Times({ preview, isNew }: { preview: ComponentChildren; isNew: boolean }) {
+  const { get } = useForm();
   const mode: Mode = get("/specs/0") ? "specs" : get("/after/0") === undefined ? "none" : "after";
-  /** What the user has written in the other modes. */
-  const before = useRef<Partial<Record<Mode, Record<string, unknown>>>>({});
-  const changeMode = (to: Mode) => {
-    before.current[mode] = Object.fromEntries(Object.keys(fieldsOf(mode)).map((name) => [name, get(`/${name}`)]));
-    for (const [name, value] of Object.entries(before.current[to] ?? fieldsOf(to))) set(`/${name}`, value);
-  };
+  const switchTo = useSwitch(mode);
   return (
     <>
-      <Choices label="When" value={mode} choices={choicesOf(MODES)} onChange={changeMode} />
+      <Choices label="When" value={mode} choices={choicesOf(MODES)} onChange={(to) => switchTo(to, fieldsOf(to))} />
       {mode === "specs" && <SetTimes preview={preview} />}
       {mode === "after" && <After />}
       {mode === "none" && <p class="muted">The schedule runs only when a user, a timer or a follow-up triggers it.</p>}
@@ -238,7 +255,7 @@ export function Times({ preview }: { preview: Api["Preview"] | undefined }) {
           />
           <Text at="/jitter" label="Jitter" placeholder="0s" hint="Maximum random delay, or auto" />
         </Row>
-        <Check at="/paused" label="Paused" />
+        {isNew && <Check at="/paused" label="Paused" />}
       </More>
     </>
   );

@@ -2,54 +2,43 @@
 
 import type { ComponentChildren } from "preact";
 import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { fromInput, toInput, words, zoneLabel } from "../format";
-import { Button, Field } from "../ui/controls";
-import { Unfold, useError, useForm, useUnfold } from "./form";
+import { choicesOf, toInput, words, zoneLabel } from "../format";
+import { Button, Choices, Field } from "../ui/controls";
+import { type Flaw, MISSING, Unfold, useError, useForm, useUnfold } from "./form";
+import { type InputOptions, parseInteger, parseTime, useInput } from "./input";
 
 export interface FieldProps {
   at: string;
   label: string;
   hint?: ComponentChildren;
+  required?: boolean;
 }
 
-export interface TextProps extends FieldProps {
+export interface TextProps extends FieldProps, InputOptions {
   placeholder?: string;
   /** Makes it a field with several lines. */
   rows?: number;
   mono?: boolean;
-  /** Keeps an empty text instead of removing the field. */
-  required?: boolean;
-  /** Returns the value for a text that is not empty. */
-  parse?: (text: string) => unknown;
   /** Texts that the browser offers. */
   suggestions?: string[];
   onFocus?: () => void;
 }
 
-const textOf = (value: unknown) => (Array.isArray(value) ? value.join(", ") : String(value ?? ""));
-
 export function Text({ at, label, hint, rows, mono, required, parse, suggestions, ...rest }: TextProps) {
-  const { get, set } = useForm();
+  const { text, type, error } = useInput({ at, required, parse });
   const list = useId();
-  const [typed, setTyped] = useState<string>();
-  const read = (text: string) => (text === "" && !required ? undefined : parse ? parse(text) : text);
-  const stored = textOf(get(at));
-  useUnfold(stored !== "" && stored !== rest.placeholder);
+  useUnfold(text !== "" && text !== rest.placeholder);
   const props = {
     ...rest,
     "data-pointer": at,
     class: mono ? "mono" : undefined,
-    // What the user has typed stays, also if the value is written in another way.
-    value: typed !== undefined && textOf(read(typed)) === stored ? typed : stored,
+    value: text,
     autocomplete: "off",
     spellcheck: false,
-    onInput: ({ currentTarget: { value } }: { currentTarget: { value: string } }) => {
-      setTyped(value);
-      set(at, read(value));
-    },
+    onInput: ({ currentTarget }: { currentTarget: { value: string } }) => type(currentTarget.value),
   };
   return (
-    <Field label={label} hint={hint} error={useError(at)}>
+    <Field label={label} hint={hint} error={error}>
       {(ids) => (
         <>
           {rows ? (
@@ -70,10 +59,10 @@ export function Text({ at, label, hint, rows, mono, required, parse, suggestions
   );
 }
 
-/** Any other text stays a text, so that the API rejects it with its own message. */
-export const toInteger = (text: string): number | string => (/^\s*-?\d+\s*$/.test(text) ? Number(text) : text);
+export const Integer = (props: TextProps) => <Text {...props} parse={parseInteger} />;
 
-export const Integer = (props: TextProps) => <Text {...props} parse={toInteger} />;
+/** A text in which spaces at the ends mean nothing. */
+export const Name = (props: TextProps) => <Text parse={(text) => text.trim()} {...props} />;
 
 /** A list of texts without spaces, separated by commas. */
 export const Words = (props: TextProps) => <Text {...props} parse={words} />;
@@ -103,13 +92,13 @@ export function Select({ options, onChange, ...rest }: SelectProps) {
 }
 
 /** The first option is the default. */
-export function Choice({ at, label, hint, options }: FieldProps & Pick<SelectProps, "options">) {
+export function Choice({ at, label, hint, required, options }: FieldProps & Pick<SelectProps, "options">) {
   const { get, set } = useForm();
   const [initial = ""] = Object.keys(options);
   const value = get<string>(at) ?? initial;
   useUnfold(value !== initial);
   return (
-    <Field label={label} hint={hint} error={useError(at)}>
+    <Field label={label} hint={hint} error={useError([at], required && !value ? MISSING : undefined)}>
       {(ids) => (
         <Select
           {...ids}
@@ -123,9 +112,20 @@ export function Choice({ at, label, hint, options }: FieldProps & Pick<SelectPro
   );
 }
 
+/** A few options side by side, of which the user must choose one. */
+export function Radios({ options, ...group }: FieldProps & Pick<SelectProps, "options">) {
+  const { get, set } = useForm();
+  const value = get<string>(group.at) ?? "";
+  return (
+    <Group {...group} flaw={value ? undefined : MISSING}>
+      <Choices label={group.label} value={value} choices={choicesOf(options)} onChange={(to) => set(group.at, to)} />
+    </Group>
+  );
+}
+
 export function Check({ at, label, initial = false }: FieldProps & { initial?: boolean }) {
   const { get, set } = useForm();
-  const error = useError(at);
+  const error = useError([at]);
   const isChecked = get<boolean>(at) ?? initial;
   useUnfold(isChecked !== initial);
   return (
@@ -169,28 +169,24 @@ interface ChecksProps {
   initial?: string[];
 }
 
+/** The text of a date input that is partly filled in. The browser reports no value then, and sends no `input` event. */
+const PARTIAL = "partial";
+const formatTime = (value: unknown) => (Date.parse(String(value)) >= 0 ? toInput(Date.parse(String(value))) : "");
+
 /** A moment, in the zone of the page. */
-export function Time({ at, label, hint }: FieldProps) {
-  const { get, set } = useForm();
-  const time = Date.parse(get<string>(at) ?? "") || undefined;
-  useUnfold(time !== undefined);
-  // A year is wrong while it is typed, and must not be written in another way meanwhile.
-  const [typed, setTyped] = useState("");
-  const change = (text: string) => {
-    setTyped(text);
-    const to = fromInput(text);
-    set(at, to === null ? undefined : new Date(to).toISOString());
+export function Time({ at, label, hint, required }: FieldProps) {
+  const { text, type, error } = useInput({ at, required, parse: parseTime, format: formatTime });
+  useUnfold(text !== "");
+  const read = ({ currentTarget: { value, validity } }: { currentTarget: HTMLInputElement }) => {
+    const shown = validity.badInput ? PARTIAL : value;
+    if (shown !== text) type(shown);
   };
+  const zone = zoneLabel(Date.parse(useForm().get(at) ?? "") || undefined);
+  const props = { "data-pointer": at, onInput: read, onKeyDown: read, onKeyUp: read, onBlur: read };
   return (
-    <Field label={`${label} (${zoneLabel(time)})`} hint={hint} error={useError(at)}>
+    <Field label={`${label} (${zone})`} hint={hint} error={error}>
       {(ids) => (
-        <input
-          {...ids}
-          type="datetime-local"
-          data-pointer={at}
-          value={time ? (fromInput(typed) === time ? typed : toInput(time)) : ""}
-          onInput={(event) => change(event.currentTarget.value)}
-        />
+        <input {...ids} {...props} type="datetime-local" max="9999-12-31T23:59" value={text === PARTIAL ? "" : text} />
       )}
     </Field>
   );
@@ -199,20 +195,17 @@ export function Time({ at, label, hint }: FieldProps) {
 interface GroupProps extends FieldProps {
   /** A second place that the group edits. */
   alsoAt?: string;
-  /** What is wrong with the input. It prevents the request. */
-  problem?: string;
+  flaw?: Flaw;
   children: ComponentChildren;
 }
 
 /** Several controls for one value, with their label and their errors. */
-export function Group({ at, alsoAt = at, label, hint, problem, children }: GroupProps) {
-  const rejection = useError(at, alsoAt);
-  const error = problem ?? rejection;
+export function Group({ at, alsoAt = at, label, hint, flaw, children }: GroupProps) {
+  const error = useError([at, alsoAt], flaw);
   return (
     <fieldset
       class={`field ${error ? "invalid" : ""}`}
       data-pointer={`${at} ${alsoAt}`}
-      data-unparsed={problem}
       aria-invalid={error ? true : undefined}
       tabIndex={-1}
     >
@@ -233,11 +226,13 @@ interface ItemsProps<T> {
   onChange: (items: T[]) => void;
   /** The fewest items. */
   least?: number;
+  /** Hides the button that adds an item. */
+  isFull?: boolean;
   children: (place: number) => ComponentChildren;
 }
 
 /** A list whose items can be added and removed. */
-export function Items<T>({ items, unit, create, onChange, least = 0, children }: ItemsProps<T>) {
+export function Items<T>({ items, unit, create, onChange, least = 0, isFull, children }: ItemsProps<T>) {
   // The fields of an item keep what was typed. After a removal, they must not keep it for another item.
   const [removals, setRemovals] = useState(0);
   const id = useId();
@@ -267,9 +262,11 @@ export function Items<T>({ items, unit, create, onChange, least = 0, children }:
           )}
         </div>
       ))}
-      <Button kind="quiet" class="add" icon="plus" id={id} onClick={add}>
-        Add {unit}
-      </Button>
+      {!isFull && (
+        <Button kind="quiet" class="add" icon="plus" id={id} onClick={add}>
+          Add {unit}
+        </Button>
+      )}
     </>
   );
 }
@@ -284,7 +281,7 @@ export function List<T>({ at, children, ...rest }: ListProps<T>) {
   );
 }
 
-interface ListProps<T> extends Pick<ItemsProps<T>, "unit" | "create" | "least"> {
+interface ListProps<T> extends Pick<ItemsProps<T>, "unit" | "create" | "least" | "isFull"> {
   at: string;
   children: (at: string) => ComponentChildren;
 }

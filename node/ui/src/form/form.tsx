@@ -1,7 +1,7 @@
 /** A form that edits the body of a request. Each field is named by its JSON pointer, as the errors of the API are. */
 
 import { type ComponentChildren, createContext, Fragment } from "preact";
-import { useContext, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useContext, useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Api, ApiError } from "../api/client";
 import { rebase } from "../api/patch";
 import { capitalize } from "../format";
@@ -12,9 +12,24 @@ import "../styles/form.css";
 
 type FieldError = Api["FieldError"];
 
+/** Why the text of a field is no value. Only `invalid` is shown immediately, because the user is still typing the others. */
+export class Flaw {
+  constructor(
+    readonly state: "empty" | "incomplete" | "invalid",
+    readonly text: string,
+  ) {}
+}
+
+export const MISSING = new Flaw("empty", "This field is required.");
+
 export interface FormState<T> {
   value: T;
   errors: FieldError[];
+  /** The states of the fields that are not valid. `value` is what the form shows only if there are none. */
+  flaws: Flaw["state"][];
+  setFlaw: (field: string, state: Flaw["state"] | undefined) => void;
+  /** True once the user has tried to submit the form in vain. */
+  isRejected: boolean;
   root: { current: HTMLFormElement | null };
   get: <V>(pointer: string) => V | undefined;
   /** Changes one place, and forgets its errors. `undefined` removes the field. The empty pointer is the whole value. */
@@ -44,26 +59,25 @@ export const sentence = ({ detail, hint }: FieldError): string =>
 export const invalid = (pointer: string, detail: string, hint = ""): ApiError =>
   new ApiError(422, "invalid", detail, [{ pointer, detail, hint }]);
 
-/** Moves the focus to a field, and unfolds the sections around it. */
-function reveal(field: HTMLElement | null | undefined): void {
-  for (let at = field?.closest("details"); at; at = at.parentElement?.closest("details")) at.open = true;
-  field?.focus();
-}
-
 export function useFormState<T>(initial: T): FormState<T> {
   const [value, setValue] = useState(initial);
   const [errors, setErrors] = useState<FieldError[]>([]);
   const [rejections, setRejections] = useState(0);
+  const [flaws, setFlaws] = useState<Record<string, Flaw["state"]>>({});
   const root = useRef<HTMLFormElement>(null);
   useEffect(() => {
-    if (rejections > 0) reveal(root.current?.querySelector<HTMLElement>("[aria-invalid=true]"));
+    const field = rejections > 0 ? root.current?.querySelector<HTMLElement>("[aria-invalid=true]") : undefined;
+    for (let at = field?.closest("details"); at; at = at.parentElement?.closest("details")) at.open = true;
+    field?.focus();
   }, [rejections]);
 
+  const reject = (found: FieldError[]) => {
+    setErrors(found);
+    setRejections((before) => before + 1);
+    return false;
+  };
   const submit = async (request: () => Promise<unknown>) => {
-    // A text that cannot be parsed is not in `value`.
-    const unparsed = root.current?.querySelector<HTMLElement>("[data-unparsed]");
-    reveal(unparsed);
-    if (unparsed) return false;
+    if (Object.keys(flaws).length > 0) return reject(errors);
     setErrors([]);
     try {
       await request();
@@ -73,14 +87,15 @@ export function useFormState<T>(initial: T): FormState<T> {
       const isTaken = error.code === "already_exists";
       const found = isTaken ? invalid("/name", "this name is in use", "choose another one").errors : error.errors;
       if (found.length === 0) throw error;
-      setErrors(found);
-      setRejections((before) => before + 1);
-      return false;
+      return reject(found);
     }
   };
   return {
     value,
     errors,
+    flaws: Object.values(flaws),
+    setFlaw: (field, state) => setFlaws((old) => write(old, [field], state) as typeof flaws),
+    isRejected: rejections > 0,
     root,
     submit,
     get: <V,>(pointer: string) =>
@@ -112,21 +127,44 @@ export function useUnfold(isNeeded: boolean): void {
   }, [isNeeded]);
 }
 
-/** Returns the errors at or inside these places as one text. The field must list them in `data-pointer`. */
-export function useError(...pointers: string[]): string | undefined {
-  const found = useForm().errors.filter((error) => pointers.some((pointer) => contains(pointer, error.pointer)));
-  useUnfold(found.length > 0);
-  return found.map(sentence).join(" ") || undefined;
+/**
+ * Returns what a field shows as its error: its flaw, which also prevents the request, or the errors of the API at or
+ * inside its places. The field must list those in `data-pointer`.
+ */
+export function useError(pointers: string[], flaw?: Flaw): string | undefined {
+  const { errors, setFlaw, isRejected } = useForm();
+  const id = useId();
+  useLayoutEffect(() => {
+    if (!flaw) return;
+    setFlaw(id, flaw.state);
+    return () => setFlaw(id, undefined);
+  }, [flaw?.state]);
+  const found = errors.filter((error) => pointers.some((pointer) => contains(pointer, error.pointer)));
+  const text = flaw ? (isRejected || flaw.state === "invalid") && flaw.text : found.map(sentence).join(" ");
+  useUnfold(Boolean(text));
+  return text || undefined;
+}
+
+/** Returns a function that changes the kind of something. It sets the given places, or restores what they were for that kind. */
+export function useSwitch<K>(current: K): (to: K, initial: Record<string, unknown>) => void {
+  const { get, set } = useForm();
+  const kept = useRef(new Map<K, Record<string, unknown>>()).current;
+  return (to, initial) => {
+    if (to === current) return;
+    kept.set(current, Object.fromEntries(Object.keys(initial).map((at) => [at, get(at)])));
+    for (const [at, value] of Object.entries(kept.get(to) ?? initial)) set(at, value);
+  };
 }
 
 interface FormProps<T> {
   state: FormState<T>;
+  class?: string;
   footer: ComponentChildren;
   children: ComponentChildren;
 }
 
 /** Errors that belong to no field are above the buttons. */
-export function Form<T>({ state, footer, children }: FormProps<T>) {
+export function Form<T>({ state, class: name = "form", footer, children }: FormProps<T>) {
   const { root, errors } = state;
   const [others, setOthers] = useState<string[]>([]);
   useEffect(() => {
@@ -138,7 +176,7 @@ export function Form<T>({ state, footer, children }: FormProps<T>) {
     if (String(found) !== String(others)) setOthers(found);
   });
   return (
-    <form ref={root} class="form" noValidate onSubmit={(event) => event.preventDefault()}>
+    <form ref={root} class={name} noValidate onSubmit={(event) => event.preventDefault()}>
       <Context.Provider value={state}>{children}</Context.Provider>
       <footer>
         {others.map((text) => (
@@ -157,6 +195,9 @@ interface FormDialogProps<T> {
   initial: T;
   /** The verb on the button. */
   confirm: string;
+  danger?: boolean;
+  /** The user must type this text first. */
+  typed?: string;
   action: (value: T) => Promise<unknown>;
   /** Loads the stored value after a conflict, for a form that edits one. `undefined` if it was deleted. */
   loadStored?: () => Promise<T | undefined>;
@@ -171,7 +212,9 @@ const CHANGED =
 const DELETED = "Not saved: someone deleted this while you were editing it. Save again to create it.";
 
 /** A dialog with a form. Closes after its action has succeeded. */
-export function FormDialog<T>({ title, initial, confirm, action, loadStored, onClose, children }: FormDialogProps<T>) {
+export function FormDialog<T>(props: FormDialogProps<T>) {
+  const { title, initial, confirm, danger, typed = "", action, loadStored, onClose, children } = props;
+  const [text, setText] = useState("");
   const state = useFormState(initial);
   /** The version that the user's changes are based on. */
   const [base, setBase] = useState(initial);
@@ -196,7 +239,7 @@ export function FormDialog<T>({ title, initial, confirm, action, loadStored, onC
   const footer = (
     <>
       <Button onClick={onClose}>Cancel</Button>
-      <Button kind="primary" type="submit" action={save}>
+      <Button kind={danger ? "danger" : "primary"} type="submit" disabled={text !== typed} action={save}>
         {confirm}
       </Button>
     </>
@@ -205,10 +248,21 @@ export function FormDialog<T>({ title, initial, confirm, action, loadStored, onC
     <Dialog title={title} onClose={onClose}>
       <Form state={state} footer={footer}>
         <Fragment key={conflicts}>{children}</Fragment>
+        {typed && (
+          <label class="field">
+            <span>
+              Type <strong>{typed}</strong> to confirm
+            </span>
+            <input value={text} autocomplete="off" onInput={(event) => setText(event.currentTarget.value)} />
+          </label>
+        )}
       </Form>
     </Dialog>
   );
 }
+
+/** Asks before an action. */
+export const Confirm = (props: Omit<FormDialogProps<unknown>, "initial">) => <FormDialog initial={{}} {...props} />;
 
 /** A dialog that loads the value that it edits. */
 export function EditDialog<T>(props: Omit<FormDialogProps<T>, "initial" | "loadStored"> & { load: () => Promise<T> }) {
@@ -226,12 +280,6 @@ export function EditDialog<T>(props: Omit<FormDialogProps<T>, "initial" | "loadS
       <p role="alert">{error.message}</p>
     </Dialog>
   );
-}
-
-/** Returns the name that the user has typed, as a part of a path. Fails if it is empty. */
-export function segment(name: string | undefined): string {
-  if (!name?.trim()) throw invalid("/name", "the name is missing");
-  return encodeURIComponent(name.trim());
 }
 
 /** The header of a request that must not replace anything. */

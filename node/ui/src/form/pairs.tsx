@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import { capitalize } from "../format";
 import { type FieldProps, Group, Items } from "./fields";
-import { useForm } from "./form";
+import { Flaw, MISSING, useForm } from "./form";
 import { SecretSelect } from "./secret";
 
 interface Pair {
@@ -43,8 +43,13 @@ export function Pairs({ unit, secretsAt, ...group }: PairsProps) {
   };
   const names = pairs.map(({ name }) => name);
   const twice = names.find((name, place) => name && names.indexOf(name) < place);
+  const missing = group.required && pairs.every(isBlank) ? MISSING : undefined;
   return (
-    <Group {...group} alsoAt={secretsAt} problem={twice && `${twice} is set twice. Keep one.`}>
+    <Group
+      {...group}
+      alsoAt={secretsAt}
+      flaw={twice ? new Flaw("invalid", `${twice} is set twice. Keep one.`) : missing}
+    >
       <Items items={pairs} unit={unit} create={() => ({ name: "", value: "", secret: "" })} onChange={change}>
         {(place) => {
           const pair = pairs[place] as Pair;

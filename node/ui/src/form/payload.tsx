@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { isRounded, parse } from "../api/json";
 import { Choices } from "../ui/controls";
 import { type FieldProps, Group } from "./fields";
-import { useForm, useUnfold } from "./form";
+import { Flaw, useForm, useUnfold } from "./form";
 
 type Format = "json" | "text";
 
@@ -13,39 +13,40 @@ const FORMATS: { value: Format; label: string }[] = [
   { value: "text", label: "Text" },
 ];
 
-/** Returns the payload that a text means, or what is wrong with it. */
-function read(text: string, format: Format): { payload?: unknown; problem?: string } {
-  if (format === "text") return { payload: text || undefined };
-  if (!text.trim()) return {};
+/** Returns the payload that a text means, or a `Flaw`. */
+function read(text: string, format: Format): unknown {
+  if (format === "text") return text || undefined;
+  if (!text.trim()) return undefined;
   try {
     // The message of this call has the right position.
     JSON.parse(text);
   } catch (error) {
-    return { problem: `${(error as Error).message}. Correct it, or select Text.` };
+    return new Flaw("invalid", `${(error as Error).message}. Correct it, or select Text.`);
   }
   const { payload } = parse(`{"payload":${text}}`);
-  return isRounded(payload) ? { problem: "This browser would round a number. Use a newer browser." } : { payload };
+  return isRounded(payload) ? new Flaw("invalid", "This browser would round a number. Use a newer browser.") : payload;
 }
 
 export function Payload({ onFormat, ...group }: FieldProps & { onFormat?: (format: Format) => void }) {
   const { get, set } = useForm();
-  const [{ text, format, problem }, setInput] = useState<{ text: string; format: Format; problem?: string }>(() => {
+  const [{ text, format, flaw }, setInput] = useState<{ text: string; format: Format; flaw?: Flaw }>(() => {
     const payload = get(group.at);
     if (typeof payload === "string") return { text: payload, format: "text" };
     return { text: JSON.stringify(payload, null, 2) ?? "", format: "json" };
   });
   useUnfold(text !== "");
   const change = (text: string, format: Format) => {
-    const { payload, problem } = read(text, format);
-    setInput({ text, format, problem });
-    if (!problem) set(group.at, payload);
+    const payload = read(text, format);
+    const flaw = payload instanceof Flaw ? payload : undefined;
+    setInput({ text, format, flaw });
+    if (!flaw) set(group.at, payload);
   };
   const changeFormat = (to: Format) => {
     change(text, to);
     onFormat?.(to);
   };
   return (
-    <Group {...group} problem={problem}>
+    <Group {...group} flaw={flaw}>
       <textarea
         class="mono"
         aria-label={group.label}

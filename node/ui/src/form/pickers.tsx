@@ -5,8 +5,9 @@ import { type Api, get, type PageOf } from "../api/client";
 import { nameOf } from "../api/names";
 import { useDebounced, useLast, useLoad } from "../load";
 import { isBound } from "../state";
-import { Choice, type FieldProps, Text, type TextProps } from "./fields";
+import { Choice, type FieldProps, Name, type TextProps, Words } from "./fields";
 import { useForm } from "./form";
+import { parseZone } from "./input";
 
 type Names = (text: string, signal: AbortSignal) => Promise<string[]>;
 
@@ -15,7 +16,7 @@ function Picker({ names, ...props }: TextProps & { names: Names }) {
   const [isUsed, setUsed] = useState(false);
   const text = useDebounced(useForm().get<string>(props.at) ?? "", 150);
   const found = useLoad(`${isUsed} ${text}`, async (signal) => (isUsed ? names(text, signal) : []));
-  return <Text {...props} suggestions={useLast(found.data) ?? []} onFocus={() => setUsed(true)} />;
+  return <Name {...props} suggestions={useLast(found.data) ?? []} onFocus={() => setUsed(true)} />;
 }
 
 export async function namesIn(path: string, signal?: AbortSignal): Promise<string[]> {
@@ -48,12 +49,30 @@ export const NamespacePicker = (props: TextProps) => (
   <Picker {...props} names={(_, signal) => namesIn("/v1/namespaces", signal)} />
 );
 
+/** Warns about namespaces that do not exist, because a mistyped one locks the real one out. */
+export function NamespaceList({ at, hint }: Omit<FieldProps, "label">) {
+  const typed = useDebounced(useForm().get<string[]>(at), 500);
+  const { data: known } = useLoad("namespaces", (signal) => namesIn("/v1/namespaces", signal));
+  const unknown = typed?.filter((name) => known?.includes(name) === false).join(", ");
+  const warning = unknown && (
+    <span class="late" role="status">
+      There is no namespace {unknown} yet. Check the name.
+    </span>
+  );
+  return <Words at={at} label="Namespaces" placeholder="All namespaces" hint={warning || hint} />;
+}
+
 export const ZonePicker = (props: Omit<TextProps, "label">) => (
-  <Picker label="Time zone" {...props} names={async () => ["UTC", ...Intl.supportedValuesOf("timeZone")]} />
+  <Picker
+    label="Time zone"
+    parse={parseZone}
+    {...props}
+    names={async () => ["UTC", ...Intl.supportedValuesOf("timeZone")]}
+  />
 );
 
 export function CalendarPicker(props: FieldProps) {
   const { data: names } = useLoad("calendars", (signal) => namesIn("/v1/calendars", signal));
   const options = { "": "Select a calendar", ...Object.fromEntries(names?.map((name) => [name, name]) ?? []) };
-  return <Choice {...props} options={options} hint={names?.length === 0 && "Create one in Settings."} />;
+  return <Choice {...props} required options={options} hint={names?.length === 0 && "Create one in Settings."} />;
 }

@@ -6,8 +6,8 @@ import { send } from "../api/client";
 import { can, ownPrefix } from "../state";
 import { Button, CopyButton, Field } from "../ui/controls";
 import { toast } from "../ui/toasts";
-import { Choice, type FieldProps, Group, Select, Text } from "./fields";
-import { FormDialog, ONLY_NEW, segment, useError, useForm, useUnfold } from "./form";
+import { Choice, type FieldProps, Group, Name, Select, Text } from "./fields";
+import { FormDialog, ONLY_NEW, useError, useForm, useUnfold } from "./form";
 import { namesIn } from "./pickers";
 
 /** How long the previous value of a secret or a token works. */
@@ -69,7 +69,7 @@ export function SecretPicker({ at, label, hint }: FieldProps) {
   const { get, set } = useForm();
   useUnfold(Boolean(get(at)));
   return (
-    <Field label={label} hint={hint} error={useError(at)}>
+    <Field label={label} hint={hint} error={useError([at])}>
       {(ids) => (
         <SecretSelect
           {...ids}
@@ -125,9 +125,9 @@ interface SecretDialogProps {
 
 export function SecretDialog({ rotated, onSaved, onClose }: SecretDialogProps) {
   const save = async ({ name, ...body }: { name: string }) => {
-    await send("PUT", `/v1/secrets/${segment(name)}`, { body, headers: rotated ? {} : ONLY_NEW });
+    await send("PUT", `/v1/secrets/${encodeURIComponent(name)}`, { body, headers: rotated ? {} : ONLY_NEW });
     toast(`Saved secret ${name}`);
-    await onSaved(name.trim());
+    await onSaved(name);
   };
   return (
     <FormDialog
@@ -137,7 +137,9 @@ export function SecretDialog({ rotated, onSaved, onClose }: SecretDialogProps) {
       action={save}
       onClose={onClose}
     >
-      {!rotated && <Text at="/name" label="Name" hint="A name such as shop.db belongs to the namespace shop." />}
+      {!rotated && (
+        <Name at="/name" label="Name" required hint="A name such as shop.db belongs to the namespace shop." />
+      )}
       <SecretValue />
       {rotated && <Choice at="/keep_previous" label="Previous value (for webhook signatures)" options={KEEP} />}
     </FormDialog>

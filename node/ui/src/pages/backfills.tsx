@@ -2,6 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { type Api, get, send } from "../api/client";
+import { Confirm } from "../form/form";
 import { count, moment, plural, zoneLabel } from "../format";
 import { useLoad } from "../load";
 import { params, scheduleHref, setParams } from "../router";
@@ -9,7 +10,6 @@ import { now } from "../state";
 import { BackfillDialog } from "../ui/backfill-dialog";
 import { Button, Choices } from "../ui/controls";
 import { Ago, Card, Empty, Page, Show } from "../ui/layout";
-import { Confirm } from "../ui/overlays";
 import { type Status, StatusText } from "../ui/status";
 import { Table } from "../ui/table";
 import { toast } from "../ui/toasts";
@@ -117,7 +117,7 @@ export function BackfillsPage() {
       {cancelled && (
         <Confirm title="Cancel the backfill?" confirm="Cancel backfill" danger action={() => cancel(cancelled)} onClose={() => setCancelled(undefined)}>
           <p>
-            The backfill starts no more runs of <strong>{cancelled.schedule}</strong>. Runs that have already started continue.
+            The backfill creates no more firings of <strong>{cancelled.schedule}</strong>. It has {plural(cancelled.in_flight, "unfinished firing")}, and these still run, also if they are only queued. You can cancel each on its own page.
           </p>
         </Confirm>
       )}

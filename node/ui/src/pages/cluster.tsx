@@ -1,13 +1,15 @@
 /** The nodes of the cluster, its leaders, and the times without one. */
 
 import { useState } from "preact/hooks";
-import { type Api, send } from "../api/client";
+import { type Api, get, send } from "../api/client";
+import { Confirm } from "../form/form";
 import { count, dateTime, duration, plural } from "../format";
+import { useLoad } from "../load";
 import { cluster, loadCluster, problem } from "../state";
 import { Button } from "../ui/controls";
 import { Icon } from "../ui/icons";
 import { Ago, Card, Empty, Failure, Figures, Page } from "../ui/layout";
-import { Confirm, Menu } from "../ui/overlays";
+import { Menu } from "../ui/overlays";
 import { StatusIcon, StatusText } from "../ui/status";
 import { Table } from "../ui/table";
 import { toast } from "../ui/toasts";
@@ -31,6 +33,7 @@ const PROBLEMS: Record<string, string> = {
 export function ClusterPage() {
   const [action, setAction] = useState<Action>();
   const state = cluster.value;
+  const outages = useLoad(String(state?.epoch), (signal) => get<Api["Page_Outage"]>("/v1/outages", { limit: 20 }, signal), 30_000);
   if (!state) return <Page title="Cluster">{problem.value ? <Failure error={problem.value} retry={loadCluster} /> : <Empty title="Loading …" />}</Page>;
   const healthy = state.leader === null || state.leader === undefined || state.committing === false ? "failed" : state.nodes.some((node) => node.reachable === false || node.problem) ? "late" : "ok";
   return (
@@ -79,8 +82,8 @@ export function ClusterPage() {
         <Nodes of={state} onAction={setAction} />
       </Card>
       <Backups />
-      <Leaders cluster={state} />
-      <Outages epoch={state.epoch} />
+      <Leaders cluster={state} outages={outages.data?.items ?? []} />
+      <Outages outages={outages} isStopped={healthy === "failed"} />
       {action && <ActionDialog action={action} cluster={state} onClose={() => setAction(undefined)} />}
     </Page>
   );
@@ -115,8 +118,8 @@ function Nodes({ of: { node: own, leader, nodes }, onAction }: { of: Cluster; on
         { title: "Role", cell: ({ id, role }) => (id === leader ? <strong>Leader</strong> : role === "learner" ? "Learner (no vote)" : "Follower") },
         // Only the leader has the positions of the others.
         ...(own === leader ? [{ title: "Log", cell: ({ lag }: Node) => (typeof lag !== "number" ? "–" : lag < 100 ? "Up to date" : `${plural(lag, "entry", "entries")} behind`) }] : []),
-        { title: "Round trip", cell: ({ round_trip_ms: millis }) => (typeof millis !== "number" ? "–" : millis < 1 ? "< 1 ms" : `${millis} ms`) },
-        { title: "Clock offset", cell: ({ id, clock_offset_ms: offset }) => (id === own ? "Reference" : typeof offset !== "number" ? "–" : Math.abs(offset) < 10 ? "In sync" : `${duration(offset)} ${offset > 0 ? "ahead" : "behind"}`) },
+        { title: "Round trip", cell: ({ reachable, round_trip_ms: millis }) => (!reachable || typeof millis !== "number" ? "–" : millis < 1 ? "< 1 ms" : `${millis} ms`) },
+        { title: "Clock offset", cell: ({ id, reachable, clock_offset_ms: offset }) => (id === own ? "Reference" : !reachable || typeof offset !== "number" ? "–" : Math.abs(offset) < 10 ? "In sync" : `${duration(offset)} ${offset > 0 ? "ahead" : "behind"}`) },
         { title: "Free disk", cell: ({ free_disk_bytes: bytes }) => (typeof bytes === "number" ? `${(bytes / 1e9).toFixed(1)} GB` : "–") },
         { title: "Time zone data", cell: ({ tzdb_version: version }) => version ?? "–" },
         { title: "Certificate", cell: ({ certificate_expires_at: at }) => (at ? <>Expires <Ago at={at} /></> : "No TLS") },

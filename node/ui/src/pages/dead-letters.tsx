@@ -1,17 +1,18 @@
 /** Firings that failed permanently. They are kept until they run again or are discarded. */
 
 import { useEffect, useState } from "preact/hooks";
-import { type Api, ApiError, get, getPages, send } from "../api/client";
+import { type Api, get, getPages, send } from "../api/client";
+import { Confirm } from "../form/form";
 import { count, dateTime, firstOf, plural, zoneLabel } from "../format";
 import { useLoad } from "../load";
 import { firingHref, params, setParams } from "../router";
+import { tryEach } from "../ui/batch";
 import { Button, Choices } from "../ui/controls";
 import { Export } from "../ui/csv";
 import { type Firing, isActive, KINDS, outputLine } from "../ui/firing-table";
 import { groupBy, Groups, selectedRanges } from "../ui/groups";
 import { NamespaceWarning } from "../ui/incident";
 import { Card, Empty, Notice, Page, Show } from "../ui/layout";
-import { Confirm } from "../ui/overlays";
 import { requestRerun, RunningAgain, usePlan } from "../ui/rerun";
 import { ScheduleFilter, scheduleQuery } from "../ui/schedule-filter";
 import { toast } from "../ui/toasts";
@@ -51,6 +52,7 @@ const EXPORTED: Record<string, (letter: DeadLetter) => string | number | null | 
   error_line: ({ error_line: line }) => line,
 };
 
+const filterName = ({ schedule }: Filter) => schedule ?? "the selection";
 const keyOf = ({ firing }: DeadLetter) => firing;
 export const errorOf = ({ error_line: line, error, status, state }: DeadLetter) => line || outputLine(status, error) || (state === "unknown" ? "The result is unknown" : "No error was reported");
 /** What the dead letters of a group share. It leaves out the line of a command's output, which often has a time in it. */
@@ -85,25 +87,22 @@ interface Outcome {
 }
 
 async function rerun(filter: Filter, outcome: Outcome): Promise<void> {
-  for (;;) {
-    const { rerun, refused, notifications, remaining, waiting } = await send<Api["RerunDeadLettersResponse"]>("POST", "/v1/dead_letters/rerun", { body: { ...filter, max: 1_000 } });
-    outcome.started.push(...rerun.map(({ as }) => as));
-    if (remaining > 0 && rerun.length > 0) continue;
-    outcome.waiting += waiting ?? 0;
-    outcome.problems.push(...refused.map(({ why }) => why));
-    if (notifications) outcome.problems.push(`${plural(notifications, "notification")} cannot run again`);
-    return;
-  }
+  const { rerun: started, refused, notifications, remaining, waiting } = await send<Api["RerunDeadLettersResponse"]>("POST", "/v1/dead_letters/rerun", { body: { ...filter, max: 1_000 } });
+  outcome.started.push(...started.map(({ as }) => as));
+  if (remaining > 0 && started.length > 0) return rerun(filter, outcome);
+  outcome.waiting += waiting ?? 0;
+  if (notifications) outcome.problems.push(`${plural(notifications, "notification")} cannot run again`);
+  for (const { firing } of refused) await rerunOne(firing, outcome);
 }
 
-async function rerunOne({ firing }: DeadLetter, outcome: Outcome): Promise<void> {
+/** If the overlap policy refuses it, it is queued behind the active run. */
+async function rerunOne(firing: string, outcome: Outcome): Promise<void> {
   try {
-    const started = await requestRerun(firing);
+    const started = (await requestRerun(firing)) ?? (await requestRerun(firing, { overlap: "queue_all" }));
     if (started) outcome.started.push(started.id);
     else outcome.problems.push("it is already running again");
   } catch (error) {
-    if (!(error instanceof ApiError) || error.status !== 409) throw error;
-    outcome.problems.push(error.message);
+    outcome.problems.push((error as Error).message);
   }
 }
 
@@ -117,8 +116,8 @@ export function useReruns(reload: () => Promise<void>) {
   const [started, setStarted] = useState<string[]>([]);
   const start = async ({ filters, single }: { filters: Filter[]; single: DeadLetter[] }) => {
     const outcome: Outcome = { started: [], waiting: 0, problems: [] };
-    for (const filter of filters) await rerun(filter, outcome);
-    for (const letter of single) await rerunOne(letter, outcome);
+    await tryEach(filters, filterName, (filter) => rerun(filter, outcome), 1);
+    for (const { firing } of single) await rerunOne(firing, outcome);
     const { waiting, problems } = outcome;
     const ids = [...new Set(outcome.started)];
     setStarted([...ids, ...started].slice(0, FOLLOWED));
@@ -150,7 +149,7 @@ export function RunFailing({ filter, reruns, kind, disabled }: { filter: Filter;
         <Confirm title={`Run ${plural(schedules.length, "failing schedule")} once?`} confirm="Run once" action={() => run(failing)} onClose={() => setFailing(undefined)}>
           <p>This runs the latest failure of each schedule again: {firstOf(schedules, NAMED)}.</p>
           <NamespaceWarning schedules={schedules} />
-          <p class="muted">Older failures, and those of schedules that have recovered or are paused, stay in the list.</p>
+          <p class="muted">Runs that must not overlap start one after another. Older failures, and those of schedules that have recovered or are paused, stay in the list.</p>
         </Confirm>
       )}
     </>
@@ -179,9 +178,8 @@ export function DeadLettersPage() {
 
   const discard = async () => {
     const { filters, single } = requestsFor(all, chosen, state);
-    let done = single.length;
-    for (const filter of filters) done += await discardAll(filter);
-    for (const { firing } of single) await send("DELETE", `/v1/dead_letters/${firing}`);
+    let done = (await tryEach(single, ({ schedule }) => schedule, ({ firing }) => send("DELETE", `/v1/dead_letters/${firing}`))).length;
+    await tryEach(filters, filterName, (filter) => discardAll(filter).then((discarded) => (done += discarded)));
     const left = Math.max(0, all.length - done);
     toast(`Discarded ${plural(done, "dead letter")}. ${left ? `${count(left)} left.` : "None is left."}`);
   };
@@ -197,7 +195,7 @@ export function DeadLettersPage() {
         <ScheduleFilter />
         <Choices label="State" value={state} choices={Object.entries(STATES).map(([value, label]) => ({ value, label }))} onChange={(state) => setParams({ state })} />
         <div class="end">
-          <RunFailing filter={scheduleQuery()} reruns={reruns} disabled={all.length === 0} />
+          <RunFailing filter={{ ...scheduleQuery(), state: state || null }} reruns={reruns} disabled={all.length === 0} />
         </div>
       </div>
       {reruns.notices}

@@ -5,6 +5,7 @@ import { type Api, get, type PageOf, send } from "../api/client";
 import { subscribe } from "../api/live";
 import { qualified } from "../api/names";
 import { curl } from "../copy-as";
+import { Confirm } from "../form/form";
 import { dateTime, duration, moment, zoneLabel } from "../format";
 import { useLive, useLoad } from "../load";
 import { firingHref, go, href, scheduleHref } from "../router";
@@ -27,7 +28,7 @@ import { attemptStatus, FiringTimeline, outcomeOf } from "../ui/firing-timeline"
 import { Icon } from "../ui/icons";
 import { Ago, Card, Facts, Notice, Page, Show } from "../ui/layout";
 import { OutputView } from "../ui/output";
-import { Confirm, Menu } from "../ui/overlays";
+import { Menu } from "../ui/overlays";
 import { RequestCard } from "../ui/request-card";
 import { isBlocked, type Plan, RerunButton, rerun, usePlan } from "../ui/rerun";
 import { StatusText } from "../ui/status";
@@ -203,6 +204,7 @@ export function FiringPage({ id }: { id: string }) {
           }}
         >
           <p>The firing ends immediately. If its worker or webhook reports a result later, that result is rejected.</p>
+          {data?.kind === "rerun" && <p>The failure that it repeats does not return to the dead letters.</p>}
         </Confirm>
       )}
     </Page>

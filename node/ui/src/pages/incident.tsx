@@ -2,6 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { type Api, ApiError, get } from "../api/client";
+import { Confirm } from "../form/form";
 import { capitalize, count, dateTime, plural, zoneLabel } from "../format";
 import { useLoad } from "../load";
 import { firingHref, href, incidentHref, params, scheduleHref } from "../router";
@@ -19,12 +20,11 @@ import {
 } from "../ui/incident";
 import { Card, Empty, Facts, Notice, Page, Show } from "../ui/layout";
 import { Linked } from "../ui/linked";
-import { Confirm } from "../ui/overlays";
 import { StatusText } from "../ui/status";
 import { Table } from "../ui/table";
 import { toast } from "../ui/toasts";
 import { discardAll, endOf, errorOf, Letter, loadAll, RunFailing, schedulesOf, useReruns } from "./dead-letters";
-import { PauseButtons } from "./queues";
+import { PauseButton } from "./queues";
 import { WithTimes } from "./schedule/explain";
 
 import "../styles/attention.css";
@@ -166,13 +166,13 @@ function WorkerNotice({ incident: { failing_worker, paused_worker, worker_queue 
     REFRESH_MS,
   );
   // Another team can have a worker of the same name in its own queue.
-  const queues = workers.data?.filter((worker) => worker.name === name && worker.queue === worker_queue) ?? [];
-  if (!name || queues.length === 0) return null;
-  const advice = queues.every(({ paused }) => paused)
+  const worker = workers.data?.find((worker) => worker.name === name && worker.queue === worker_queue);
+  if (!worker) return null;
+  const advice = worker.paused
     ? "It is paused, so jobs that run again go to other workers."
     : `If you pause it, it takes no new jobs from queue ${worker_queue}, also of schedules outside this incident.`;
   return (
-    <Notice icon="warning" status="late" action={<PauseButtons name={name} queues={queues} reload={workers.reload} />}>
+    <Notice icon="warning" status="late" action={<PauseButton worker={worker} reload={workers.reload} />}>
       <strong>{failing_worker ? `The failures are only on worker ${name}.` : `Worker ${name} is paused.`}</strong>{" "}
       {failing_worker ? advice : "The runs wait until it is resumed."}
     </Notice>

@@ -1,21 +1,23 @@
 /** Scheduled times that did not run: why, and what can be done. */
 
 import { useState } from "preact/hooks";
-import { type Api, get, send } from "../api/client";
+import { type Api, ApiError, get, send } from "../api/client";
 import { loadOpenPauses } from "../api/open-pauses";
+import { Confirm } from "../form/form";
 import { clock, count, dateTime, day, duration, plural, zoneLabel } from "../format";
 import { useLoad } from "../load";
 import { firingHref, href, params, setParams } from "../router";
+import { tryEach } from "../ui/batch";
 import { Button, Choices } from "../ui/controls";
 import { Export } from "../ui/csv";
 import { SKIP_REASONS } from "../ui/firing-table";
 import { groupBy, Groups, selectedRanges } from "../ui/groups";
 import { Card, Empty, Page, Show } from "../ui/layout";
-import { Confirm } from "../ui/overlays";
 import { requestRerun } from "../ui/rerun";
 import { ScheduleFilter, scheduleQuery, TimeFilter, timeQuery } from "../ui/schedule-filter";
 import { toast } from "../ui/toasts";
 import { OpenPausesCard } from "./missed/open-pauses";
+import { WithTimes } from "./schedule/explain";
 import "../styles/firings.css";
 
 const REASONS: Record<string, string> = {
@@ -206,46 +208,58 @@ function Times({ item: { id, from, to, count: times, fired, ended_at } }: { item
   );
 }
 
-/** Counts the runs first. Consecutive skipped times of a schedule become one backfill, and each firing gets a re-run. */
-function RunDialog({ all, chosen, onClose, onDone }: { all: Missed[]; chosen: Missed[]; onClose: () => void; onDone: () => Promise<void> }) {
-  const isChosen = (item: Missed) => !item.fired && chosen.includes(item);
-  const [firings] = useState(() => chosen.filter(({ fired, rerun }) => fired && !rerun).toReversed());
-  // If a request fails and the user confirms again, the earlier firings must not run twice.
-  const [requested] = useState(new Set<string>());
-  const [orders] = useState(() =>
-    [...new Set(chosen.map(({ schedule }) => schedule))].flatMap((schedule) => {
-      const own = all.filter((item) => item.schedule === schedule).sort((one, other) => Date.parse(one.to) - Date.parse(other.to));
-      return selectedRanges(own, isChosen).map((range) => ({ schedule, after: new Date(Date.parse(range[0]!.from) - 1).toISOString(), until: range.at(-1)!.to }));
-    }),
-  );
-  const counted = useLoad("", (signal) => Promise.all(orders.map((order) => send<Api["BackfillDryRun"]>("POST", "/v1/backfills", { body: { ...order, dry_run: true }, signal }))));
-  const runs = counted.data?.reduce((sum, { would_fire }) => sum + would_fire, firings.length);
-  const start = async () => {
-    for (const order of orders) await send("POST", "/v1/backfills", { body: order });
-    for (const { id } of firings.filter(({ id }) => !requested.has(id))) {
-      await requestRerun(id, { overlap: "queue_all" });
-      requested.add(id);
+/** A backfill or a re-run, with the number of its runs, or why it has none. */
+interface Step {
+  schedule: string;
+  runs: number;
+  refusal?: string;
+  start: () => Promise<unknown>;
+}
+
+/** Consecutive skipped times of a schedule become one backfill, and each firing gets a re-run. */
+async function loadSteps(all: Missed[], chosen: Missed[], signal: AbortSignal): Promise<Step[]> {
+  const ranges = groupBy(all, ({ schedule }) => schedule).flatMap((own) => selectedRanges(own.sort((one, other) => Date.parse(one.to) - Date.parse(other.to)), (item) => !item.fired && chosen.includes(item)));
+  const backfills = ranges.map(async (range): Promise<Step> => {
+    const body = { schedule: range[0]!.schedule, after: new Date(Date.parse(range[0]!.from) - 1).toISOString(), until: range.at(-1)!.to };
+    const step = { schedule: body.schedule, start: () => send("POST", "/v1/backfills", { body }) };
+    try {
+      const { would_fire: runs } = await send<Api["BackfillDryRun"]>("POST", "/v1/backfills", { body: { ...body, dry_run: true }, signal });
+      return { ...step, runs, refusal: runs > 0 ? undefined : "these times have run, or the schedule no longer has them" };
+    } catch (error) {
+      if (!(error instanceof ApiError) || error.isTemporary) throw error;
+      return { ...step, runs: 0, refusal: error.errors[0]?.detail ?? error.message };
     }
-    toast(`Started ${plural(runs ?? 0, "run")}`, "info", href([orders.length > 0 ? "backfills" : "firings"]));
+  });
+  const rerun = async (id: string) => (await requestRerun(id, { overlap: "queue_all" })) ?? Promise.reject(new Error("it is already running again"));
+  const firings = chosen.filter(({ fired, rerun }) => fired && !rerun).toReversed();
+  return [...(await Promise.all(backfills)), ...firings.map(({ id, schedule }) => ({ schedule, runs: 1, start: () => rerun(id) }))];
+}
+
+const runsOf = (steps: Step[]) => steps.reduce((sum, { runs }) => sum + runs, 0);
+
+/** Counts the runs first, and leaves out the schedules that cannot run. */
+function RunDialog({ all, chosen, onClose, onDone }: { all: Missed[]; chosen: Missed[]; onClose: () => void; onDone: () => Promise<void> }) {
+  const steps = useLoad("", (signal) => loadSteps(all, chosen, signal));
+  const start = async () => {
+    if (!steps.data) throw new Error("Nothing was started, because the runs are not counted yet.");
+    const done = await tryEach(steps.data.filter(({ runs }) => runs > 0), ({ schedule }) => schedule, ({ start }) => start(), 1);
+    toast(`Started ${plural(runsOf(done), "run")}`, "info", href([chosen.every(({ fired }) => fired) ? "firings" : "backfills"]));
     await onDone();
   };
   return (
-    <Confirm title="Backfill missed runs" confirm={runs === undefined ? "Counting …" : `Start ${plural(runs, "run")}`} action={start} onClose={onClose}>
-      {counted.error ? (
-        <p class="failed">{counted.error.message}</p>
-      ) : (
-        <ul class="run-counts">
-          {groupBy([...orders, ...firings], ({ schedule }) => schedule).map((own) => {
-            const counts = counted.data?.filter(({ schedule }) => schedule === own[0]!.schedule);
-            return (
-              <li key={own[0]!.schedule}>
+    <Confirm title="Backfill missed runs" confirm={steps.data ? `Start ${plural(runsOf(steps.data), "run")}` : "Counting …"} action={start} onClose={onClose}>
+      <Show of={steps}>
+        {(steps) => (
+          <ul class="run-counts">
+            {groupBy(steps, ({ schedule, refusal }) => `${schedule} ${refusal}`).map((own) => (
+              <li>
                 {own[0]!.schedule}
-                <span class="muted">{counts ? count(counts.reduce((sum, { would_fire }) => sum + would_fire, own.filter((one) => "id" in one).length)) : "…"}</span>
+                <span class="muted">{own[0]!.refusal ? <WithTimes text={`Left out: ${own[0]!.refusal}`} /> : count(runsOf(own))}</span>
               </li>
-            );
-          })}
-        </ul>
-      )}
+            ))}
+          </ul>
+        )}
+      </Show>
       <p class="muted">They run with the current definition, one after another. Skipped times run in parallel if the schedule allows overlaps.</p>
     </Confirm>
   );

@@ -2,13 +2,15 @@
 
 import { useState } from "preact/hooks";
 import { type Api, get, send } from "../api/client";
-import { count, plural } from "../format";
+import { Confirm } from "../form/form";
+import { capitalize, count, plural } from "../format";
 import { useLoad } from "../load";
 import { firingHref } from "../router";
 import { isBound, owns } from "../state";
 import { Button } from "../ui/controls";
+import { holderOf } from "../ui/firing-table";
 import { Ago, Card, Empty, Notice, Page, Show } from "../ui/layout";
-import { Confirm, Menu } from "../ui/overlays";
+import { Menu } from "../ui/overlays";
 import { type Status, StatusText } from "../ui/status";
 import { Table } from "../ui/table";
 import { toast } from "../ui/toasts";
@@ -21,6 +23,7 @@ type Worker = Api["Worker"];
 
 const namespacesText = ({ namespaces }: Queue | Worker) => namespaces?.join(", ") || "All";
 const isAway = ({ state }: Worker) => state === "away";
+const titleOf = ({ queue, name }: Worker) => `${name} in ${queue}`;
 const workerPath = ({ queue, name }: Worker) => `/v1/queues/${queue}/workers/${encodeURIComponent(name)}`;
 
 /** Counts the workers that can take the firings of a queue. */
@@ -228,7 +231,7 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
   );
 }
 
-/** A worker with several queues is one row. */
+/** A worker has a row for each of its queues, because another queue can have another worker of the same name. */
 function Workers({
   items,
   running,
@@ -238,30 +241,26 @@ function Workers({
   running: Api["Firing"][];
   reload: () => Promise<void>;
 }) {
-  const [forgotten, setForgotten] = useState<string>();
-  const byName = new Map<string, Worker[]>();
-  for (const worker of items) byName.set(worker.name, [...(byName.get(worker.name) ?? []), worker]);
-  const firingsOf = (worker: string) =>
-    running.filter(({ attempts }) => (attempts.at(-1)?.holder as { worker?: string } | undefined)?.worker === worker);
-  const forget = async (name: string) => {
-    for (const worker of byName.get(name)?.filter(isAway) ?? []) await send("POST", `${workerPath(worker)}/forget`);
-    toast(`Worker ${name} forgotten`);
+  const [forgotten, setForgotten] = useState<Worker>();
+  const forget = async (worker: Worker) => {
+    await send("POST", `${workerPath(worker)}/forget`);
+    toast(`Worker ${titleOf(worker)} forgotten`);
     await reload();
   };
   return (
     <>
       <Table
         label="Workers"
-        items={[...byName]}
-        keyOf={([name]) => name}
+        items={items.toSorted((one, other) => one.name.localeCompare(other.name))}
+        keyOf={workerPath}
         columns={[
           {
             title: "Worker",
-            cell: ([name, queues]) => (
+            cell: ({ name, client, shared_name: isShared }) => (
               <>
                 <strong>{name}</strong>
-                <small>{queues[0]?.client}</small>
-                {queues.some(({ shared_name: isShared }) => isShared) && (
+                <small>{client}</small>
+                {isShared && (
                   <>
                     <StatusText status="late">Same name twice</StatusText>
                     <small>Several processes use this name and count as one worker. Give each its own name.</small>
@@ -270,63 +269,27 @@ function Workers({
               </>
             ),
           },
+          { title: "Queue", cell: ({ queue }) => queue },
           {
             title: "State",
-            cell: ([, queues]) => (
-              <>
-                <WorkerState queues={queues} />
-                <Failures of={queues.find(({ failing }) => failing)?.failing} />
-              </>
-            ),
+            class: items.some(({ failing }) => failing) ? "wide" : "",
+            cell: (worker) => <WorkerState {...worker} />,
           },
-          { title: "Queues", cell: ([, queues]) => queues.map(({ queue }) => queue).join(", ") },
-          { title: "Namespaces", cell: ([, queues]) => [...new Set(queues.map(namespacesText))].join("; ") },
-          {
-            title: "Running now",
-            class: "wide",
-            cell: ([name, queues]) => {
-              const firings = firingsOf(name).slice(0, 5);
-              const more = queues.reduce((sum, { running }) => sum + running, 0) - firings.length;
-              return (
-                <span class="chips">
-                  {firings.map(({ id, schedule, attempts }) => (
-                    <a key={id} class="chip" href={firingHref(id)}>
-                      {schedule ?? id} <span class="muted">started </span>
-                      <Ago at={attempts.at(-1)?.started_at} />
-                    </a>
-                  ))}
-                  {more > 0 ? (
-                    <span class="muted">{firings.length > 0 ? `and ${count(more)} more` : plural(more, "firing")}</span>
-                  ) : (
-                    firings.length === 0 && <span class="muted">Nothing</span>
-                  )}
-                </span>
-              );
-            },
-          },
-          { title: "Labels", cell: ([, [first]]) => first && <Labels of={first.labels} /> },
-          {
-            title: "Last seen",
-            cell: ([, queues]) => (
-              <Ago
-                at={queues
-                  .map(({ last_seen_at: at }) => at)
-                  .sort()
-                  .at(-1)}
-              />
-            ),
-          },
+          { title: "Namespaces", cell: namespacesText },
+          { title: "Running now", class: "wide", cell: (worker) => <Running worker={worker} all={running} /> },
+          { title: "Labels", cell: ({ labels }) => <Labels of={labels} /> },
+          { title: "Last seen", cell: ({ last_seen_at: at }) => <Ago at={at} /> },
           {
             title: "",
             class: "buttons",
-            cell: ([name, queues]) => (
+            cell: (worker) => (
               <>
-                {queues.some(isAway) && (
-                  <Button needs="operate" label={`Forget ${name}`} onClick={() => setForgotten(name)}>
+                {isAway(worker) && (
+                  <Button needs="operate" label={`Forget ${titleOf(worker)}`} onClick={() => setForgotten(worker)}>
                     Forget
                   </Button>
                 )}
-                <PauseButtons name={name} queues={queues} reload={reload} />
+                <PauseButton worker={worker} reload={reload} />
               </>
             ),
           },
@@ -336,9 +299,9 @@ function Workers({
           <p>A worker is the process that runs commands on one of your machines. Select “Add a worker” to start one.</p>
         </Empty>
       </Table>
-      {forgotten !== undefined && (
+      {forgotten && (
         <Confirm
-          title={`Forget ${forgotten}?`}
+          title={`Forget ${titleOf(forgotten)}?`}
           confirm="Forget"
           danger
           action={() => forget(forgotten)}
@@ -354,82 +317,68 @@ function Workers({
   );
 }
 
-/** Pauses or resumes a worker in these queues. It has both buttons if it is paused in only some of them. */
-export function PauseButtons({
-  name,
-  queues,
-  reload,
-}: {
-  name: string;
-  queues: Worker[];
-  reload: () => Promise<void>;
-}) {
-  const change = async (action: "pause" | "resume") => {
-    for (const worker of queues) await send("POST", `${workerPath(worker)}/${action}`);
-    toast(action === "pause" ? `Worker ${name} paused. Its running jobs continue.` : `Worker ${name} resumed`);
+function Running({ worker, all }: { worker: Worker; all: Api["Firing"][] }) {
+  const isOwn = ({ queue, attempts }: Api["Firing"]) =>
+    queue === worker.queue && attempts.map(holderOf).at(-1) === worker.name;
+  const firings = all.filter(isOwn).slice(0, 5);
+  const more = worker.running - firings.length;
+  return (
+    <span class="chips">
+      {firings.map(({ id, schedule, attempts }) => (
+        <a key={id} class="chip" href={firingHref(id)}>
+          {schedule ?? id} <span class="muted">started </span>
+          <Ago at={attempts.at(-1)?.started_at} />
+        </a>
+      ))}
+      {more > 0 ? (
+        <span class="muted">{firings.length > 0 ? `and ${count(more)} more` : plural(more, "firing")}</span>
+      ) : (
+        firings.length === 0 && <span class="muted">Nothing</span>
+      )}
+    </span>
+  );
+}
+
+/** Pauses a worker in one queue, or resumes it. */
+export function PauseButton({ worker, reload }: { worker: Worker; reload: () => Promise<void> }) {
+  const verb = worker.paused ? "Resume" : "Pause";
+  const change = async () => {
+    await send("POST", `${workerPath(worker)}/${verb.toLowerCase()}`);
+    toast(`Worker ${titleOf(worker)} ${worker.paused ? "resumed" : "paused. Its running jobs continue."}`);
     await reload();
   };
   return (
-    <>
-      {queues.some(({ paused }) => !paused) && (
-        <Button once needs="operate" label={`Pause ${name}`} action={() => change("pause")}>
-          Pause
-        </Button>
-      )}
-      {queues.some(({ paused }) => paused) && (
-        <Button once needs="operate" label={`Resume ${name}`} action={() => change("resume")}>
-          Resume
-        </Button>
-      )}
-    </>
+    <Button once needs="operate" label={`${verb} ${titleOf(worker)}`} action={change}>
+      {verb}
+    </Button>
   );
 }
 
-/** `queues` has the worker once for each of its queues. */
-function WorkerState({ queues }: { queues: Worker[] }) {
-  const away = queues.filter(isAway).map(({ queue }) => queue);
-  const paused = queues.filter((worker) => worker.paused);
-  const pause = paused[0]?.paused;
-  const pauseDetail = pause && (
-    <>
-      {paused.length < queues.length && `in ${paused.map(({ queue }) => queue).join(", ")} `}
-      by {pause.by} <Ago at={pause.since} />
-    </>
-  );
-  if (away.length > 0) {
-    return (
-      <>
-        <StatusText status="failed">Away</StatusText>
-        {away.length < queues.length && <small>from {away.join(", ")}</small>}
-        {pauseDetail && <small>Paused {pauseDetail}</small>}
-      </>
-    );
-  }
-  if (pauseDetail) {
-    return (
-      <>
-        <StatusText status="paused" />
-        <small>{pauseDetail}</small>
-      </>
-    );
-  }
-  return queues.every(({ state }) => state === "busy") ? (
-    <StatusText status="running">Busy</StatusText>
-  ) : (
-    <StatusText status="ok">Ready</StatusText>
-  );
-}
+const WORKER_STATES: Record<string, Status> = {
+  ready: "ok",
+  busy: "running",
+  paused: "paused",
+  away: "failed",
+  failing: "failed",
+};
 
-function Failures({ of }: { of: Worker["failing"] }) {
-  if (!of) return null;
+function WorkerState({ state, paused, failing }: Worker) {
+  const shown = failing && !paused && state !== "away" ? "failing" : state;
   return (
-    <div>
-      <StatusText status="failed">Failing</StatusText>
-      <small>
-        It fails jobs of {of.namespaces.join(", ")} that succeed elsewhere, and is served last. Noticed{" "}
-        <Ago at={of.since} />.
-      </small>
-    </div>
+    <>
+      <StatusText status={WORKER_STATES[shown] ?? "waiting"}>{capitalize(shown)}</StatusText>
+      {paused && (
+        <small>
+          {state !== "paused" && "Paused "}by {paused.by} <Ago at={paused.since} />
+        </small>
+      )}
+      {failing && (
+        <small>
+          It fails jobs of {failing.namespaces.join(", ")} that succeed elsewhere, and is served last. Noticed{" "}
+          <Ago at={failing.since} />.
+        </small>
+      )}
+    </>
   );
 }
 

@@ -21,7 +21,6 @@ import { isStopped, type ScheduleActions, useScheduleActions } from "../ui/sched
 import { LABELS, StatusText, statusOf } from "../ui/status";
 import { nextRunAt } from "../ui/timers";
 import { workerProblems } from "../ui/waiting";
-import { alarm } from "../vitals";
 import { Calendar, chosenDay } from "./schedule/calendar";
 import { Job, Rules, ScheduleLink, ScheduleLinks } from "./schedule/definition";
 import { Explain, WithTimes } from "./schedule/explain";
@@ -32,6 +31,8 @@ import "../styles/firings.css";
 import "../styles/schedule.css";
 
 type Schedule = Api["Schedule"];
+
+const AFTER_RUN = "The delay begins when the current run has ended";
 
 export function SchedulePage({ name }: { name: string }) {
   // Health changes without a row in the ledger.
@@ -71,11 +72,6 @@ export function SchedulePage({ name }: { name: string }) {
       <Show of={stored}>
         {(schedule) => (
           <>
-            {stored.error && !alarm.value && (
-              <Notice icon="warning" status="failed">
-                This page may be out of date: {stored.error.message}
-              </Notice>
-            )}
             <Notices schedule={schedule} actions={actions} />
             <div class="schedule-columns top">
               <Job schedule={schedule} />
@@ -172,7 +168,15 @@ function Summary({ schedule, runs }: { schedule: Schedule; runs: Api["UpcomingRu
             ],
             ["Last result", result || "No runs yet"],
             ["Last success", last && (status.last_success_at ? <Ago at={status.last_success_at} /> : "Never")],
-            ["Next run", upcoming || (status.state === "active" ? "None scheduled" : capitalize(status.state))],
+            [
+              "Next run",
+              upcoming ||
+                (status.state === "active"
+                  ? status.next_after_run
+                    ? AFTER_RUN
+                    : "None scheduled"
+                  : capitalize(status.state)),
+            ],
             ["Active", active.join(", ")],
             ["Workers", workerProblems(schedule, 3).join(" · ")],
             ["Scheduled runs", schedule.specs.length > 0 && `${count(status.fired)} so far`],
@@ -312,7 +316,7 @@ function Next({ schedule, next }: { schedule: Schedule; next: NextRuns }) {
             {items.length > 0 ? (
               <NextTimes runs={items} zone={ownZone(schedule)} showHolds={status.state !== "paused"} />
             ) : (
-              <p class="muted">No more runs are scheduled.</p>
+              <p class="muted">{status.next_after_run ? AFTER_RUN : "No more runs are scheduled"}.</p>
             )}
             <Warnings warnings={warningsOf(schedule, true)} />
           </div>

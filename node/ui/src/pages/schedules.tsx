@@ -1,12 +1,12 @@
 /** All schedules: first those that need a person, then the list with the last results or on a time axis. */
 
 import { batch, computed, effect, signal } from "@preact/signals";
-import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { type Api, get, getPages } from "../api/client";
 import { capitalize, choicesOf } from "../format";
 import { useDebounced, useLoad } from "../load";
 import { params, parts, setParams } from "../router";
-import { problem, user } from "../state";
+import { can, problem, user } from "../state";
 import { Button, Choices, CopyButton, Search } from "../ui/controls";
 import { Export } from "../ui/csv";
 import { ScheduleEditor } from "../ui/editor";
@@ -55,7 +55,7 @@ const isOpen = computed(
   () =>
     parts.value[0] === "schedules" &&
     !parts.value[2] &&
-    (user.value === undefined ? problem.value === null : user.value !== null),
+    (user.value === undefined ? problem.value === null : can("read")),
 );
 /** The schedules that match the filters. The old rows stay until the first new ones are there. */
 const list = signal<ScheduleList | undefined>(undefined);
@@ -67,9 +67,11 @@ const reload = () => {
 
 const queryOf = ({ status, label, namespace, q, finished }: Filters): Query => ({
   ...(status === "errored" ? { state: status } : { status }),
-  label,
   namespace,
-  q,
+  // The search of the API looks at keys and values separately.
+  ...(/^\s*[^\s=]+=/.test(q ?? "")
+    ? { label: [label ?? [], q?.trim() ?? []].flat() }
+    : { label, q: q?.trim() ?? null }),
   ...(finished === "only" && { state: "finished" }),
 });
 /** A request cannot leave out one state. */
@@ -136,7 +138,6 @@ export function SchedulesPage() {
     counts ? (await get<Api["Page_Namespace"]>("/v1/namespaces", { limit: 1_000 }, signal)).items : undefined,
   );
   const freezes = useLoad(String(isShown), async (signal) => (isShown ? loadFreezes(signal) : undefined), 10_000);
-  const labels = useLabels(schedules);
   // A planned freeze begins and ends without a row in the ledger.
   const held = useRef(counts?.held);
   useEffect(() => {
@@ -192,7 +193,7 @@ export function SchedulesPage() {
             onChange={(value) => setParams({ status: value || null })}
           />
           <ParamSelect name="namespace" all="All namespaces" options={sizes?.map(({ name }) => name) ?? []} />
-          <ParamSelect name="label" all="All labels" options={labels} />
+          <ParamSelect name="label" all="All labels" options={[]} />
           {Boolean(finished || counts?.finished) && (
             <select
               class={finished ? "active" : ""}
@@ -298,20 +299,6 @@ export function SchedulesPage() {
   );
 }
 
-/** Returns the labels of the loaded schedules. */
-function useLabels(list: ScheduleList | undefined): string[] {
-  const rows = list?.rows.value;
-  return useMemo(
-    () =>
-      [
-        ...new Set(
-          rows?.flatMap((row) => Object.entries(row.schedule.peek().labels ?? {}).map((pair) => pair.join("="))),
-        ),
-      ].sort(),
-    [rows],
-  );
-}
-
 function SearchField() {
   const q = params.value.get("q") ?? "";
   const [text, setText] = useState(q);
@@ -320,5 +307,5 @@ function SearchField() {
   useEffect(() => {
     if (q !== settled) setText(q);
   }, [q]);
-  return <Search value={text} placeholder="Name, label or zone" onInput={setText} />;
+  return <Search value={text} placeholder="Name, key=value or zone" onInput={setText} />;
 }

@@ -37,7 +37,8 @@ function General() {
   const { principal, scopes, namespaces, expires_at: expires } = user.value;
   const signOut = async () => {
     await send("DELETE", "/v1/session");
-    user.value = null;
+    // This drops everything that the page has loaded.
+    location.reload();
   };
   const isBound = namespaces.length > 0;
   return (

@@ -6,7 +6,7 @@ import { count, dateTime, plural, zoneLabel } from "../format";
 import { params, scheduleHref, setParams } from "../router";
 import { cluster, now, user } from "../state";
 import { Button, Choices } from "../ui/controls";
-import { Card, Facts, Failure, Figures, Page } from "../ui/layout";
+import { Card, Empty, Facts, Failure, Figures, Page } from "../ui/layout";
 import { StatusIcon } from "../ui/status";
 import { Table } from "../ui/table";
 import { Bar } from "./backfills";
@@ -32,7 +32,8 @@ export function VerifyPage() {
   const [run, setRun] = useState<Run>();
   const source = useRef<EventSource | undefined>(undefined);
   const stop = () => source.current?.close();
-  useEffect(() => stop, []);
+  // A result is only about the range that was verified.
+  useEffect(() => () => (stop(), setRun(undefined)), [range, namespace]);
 
   const start = () => {
     stop();
@@ -101,6 +102,7 @@ export function VerifyPage() {
 
 function Result({ of: report }: { of: Report }) {
   const { clean, chain, violations, skipped, until } = report;
+  if (clean && report.schedules === 0) return <Empty title="Nothing was verified, because no schedule matches" />;
   const faults = FAULTS.filter(([fault]) => report[fault]);
   const missed = Object.values(skipped).reduce((sum, one) => sum + one, 0);
   return (

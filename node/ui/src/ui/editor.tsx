@@ -8,11 +8,14 @@ import { patchOf } from "../api/patch";
 import { definitionOf, toYaml } from "../copy-as";
 import { tidyPolicies, withoutDefaults, withWholeRules } from "../editor/defaults";
 import { DefinitionFields } from "../editor/fields";
-import { firstSpec } from "../editor/times";
-import { Form, invalid, ONLY_NEW, useForm, useFormState } from "../form/form";
-import { capitalize, choicesOf } from "../format";
+import { firstSpec, Preview } from "../editor/times";
+import { Group } from "../form/fields";
+import { Flaw, Form, invalid, ONLY_NEW, useForm, useFormState } from "../form/form";
+import { capitalize, choicesOf, ownZone } from "../format";
 import { useDebounced, useLast, useLoad } from "../load";
 import { go, scheduleHref } from "../router";
+import { user } from "../state";
+import { Boundary } from "./boundary";
 import { Button, Choices, CopyButton } from "./controls";
 import { Ago, Show } from "./layout";
 import { Dialog } from "./overlays";
@@ -34,10 +37,12 @@ const unsaved = new Map<string, { base: Base; draft: Draft }>();
 
 const load = (name: string, signal?: AbortSignal) =>
   requestWithHeaders<Api["Schedule"]>("GET", pathOf(name), { signal });
-const baseOf = async ([schedule, headers]: Loaded, signal?: AbortSignal): Promise<Base> => ({
-  draft: { name: nameOf(schedule), ...(await withoutDefaults(nameOf(schedule), definitionOf(schedule), signal)) },
-  etag: headers.get("ETag"),
-});
+
+/** Leaves out `paused`, because an edit does not end a pause. */
+async function baseOf([schedule, headers]: Loaded, signal?: AbortSignal): Promise<Base> {
+  const { paused: _, ...definition } = await withoutDefaults(nameOf(schedule), definitionOf(schedule), signal);
+  return { draft: { name: nameOf(schedule), ...definition }, etag: headers.get("ETag") };
+}
 
 interface ScheduleEditorProps {
   /** The schedule to edit. Without it, the dialog creates one. */
@@ -52,8 +57,10 @@ interface ScheduleEditorProps {
 export function ScheduleEditor({ name, template, original, onClose }: ScheduleEditorProps) {
   const stored = useLoad<Base>(name ?? "", async (signal) => {
     if (name) return baseOf(await load(name, signal), signal);
+    const [own] = user.peek()?.namespaces ?? [];
     const draft =
-      template ?? ({ name: "", specs: [firstSpec()], target: { command: { run: "" } } } as unknown as Draft);
+      template ??
+      ({ name: own ? `${own}/` : "", specs: [firstSpec()], target: { command: { run: "" } } } as unknown as Draft);
     if (!original) return { draft, etag: null };
     const { name: copy, ...definition } = draft;
     return { draft: { name: copy, ...(await withoutDefaults(original, definition, signal)) }, etag: null };
@@ -99,20 +106,24 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
 
   const { specs, exclude, if_excluded, start_at, end_at } = definition;
   const rules = useDebounced(JSON.stringify({ specs, exclude, if_excluded, start_at, end_at, count: 3 }));
-  const preview = useLoad(rules, (signal) =>
-    send<Api["Preview"]>("POST", "/v1/preview", { body: JSON.parse(rules), signal }),
-  );
+  const preview = useLoad(rules, async (signal) => {
+    const body = JSON.parse(rules);
+    return { ...(await send<Api["Preview"]>("POST", "/v1/preview", { body, signal })), zone: ownZone(body) };
+  });
   const lastPreview = useLast(preview.data);
+  // The other view would not have a text that is no value yet.
+  const isTyping = form.flaws.some((state) => state !== "empty");
+  const changeView = (to: typeof view) => (isTyping ? void form.submit(async () => {}) : setView(to));
 
   const write = async (etag: string | null) => {
-    if (!name.trim()) throw invalid("/name", "the name is missing", "enter a name such as billing/invoice-run");
+    if (!name) throw invalid("/name", "the name is missing", "enter a name such as billing/invoice-run");
     if (isRounded(isNew ? definition.payload : patch.payload))
       throw invalid(
         "/payload",
         "this browser would round a number of the payload",
         "use a newer browser, or the command line",
       );
-    const path = pathOf(qualified(name.trim()));
+    const path = pathOf(qualified(name));
     if (etag === null) return send<Api["Schedule"]>("PUT", path, { body: definition, headers: ONLY_NEW });
     return send<Api["Schedule"]>("PATCH", path, {
       body: patch,
@@ -161,7 +172,7 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
           <Button action={() => save(conflict[1].get("ETag"))}>Apply my changes to it</Button>
         </div>
       )}
-      <Choices label="View" value={view} choices={choicesOf({ form: "Form", json: "JSON" })} onChange={setView} />
+      <Choices label="View" value={view} choices={choicesOf({ form: "Form", json: "JSON" })} onChange={changeView} />
       <Button onClick={close}>Cancel</Button>
       <Button kind="primary" type="submit" needs="write" action={() => save()}>
         {isNew ? "Create" : "Save"}
@@ -181,54 +192,55 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
           The application {application} manages this schedule, and overwrites your edits when it next starts.
         </p>
       )}
-      {view === "form" ? (
-        <DefinitionFields key={starts} isNew={isNew} preview={preview.error ? undefined : lastPreview} />
-      ) : (
-        <JsonView key={starts} />
-      )}
+      <Boundary key={`${view} ${starts}`}>
+        {view === "form" ? (
+          <DefinitionFields isNew={isNew} preview={!preview.error && lastPreview && <Preview {...lastPreview} />} />
+        ) : (
+          <JsonView isNew={isNew} />
+        )}
+      </Boundary>
     </Form>
   );
 }
 
-function JsonView() {
+/** Returns the draft that a text means, or a `Flaw`. A stored schedule has a `name` that must stay. */
+function parseDraft(text: string, name?: string): Draft | Flaw {
+  try {
+    const draft = { name, ...parse(text) };
+    if (typeof draft.name !== "string" || !Array.isArray(draft.specs) || !draft.target)
+      throw new Error('The definition needs "name", "specs" and "target".');
+    if ("namespace" in draft) throw new Error('The namespace is a part of "name", such as "shop/backup".');
+    if (name && draft.name !== name) throw new Error("To change the name, use Rename in the menu of the schedule.");
+    if (name && draft.paused !== undefined) throw new Error('Use Pause or Resume instead of "paused".');
+    return draft;
+  } catch (error) {
+    return new Flaw("invalid", (error as Error).message);
+  }
+}
+
+function JsonView({ isNew }: { isNew: boolean }) {
   const { value, set } = useForm();
   const { name, ...definition } = value as Draft;
-  const [text, setText] = useState(() => JSON.stringify(definition, null, 2));
-  const [problem, setProblem] = useState("");
+  const [{ text, flaw }, setInput] = useState<{ text: string; flaw?: Flaw }>({ text: JSON.stringify(value, null, 2) });
   const edit = (text: string) => {
-    setText(text);
-    try {
-      const parsed = parse(text);
-      if (!Array.isArray(parsed?.specs) || !parsed.target)
-        throw new Error('The definition needs "specs" and "target".');
-      set("", { ...parsed, name });
-      setProblem("");
-    } catch (error) {
-      setProblem((error as Error).message);
-    }
+    const draft = parseDraft(text, isNew ? undefined : name);
+    if (draft instanceof Flaw) return setInput({ text, flaw: draft });
+    setInput({ text });
+    set("", draft);
   };
   return (
-    <>
-      <div class="json-head">
-        <span class="muted">The whole definition. Fields that are left out have their defaults.</span>
-        <CopyButton label="Copy as YAML" text={() => toYaml(definition)}>
-          Copy as YAML
-        </CopyButton>
-      </div>
+    <Group at="/name" label="Definition" hint="Fields that are left out have their defaults." flaw={flaw}>
+      <CopyButton label="Copy as YAML" text={() => toYaml(definition)}>
+        Copy as YAML
+      </CopyButton>
       <textarea
         class="mono json"
         aria-label="Definition as JSON"
-        data-unparsed={problem || undefined}
         spellcheck={false}
         rows={Math.min(32, text.split("\n").length + 2)}
         value={text}
         onInput={(event) => edit(event.currentTarget.value)}
       />
-      {problem && (
-        <p class="failed" role="alert">
-          {problem}
-        </p>
-      )}
-    </>
+    </Group>
   );
 }

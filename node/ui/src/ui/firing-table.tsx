@@ -39,7 +39,7 @@ export const KINDS: Record<string, string> = {
   notification: "Notification",
 };
 
-const STATE_LABELS: Record<string, string> = { timed_out: "Timed out", unknown: "Unknown", queued: "Queued", waiting: "Waiting", skipped: "Skipped" };
+const STATE_LABELS: Record<string, string> = { succeeded: "Succeeded", timed_out: "Timed out", unknown: "Unknown", queued: "Queued", waiting: "Waiting", skipped: "Skipped" };
 
 /** Scheduled firings and timers are due at their scheduled time. The others are due when a user or another firing requests them. */
 const dueAt = ({ kind, scheduled_at, decided }: Firing) => Date.parse(kind === "scheduled" || kind === "catch_up" || kind === "timer" ? scheduled_at : decided.at);

@@ -2,13 +2,13 @@
 
 import { useState } from "preact/hooks";
 import { type Api, send } from "../api/client";
+import { Confirm } from "../form/form";
 import { capitalize, firstOf, plural, roughly } from "../format";
 import { WithTimes } from "../pages/schedule/explain";
 import { href, scheduleHref } from "../router";
 import { now } from "../state";
 import { Button } from "./controls";
 import { isAboutWorkers, reasonText } from "./health";
-import { Confirm } from "./overlays";
 
 export type Incident = Api["Incident"];
 
@@ -21,6 +21,15 @@ export const namespacesOf = (schedules: string[]) =>
 /** Returns the address and the name of the page that helps with an incident, if there is one besides its own. */
 export function helpingPage(incident: Incident): [string, string] | undefined {
   const { kind, reason, subject } = incident;
+  if (["outage", "too_late", "dropped", "skipped"].includes(reason))
+    return [
+      href(["missed"], {
+        schedule: isOneSchedule(incident) ? subject : null,
+        range: "7d",
+        show: reason === "dropped" ? "intended" : null,
+      }),
+      "Missed runs",
+    ];
   if (kind === "cluster") return [href(["cluster"]), "Cluster"];
   if (kind === "channel") return [href(["settings", "recipients"]), "Alerts"];
   if (kind === "worker" || isAboutWorkers(reason)) return [href(["workers"]), "Workers"];

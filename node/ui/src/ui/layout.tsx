@@ -5,10 +5,11 @@ import { useEffect } from "preact/hooks";
 import type { ApiError } from "../api/client";
 import { dateTime, relative, zoneLabel } from "../format";
 import type { Loaded } from "../load";
-import { path } from "../router";
+import { path, returnIfVisited } from "../router";
 import { currentSection, tabs } from "../sections";
 import { now } from "../state";
-import { pageTitle } from "../vitals";
+import { alarm, pageTitle } from "../vitals";
+import { Boundary } from "./boundary";
 import { Button } from "./controls";
 import { Icon, type IconName } from "./icons";
 
@@ -31,7 +32,7 @@ export function Page({ title, heading = title, back, aside, actions, children }:
     <main id="main" tabIndex={-1}>
       <div class={`page-head ${hasTabs ? "with-tabs" : ""}`}>
         {back && (
-          <a class="button quiet icon-only back" href={back} aria-label="Back" title="Back">
+          <a class="button quiet icon-only back" href={back} onClick={returnIfVisited} aria-label="Back" title="Back">
             <Icon name="back" />
           </a>
         )}
@@ -74,14 +75,16 @@ export function Card({ title, actions, children, class: name = "" }: { title?: s
           <div class="actions">{actions}</div>
         </header>
       )}
-      {children}
+      <Boundary>{children}</Boundary>
     </section>
   );
 }
 
 /** Shows the data when it is there; before that a placeholder, or the error with a way on. */
 export function Show<T>({ of, children }: { of: Loaded<T>; children: (data: T) => ComponentChildren }) {
-  if (of.data !== undefined) return <>{children(of.data)}</>;
+  // The banner says the same for the whole page.
+  const stale = of.error && !alarm.value && <p class="notice failed" role="status">This may be out of date: {of.error.message}</p>;
+  if (of.data !== undefined) return <>{stale}{children(of.data)}</>;
   if (of.error) return <Failure error={of.error} retry={of.reload} />;
   return (
     <div class="loading" role="status">

@@ -1,16 +1,15 @@
 /** Freezes and silences: their dialog, and the notice on the pages that they concern. */
 
-import { type Api, ApiError, get, send } from "../api/client";
+import { type Api, get, send } from "../api/client";
 import { pathOf, qualified } from "../api/names";
-import { Group, Row, Text, Time } from "../form/fields";
-import { FormDialog, ifUnchanged, invalid, segment, useForm } from "../form/form";
+import { Name, Radios, Row, Text, Time } from "../form/fields";
+import { FormDialog, ifUnchanged, useForm } from "../form/form";
 import { Pairs } from "../form/pairs";
 import { NamespacePicker, SchedulePicker } from "../form/pickers";
-import { choicesOf, firstOf, moment, plural, toInput, zoneLabel } from "../format";
+import { firstOf, moment, plural, toInput, zoneLabel } from "../format";
 import { useDebounced, useLoad } from "../load";
 import { href } from "../router";
-import { now, ownPrefix, user } from "../state";
-import { Choices } from "./controls";
+import { isBound, now, ownPrefix, user } from "../state";
 import { Icon } from "./icons";
 import { Notice } from "./layout";
 import { toast } from "./toasts";
@@ -78,9 +77,8 @@ export function RestoreBanner() {
   );
 }
 
-const SCOPES = { namespace: "A namespace", labels: "Labels", all: "All schedules" };
-const SILENCE_SCOPES = { schedule: "One schedule", ...SCOPES };
-type Scope = keyof typeof SILENCE_SCOPES;
+const SCOPES = { schedule: "One schedule", namespace: "A namespace", labels: "Labels", all: "All schedules" };
+type Scope = keyof typeof SCOPES;
 
 /** What a freeze does with its scheduled times, by the values of the parameter `freeze` of the preview. */
 const RULES = { run_once: "Run once at the end", catch_up: "Use catch-up rule", skip: "Skip them" };
@@ -101,21 +99,18 @@ const scopeOf = (item: Window): Scope =>
   item.schedule ? "schedule" : item.namespace ? "namespace" : hasLabels(item) ? "labels" : "all";
 const ruleOf = (item: Window): Rule => (item.run_once ? "run_once" : item.catch_up ? "catch_up" : "skip");
 
-/** Returns the selection and the time of a draft, or the error that says what is missing. */
-function windowOf(draft: Draft): Api["MaintenanceRequest"] | ApiError {
-  const { scope, from, until } = draft;
-  const namespace = scope === "namespace" ? draft.namespace?.trim() : undefined;
-  if (!scope) return invalid("/scope", "choose which schedules it applies to");
-  if (scope === "namespace" && !namespace) return invalid("/namespace", "the namespace is missing");
-  if (scope === "labels" && !hasLabels(draft)) return invalid("/labels", "add a label");
-  if (!until) return invalid("/until", "the end is missing");
+/** Returns the selection and the time of a draft whose fields are valid. */
+function windowOf({ scope, namespace, schedule, labels, from, until = "" }: Draft): Api["MaintenanceRequest"] {
   if (scope === "schedule") {
-    const name = draft.schedule?.trim();
-    if (!name) return invalid("/schedule", "the schedule is missing");
-    const [owner, ...rest] = qualified(name, draft.namespace || undefined).split("/");
+    const [owner, ...rest] = qualified(schedule ?? "", namespace || undefined).split("/");
     return { namespace: owner, schedule: rest.join("/"), from, until };
   }
-  return { namespace, labels: scope === "all" ? undefined : draft.labels, from, until };
+  return {
+    namespace: scope === "namespace" ? namespace : undefined,
+    labels: scope === "all" ? undefined : labels,
+    from,
+    until,
+  };
 }
 
 type Preview = Pick<Api["Upcoming"], "schedules" | "complete"> & Partial<Pick<Api["Upcoming"], "frozen">>;
@@ -180,11 +175,10 @@ function firstDraft(kind: MaintenanceKind, given: string | undefined): Draft {
 export function MaintenanceDialog({ kind, item, loadStored, namespace, onSaved, onClose }: MaintenanceDialogProps) {
   const { path, about } = MAINTENANCE[kind];
   const save = async (draft: Draft) => {
-    const [name, window] = [segment(draft.name), windowOf(draft)];
-    if (window instanceof ApiError) throw window;
-    const { note, rule } = draft;
+    const window = windowOf(draft);
+    const { name = "", note, rule } = draft;
     const body = { ...window, note, ...(rule && RULE_FIELDS[rule]) };
-    await send("PUT", `${path}/${name}`, { body, headers: ifUnchanged(draft.etag) });
+    await send("PUT", `${path}/${encodeURIComponent(name)}`, { body, headers: ifUnchanged(draft.etag) });
     const effect = await loadEffect(window, rule).catch(() => undefined);
     const text = `Saved ${kind} ${draft.name}. ${effect ? effectText(kind, effect) : ""}`;
     toast(text, effect?.schedules === 0 ? "error" : "info");
@@ -200,12 +194,12 @@ export function MaintenanceDialog({ kind, item, loadStored, namespace, onSaved, 
       onClose={onClose}
     >
       <p class="muted">{about}</p>
-      {!item && <Text at="/name" label="Name" />}
+      {!item && <Name at="/name" label="Name" required />}
       <Text at="/note" label="Reason" />
       <Selection kind={kind} />
       <Row>
         <Time at="/from" label="From" hint="Leave empty to start now." />
-        <Time at="/until" label="Until" />
+        <Time at="/until" label="Until" required />
       </Row>
       {kind === "freeze" && <Ending />}
       <Effect kind={kind} isActive={item?.state === "active"} />
@@ -214,47 +208,32 @@ export function MaintenanceDialog({ kind, item, loadStored, namespace, onSaved, 
 }
 
 function Selection({ kind }: { kind: MaintenanceKind }) {
-  const { get, set } = useForm();
-  const scope = get<Scope>("/scope");
+  const scope = useForm().get<Scope>("/scope");
+  const { schedule, namespace, ...wide } = SCOPES;
+  // A team's token cannot select beyond its namespaces.
+  const options = { ...(kind === "silence" && { schedule }), namespace, ...(!isBound() && wide) };
   return (
     <>
-      <Group at="/scope" label="Applies to">
-        <Choices<string>
-          label="Applies to"
-          value={scope ?? ""}
-          choices={kind === "silence" ? choicesOf(SILENCE_SCOPES) : choicesOf(SCOPES)}
-          onChange={(to) => set("/scope", to)}
-        />
-      </Group>
-      {scope === "namespace" && <NamespacePicker at="/namespace" label="Namespace" />}
-      {scope === "schedule" && <SchedulePicker at="/schedule" label="Schedule" />}
+      <Radios at="/scope" label="Applies to" options={options} />
+      {scope === "namespace" && <NamespacePicker at="/namespace" label="Namespace" required />}
+      {scope === "schedule" && <SchedulePicker at="/schedule" label="Schedule" required />}
       {(scope === "namespace" || scope === "labels") && (
-        <Pairs at="/labels" label="Only schedules with these labels" unit="label" />
+        <Pairs at="/labels" label="Only schedules with these labels" unit="label" required={scope === "labels"} />
       )}
     </>
   );
 }
 
 function Ending() {
-  const { get, set } = useForm();
-  const rule = get<Rule>("/rule") ?? "run_once";
-  return (
-    <Group at="/rule" label="Runs that are due during the freeze" hint={RULE_HINTS[rule]}>
-      <Choices
-        label="Runs that are due during the freeze"
-        value={rule}
-        choices={choicesOf(RULES)}
-        onChange={(to) => set("/rule", to)}
-      />
-    </Group>
-  );
+  const hint = RULE_HINTS[useForm().get<Rule>("/rule") ?? "run_once"];
+  return <Radios at="/rule" label="Runs that are due during the freeze" hint={hint} options={RULES} />;
 }
 
 /** What the draft would do. */
 function Effect({ kind, isActive }: { kind: MaintenanceKind; isActive: boolean }) {
-  const draft = useForm().value as Draft;
-  const window = windowOf(draft);
-  const wanted = window instanceof ApiError ? "" : JSON.stringify({ window, rule: draft.rule });
+  const { value, flaws } = useForm();
+  const draft = value as Draft;
+  const wanted = flaws.length > 0 ? "" : JSON.stringify({ window: windowOf(draft), rule: draft.rule });
   const key = useDebounced(wanted);
   const { data, error } = useLoad(key, async (signal) => {
     if (!key) return undefined;

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import { ApiError, requestWithHeaders, urlOf } from "../api/client";
+import { type ApiError, requestWithHeaders, urlOf } from "../api/client";
 import { count, plural } from "../format";
 import { screenWidth, wrapping } from "../state";
 import { Button, CopyButton, Search } from "./controls";
@@ -10,7 +10,7 @@ import { Icon } from "./icons";
 import { linesOf, type Span, textOf } from "./terminal";
 import "../styles/output.css";
 
-/** Longer outputs lose their start while the page follows them. The complete text is loaded at the end. */
+/** Longer outputs lose their start while the page follows them. */
 const FOLLOWED = 1 << 20;
 /** The lines that are on the page at once. The search covers all. */
 const SHOWN = 2_000;
@@ -20,33 +20,58 @@ const MARKED = 500;
 interface Output {
   text: string;
   isComplete: boolean;
+  /** True if the cluster has not kept all of it. */
+  isCut?: boolean;
   /** The reason why only the last lines are available. */
-  note: string | null;
+  note?: string | null;
+  /** Why the last request has failed. */
+  error?: ApiError;
 }
 
+const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
+
 /** Reads the output until the attempt has ended. It polls, because a request that waits takes one of the six connections of all tabs. */
-function useOutput(path: string, attempt: number): Output | ApiError | undefined {
-  const [output, setOutput] = useState<Output | ApiError>();
+function useOutput(path: string, attempt: number): Output | undefined {
+  const [output, setOutput] = useState<Output>();
   useEffect(() => {
-    const controller = new AbortController();
-    const read = (more?: { from: string | null }) =>
-      requestWithHeaders<string>("GET", path, { query: { attempt, ...more }, signal: controller.signal });
-    const isComplete = (headers: Headers) => headers.get("Campanile-Output-Complete") === "true";
-    const follow = async () => {
-      let [text, headers] = await read();
-      while (!isComplete(headers)) {
-        setOutput({ text, isComplete: false, note: null });
-        const [part, next] = await read({ from: headers.get("Campanile-Output-Next") });
-        text = (text + part).slice(-FOLLOWED);
-        headers = next;
-        if (isComplete(next)) [text, headers] = await read();
-        else await new Promise((resolve) => setTimeout(resolve, document.hidden ? 3_000 : part ? 200 : 1_000));
+    const abort = new AbortController();
+    const { signal } = abort;
+    let shown = "";
+    const read = async (from?: number) => {
+      for (; ; await sleep(1_000)) {
+        try {
+          const [text, headers] = await requestWithHeaders<string>("GET", path, { query: { attempt, from }, signal });
+          const header = (name: string) => headers.get(`Campanile-Output-${name}`);
+          const [offset, next] = [Number(header("Offset")), Number(header("Next"))];
+          return { text, offset, next, isComplete: header("Complete") === "true", note: header("Note") };
+        } catch (error) {
+          if (signal.aborted) throw error;
+          const failure = error as ApiError;
+          setOutput({ text: shown, isComplete: !failure.isTemporary, error: failure });
+          if (!failure.isTemporary) throw error;
+        }
       }
-      setOutput({ text, isComplete: true, note: headers.get("Campanile-Output-Note") });
     };
-    setOutput(undefined);
-    follow().catch((error) => controller.signal.aborted || setOutput(error));
-    return () => controller.abort();
+    const follow = async () => {
+      let part = await read();
+      let whole = part;
+      shown = part.text;
+      while (!part.isComplete) {
+        setOutput({ text: shown, isComplete: false });
+        await sleep(document.hidden ? 3_000 : part.text ? 200 : 1_000);
+        const from = part.next;
+        part = await read(from);
+        const gap = part.offset > from ? `\n[${plural(part.offset - from, "byte")} left out]\n` : "";
+        shown = (shown + gap + part.text).slice(-FOLLOWED);
+        if (part.isComplete) whole = await read();
+      }
+      // The page can have seen lines that the cluster has dropped since, or that only a lost node has.
+      const isCut = new Blob([whole.text]).size < whole.next;
+      const isLonger = isCut && shown.length > whole.text.length;
+      setOutput({ text: isLonger ? shown : whole.text, isComplete: true, isCut, note: isLonger ? null : whole.note });
+    };
+    follow().catch(() => {}); // `read` reports it.
+    return () => abort.abort();
   }, [path, attempt]);
   return output;
 }
@@ -95,26 +120,26 @@ export function OutputView({
   const path = `/v1/firings/${firing}/output`;
   const output = useOutput(path, attempt);
   const [wanted, setWanted] = useState("");
-  /** Counts from the last match, where a search starts. */
+  /** Counts from the first match, so that new lines do not move it. A search starts at the last one. */
   const [steps, setSteps] = useState(0);
   /** The line in the middle of the shown ones, if the user has asked for others than the last. */
   const [middle, setMiddle] = useState<number>();
   const box = useRef<HTMLDivElement>(null);
   const isAtEnd = useRef(true);
 
-  const raw = output instanceof ApiError ? "" : (output?.text ?? "");
+  const raw = output?.text ?? "";
   const lines = useMemo(() => linesOf(raw), [raw]);
   const texts = useMemo(() => lines.map(textOf), [lines]);
   const matches = useMemo(() => search(texts, wanted), [texts, wanted]);
-  const place = (((steps - 1) % matches.length) + matches.length) % matches.length;
+  const place = ((steps % matches.length) + matches.length) % matches.length;
   const current = matches[place];
   const first = Math.max(0, Math.min(lines.length - SHOWN, (middle ?? current?.[0] ?? Infinity) - SHOWN / 2));
   const later = lines.length - first - SHOWN;
-  const isFollowed = output !== undefined && !(output instanceof ApiError) && !output.isComplete;
+  const isFollowed = output?.isComplete === false;
 
   useLayoutEffect(() => {
     box.current?.style.setProperty("--above", `${Math.round(box.current.getBoundingClientRect().top + scrollY)}px`);
-    if (isAtEnd.current) box.current?.scrollTo(0, box.current.scrollHeight);
+    if (isAtEnd.current && !current) box.current?.scrollTo(0, box.current.scrollHeight);
   }, [lines, wrapping.value, screenWidth.value]);
   useLayoutEffect(() => {
     const found = box.current?.querySelector(middle === undefined ? ".current" : `[data-line="${middle + 1}"]`);
@@ -125,13 +150,9 @@ export function OutputView({
     setMiddle(undefined);
   };
 
-  if (output === undefined || output instanceof ApiError || lines.length === 0) {
-    const note =
-      output instanceof ApiError
-        ? output.message
-        : output
-          ? (output.note ?? (isFollowed ? "No output yet" : "There was no output"))
-          : "Loading …";
+  if (output === undefined || lines.length === 0) {
+    const empty = isFollowed ? "No output yet" : "There was no output";
+    const note = output ? (output.error?.message ?? output.note ?? empty) : "Loading …";
     return (
       <>
         <div class="output-bar">{children}</div>
@@ -157,7 +178,7 @@ export function OutputView({
           placeholder="Search the output"
           onInput={(value) => {
             setWanted(value);
-            setSteps(0);
+            setSteps(Math.max(0, search(texts, value).length - 1));
             setMiddle(undefined);
           }}
         />
@@ -171,7 +192,9 @@ export function OutputView({
           {wanted
             ? current
               ? `${count(place + 1)} of ${count(matches.length)}`
-              : "No match"
+              : output.isCut
+                ? "No match in the part that is kept"
+                : "No match"
             : isFollowed
               ? "Running, new lines appear here"
               : plural(lines.length, "line")}
@@ -196,6 +219,11 @@ export function OutputView({
           </a>
         </div>
       </div>
+      {output.error && (
+        <p class="notice failed" role="status">
+          This may be out of date: {output.error.message}
+        </p>
+      )}
       {output.note && <p class="output-note muted">{output.note}</p>}
       <div
         ref={box}

@@ -4,6 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { recoverFocus } from "../focus";
 import type { Scope } from "../state";
+import { Boundary } from "./boundary";
 import { Button, ErrorSink } from "./controls";
 import type { IconName } from "./icons";
 
@@ -27,8 +28,9 @@ export function Dialog({ title, onClose, kind = "center", children }: DialogProp
     // The browser returns the focus only from a dialog that closes, and not from one that is removed.
     return () => queueMicrotask(() => recoverFocus(opener));
   }, []);
+  // A click beside the dialog closes only the palette, because the others have input that would be lost.
   return (
-    <dialog ref={dialog} class={`dialog ${kind}`} aria-labelledby={id} onClose={onClose} onClick={(event) => event.target === dialog.current && dialog.current?.close()}>
+    <dialog ref={dialog} class={`dialog ${kind}`} aria-labelledby={id} onClose={onClose} onPointerDown={(event) => kind === "top" && event.target === dialog.current && dialog.current?.close()}>
       <div class="dialog-content">
         <header>
           <h2 id={id}>{title}</h2>
@@ -39,50 +41,9 @@ export function Dialog({ title, onClose, kind = "center", children }: DialogProp
             </p>
           )}
         </header>
-        <ErrorSink.Provider value={setError}>{children}</ErrorSink.Provider>
+        <ErrorSink.Provider value={setError}><Boundary>{children}</Boundary></ErrorSink.Provider>
       </div>
     </dialog>
-  );
-}
-
-interface ConfirmProps {
-  title: string;
-  children: ComponentChildren;
-  /** The verb on the button, such as `Delete`. */
-  confirm: string;
-  danger?: boolean;
-  /** The user must type this text first. */
-  typed?: string;
-  action: () => Promise<unknown>;
-  onClose: () => void;
-}
-
-/** Asks before an action. Closes after it has succeeded, and shows its error otherwise. */
-export function Confirm({ title, children, confirm, danger, typed, action, onClose }: ConfirmProps) {
-  const [text, setText] = useState("");
-  return (
-    <Dialog title={title} onClose={onClose}>
-      <form
-        method="dialog"
-        onSubmit={(event) => event.preventDefault()}
-      >
-        {children}
-        {typed && (
-          <label class="typed">
-            <span>
-              Type <strong>{typed}</strong> to confirm
-            </span>
-            <input value={text} autocomplete="off" spellcheck={false} onInput={(event) => setText(event.currentTarget.value)} />
-          </label>
-        )}
-        <footer>
-          <Button onClick={onClose}>Cancel</Button>
-          <Button kind={danger ? "danger" : "primary"} type="submit" disabled={typed !== undefined && text !== typed} action={() => action().then(onClose)}>
-            {confirm}
-          </Button>
-        </footer>
-      </form>
-    </Dialog>
   );
 }
 

@@ -5,20 +5,20 @@ import { useState } from "preact/hooks";
 import { type Api, ApiError, get, getPages, send } from "../api/client";
 import { nameOf } from "../api/names";
 import { curl, definitionOf, scheduleYaml } from "../copy-as";
-import { Check } from "../form/fields";
-import { FormDialog, invalid } from "../form/form";
+import { YesOrNo } from "../editor/policies";
+import { Check, Name, Radios, Text, Time } from "../form/fields";
+import { Confirm, FormDialog, invalid, useForm } from "../form/form";
 import { Payload } from "../form/payload";
-import { firstOf, fromInput, plural, spoken, toInput, zoneLabel } from "../format";
+import { firstOf, plural, spoken } from "../format";
 import { useLoad } from "../load";
 import { firingHref, go, path, scheduleHref } from "../router";
-import { hasHidden, now } from "../state";
+import { hasHidden } from "../state";
 import { BackfillDialog } from "./backfill-dialog";
-import { Choices, copyText, Field } from "./controls";
+import { copyText } from "./controls";
 import { ScheduleEditor } from "./editor";
 import { canDismiss } from "./health";
-import { Confirm, type MenuItem } from "./overlays";
+import type { MenuItem } from "./overlays";
 import { toast } from "./toasts";
-import { waitingFirings } from "./waiting";
 
 type Schedule = Api["Schedule"];
 interface ActionProps {
@@ -69,10 +69,12 @@ export function useScheduleActions(onChange?: () => unknown): ScheduleActions {
       : []),
     { label: "Edit", icon: "edit", needs: "write", onSelect: () => edit(schedule) },
     { label: "Duplicate", icon: "plus", needs: "write", onSelect: () => show(Duplicate)(schedule) },
+    { label: "Rename", icon: "edit", needs: "write", onSelect: () => show(Rename)(schedule) },
     {
       label: "Backfill",
       icon: "refresh",
       needs: "operate",
+      disabled: schedule.specs.every((spec) => "fixed_delay" in spec),
       onSelect: () =>
         show(({ schedule, onClose }) => <BackfillDialog schedule={nameOf(schedule)} onClose={onClose} />)(schedule),
     },
@@ -155,130 +157,104 @@ function Duplicate({ schedule, onClose }: ActionProps) {
   );
 }
 
-const HOUR = 3_600_000;
-const PAUSES = [
-  { value: "", label: "Until resumed" },
-  { value: "1", label: "1 h" },
-  { value: "24", label: "24 h" },
-  { value: "168", label: "7 d" },
-  { value: "at", label: "Until …" },
-];
-
-const FOR_WAITING = [
-  { value: "run", label: "Let them run" },
-  { value: "hold", label: "Hold until resumed" },
-  { value: "cancel", label: "Cancel them" },
-];
-
-/** The note and the end of a pause, and what it does with firings that wait. `until` is `null` if a user must end it. */
-type PauseChoice = Pick<Api["PauseRequest"], "note" | "until" | "waiting">;
-export const NO_CHOICE: PauseChoice = { note: "", until: null };
-
-/** The fields of a pause. Also for the pause of several schedules. `waiting` is the number of firings that have not started. */
-export function PauseFields({ waiting, onChange }: { waiting: number; onChange: (choice: PauseChoice) => void }) {
-  const [fields, setFields] = useState(() => ({
-    note: "",
-    length: "",
-    at: toInput(now.peek() + 24 * HOUR),
-    action: "run",
-  }));
-  const change = (changed: Partial<typeof fields>) => {
-    const { note, length, at, action } = { ...fields, ...changed };
-    setFields({ note, length, at, action });
-    const end = length === "at" ? fromInput(at) : length ? Date.now() + Number(length) * HOUR : null;
-    onChange({
-      note,
-      until: end === null ? null : new Date(end).toISOString(),
-      waiting: action === "run" ? undefined : (action as PauseChoice["waiting"]),
+function Rename({ schedule, onClose }: ActionProps) {
+  const { namespace, name: former } = schedule;
+  const rename = async ({ name }: { name: string }) => {
+    // Unlike the schedule, its revision does not have a user's pause as a part of the definition.
+    const { items } = await get<Api["Page_Revision"]>(`${pathOf(schedule)}/revisions`, { limit: 1 });
+    const schedules = [{ ...items[0]?.definition, namespace, name, formerly: [former] }];
+    const apply = (dry_run: boolean) =>
+      send<Api["ApplyResponse"]>("POST", "/v1/apply", { body: { schedules, dry_run } });
+    const { warnings } = await apply(true).catch((error: ApiError) => {
+      throw error.errors[0] ? invalid("/name", error.errors[0].detail) : error;
     });
+    // The request would otherwise replace the schedule that has this name.
+    const refusal = warnings.find(({ code }) => code === "not_renamed");
+    if (refusal) throw invalid("/name", refusal.message);
+    await apply(false);
+    toast(`Renamed ${nameOf(schedule)} to ${namespace}/${name}`);
+    if (path.peek() === `/schedules/${nameOf(schedule)}`) go(["schedules", namespace, name]);
   };
   return (
+    <FormDialog
+      title={`Rename ${nameOf(schedule)}`}
+      initial={{ name: former }}
+      confirm="Rename"
+      action={rename}
+      onClose={onClose}
+    >
+      <Name at="/name" label="Name" required hint="It keeps its namespace, history, pause and timers." />
+    </FormDialog>
+  );
+}
+
+const PAUSES = { open: "Until resumed", "1h": "1 h", "24h": "24 h", "168h": "7 d", at: "Until …" };
+const FOR_WAITING = { run: "Let them run", hold: "Hold until resumed", cancel: "Cancel them" };
+
+type PauseDraft = Api["PauseRequest"] & { length: string };
+export const FIRST_PAUSE: PauseDraft = { length: "open", waiting: "run" };
+
+export function pauseRequest({ length, until, ...rest }: PauseDraft): Api["PauseRequest"] {
+  if (length === "open") return rest;
+  const hours = Number.parseInt(length, 10);
+  return { ...rest, until: length === "at" ? until : new Date(Date.now() + hours * 3_600_000).toISOString() };
+}
+
+/** Also for the pause of several schedules. */
+export function PauseFields({ schedules }: { schedules: Schedule[] }) {
+  const waiting = schedules.reduce((sum, { status }) => sum + status.queued + status.waiting, 0);
+  return (
     <>
-      <Field label="Reason" hint="Shown on the page of the schedule.">
-        {(ids) => (
-          <input
-            {...ids}
-            value={fields.note}
-            maxLength={1_000}
-            onInput={(event) => change({ note: event.currentTarget.value })}
-          />
-        )}
-      </Field>
-      <Choices
-        label="End of the pause"
-        value={fields.length}
-        choices={PAUSES}
-        onChange={(length) => change({ length })}
-      />
-      {fields.length === "at" && (
-        <Field label={`Resume at (${zoneLabel()})`}>
-          {(ids) => (
-            <input
-              {...ids}
-              type="datetime-local"
-              value={fields.at}
-              onInput={(event) => change({ at: event.currentTarget.value })}
-            />
-          )}
-        </Field>
-      )}
-      {(waiting > 0 || fields.action !== "run") && (
-        <>
-          <p>
-            <strong>{plural(waiting, "firing is", "firings are")} waiting to start.</strong>
-          </p>
-          <Choices
-            label="Waiting firings"
-            value={fields.action}
-            choices={FOR_WAITING}
-            onChange={(action) => change({ action })}
-          />
-        </>
+      <Text at="/note" label="Reason" hint="Shown on the page of the schedule." />
+      <Radios at="/length" label="End of the pause" options={PAUSES} />
+      {useForm().get("/length") === "at" && <Time at="/until" label="Resume at" required />}
+      {waiting > 0 && (
+        <Radios
+          at="/waiting"
+          label={`${plural(waiting, "firing is", "firings are")} waiting to start`}
+          options={FOR_WAITING}
+        />
       )}
     </>
   );
 }
 
 function Pause({ schedule, onClose }: ActionProps) {
-  const [choice, setChoice] = useState(NO_CHOICE);
-  const pause = async () => {
-    await send("POST", `${pathOf(schedule)}/pause`, { body: choice });
+  const pause = async (draft: PauseDraft) => {
+    await send("POST", `${pathOf(schedule)}/pause`, { body: pauseRequest(draft) });
     toast(`Paused ${nameOf(schedule)}`, "info", scheduleHref(nameOf(schedule)));
   };
   return (
-    <Confirm title={`Pause ${nameOf(schedule)}`} confirm="Pause" action={pause} onClose={onClose}>
+    <FormDialog
+      title={`Pause ${nameOf(schedule)}`}
+      initial={FIRST_PAUSE}
+      confirm="Pause"
+      action={pause}
+      onClose={onClose}
+    >
       <p class="muted">
         Recurring runs that are due during the pause are skipped, unless all missed runs are caught up. Active runs
         continue.
       </p>
-      <PauseFields waiting={waitingFirings(schedule)} onChange={setChoice} />
-    </Confirm>
+      <PauseFields schedules={[schedule]} />
+    </FormDialog>
   );
 }
 
 function Resume({ schedule, onClose }: ActionProps) {
-  const { catch_up: rule, specs } = schedule;
   const { held } = schedule.status;
-  // The node decides, unless the user changes the checkbox.
-  const [catchUp, setCatchUp] = useState<boolean>();
-  const isOneOff = specs.length > 0 && specs.every((spec) => "at" in spec);
-  const isExpected = rule?.window === "unlimited" && (isOneOff ? rule.mode !== "none" : rule.mode === "all");
-  const resume = async () => {
-    await send("POST", `${pathOf(schedule)}/resume`, { body: { catch_up: catchUp } });
+  const resume = async (body: unknown) => {
+    await send("POST", `${pathOf(schedule)}/resume`, { body });
     toast(`Resumed ${nameOf(schedule)}`, "info", scheduleHref(nameOf(schedule)));
   };
   return (
     <Confirm title={`Resume ${nameOf(schedule)}`} confirm="Resume" action={resume} onClose={onClose}>
-      <p class="muted">The schedule continues with its next scheduled time.</p>
       {held ? <p>{plural(held, "held firing")} can start again.</p> : null}
-      <label class="check">
-        <input
-          type="checkbox"
-          checked={catchUp ?? isExpected}
-          onChange={(event) => setCatchUp(event.currentTarget.checked)}
-        />
-        Also start the missed runs, as far as the catch-up rule allows
-      </label>
+      <YesOrNo
+        at="/catch_up"
+        label="Start the missed runs, as far as the catch-up rule allows"
+        hint="By default, only for a one-off job, a fixed delay, and a schedule that catches up all missed runs."
+      />
     </Confirm>
   );
 }

@@ -6,9 +6,6 @@ import { now } from "../state";
 
 type Schedule = Api["Schedule"];
 
-/** Returns the number of firings that a pause can hold or cancel. */
-export const waitingFirings = ({ status }: Schedule) => status.queued + status.waiting;
-
 /** `Waiting 7 h, no worker for queue gpu`. */
 export const waitingText = (ms: number, reason: string | null | undefined) =>
   `Waiting ${roughly(ms)}${reason ? `, ${reason}` : ""}`;

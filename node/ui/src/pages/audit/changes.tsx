@@ -23,6 +23,7 @@ const RECORDED_ACTIONS: Record<string, string> = {
   dismiss_incident: "Dismissed the incident",
   pause_worker: "Paused worker",
   resume_worker: "Resumed worker",
+  forget_worker: "Forgot worker",
 };
 
 const SENTENCES: { [Type in Row["type"]]?: (row: Extract<Row, { type: Type }>, names: Names) => Sentence } = {

@@ -36,26 +36,32 @@ async function loadElections({ epoch, ledger: { floor } }: Api["Cluster"], signa
   return [...found, ...(items as Row[])];
 }
 
-export function Leaders({ cluster }: { cluster: Api["Cluster"] }) {
+export function Leaders({ cluster, outages }: { cluster: Api["Cluster"]; outages: Api["Outage"][] }) {
   const elections = useLoad(String(cluster.epoch), (signal) => loadElections(cluster, signal));
   return (
     <Card title="Leaders">
-      <Show of={elections}>{(rows) => <Chart rows={rows} nodes={cluster.nodes.map(({ id }) => id)} hasLeader={cluster.leader !== null} />}</Show>
+      <Show of={elections}>{(rows) => <Chart rows={rows} cluster={cluster} outages={outages} />}</Show>
     </Card>
   );
 }
 
-function Chart({ rows, nodes, hasLeader }: { rows: Row[]; nodes: number[]; hasLeader: boolean }) {
+function Chart({ rows, cluster, outages }: { rows: Row[]; cluster: Api["Cluster"]; outages: Api["Outage"][] }) {
+  const hasLeader = cluster.leader !== null;
   const tracks = useRef<HTMLDivElement>(null);
   const width = useWidth(tracks);
   const to = now.value;
-  const leaders: Leader[] = rows.map(({ node, term, at }, place) => ({ node, term, from: Date.parse(at), to: rows[place + 1] ? Date.parse(rows[place + 1]!.at) : to }));
+  /** A term ends where the outage before the next one begins. Without a leader, the clock of the cluster stands still. */
+  const endBefore = (next: Row | undefined) => {
+    if (!next) return hasLeader ? to : Date.parse(cluster.clock);
+    return Date.parse(outages.find(({ previous_leader: before, next_leader: after }) => after?.epoch === next.epoch && before?.epoch !== next.epoch)?.from ?? next.at);
+  };
+  const leaders: Leader[] = rows.map(({ node, term, at }, place) => ({ node, term, from: Date.parse(at), to: endBefore(rows[place + 1]) }));
   const from = Math.max(leaders[0]?.from ?? to, to - DAY_MS);
   const length = Math.max(to - from, 1);
   const shown = leaders.filter((leader) => leader.to > from);
   const last = shown.at(-1);
   const text = (leader: Leader) => `Node ${leader.node}, term ${leader.term}: ${dateTime(leader.from)} for ${duration(leader.to - leader.from)}`;
-  const all = [...new Set([...nodes, ...shown.map(({ node }) => node)])].sort((one, other) => one - other);
+  const all = [...new Set([...cluster.nodes.map(({ id }) => id), ...shown.map(({ node }) => node)])].sort((one, other) => one - other);
   return (
     <div class="leaders">
       <p class="muted">

@@ -1,18 +1,17 @@
 /** Times without a leader, and the runs that were late or skipped because of them. */
 
-import { type Api, get } from "../../api/client";
+import type { Api } from "../../api/client";
 import { count, dateTime, duration, plural } from "../../format";
-import { useLoad } from "../../load";
-import { scheduleHref } from "../../router";
+import type { Loaded } from "../../load";
+import { href, scheduleHref } from "../../router";
 import { Ago, Card, Empty, Show } from "../../ui/layout";
 import { StatusText, statusOf } from "../../ui/status";
 import { Table } from "../../ui/table";
 
-/** `epoch` changes with each leader, and the list is loaded again. */
-export function Outages({ epoch }: { epoch: number }) {
-  const outages = useLoad(String(epoch), (signal) => get<Api["Page_Outage"]>("/v1/outages", { limit: 20 }, signal), 30_000);
+export function Outages({ outages, isStopped }: { outages: Loaded<Api["Page_Outage"]>; isStopped: boolean }) {
   return (
     <Card title="Outages">
+      {isStopped && <p class="notice failed">An outage is in progress. It is listed when it has ended.</p>}
       <Show of={outages}>
         {({ items }) => (
           <Table
@@ -52,7 +51,7 @@ export function Outages({ epoch }: { epoch: number }) {
               },
             ]}
           >
-            <Empty title="No outages">
+            <Empty title={isStopped ? "No earlier outages" : "No outages"}>
               <p>An outage is a period in which no job could start. Each appears here with the runs that were delayed or skipped.</p>
             </Empty>
           </Table>
@@ -62,7 +61,7 @@ export function Outages({ epoch }: { epoch: number }) {
   );
 }
 
-function Effect({ of: { late, skipped } }: { of: Api["Outage"] }) {
+function Effect({ of: { from, late, skipped } }: { of: Api["Outage"] }) {
   const missed = Object.values(skipped).reduce((sum, one) => sum + one, 0);
   if (late.firings + missed === 0) return <StatusText status="ok">No runs affected</StatusText>;
   return (
@@ -72,7 +71,7 @@ function Effect({ of: { late, skipped } }: { of: Api["Outage"] }) {
           {plural(late.firings, "run")} delayed by up to {duration(late.max_ms ?? 0)}
         </StatusText>
       )}
-      {missed > 0 && <StatusText status="missed">{plural(missed, "run")} skipped</StatusText>}
+      {missed > 0 && <a href={href(["missed"], { after: from })}><StatusText status="missed">{plural(missed, "run")} skipped</StatusText></a>}
     </span>
   );
 }

@@ -30,7 +30,8 @@ export function AddWorkerDialog({ queue: first, onClose }: { queue: string; onCl
             {can("admin") ? "Create it here, or" : "Ask an administrator to create it"} on the command line:
           </p>
           <CommandLine
-            text={`(umask 077; campanile token create ${shellWord(`${queue}-worker`)} \\\n  --scope ${shellWord(`worker:${queue}`)} > worker.token)`}
+            // A redirection of the command itself would empty the file if the command fails.
+            text={`(umask 077; token=$(campanile token create ${shellWord(`${queue}-worker`)} \\\n  --scope ${shellWord(`worker:${queue}`)}) && echo "$token" > worker.token)`}
           />
         </>
       )}

@@ -1,11 +1,9 @@
 /** Dialogs that pause a queue and change its limits and namespaces. */
 
-import { useState } from "preact/hooks";
 import { type Api, requestWithHeaders, send } from "../../api/client";
-import { Choice, Integer, Row, Words } from "../../form/fields";
-import { EditDialog, ifUnchanged, useForm } from "../../form/form";
-import { Field } from "../../ui/controls";
-import { Confirm } from "../../ui/overlays";
+import { Choice, Integer, Row, Text } from "../../form/fields";
+import { EditDialog, FormDialog, ifUnchanged, useForm } from "../../form/form";
+import { NamespaceList } from "../../form/pickers";
 
 interface QueueDialogProps {
   queue: Api["Queue"];
@@ -14,28 +12,21 @@ interface QueueDialogProps {
 }
 
 export function PauseDialog({ queue: { name }, onDone, onClose }: QueueDialogProps) {
-  const [note, setNote] = useState("");
-  const pause = async () => {
-    await send("POST", `/v1/queues/${name}/pause`, { body: { note } });
+  const pause = async (body: object) => {
+    await send("POST", `/v1/queues/${name}/pause`, { body });
     await onDone(`Queue ${name} paused`);
   };
   return (
-    <Confirm title={`Pause ${name}?`} confirm="Pause" action={pause} onClose={onClose}>
+    <FormDialog title={`Pause ${name}?`} initial={{}} confirm="Pause" action={pause} onClose={onClose}>
       <p>Workers get no more firings from this queue. Firings that have already started continue.</p>
-      <Field label="Reason" hint="Shown beside the queue.">
-        {(ids) => <input {...ids} value={note} onInput={(event) => setNote(event.currentTarget.value)} />}
-      </Field>
-    </Confirm>
+      <Text at="/note" label="Reason" hint="Shown beside the queue." />
+    </FormDialog>
   );
 }
 
-const PERIODS: [string, string][] = [
-  ["1s", "second"],
-  ["1m", "minute"],
-  ["1h", "hour"],
-];
+const PERIODS: Record<string, string> = { "1s": "second", "1m": "minute", "1h": "hour" };
 
-export const periodText = (per: string) => PERIODS.find(([value]) => value === per)?.[1] ?? per;
+export const periodText = (per: string) => PERIODS[per] ?? per;
 
 const ORDERS = {
   default: "Default",
@@ -59,7 +50,7 @@ export function LimitsDialog({ queue: { name }, onDone, onClose }: QueueDialogPr
   };
   return (
     <EditDialog title={`Limits of ${name}`} load={() => loadLimits(name)} confirm="Save" action={save} onClose={onClose}>
-      <Words at="/namespaces" label="Namespaces" placeholder="All namespaces" hint="Only their schedules may use this queue. Separate them with commas." />
+      <NamespaceList at="/namespaces" hint="Only their schedules may use this queue. Separate them with commas." />
       <Integer at="/max_in_flight" label="Concurrency limit" placeholder="No limit" hint="The maximum number of running firings. Leave empty for no limit." />
       <Integer at="/max_in_flight_per_key" label="Limit per concurrency key" placeholder="1" hint="Applies only to firings that share a concurrency key." />
       <Rate />
@@ -74,7 +65,7 @@ function Rate() {
     <>
       <Row>
         <Integer at="/rate/count" label="Rate limit" placeholder="No limit" hint="The maximum number of starts in any period. Leave empty for no limit." />
-        <Choice at="/rate/per" label="Per" options={Object.fromEntries(PERIODS)} />
+        {hasRate && <Text at="/rate/per" label="Per" required hint="Such as 1s, 2s, 1m or 1h" />}
       </Row>
       {hasRate && <Integer at="/burst" label="Burst" placeholder="None" hint="How many can start at once after an idle period, on top of the rate. With 1, starts are evenly spaced." />}
     </>

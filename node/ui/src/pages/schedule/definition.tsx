@@ -203,7 +203,7 @@ export function Rules({ schedule }: { schedule: Schedule }) {
             ],
             [
               "Missed runs",
-              schedule.specs.length > 0 &&
+              schedule.specs.some((spec) => !("fixed_delay" in spec)) &&
                 `${catchUp(schedule)}${schedule.catch_up?.in_queue ? ". This also applies to runs that are waiting to start" : ""}`,
             ],
             ["Waits for", schedule.wait_for === "last" && "The last run of each upstream schedule in the period"],

@@ -2,10 +2,12 @@
 
 import { useState } from "preact/hooks";
 import { type Api, get } from "../../api/client";
-import { clock, dateTime, day, fromInput, toInput, zoneLabel } from "../../format";
+import { Time } from "../../form/fields";
+import { Form, useFormState } from "../../form/form";
+import { clock, dateTime, day, zoneLabel } from "../../format";
 import { firingHref } from "../../router";
 import { now } from "../../state";
-import { Button, Field } from "../../ui/controls";
+import { Button } from "../../ui/controls";
 import { Card } from "../../ui/layout";
 
 const TIME = /(\d{4}-\d\d-\d\dT[\d:.]+Z)/;
@@ -16,21 +18,19 @@ export function WithTimes({ text }: { text: string }) {
 }
 
 export function Explain({ name }: { name: string }) {
-  const [at, setAt] = useState(() => toInput(now.peek()));
+  const form = useFormState({ at: new Date(Math.floor(now.peek() / 60_000) * 60_000).toISOString() });
   const [answer, setAnswer] = useState<Api["Explanation"]>();
-  const ask = async (time: number | null) => {
-    if (time === null) throw new Error("Select a day and a time");
-    setAt(toInput(time));
-    setAnswer(await get<Api["Explanation"]>(`/v1/explain/${name}`, { at: new Date(time).toISOString() }));
+  const ask = async (at: string) => {
+    form.set("/at", at);
+    setAnswer(await get<Api["Explanation"]>(`/v1/explain/${name}`, { at }));
   };
   const { before, after } = answer?.nearest ?? {};
   return (
     <Card title="Why did it run, or not?">
-      <form class="body explain" onSubmit={(event) => event.preventDefault()}>
-        <Field label={`Time (${zoneLabel()})`}>{(ids) => <input {...ids} type="datetime-local" value={at} onInput={(event) => setAt(event.currentTarget.value)} />}</Field>
-        <Button type="submit" action={() => ask(fromInput(at))}>
-          Explain
-        </Button>
+      <div class="body explain">
+        <Form state={form} class="question" footer={<Button type="submit" action={() => form.submit(() => ask(form.value.at))}>Explain</Button>}>
+          <Time at="/at" label="Time" required />
+        </Form>
         {answer && (
           <div class="answer" role="status">
             <p>
@@ -45,7 +45,7 @@ export function Explain({ name }: { name: string }) {
               {[before, after].map(
                 (time, place) =>
                   time && (
-                    <Button key={time} icon={place === 0 ? "back" : "next"} title={`${dateTime(time)} ${zoneLabel(time)}`} action={() => ask(Date.parse(time))}>
+                    <Button key={time} icon={place === 0 ? "back" : "next"} title={`${dateTime(time)} ${zoneLabel(time)}`} action={() => ask(time)}>
                       {place === 0 ? "Previous scheduled time" : "Next scheduled time"}: {day(time) === day(answer.at) ? "" : `${day(time)} `}
                       {clock(time, Date.parse(time) % 60_000 > 0)}
                     </Button>
@@ -54,7 +54,7 @@ export function Explain({ name }: { name: string }) {
             </div>
           </div>
         )}
-      </form>
+      </div>
     </Card>
   );
 }

@@ -4,13 +4,13 @@ import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Api, get, type PageOf, send } from "../../api/client";
 import { nameOf, pathOf } from "../../api/names";
 import { recoverFocus } from "../../focus";
+import { Confirm } from "../../form/form";
 import { dateTime, zoneLabel } from "../../format";
 import { useDebounced, useLast, useLoad } from "../../load";
 import { firingHref, params, setParams } from "../../router";
 import { Button } from "../../ui/controls";
 import { firingLabel, firingStatus } from "../../ui/firing-table";
 import { Card, Show } from "../../ui/layout";
-import { Confirm } from "../../ui/overlays";
 import { StatusText } from "../../ui/status";
 import { timersText } from "../../ui/timers";
 import { toast } from "../../ui/toasts";
@@ -100,7 +100,7 @@ export function Timers({ schedule, onChange }: { schedule: Api["Schedule"]; onCh
           value={text}
           onInput={(event) => setParams({ timer: event.currentTarget.value })}
         />
-        <Show of={{ ...found, data: found.error ? undefined : last }}>
+        <Show of={{ ...found, data: found.error?.isTemporary === false ? undefined : last }}>
           {({ items, next_page_token: token, story }) => (
             <>
               {story && <Story {...story} />}

@@ -7,7 +7,7 @@ import { nameOf, pathOf } from "../../api/names";
 import { isUnhealthy } from "../../ui/health";
 
 export type Schedule = Api["Schedule"];
-export type Query = Record<string, string | null>;
+export type Query = Record<string, string | string[] | null>;
 
 /** A schedule with a fixed place in the list. */
 export interface Row {
@@ -83,6 +83,7 @@ export class ScheduleList {
   apply(event: LedgerRow): Row | undefined {
     const row = "uid" in event ? this.#byUid.get(event.uid) : undefined;
     if (row) this.#changed.add(row);
+    if (row && event.type === "defined") row.name = event.schedule;
     if (/^(maintenance|queue|restore)_/.test(event.type)) this.invalidate();
     return row;
   }

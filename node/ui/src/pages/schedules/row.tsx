@@ -207,7 +207,7 @@ function Next({ schedule, own }: { schedule: Schedule; own: string }) {
         Frozen
       </Lines>
     );
-  if (!at) return <Lines status="paused">–</Lines>;
+  if (!at) return <Lines status="paused">{status.next_after_run ? "After this run" : "–"}</Lines>;
   const hold = nextHold(schedule);
   if (hold)
     return (

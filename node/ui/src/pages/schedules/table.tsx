@@ -17,7 +17,6 @@ import { Axis, PAST, type Range, useWidth } from "../../ui/lane";
 import { Rows } from "../../ui/rows";
 import type { ScheduleActions } from "../../ui/schedule-actions";
 import { shortWhenText } from "../../ui/timers";
-import { waitingFirings } from "../../ui/waiting";
 import type { Problems } from "./attention";
 import { Bulk } from "./bulk";
 import { Lanes, RANGES, type RangeName, windowAt } from "./lanes";
@@ -164,6 +163,10 @@ export function ScheduleTable({
   }, [list]);
 
   const selected = useSignal<ReadonlySet<string>>(new Set());
+  useEffect(() => {
+    selected.value = new Set();
+  }, [params.value]);
+  const chosen = rows.filter((row) => selected.value.has(row.name)).map((row) => row.schedule.peek());
   const last = useRef<Row>(undefined);
   const select = (row: Row, toHere: boolean) => {
     const [from, to] = [last.current, row]
@@ -185,7 +188,7 @@ export function ScheduleTable({
   const isEmpty = rows.length === 0 && list.isComplete.value;
   const missing = list.isComplete.value ? 0 : Math.max(total - rows.length, 10);
   return (
-    <div ref={table} class={`card schedules ${axis ? "with-axis" : ""} ${selected.value.size > 0 ? "selecting" : ""}`}>
+    <div ref={table} class={`card schedules ${axis ? "with-axis" : ""} ${chosen.length > 0 ? "selecting" : ""}`}>
       <div role="table" aria-label="Schedules" aria-rowcount={lines.length + missing + 1} hidden={isEmpty}>
         <div class="table-head" role="rowgroup">
           <div class="schedule-row titles" role="row">
@@ -193,8 +196,8 @@ export function ScheduleTable({
               <input
                 type="checkbox"
                 aria-label="Select all schedules"
-                checked={selected.value.size > 0}
-                indeterminate={selected.value.size > 0 && selected.value.size < rows.length}
+                checked={chosen.length > 0}
+                indeterminate={chosen.length > 0 && chosen.length < rows.length}
                 onClick={(event) => void selectAll(event.currentTarget.checked)}
               />
               <Sort by={null}>Schedule</Sort>
@@ -249,16 +252,8 @@ export function ScheduleTable({
         />
       </div>
       {isEmpty && children}
-      {selected.value.size > 0 ? (
-        <Bulk
-          selected={[...selected.value]}
-          pings={new Set(rows.filter((row) => row.schedule.peek().target.ping).map((row) => row.name))}
-          waiting={rows.reduce(
-            (sum, row) => sum + (selected.value.has(row.name) ? waitingFirings(row.schedule.value) : 0),
-            0,
-          )}
-          onDone={() => (selected.value = new Set())}
-        />
+      {chosen.length > 0 ? (
+        <Bulk selected={chosen} onDone={() => (selected.value = new Set())} />
       ) : (
         created.value > 0 && (
           <Button class="floating" icon="refresh" onClick={reload}>

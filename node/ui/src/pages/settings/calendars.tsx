@@ -2,8 +2,8 @@
 
 import { useState } from "preact/hooks";
 import { type Api, get, requestWithHeaders, send } from "../../api/client";
-import { List, Row, Text, Time, Words } from "../../form/fields";
-import { EditDialog, FormDialog, ifUnchanged, segment, useError, useForm } from "../../form/form";
+import { List, Name, Row, Text, Time, Words } from "../../form/fields";
+import { EditDialog, FormDialog, ifUnchanged, useError, useForm } from "../../form/form";
 import { ZonePicker } from "../../form/pickers";
 import { count, dateTime, plural } from "../../format";
 import { useLoad } from "../../load";
@@ -77,7 +77,7 @@ async function loadDraft(name: string): Promise<Draft> {
 
 function CalendarDialog({ item, onSaved, onClose }: EditProps<Summary>) {
   const save = async ({ name, dates, spans, etag, ...rest }: Draft) => {
-    const saved = await send<Api["Calendar"]>("PUT", `/v1/calendars/${segment(name)}`, {
+    const saved = await send<Api["Calendar"]>("PUT", `/v1/calendars/${encodeURIComponent(name)}`, {
       body: rest.ical ? rest : { ...rest, dates, spans },
       headers: ifUnchanged(etag),
     });
@@ -102,7 +102,7 @@ function CalendarDialog({ item, onSaved, onClose }: EditProps<Summary>) {
     </EditDialog>
   ) : (
     <FormDialog<Draft> title="New calendar" initial={{ name: ownPrefix() }} {...props}>
-      <Text at="/name" label="Name" />
+      <Name at="/name" label="Name" required />
       {fields}
     </FormDialog>
   );
@@ -112,7 +112,7 @@ function Content() {
   const form = useForm();
   return (
     <>
-      <Field label="iCalendar file" hint="It replaces all dates and time spans." error={useError("/ical")}>
+      <Field label="iCalendar file" hint="It replaces all dates and time spans." error={useError(["/ical"])}>
         {(ids) => (
           <input
             {...ids}
@@ -129,8 +129,8 @@ function Content() {
           <List at="/spans" unit="time span" create={() => ({})}>
             {(at) => (
               <Row>
-                <Time at={`${at}/from`} label="From" />
-                <Time at={`${at}/to`} label="Until" />
+                <Time at={`${at}/from`} label="From" required />
+                <Time at={`${at}/to`} label="Until" required />
               </Row>
             )}
           </List>

@@ -54,7 +54,11 @@ export function Recipients() {
             </>
           ),
         },
-        { title: "Test", class: "wide", cell: ({ namespace }) => <TestMessage request={{ namespace }} /> },
+        {
+          title: "Test",
+          class: "wide",
+          cell: ({ namespace }) => (namespace || !isBound()) && <TestMessage request={{ namespace }} />,
+        },
       ]}
     />
   );
@@ -62,7 +66,7 @@ export function Recipients() {
 
 function Dialog({ item, loadStored, onSaved, onClose }: EditProps<Item>) {
   const save = async ({ namespace, etag, ...body }: Partial<Item>) => {
-    await send("PUT", pathOf(namespace?.trim()), { body, headers: ifUnchanged(etag) }).catch((error) => {
+    await send("PUT", pathOf(namespace), { body, headers: ifUnchanged(etag) }).catch((error) => {
       const isTaken = !item && error instanceof ApiError && error.code === "already_exists";
       throw isTaken ? invalid("/namespace", "it already has notification channels", "edit them instead") : error;
     });
@@ -78,7 +82,14 @@ function Dialog({ item, loadStored, onSaved, onClose }: EditProps<Item>) {
       loadStored={loadStored}
       onClose={onClose}
     >
-      {!item && <NamespacePicker at="/namespace" label="Namespace" placeholder="The whole cluster" />}
+      {!item && (
+        <NamespacePicker
+          at="/namespace"
+          label="Namespace"
+          required={isBound()}
+          placeholder={isBound() ? "" : "The whole cluster"}
+        />
+      )}
       <RecipientFields at="" />
       <Test />
     </FormDialog>

@@ -3,11 +3,12 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { getPages, send } from "../../api/client";
+import { Confirm } from "../../form/form";
 import { useLoad } from "../../load";
 import type { Scope } from "../../state";
 import { Button } from "../../ui/controls";
 import { Card, Empty, Show } from "../../ui/layout";
-import { Confirm, Menu } from "../../ui/overlays";
+import { Menu } from "../../ui/overlays";
 import { type Column, Table } from "../../ui/table";
 import { toast } from "../../ui/toasts";
 

@@ -1,9 +1,10 @@
 /** The tokens of users and programs. The value of a token is shown only once. */
 
-import { signal } from "@preact/signals";
+import { useCallback, useState } from "preact/hooks";
 import { type Api, send } from "../../api/client";
-import { Checks, Choice, Row, Text, Words } from "../../form/fields";
+import { Checks, Choice, Name, Row, Words } from "../../form/fields";
 import { FormDialog, invalid, useForm } from "../../form/form";
+import { NamespaceList } from "../../form/pickers";
 import { KEEP } from "../../form/secret";
 import { href } from "../../router";
 import { CopyButton } from "../../ui/controls";
@@ -15,11 +16,9 @@ import { Rotated } from "./secrets";
 
 type Token = Api["Token"];
 
-/** The token whose value is shown. */
-const created = signal<Token | undefined>(undefined);
-
 export function Tokens() {
-  const shown = created.value;
+  const [shown, setShown] = useState<Token>();
+  const Dialog = useCallback((props: EditProps<Token>) => <TokenDialog {...props} onCreated={setShown} />, []);
   return (
     <>
       <Resources<Token>
@@ -30,7 +29,7 @@ export function Tokens() {
         needs="admin"
         nameOf={({ name }) => name}
         edit="Rotate"
-        Dialog={TokenDialog}
+        Dialog={Dialog}
         removal={({ name }) => ({
           path: `/v1/tokens/${name}`,
           effect: "All nodes will reject requests with this token.",
@@ -59,7 +58,7 @@ export function Tokens() {
           { title: "Expires", cell: ({ expires_at: at }) => (at ? <Ago at={at} /> : "Never") },
         ]}
       />
-      {shown && <TokenValue of={shown} onClose={() => (created.value = undefined)} />}
+      {shown && <TokenValue of={shown} onClose={() => setShown(undefined)} />}
     </>
   );
 }
@@ -90,12 +89,9 @@ const SCOPES = {
 };
 const EXPIRY = { "": "Never", "30d": "In 30 days", "90d": "In 90 days", "365d": "In a year" };
 
-/** These scopes concern the whole cluster. */
-const isWide = (scopes: string[]) => scopes.includes("admin") || scopes.includes("backup");
-
-function TokenDialog({ item, onSaved, onClose }: EditProps<Token>) {
+function TokenDialog({ item, onCreated, onSaved, onClose }: EditProps<Token> & Pick<NewTokenProps, "onCreated">) {
   const show = (token: Token) => {
-    created.value = token;
+    onCreated(token);
     return onSaved();
   };
   if (!item) return <NewTokenDialog onCreated={show} onClose={onClose} />;
@@ -135,12 +131,15 @@ export function NewTokenDialog({ queue, onCreated, onClose }: NewTokenProps) {
     : { scopes: [], expires_in: "90d" };
   const create = async ({ scopes, queues = [], namespaces = [], ...rest }: Draft) => {
     if (scopes.length === 0) throw invalid("/scopes", "select at least one scope");
+    const wide = scopes.find((scope) => scope === "admin" || scope === "backup");
+    if (wide && namespaces.length > 0)
+      throw invalid("/namespaces", `the scope ${wide} is for the whole cluster`, "remove the namespaces or that scope");
     const body = {
       ...rest,
       scopes: scopes.flatMap((scope) =>
         scope === "worker" && queues.length > 0 ? queues.map((name) => `worker:${name}`) : [scope],
       ),
-      namespaces: isWide(scopes) ? [] : namespaces,
+      namespaces,
     };
     await onCreated(await send<Token>("POST", "/v1/tokens", { body }));
   };
@@ -155,11 +154,11 @@ function TokenFields() {
   const scopes = useForm().get<string[]>("/scopes") ?? [];
   return (
     <>
-      <Text at="/name" label="Name" hint="The user, worker or application that gets the token." />
+      <Name at="/name" label="Name" required hint="The user, worker or application that gets the token." />
       <Checks at="/scopes" label="Scopes" options={SCOPES} />
       {scopes.includes("worker") && <Words at="/queues" label="Queues" placeholder="All queues" />}
       <Row>
-        {!isWide(scopes) && <Words at="/namespaces" label="Namespaces" placeholder="All namespaces" />}
+        <NamespaceList at="/namespaces" />
         <Choice at="/expires_in" label="Expires" options={EXPIRY} />
       </Row>
     </>
