@@ -3,19 +3,19 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { Cluster, waitFor } from "./cluster.js";
-import { countRequests, pressEverything } from "./press-everything.js";
+import { prepare, pressEverything } from "./press-everything.js";
 import { receiver, withPage } from "./session.js";
 
 const TEAM = { namespaces: ["shop"] };
 const TOKENS = {
   worker: { scopes: ["worker"] },
   read: { scopes: ["read"] },
-  "team-operate": { scopes: ["operate"], ...TEAM },
   "team-write": { scopes: ["write"], ...TEAM },
   ...(process.env.LONG && {
     metrics: { scopes: ["metrics"] },
     backup: { scopes: ["backup"] },
     "team-read": { scopes: ["read"], ...TEAM },
+    "team-operate": { scopes: ["operate"], ...TEAM },
     operate: { scopes: ["operate"] },
     write: { scopes: ["write"] },
     admin: { scopes: ["admin"] },
@@ -88,7 +88,7 @@ describe("permissions", () => {
   after(() => cluster?.stop());
 
   for (const [name, fields] of Object.entries(TOKENS)) {
-    test(`every enabled control works with the token ${name}`, { timeout: 300_000 }, async (context) => {
+    test(`every enabled control works with the token ${name}`, { timeout: 120_000 }, async (context) => {
       // The admin deletes every token that is listed.
       const { token } = name === "admin" ? cluster : await cluster.api("POST", "/v1/tokens", { name, ...fields });
       const options = {
@@ -105,7 +105,7 @@ describe("permissions", () => {
             refused.push(`${response.request().method()} ${response.url()} ${response.request().postData()}`);
         });
         await page.getByRole("main").waitFor();
-        await page.evaluate(countRequests);
+        await page.evaluate(prepare);
         let used = 0;
         const visit = async (path) => {
           used += (await page.evaluate(pressEverything, { address: `#/${path}`, samples: SAMPLES })).length - 1;

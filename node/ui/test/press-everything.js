@@ -1,7 +1,9 @@
 /** Runs in the browser: uses every enabled control of a page. A test that did this from outside would take minutes. */
 
-/** Counts the requests under way, so that `pressEverything` can wait for them. */
-export function countRequests() {
+/** Counts the requests under way, so that `pressEverything` can wait for them. Hides the page, because drawing takes most of the time. */
+export function prepare() {
+  document.body.style.display = "none";
+  globalThis.usedOptions = new Set();
   const original = fetch;
   globalThis.openRequests = 0;
   globalThis.fetch = async (...args) => {
@@ -65,22 +67,29 @@ export async function pressEverything({ address, samples }) {
 
   /** `reach` returns the control, also after the page has been drawn again. */
   const use = async (reach) => {
-    for (let option = -1, options = 0; option < options; option++) {
+    for (let hasOptions = true, isFirst = true; hasOptions; isFirst = false) {
       await open();
       const control = await reach();
       if (!control) return;
       await click(control);
       const dialog = document.querySelector("dialog[open]");
       if (!dialog) return;
-      const radios = all("[type=radio]:not(:checked)", dialog);
-      options = radios.length;
-      if (radios[option]) await click(radios[option]);
+      // Several controls open the same form, which has the same options.
+      const keyOf = (radio) => `${dialog.querySelector("h2").textContent.match(/freeze|silence/)} ${radio.labels[0].textContent}`;
+      const unused = all("[type=radio]:not(:checked)", dialog).filter((radio) => !globalThis.usedOptions.has(keyOf(radio)));
+      hasOptions = unused.length > (isFirst ? 0 : 1);
+      if (!isFirst && unused[0]) {
+        globalThis.usedOptions.add(keyOf(unused[0]));
+        await click(unused[0]);
+      }
       await submit(dialog);
       for (const left of all("dialog[open]")) left.close();
       while (document.querySelector("dialog")) await idle();
     }
   };
 
+  // Actions create further schedules and times, which have the same controls.
+  const kindOf = (name) => name.replace(/(time:|Details of|shop\/).*|\d+/g, "");
   const used = new Set(["Sign out"]);
   const controls = () => all("main button.button:enabled:not([role=menuitem])");
   const control = (name) => controls().find((one) => nameOf(one) === name);
@@ -93,16 +102,16 @@ export async function pressEverything({ address, samples }) {
     // These reveal the buttons of rows and of selections.
     for (const row of all(".schedule-row")) row.dispatchEvent(new Event("mouseenter"));
     for (const box of all("main [aria-label^='Select all']:not(:checked)")) await click(box);
-    const next = controls().find((one) => !used.has(nameOf(one)));
+    const next = controls().find((one) => !used.has(kindOf(nameOf(one))));
     if (!next) return [...used];
     const name = nameOf(next);
-    used.add(name);
+    used.add(kindOf(name));
+    if (used.size > 100) throw new Error(`${address} has no end of controls: ${[...used]}`);
     if (!next.ariaHasPopup) await use(() => control(name));
     else {
       // The later actions need the old name.
       const labels = (await items(name)).map(nameOf).filter((label) => !label.startsWith("Copy"));
       for (const label of labels.toSorted((one, other) => (one === "Rename") - (other === "Rename"))) {
-        if (used.has(label)) continue;
         used.add(`${name}: ${label}`);
         await use(async () => (await items(name)).find((item) => nameOf(item) === label));
       }
