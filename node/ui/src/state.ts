@@ -1,7 +1,7 @@
 /** The state that all pages share: the time, the user's settings, the cluster and the signed-in user. */
 
 import { computed, effect, signal } from "@preact/signals";
-import { type Api, ApiError, get, listeners, requestWithHeaders } from "./api/client";
+import { type Api, type ApiError, get, listeners, requestWithHeaders } from "./api/client";
 
 /** The time in milliseconds, updated each second while the page is visible. */
 export const now = signal(Date.now());
@@ -96,21 +96,7 @@ export function denied(scope: Scope): string | undefined {
 }
 
 export async function loadUser(): Promise<void> {
-  try {
-    user.value = await get<Api["Whoami"]>("/v1/whoami");
-  } catch (error) {
-    if (error instanceof ApiError && error.status === 401) user.value = null;
-  }
-}
-
-export async function loadCluster(): Promise<void> {
-  // Users with a token for some namespaces cannot see the cluster.
-  if (!user.value || user.value.namespaces.length > 0 || !can("read")) return;
-  try {
-    cluster.value = await get<Api["Cluster"]>("/v1/cluster", { consistency: "stale" });
-  } catch {
-    // `problem` has the reason.
-  }
+  user.value = await get<Api["Whoami"]>("/v1/whoami").catch(() => user.peek());
 }
 
 /** Starts the clock. */

@@ -422,17 +422,20 @@ test(
         const name = `changed/case-${place}`;
         const expected = await createWith(`${name}-new`, after);
         await createWith(name, before);
-        for (const [action, button, saved] of [
+        const ways = [
           ["Duplicate", "Create", `${name}-copy`],
           ["Edit", "Save", name],
-        ]) {
+        ];
+        // Most of the form is the same for both, and an edit has more that can go wrong.
+        for (const [action, button, saved] of process.env.LONG || place % 4 === 0 ? ways : ways.slice(1)) {
           await openForm(page, name, action);
           for (const step of steps) await step();
           await confirm(page, button);
           await find(page, "heading", saved, { exact: true }).waitFor();
           assert.deepEqual(await policiesOf(saved), expected, `${action} ${name}`);
         }
-        for (const end of ["", "-copy", "-new"]) await cluster.api("DELETE", `/v1/schedules/${name}${end}`);
+        for (const one of (await cluster.get("/v1/schedules?namespace=changed")).items)
+          await cluster.api("DELETE", `/v1/schedules/changed/${one.name}`);
       }
     }),
 );

@@ -75,8 +75,11 @@ export async function pressEverything({ address, samples }) {
       const dialog = document.querySelector("dialog[open]");
       if (!dialog) return;
       // Several controls open the same form, which has the same options.
-      const keyOf = (radio) => `${dialog.querySelector("h2").textContent.match(/freeze|silence/)} ${radio.labels[0].textContent}`;
-      const unused = all("[type=radio]:not(:checked)", dialog).filter((radio) => !globalThis.usedOptions.has(keyOf(radio)));
+      const keyOf = (radio) =>
+        `${dialog.querySelector("h2").textContent.match(/freeze|silence/)} ${radio.labels[0].textContent}`;
+      const unused = all("[type=radio]:not(:checked)", dialog).filter(
+        (radio) => !globalThis.usedOptions.has(keyOf(radio)),
+      );
       hasOptions = unused.length > (isFirst ? 0 : 1);
       if (!isFirst && unused[0]) {
         globalThis.usedOptions.add(keyOf(unused[0]));

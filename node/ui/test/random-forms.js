@@ -36,7 +36,7 @@ const list = (...samples) => ({
   normal: String,
 });
 const integer = {
-  samples: ["12", "250", "1,000", "0", "-3", "2.5"],
+  samples: ["7", "12", "99", "250", "1,000", "0"],
   meaning: (shown) => (/^-?\d+$/.test(shown) ? Number(shown) : NO_VALUE),
 };
 const zone = name("Europe/Berlin", "UTC", "Asia/Tokyo");

@@ -1,8 +1,8 @@
 /** The fields for retries, overlaps, missed runs and follow-ups. The node fills in each policy that is left out. */
 
 import type { Api } from "../api/client";
-import { Choice, type FieldProps, Integer, Items, Row, Select, Text } from "../form/fields";
-import { useError, useForm, useSwitch, useUnfold } from "../form/form";
+import { Choice, Integer, Items, Row, Select, Text, YesOrNo } from "../form/fields";
+import { useForm, useSwitch } from "../form/form";
 import { parseIntegers } from "../form/input";
 import { SchedulePicker } from "../form/pickers";
 import { Button, Field } from "../ui/controls";
@@ -22,7 +22,6 @@ const OVERLAPS = {
 };
 const CATCH_UP = { "": DEFAULT, latest: "Run only the latest", all: "Run all", none: "Skip them" };
 const DELIVERIES = { "": DEFAULT, at_least_once: "At least once", at_most_once: "At most once" };
-const ANSWERS = { "": DEFAULT, true: "Yes", false: "No" };
 const ACTIONS = {
   schedule: "Run a schedule",
   webhook: "Call a webhook",
@@ -36,19 +35,6 @@ export const keyPointer = (kind: TargetKind): string =>
 
 /** A fixed delay is the only rule of its schedule, and has no scheduled times to exclude or catch up. */
 export const useFixedDelay = () => useForm().get("/specs/0/fixed_delay") !== undefined;
-
-/** A boolean policy. A checkbox could not leave it to the node. */
-export function YesOrNo({ at, label, hint }: FieldProps) {
-  const { get, set } = useForm();
-  const value = String(get<boolean>(at) ?? "");
-  useUnfold(value !== "");
-  const change = (to: string) => set(at, to ? to === "true" : undefined);
-  return (
-    <Field label={label} hint={hint} error={useError([at])}>
-      {(ids) => <Select {...ids} data-pointer={at} value={value} options={ANSWERS} onChange={change} />}
-    </Field>
-  );
-}
 
 export function Retries() {
   const { get, set } = useForm();
@@ -152,17 +138,11 @@ export function Concurrency() {
 
 /** "Default" resets the whole rule, because the default mode depends on the window. */
 function MissedRuns() {
-  const { get, set } = useForm();
+  const { set } = useForm();
   const at = "/catch_up/mode";
-  const value = get<string>(at) ?? "";
-  useUnfold(value !== "");
   const change = (to: string) => (to ? set(at, to) : set("/catch_up", undefined));
   const hint = "By default, the latest missed run starts once. If you set a window, all runs within it start.";
-  return (
-    <Field label="Missed runs (catch-up)" hint={hint} error={useError([at])}>
-      {(ids) => <Select {...ids} data-pointer={at} value={value} options={CATCH_UP} onChange={change} />}
-    </Field>
-  );
+  return <Choice at={at} label="Missed runs (catch-up)" hint={hint} options={CATCH_UP} onChange={change} />;
 }
 
 export function FollowUps({ at, unit }: { at: string; unit: string }) {

@@ -67,8 +67,9 @@ export const Name = (props: TextProps) => <Text parse={(text) => text.trim()} {.
 /** A list of texts without spaces, separated by commas. */
 export const Words = (props: TextProps) => <Text {...props} parse={words} />;
 
-interface SelectProps {
+export interface SelectProps {
   id?: string;
+  class?: string;
   "aria-label"?: string;
   "data-pointer"?: string;
   value: string;
@@ -91,29 +92,34 @@ export function Select({ options, onChange, ...rest }: SelectProps) {
   );
 }
 
+interface ChoiceProps extends FieldProps, Pick<SelectProps, "options"> {
+  /** Replaces storing the option as a text. */
+  onChange?: (option: string) => void;
+}
+
 /** The first option is the default. */
-export function Choice({ at, label, hint, required, options }: FieldProps & Pick<SelectProps, "options">) {
+export function Choice({ at, label, hint, required, options, onChange }: ChoiceProps) {
   const { get, set } = useForm();
   const [initial = ""] = Object.keys(options);
-  const value = get<string>(at) ?? initial;
+  const value = String(get(at) ?? initial);
   useUnfold(value !== initial);
+  const change = onChange ?? ((to: string) => set(at, to || undefined));
   return (
     <Field label={label} hint={hint} error={useError([at], required && !value ? MISSING : undefined)}>
-      {(ids) => (
-        <Select
-          {...ids}
-          data-pointer={at}
-          value={value}
-          options={options}
-          onChange={(to) => set(at, to || undefined)}
-        />
-      )}
+      {(ids) => <Select {...ids} data-pointer={at} value={value} options={options} onChange={change} />}
     </Field>
   );
 }
 
+/** A boolean whose default the node chooses, which a checkbox could not leave to it. */
+export function YesOrNo(props: FieldProps) {
+  const { set } = useForm();
+  const options = { "": "Default", true: "Yes", false: "No" };
+  return <Choice {...props} options={options} onChange={(to) => set(props.at, to ? to === "true" : undefined)} />;
+}
+
 /** A few options side by side, of which the user must choose one. */
-export function Radios({ options, ...group }: FieldProps & Pick<SelectProps, "options">) {
+export function Radios({ options, ...group }: ChoiceProps) {
   const { get, set } = useForm();
   const value = get<string>(group.at) ?? "";
   return (

@@ -6,7 +6,7 @@ import { send } from "../api/client";
 import { can, ownPrefix } from "../state";
 import { Button, CopyButton, Field } from "../ui/controls";
 import { toast } from "../ui/toasts";
-import { Choice, type FieldProps, Group, Name, Select, Text } from "./fields";
+import { Choice, type FieldProps, Group, Name, Select, type SelectProps, Text } from "./fields";
 import { FormDialog, ONLY_NEW, useError, useForm, useUnfold } from "./form";
 import { namesIn } from "./pickers";
 
@@ -31,15 +31,10 @@ async function loadNames(): Promise<void> {
 /** No secret can have this name. */
 const NEW = "+";
 
-interface SecretSelectProps {
-  id?: string;
-  "aria-label"?: string;
-  "data-pointer"?: string;
-  /** The name of a secret, or empty. */
-  value: string;
+/** `value` is the name of a secret, or empty. */
+interface SecretSelectProps extends Omit<SelectProps, "options"> {
   /** The label for no secret. */
   none: string;
-  onChange: (name: string) => void;
 }
 
 export function SecretSelect({ none, onChange, ...rest }: SecretSelectProps) {

@@ -2,7 +2,8 @@
 
 import { useState } from "preact/hooks";
 import { type Api, getPages } from "../api/client";
-import { clock, day, plural, zoneLabel } from "../format";
+import { Select } from "../form/fields";
+import { choicesOf, clock, day, plural, zoneLabel } from "../format";
 import { useDebounced, useLoad } from "../load";
 import { params, setParams } from "../router";
 import { now } from "../state";
@@ -48,25 +49,8 @@ export function AuditPage() {
       <div class="toolbar">
         <ScheduleFilter />
         <input value={user} aria-label="User" placeholder="User" spellcheck={false} onInput={(event) => setParams({ user: event.currentTarget.value.trim() })} />
-        <select aria-label="Change" value={operation} onChange={(event) => setParams({ operation: event.currentTarget.value })}>
-          <option value="">All changes</option>
-          {Object.entries(OPERATIONS).map(([value, label]) => (
-            <option key={value} value={value}>
-              {label}
-            </option>
-          ))}
-        </select>
-        <Choices
-          label="Range"
-          value={range}
-          choices={[
-            { value: "", label: "All" },
-            { value: "day", label: "24 h" },
-            { value: "week", label: "7 d" },
-            { value: "month", label: "30 d" },
-          ]}
-          onChange={(range) => setParams({ range })}
-        />
+        <Select aria-label="Change" value={operation} options={{ "": "All changes", ...OPERATIONS }} onChange={(operation) => setParams({ operation })} />
+        <Choices<string> label="Range" value={range} choices={choicesOf({ "": "All", day: "24 h", week: "7 d", month: "30 d" })} onChange={(range) => setParams({ range })} />
       </div>
       <Card>
         <Show of={entries}>

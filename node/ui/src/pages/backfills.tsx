@@ -9,7 +9,7 @@ import { params, scheduleHref, setParams } from "../router";
 import { now } from "../state";
 import { BackfillDialog } from "../ui/backfill-dialog";
 import { Button, Choices } from "../ui/controls";
-import { Ago, Card, Empty, Page, Show } from "../ui/layout";
+import { Card, Done, Empty, Page, Show } from "../ui/layout";
 import { type Status, StatusText } from "../ui/status";
 import { Table } from "../ui/table";
 import { toast } from "../ui/toasts";
@@ -86,15 +86,7 @@ export function BackfillsPage() {
                     </span>
                   ),
                 },
-                {
-                  title: "Started",
-                  cell: ({ created_at: at, created_by: by }) => (
-                    <>
-                      <Ago at={at} />
-                      <small>by {by}</small>
-                    </>
-                  ),
-                },
+                { title: "Started", cell: ({ created_at: at, created_by: by }) => <Done at={at} by={by} /> },
                 {
                   title: "",
                   cell: (backfill) =>

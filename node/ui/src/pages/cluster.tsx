@@ -5,14 +5,16 @@ import { type Api, get, send } from "../api/client";
 import { Confirm } from "../form/form";
 import { count, dateTime, duration, plural } from "../format";
 import { useLoad } from "../load";
-import { cluster, loadCluster, problem } from "../state";
+import { cluster, problem } from "../state";
 import { Button } from "../ui/controls";
 import { Icon } from "../ui/icons";
+import { sentence } from "../ui/incident";
 import { Ago, Card, Empty, Failure, Figures, Page } from "../ui/layout";
 import { Menu } from "../ui/overlays";
 import { StatusIcon, StatusText } from "../ui/status";
 import { Table } from "../ui/table";
 import { toast } from "../ui/toasts";
+import { check } from "../vitals";
 import { Backups } from "./cluster/backups";
 import { Leaders } from "./cluster/leaders";
 import { Outages } from "./cluster/outages";
@@ -34,7 +36,7 @@ export function ClusterPage() {
   const [action, setAction] = useState<Action>();
   const state = cluster.value;
   const outages = useLoad(String(state?.epoch), (signal) => get<Api["Page_Outage"]>("/v1/outages", { limit: 20 }, signal), 30_000);
-  if (!state) return <Page title="Cluster">{problem.value ? <Failure error={problem.value} retry={loadCluster} /> : <Empty title="Loading …" />}</Page>;
+  if (!state) return <Page title="Cluster">{problem.value ? <Failure error={problem.value} retry={check} /> : <Empty title="Loading …" />}</Page>;
   const healthy = state.leader === null || state.leader === undefined || state.committing === false ? "failed" : state.nodes.some((node) => node.reachable === false || node.problem) ? "late" : "ok";
   return (
     <Page
@@ -89,12 +91,6 @@ export function ClusterPage() {
   );
 }
 
-/** A text of the API as a sentence. Commands are between backquotes. */
-export function sentence(text: string) {
-  const parts = (text.charAt(0).toUpperCase() + text.slice(1)).split("`");
-  return <>{parts.map((part, place) => (place % 2 ? <code key={place}>{part}</code> : part))}</>;
-}
-
 function Nodes({ of: { node: own, leader, nodes }, onAction }: { of: Cluster; onAction: (action: Action) => void }) {
   return (
     <Table
@@ -145,7 +141,7 @@ function ActionDialog({ action, cluster: { leader, wall_clock: clock, nodes }, o
   const run = (request: Promise<unknown>, text: string) =>
     request.then(() => {
       toast(text);
-      return loadCluster();
+      return check();
     });
   if (action.kind === "transfer") {
     const to = action.to ? `Node ${action.to}` : "Another node";

@@ -14,6 +14,7 @@ import { Button, Choices, copyText } from "../ui/controls";
 import {
   awaitsStart,
   type Firing,
+  FiringLinks,
   firingLabel,
   firingStatus,
   holderOf,
@@ -351,8 +352,8 @@ function Content({ firing, around }: { firing: Firing; around: Surroundings | un
                 ["Fencing token", last?.fencing_token],
                 ["Caused by", firing.cause && <a href={firingHref(firing.cause)}>another firing</a>],
                 ["Backfill", firing.backfill && <a href={href(["backfills"])}>{firing.backfill}</a>],
-                ["Other runs", others.length > 0 && <Links firings={others} />],
-                ["Follow-ups", around && around.followUps.length > 0 && <Links firings={around.followUps} />],
+                ["Other runs", others.length > 0 && <FiringLinks firings={others} />],
+                ["Follow-ups", around && around.followUps.length > 0 && <FiringLinks firings={around.followUps} />],
                 [
                   "No follow-up",
                   firing.not_followed &&
@@ -365,22 +366,5 @@ function Content({ firing, around }: { firing: Firing; around: Surroundings | un
         </Card>
       </div>
     </div>
-  );
-}
-
-function Links({ firings }: { firings: Firing[] }) {
-  return (
-    <ul class="firing-links">
-      {firings.map((firing) => (
-        <li key={firing.id}>
-          <a href={firingHref(firing.id)}>
-            <StatusText status={firingStatus(firing)}>{firingLabel(firing)}</StatusText>
-          </a>{" "}
-          <span class="muted">
-            {KINDS[firing.kind]} · {firing.schedule}
-          </span>
-        </li>
-      ))}
-    </ul>
   );
 }

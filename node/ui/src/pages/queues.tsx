@@ -10,7 +10,7 @@ import { isBound, owns } from "../state";
 import { Button } from "../ui/controls";
 import { holderOf } from "../ui/firing-table";
 import { Ago, Card, Empty, Notice, Page, Show } from "../ui/layout";
-import { Menu } from "../ui/overlays";
+import { Menu, type MenuItem } from "../ui/overlays";
 import { type Status, StatusText } from "../ui/status";
 import { Table } from "../ui/table";
 import { toast } from "../ui/toasts";
@@ -123,28 +123,13 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
     await done(`Queue ${name} resumed`);
   };
   const close = () => setAction(undefined);
-  const menu = (queue: Queue) => [
+  const open = (kind: Action["kind"], queue: Queue) => () => setAction({ kind, queue });
+  const menu = (queue: Queue): MenuItem[] => [
     queue.paused
-      ? { label: "Resume", icon: "play" as const, needs: "operate" as const, onSelect: () => resume(queue) }
-      : {
-          label: "Pause …",
-          icon: "pause" as const,
-          needs: "operate" as const,
-          onSelect: () => setAction({ kind: "pause", queue }),
-        },
-    {
-      label: "Edit limits …",
-      icon: "edit" as const,
-      needs: "write" as const,
-      onSelect: () => setAction({ kind: "limits", queue }),
-    },
-    {
-      label: "Reset …",
-      icon: "refresh" as const,
-      needs: "write" as const,
-      disabled: !queue.updated_at,
-      onSelect: () => setAction({ kind: "reset", queue }),
-    },
+      ? { label: "Resume", icon: "play", needs: "operate", onSelect: () => resume(queue) }
+      : { label: "Pause …", icon: "pause", needs: "operate", onSelect: open("pause", queue) },
+    { label: "Edit limits …", icon: "edit", needs: "write", onSelect: open("limits", queue) },
+    { label: "Reset …", icon: "refresh", needs: "write", disabled: !queue.updated_at, onSelect: open("reset", queue) },
   ];
   return (
     <Card title="Queues">

@@ -280,26 +280,23 @@ function Stopped({ schedule }: { schedule: Schedule }) {
   );
   const { by, since } = explanation.data?.state ?? {};
   return (
-    <div class={`stopped ${state === "errored" ? "failed" : ""}`} role="status">
-      <Icon name={state === "errored" ? "warning" : "pause"} />
-      <div>
-        <strong>
-          {state === "errored" ? "This schedule cannot be evaluated" : `Paused${by ? ` by ${by}` : ""}`}{" "}
-          {since && <Ago at={since} />}
-        </strong>
-        {note && (
-          <p>
-            <WithTimes text={note} />
-          </p>
-        )}
-        {held ? <p>{plural(held, "firing is", "firings are")} held until it resumes.</p> : null}
-        <p class="muted">
-          {until
-            ? `It resumes ${relative(Date.parse(until), now.value)}, on ${dateTime(until)} ${zoneLabel(until)}.`
-            : "It stays paused until a user resumes it."}
+    <Notice icon={state === "errored" ? "warning" : "pause"} status={state === "errored" ? "failed" : ""}>
+      <strong>
+        {state === "errored" ? "This schedule cannot be evaluated" : `Paused${by ? ` by ${by}` : ""}`}{" "}
+        {since && <Ago at={since} />}
+      </strong>
+      {note && (
+        <p>
+          <WithTimes text={note} />
         </p>
-      </div>
-    </div>
+      )}
+      {held ? <p>{plural(held, "firing is", "firings are")} held until it resumes.</p> : null}
+      <p class="muted">
+        {until
+          ? `It resumes ${relative(Date.parse(until), now.value)}, on ${dateTime(until)} ${zoneLabel(until)}.`
+          : "It stays paused until a user resumes it."}
+      </p>
+    </Notice>
   );
 }
 

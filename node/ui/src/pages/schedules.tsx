@@ -3,11 +3,12 @@
 import { batch, computed, effect, signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Api, get, getPages } from "../api/client";
+import { Select } from "../form/fields";
 import { capitalize, choicesOf } from "../format";
 import { useDebounced, useLoad } from "../load";
 import { params, parts, setParams } from "../router";
 import { can, problem, user } from "../state";
-import { Button, Choices, CopyButton, Search } from "../ui/controls";
+import { Button, Choices, Search } from "../ui/controls";
 import { Export } from "../ui/csv";
 import { ScheduleEditor } from "../ui/editor";
 import { Empty, Failure, Page } from "../ui/layout";
@@ -16,6 +17,7 @@ import { RunCard } from "../ui/run-card";
 import { useScheduleActions } from "../ui/schedule-actions";
 import { ParamSelect } from "../ui/schedule-filter";
 import { kindOf, targetText } from "../ui/targets";
+import { CommandLine } from "../ui/worker-command";
 import { loadOverview } from "../vitals";
 import { Attention, loadProblems, type Problems } from "./schedules/attention";
 import { Figures } from "./schedules/figures";
@@ -26,6 +28,8 @@ import "../styles/schedules.css";
 
 const FILTERS = ["status", "label", "namespace", "q", "sort", "finished"] as const;
 type Filters = Record<(typeof FILTERS)[number], string | null>;
+const FINISHED = { "": "With finished", hide: "Without finished", only: "Only finished" };
+const AXES = Object.fromEntries(Object.keys(RANGES).map((name) => [name, name]));
 const IMPORT = "crontab -l | campanile import crontab - --apply";
 
 const EXPORTED: Record<string, (schedule: Schedule) => string | number | null | undefined> = {
@@ -195,29 +199,23 @@ export function SchedulesPage() {
           <ParamSelect name="namespace" all="All namespaces" options={sizes?.map(({ name }) => name) ?? []} />
           <ParamSelect name="label" all="All labels" options={[]} />
           {Boolean(finished || counts?.finished) && (
-            <select
+            <Select
               class={finished ? "active" : ""}
               aria-label="Finished schedules"
               value={finished ?? ""}
-              onChange={(event) => setParams({ finished: event.currentTarget.value || null })}
-            >
-              <option value="">With finished</option>
-              <option value="hide">Without finished</option>
-              <option value="only">Only finished</option>
-            </select>
+              options={FINISHED}
+              onChange={(finished) => setParams({ finished })}
+            />
           )}
           <div class="end">
             {axis && (
-              <select
+              <Select
                 class="active"
                 aria-label="Time range"
                 value={axis}
-                onChange={(event) => setParams({ range: event.currentTarget.value })}
-              >
-                {Object.keys(RANGES).map((name) => (
-                  <option key={name}>{name}</option>
-                ))}
-              </select>
+                options={AXES}
+                onChange={(range) => setParams({ range })}
+              />
             )}
             <Choices
               label="View"
@@ -272,10 +270,7 @@ export function SchedulesPage() {
                 Create the first schedule
               </Button>
               <p>Or import an existing crontab:</p>
-              <div class="snippet">
-                <code>{IMPORT}</code>
-                <CopyButton text={IMPORT} />
-              </div>
+              <CommandLine text={IMPORT} />
             </Empty>
           )}
         </ScheduleTable>

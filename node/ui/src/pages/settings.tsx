@@ -1,8 +1,8 @@
 /** The settings of this browser, the signed-in user, and the pages for what the cluster stores. */
 
-import type { ComponentChildren } from "preact";
+import type { Signal } from "@preact/signals";
 import { send } from "../api/client";
-import { clock, zoneLabel } from "../format";
+import { choicesOf, clock, zoneLabel } from "../format";
 import { density, now, theme, user, zone } from "../state";
 import { Button, Choices } from "../ui/controls";
 import { Ago, Card, Facts, Page } from "../ui/layout";
@@ -45,41 +45,14 @@ function General() {
     <div class="grid">
       <Card title="Display">
         <div class="body settings">
-          <Setting title="Time zone" hint={`Now it is ${clock(now.value, true)} ${zoneLabel(now.value)}`}>
-            <Choices
-              label="Time zone"
-              value={zone.value}
-              choices={[
-                { value: "local", label: "Local" },
-                { value: "utc", label: "UTC" },
-                { value: "schedule", label: "Per schedule" },
-              ]}
-              onChange={(value) => (zone.value = value)}
-            />
-          </Setting>
-          <Setting title="Theme">
-            <Choices
-              label="Theme"
-              value={theme.value}
-              choices={[
-                { value: "system", label: "System" },
-                { value: "light", label: "Light" },
-                { value: "dark", label: "Dark" },
-              ]}
-              onChange={(value) => (theme.value = value)}
-            />
-          </Setting>
-          <Setting title="Rows">
-            <Choices
-              label="Rows"
-              value={density.value}
-              choices={[
-                { value: "normal", label: "Normal" },
-                { value: "compact", label: "Compact" },
-              ]}
-              onChange={(value) => (density.value = value)}
-            />
-          </Setting>
+          <Setting
+            title="Time zone"
+            of={zone}
+            labels={{ local: "Local", utc: "UTC", schedule: "Per schedule" }}
+            hint={`Now it is ${clock(now.value, true)} ${zoneLabel(now.value)}`}
+          />
+          <Setting title="Theme" of={theme} labels={{ system: "System", light: "Light", dark: "Dark" }} />
+          <Setting title="Rows" of={density} labels={{ normal: "Normal", compact: "Compact" }} />
         </div>
       </Card>
       <Card title="User" actions={principal !== "anonymous" && <Button action={signOut}>Sign out</Button>}>
@@ -102,14 +75,15 @@ function General() {
   );
 }
 
-function Setting({ title, hint, children }: { title: string; hint?: string; children: ComponentChildren }) {
+function Setting<T extends string>(props: { title: string; hint?: string; of: Signal<T>; labels: Record<T, string> }) {
+  const { title, hint, of, labels } = props;
   return (
     <div>
       <div>
         <strong>{title}</strong>
         {hint && <small>{hint}</small>}
       </div>
-      {children}
+      <Choices label={title} value={of.value} choices={choicesOf(labels)} onChange={(to) => (of.value = to)} />
     </div>
   );
 }

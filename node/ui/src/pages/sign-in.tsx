@@ -5,7 +5,7 @@ import { useEffect, useState } from "preact/hooks";
 import { type Api, get, renewalFailure, send } from "../api/client";
 import { Logo } from "../app";
 import { capitalize } from "../format";
-import { loadCluster, loadUser, user } from "../state";
+import { loadUser, user } from "../state";
 import { Button, Field } from "../ui/controls";
 import { pageTitle } from "../vitals";
 import "../styles/operations.css";
@@ -61,7 +61,6 @@ async function goToProvider() {
 
 async function createSession(path: string, body: unknown) {
   user.value = await send<Api["Whoami"]>("POST", path, { body });
-  await loadCluster();
 }
 
 export function SignInPage() {

@@ -2,15 +2,15 @@
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Api, ApiError, get, urlOf } from "../api/client";
-import { count, dateTime, plural, zoneLabel } from "../format";
+import { choicesOf, count, dateTime, plural, zoneLabel } from "../format";
 import { params, scheduleHref, setParams } from "../router";
 import { cluster, now, user } from "../state";
 import { Button, Choices } from "../ui/controls";
+import { sentence } from "../ui/incident";
 import { Card, Empty, Facts, Failure, Figures, Page } from "../ui/layout";
 import { StatusIcon } from "../ui/status";
 import { Table } from "../ui/table";
 import { Bar } from "./backfills";
-import { sentence } from "./cluster";
 import "../styles/operations.css";
 
 type Report = Api["VerifyReport"];
@@ -70,16 +70,7 @@ export function VerifyPage() {
             Checks that every scheduled time has exactly one firing or was skipped for a recorded reason. It finds missing, duplicated and early firings, and ledger rows that have been tampered with.
           </p>
           <div class="toolbar">
-            <Choices
-              label="Range"
-              value={range}
-              choices={[
-                { value: "all", label: "Everything" },
-                { value: "week", label: "Last 7 days" },
-                { value: "day", label: "Last 24 hours" },
-              ]}
-              onChange={(range) => setParams({ range })}
-            />
+            <Choices<string> label="Range" value={range} choices={choicesOf({ all: "Everything", week: "Last 7 days", day: "Last 24 hours" })} onChange={(range) => setParams({ range })} />
             <input value={namespace} aria-label="Namespace" placeholder="All namespaces" spellcheck={false} onInput={(event) => setParams({ namespace: event.currentTarget.value.trim() })} />
             <Button kind="primary" icon="play" disabled={isActive} onClick={start}>
               {run && !isActive ? "Verify again" : "Verify"}

@@ -60,8 +60,8 @@ export function BackfillDialog({ schedule: given, onClose, onCreated }: Backfill
         </Row>
         <Integer at="/max_in_flight" label="Concurrency" required hint="The maximum number of active runs of this backfill." />
         <Check at="/refire" label="Also repeat scheduled times that have already run" />
-        <p class={`backfill-count ${error ? "failed" : ""}`} role="status">
-          {!body ? "Select a schedule and a time range." : error ? <WithTimes text={error} /> : isCurrent && count.data ? summary(count.data) : "Counting …"}
+        <p class={`notice ${error ? "failed" : ""}`} role="status">
+          {!body ? "Select a schedule and a time range." : error ? <span><WithTimes text={error} /></span> : isCurrent && count.data ? summary(count.data) : "Counting …"}
         </p>
       </Form>
     </Dialog>

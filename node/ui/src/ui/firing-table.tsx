@@ -109,6 +109,22 @@ export function ScheduleName({ name }: { name: string }) {
   );
 }
 
+/** `about` returns the text beside each link. */
+export function FiringLinks({ firings, about = ({ kind, schedule }) => `${KINDS[kind]} · ${schedule}` }: { firings: Firing[]; about?: (firing: Firing) => string }) {
+  return (
+    <ul class="firing-links">
+      {firings.map((firing) => (
+        <li key={firing.id}>
+          <a href={firingHref(firing.id)}>
+            <StatusText status={firingStatus(firing)}>{firingLabel(firing)}</StatusText>
+          </a>{" "}
+          <span class="muted">{about(firing)}</span>
+        </li>
+      ))}
+    </ul>
+  );
+}
+
 /** Only the time if it is today. */
 function Moment({ at }: { at: string }) {
   const isToday = day(at) === day(now.peek());

@@ -18,18 +18,13 @@ export const hasFailed = ({ firing, reason }: Incident) =>
 export const namespacesOf = (schedules: string[]) =>
   [...new Set(schedules.map((name) => name.replace(/\/.*/, "")))].sort();
 
+const MISSED = ["outage", "too_late", "dropped", "skipped"];
+
 /** Returns the address and the name of the page that helps with an incident, if there is one besides its own. */
 export function helpingPage(incident: Incident): [string, string] | undefined {
   const { kind, reason, subject } = incident;
-  if (["outage", "too_late", "dropped", "skipped"].includes(reason))
-    return [
-      href(["missed"], {
-        schedule: isOneSchedule(incident) ? subject : null,
-        range: "7d",
-        show: reason === "dropped" ? "intended" : null,
-      }),
-      "Missed runs",
-    ];
+  const query = { schedule: isOneSchedule(incident) ? subject : null, show: reason === "dropped" ? "intended" : null };
+  if (MISSED.includes(reason)) return [href(["missed"], { ...query, range: "7d" }), "Missed runs"];
   if (kind === "cluster") return [href(["cluster"]), "Cluster"];
   if (kind === "channel") return [href(["settings", "recipients"]), "Alerts"];
   if (kind === "worker" || isAboutWorkers(reason)) return [href(["workers"]), "Workers"];

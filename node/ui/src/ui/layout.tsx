@@ -128,6 +128,14 @@ export function Ago({ at, own }: { at: string | null | undefined; own?: string }
   );
 }
 
+/** When something was done, and by whom. */
+export const Done = ({ at, by }: { at: string; by: string }) => (
+  <>
+    <Ago at={at} />
+    <small>by {by}</small>
+  </>
+);
+
 /** Pairs of a term and its value. Pairs without a value are left out. */
 export function Facts({ facts }: { facts: [string, ComponentChildren][] }) {
   const present = facts.filter(([, value]) => ![null, undefined, false, ""].includes(value as null));

@@ -3,9 +3,9 @@
 import { useId, useState } from "preact/hooks";
 import { type Api, get } from "../api/client";
 import { nameOf } from "../api/names";
-import { Row, Time } from "../form/fields";
+import { Row, Select, Time } from "../form/fields";
 import { FormDialog, invalid } from "../form/form";
-import { moment, zoneLabel } from "../format";
+import { choicesOf, moment, zoneLabel } from "../format";
 import { useDebounced, useLoad } from "../load";
 import { params, setParams } from "../router";
 import { now } from "../state";
@@ -95,6 +95,7 @@ export function ScheduleFilter() {
   );
 }
 
+const SPANS = choicesOf({ "1h": "1h", "24h": "24h", "7d": "7d", all: "All" });
 const RANGES = { "1h": 1, "24h": 24, "7d": 168, all: 0 } as const;
 type Span = keyof typeof RANGES;
 
@@ -129,10 +130,7 @@ export function TimeFilter({ initial }: { initial: Span }) {
           <Choices
             label="Time range"
             value={(params.value.get("range") ?? initial) as Span}
-            choices={(Object.keys(RANGES) as Span[]).map((value) => ({
-              value,
-              label: value === "all" ? "All" : value,
-            }))}
+            choices={SPANS}
             onChange={(value) => setParams({ range: value === initial ? null : value })}
           />
           <Button onClick={() => setOpen(true)}>Dates …</Button>
@@ -160,17 +158,7 @@ export function TimeFilter({ initial }: { initial: Span }) {
 export function ParamSelect({ name, all, options }: { name: string; all: string; options: string[] }) {
   const value = params.value.get(name) ?? "";
   if (!value && options.length < 2) return null;
-  return (
-    <select
-      class={value ? "active" : ""}
-      aria-label={all}
-      value={value}
-      onChange={(event) => setParams({ [name]: event.currentTarget.value || null })}
-    >
-      <option value="">{all}</option>
-      {(options.includes(value) || !value ? options : [value, ...options]).map((option) => (
-        <option key={option}>{option}</option>
-      ))}
-    </select>
-  );
+  const labels = { "": all, ...Object.fromEntries(options.map((option) => [option, option])) };
+  const change = (to: string) => setParams({ [name]: to });
+  return <Select class={value && "active"} aria-label={all} value={value} options={labels} onChange={change} />;
 }

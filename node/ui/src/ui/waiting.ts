@@ -1,7 +1,7 @@
 /** Texts about firings that have not started, and about workers that are away or fail. All pages use the same ones. */
 
 import type { Api } from "../api/client";
-import { count, roughly } from "../format";
+import { firstOf, roughly } from "../format";
 import { now } from "../state";
 
 type Schedule = Api["Schedule"];
@@ -13,14 +13,12 @@ export const waitingText = (ms: number, reason: string | null | undefined) =>
 /** Returns a sentence for each problem with the workers of a schedule. Each names at most `most` workers. */
 export function workerProblems({ status }: Schedule, most = Infinity): string[] {
   const { waiting_since: since, waiting_reason: reason, away_workers: away, failing_workers: failing } = status;
-  const named = (names: string[]) =>
-    names.slice(0, most).join(", ") + (names.length > most ? ` and ${count(names.length - most)} more` : "");
   const problems: string[] = [];
   if (since) problems.push(waitingText(now.value - Date.parse(since), reason));
   // The reason for the wait can have said it.
   const isSaid = away?.length === 1 && reason === `worker ${away[0]} is away`;
   if (away?.length && !isSaid)
-    problems.push(away.length > 1 ? `Workers ${named(away)} are away` : `Worker ${away[0]} is away`);
-  if (failing?.length) problems.push(`Fails on ${named(failing)}`);
+    problems.push(away.length > 1 ? `Workers ${firstOf(away, most)} are away` : `Worker ${away[0]} is away`);
+  if (failing?.length) problems.push(`Fails on ${firstOf(failing, most)}`);
   return problems;
 }

@@ -247,7 +247,7 @@ export function Rules({ schedule }: { schedule: Schedule }) {
             [
               "Labels",
               Object.keys(labels ?? {}).length > 0 && (
-                <span class="labels">
+                <span class="chips">
                   {Object.entries(labels ?? {}).map(([key, value]) => (
                     <a key={key} class="pill" href={href(["schedules"], { label: `${key}=${value}` })}>
                       {key}={value}

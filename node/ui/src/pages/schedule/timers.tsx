@@ -7,11 +7,10 @@ import { recoverFocus } from "../../focus";
 import { Confirm } from "../../form/form";
 import { dateTime, zoneLabel } from "../../format";
 import { useDebounced, useLast, useLoad } from "../../load";
-import { firingHref, params, setParams } from "../../router";
+import { params, setParams } from "../../router";
 import { Button } from "../../ui/controls";
-import { firingLabel, firingStatus } from "../../ui/firing-table";
+import { FiringLinks } from "../../ui/firing-table";
 import { Card, Show } from "../../ui/layout";
-import { StatusText } from "../../ui/status";
 import { timersText } from "../../ui/timers";
 import { toast } from "../../ui/toasts";
 import { WithTimes } from "./explain";
@@ -173,16 +172,7 @@ function Story({ text, firings }: Api["TimerExplanation"]) {
       <p>
         <WithTimes text={text} />
       </p>
-      <ul class="firing-links">
-        {firings.map((firing) => (
-          <li key={firing.id}>
-            <a href={firingHref(firing.id)}>
-              <StatusText status={firingStatus(firing)}>{firingLabel(firing)}</StatusText>
-            </a>{" "}
-            <span class="muted">{dateTime(firing.scheduled_at)}</span>
-          </li>
-        ))}
-      </ul>
+      <FiringLinks firings={firings} about={({ scheduled_at: at }) => dateTime(at)} />
     </div>
   );
 }

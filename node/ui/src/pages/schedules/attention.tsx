@@ -24,6 +24,7 @@ import { isBlocked, RerunButton, usePlan } from "../../ui/rerun";
 import type { ScheduleActions } from "../../ui/schedule-actions";
 import { StatusIcon, StatusText } from "../../ui/status";
 import { alarm, FRESH_MS } from "../../vitals";
+import { ScheduleLinks } from "../schedule/definition";
 import { WithTimes } from "../schedule/explain";
 import type { Query, Schedule, ScheduleList } from "./list";
 
@@ -169,12 +170,7 @@ function Item({
         {others > 0 && (
           <small>
             {isSchedule ? "Blocked: " : "Affected: "}
-            {named.map((name, place) => [
-              place > 0 && ", ",
-              <a key={name} href={scheduleHref(name)}>
-                {name}
-              </a>,
-            ])}
+            <ScheduleLinks names={named} />
             {others > NAMED && ` and ${count(others - NAMED)} more`}
           </small>
         )}

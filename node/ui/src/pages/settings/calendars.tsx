@@ -9,7 +9,7 @@ import { count, dateTime, plural } from "../../format";
 import { useLoad } from "../../load";
 import { ownPrefix, owns } from "../../state";
 import { Button, Field } from "../../ui/controls";
-import { Ago, Facts, Show } from "../../ui/layout";
+import { Done, Facts, Show } from "../../ui/layout";
 import { Linked } from "../../ui/linked";
 import { Dialog } from "../../ui/overlays";
 import { toast } from "../../ui/toasts";
@@ -51,15 +51,7 @@ export function Calendars() {
           },
           { title: "Schedules", class: "number", cell: ({ users }) => count(users) },
           { title: "Time zone", cell: ({ time_zone: zone }) => zone ?? "Same as each schedule" },
-          {
-            title: "Changed",
-            cell: ({ updated_at: at, updated_by: by }) => (
-              <>
-                <Ago at={at} />
-                <small>by {by}</small>
-              </>
-            ),
-          },
+          { title: "Changed", cell: ({ updated_at: at, updated_by: by }) => <Done at={at} by={by} /> },
         ]}
       />
       {open && <Dates of={open} onClose={() => setOpen(undefined)} />}

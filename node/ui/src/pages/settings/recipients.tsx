@@ -15,6 +15,7 @@ type Item = Api["Recipients"];
 const pathOf = (namespace: string | null | undefined) =>
   namespace ? `/v1/recipients/${encodeURIComponent(namespace)}` : "/v1/recipients";
 const isConfigured = ({ source }: Item) => source === "configuration";
+const isOwn = ({ namespace }: Item) => Boolean(namespace) || !isBound();
 const nameOf = (item: Item) => `${item.namespace ?? "the cluster"}${isConfigured(item) ? " (configuration)" : ""}`;
 
 export function Recipients() {
@@ -28,7 +29,7 @@ export function Recipients() {
       needs="write"
       nameOf={nameOf}
       Dialog={Dialog}
-      canChange={(item) => !isConfigured(item) && (Boolean(item.namespace) || !isBound())}
+      canChange={(item) => !isConfigured(item) && isOwn(item)}
       removal={({ namespace, etag }) => ({
         path: pathOf(namespace),
         etag,
@@ -57,7 +58,7 @@ export function Recipients() {
         {
           title: "Test",
           class: "wide",
-          cell: ({ namespace }) => (namespace || !isBound()) && <TestMessage request={{ namespace }} />,
+          cell: (item) => isOwn(item) && <TestMessage request={{ namespace: item.namespace }} />,
         },
       ]}
     />

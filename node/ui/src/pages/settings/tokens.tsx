@@ -8,7 +8,7 @@ import { NamespaceList } from "../../form/pickers";
 import { KEEP } from "../../form/secret";
 import { href } from "../../router";
 import { CopyButton } from "../../ui/controls";
-import { Ago } from "../../ui/layout";
+import { Ago, Done } from "../../ui/layout";
 import { Dialog } from "../../ui/overlays";
 import { WorkerCommand } from "../../ui/worker-command";
 import { type EditProps, Resources } from "./resources";
@@ -45,15 +45,7 @@ export function Tokens() {
           },
           { title: "Scopes", cell: ({ scopes }) => scopes.join(", ") },
           { title: "Namespaces", cell: ({ namespaces }) => namespaces.join(", ") || "All" },
-          {
-            title: "Created",
-            cell: ({ created_at: at, created_by: by }) => (
-              <>
-                <Ago at={at} />
-                <small>by {by}</small>
-              </>
-            ),
-          },
+          { title: "Created", cell: ({ created_at: at, created_by: by }) => <Done at={at} by={by} /> },
           { title: "Rotated", cell: (token) => <Rotated of={token} /> },
           { title: "Expires", cell: ({ expires_at: at }) => (at ? <Ago at={at} /> : "Never") },
         ]}
