@@ -45,7 +45,7 @@ test("data stays after a failed request, marked as out of date, and a button say
     await mark.waitFor({ state: "detached" });
 
     await context.setOffline(true);
-    await page.getByTitle("Read-only: This node is not responding.").waitFor();
+    await page.getByTitle("Read-only: This node is not responding.").first().waitFor();
   }),
 );
 
