@@ -50,8 +50,8 @@ let cluster;
 
 /** Creates one schedule with a failure, and returns the id of that firing. */
 async function fail() {
-  for (const { name } of (await cluster.get("/v1/schedules?namespace=shop")).items)
-    await cluster.api("DELETE", `/v1/schedules/shop/${name}`);
+  for (const { namespace, name } of (await cluster.get("/v1/schedules")).items)
+    await cluster.api("DELETE", `/v1/schedules/${namespace}/${name}`);
   for (const { name } of (await cluster.get("/v1/freezes")).items) await cluster.api("DELETE", `/v1/freezes/${name}`);
   const target = { webhook: { url: `${receiver.url}/fails` } };
   await cluster.api("PUT", "/v1/schedules/shop/job", {

@@ -92,7 +92,7 @@ export async function pressEverything({ address, samples }) {
   };
 
   // Actions create further schedules and times, which have the same controls.
-  const kindOf = (name) => name.replace(/(time:|Details of|shop\/).*|\d+/g, "");
+  const kindOf = (name) => name.replace(/(time:|Details of|\w+\/).*|\d+/g, "");
   const used = new Set(["Sign out"]);
   const controls = () => all("main button.button:enabled:not([role=menuitem])");
   const control = (name) => controls().find((one) => nameOf(one) === name);
