@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { test } from "node:test";
+import { describe, test } from "node:test";
 import { waitFor } from "./cluster.js";
 import { cluster, find, press, receiver, settle, withPage } from "./session.js";
 
@@ -22,72 +22,48 @@ async function without(places, use) {
 
 const badge = (page) => page.getByRole("banner").getByRole("link", { name: / up\b/ });
 
-test("an error shows its reason, and can be tried again", LIMIT, () =>
-  withPage({ path: "settings", allowed }, async (page) => {
-    const problem = { code: "internal", detail: "the disk of this node is full" };
-    await page.route("**/v1/firings?*", (route) => route.fulfill({ status: 500, contentType: "application/problem+json", body: JSON.stringify(problem) }));
-    await find(page, "link", "Firings").click();
-    await page.getByRole("alert").getByText(problem.detail).waitFor();
-    await Promise.all([page.waitForRequest("**/v1/firings?*"), press(page, "Try again")]);
-    await page.unroute("**/v1/firings?*");
-    await page.getByRole("table", { name: "Firings" }).waitFor();
-  }),
-);
+// These mostly wait for timers of the page.
+describe("failed requests", { concurrency: true }, () => {
+  test("an error shows its reason, and can be tried again", LIMIT, () =>
+    withPage({ path: "settings", allowed }, async (page) => {
+      const problem = { code: "internal", detail: "the disk of this node is full" };
+      await page.route("**/v1/firings?*", (route) => route.fulfill({ status: 500, contentType: "application/problem+json", body: JSON.stringify(problem) }));
+      await find(page, "link", "Firings").click();
+      await page.getByRole("alert").getByText(problem.detail).waitFor();
+      await Promise.all([page.waitForRequest("**/v1/firings?*"), press(page, "Try again")]);
+      await page.unroute("**/v1/firings?*");
+      await page.getByRole("table", { name: "Firings" }).waitFor();
+    }),
+  );
 
-test("data stays after a failed request, marked as out of date, and a button says why it is disabled", LIMIT, () =>
-  withPage({ path: "backfills", allowed }, async (page, context) => {
-    const [table, mark] = [page.getByRole("table", { name: "Backfills" }), page.getByText("This may be out of date")];
-    await table.waitFor();
-    await page.route("**/v1/backfills?*", (route) => route.fulfill({ status: 502 }));
-    await mark.waitFor();
-    assert.ok(await table.isVisible());
-    await page.unroute("**/v1/backfills?*");
-    await mark.waitFor({ state: "detached" });
+  test("data stays after a failed request, marked as out of date, and a button says why it is disabled", LIMIT, () =>
+    withPage({ path: "backfills", allowed }, async (page, context) => {
+      const [table, mark] = [page.getByRole("table", { name: "Backfills" }), page.getByText("This may be out of date")];
+      await table.waitFor();
+      await page.route("**/v1/backfills?*", (route) => route.fulfill({ status: 502 }));
+      await mark.waitFor();
+      assert.ok(await table.isVisible());
+      await page.unroute("**/v1/backfills?*");
+      await mark.waitFor({ state: "detached" });
 
-    await context.setOffline(true);
-    await page.getByTitle("Read-only: This node is not responding.").first().waitFor();
-  }),
-);
+      await context.setOffline(true);
+      await page.getByTitle("Read-only: This node is not responding.").first().waitFor();
+    }),
+  );
 
-test("a lost stream shows how old the data is, until it works again", LIMIT, () =>
-  withPage({ path: "settings", allowed }, async (page) => {
-    await page.route("**/v1/ledger/stream?*", (route) => route.abort());
-    await find(page, "link", "Firings").click();
-    await page.getByText(/Live updates stopped \d+/).waitFor();
-    await page.unroute("**/v1/ledger/stream?*");
-    await page.getByText("Live updates stopped").waitFor({ state: "detached" });
-  }),
-);
-
-test("a new leader continues, and the page shows each run once", LIMIT, async () => {
-  const schedule = "tests/every-second";
-  await cluster.api("PUT", `/v1/schedules/${schedule}`, { specs: [{ every: "1s" }], target: { webhook: { url: `${receiver.url}/ok` } } });
-  const old = await cluster.leader();
-  const node = (old.place + 1) % 3;
-  await withPage({ path: `firings?schedule=${encodeURIComponent(schedule)}`, node, allowed }, async (page) => {
-    await badge(page).getByText("3 of 3 up").waitFor();
-    const table = page.getByRole("table", { name: "Firings" });
-    await table.getByRole("link", { name: "Succeeded" }).nth(4).waitFor();
-    await without([old.place], async () => {
-      const killedAt = Date.now();
-      await badge(page).getByText("2 of 3 up").waitFor();
-      const { leader } = await cluster.leader();
-      assert.notEqual(leader, old.leader);
-      await badge(page).getByText("2 of 3 up", { exact: true }).waitFor();
-
-      const times = async () => (await table.locator("time").evaluateAll((all) => all.map((one) => Date.parse(one.dateTime)))).sort();
-      await waitFor("runs after the failure", async () => (await times()).at(-1) > killedAt + 8_000);
-      await press(page, "Pause");
-      const shown = await times();
-      assert.ok(shown[0] < killedAt, "the page shows runs from before the failure");
-      assert.deepEqual(shown.map((at) => at - shown[0]), shown.map((_, second) => second * 1_000), "one run each second");
-    });
-  });
-  await cluster.api("DELETE", `/v1/schedules/${schedule}`);
+  test("a lost stream shows how old the data is, until it works again", LIMIT, () =>
+    withPage({ path: "settings", allowed }, async (page) => {
+      await page.route("**/v1/ledger/stream?*", (route) => route.abort());
+      await find(page, "link", "Firings").click();
+      await page.getByText(/Live updates stopped \d+/).waitFor();
+      await page.unroute("**/v1/ledger/stream?*");
+      await page.getByText("Live updates stopped").waitFor({ state: "detached" });
+    }),
+  );
 });
 
-test("live output continues through a failover without losing a line, on the lost node and on another", LIMIT, async (context) => {
-  const { place } = await cluster.leader();
+/** Kills the node at `place` while a job prints lines, and runs `use` meanwhile. No line may be lost, on that node or on another. */
+async function withoutLosingOutput(context, place, use) {
   // The worker sends its output to the first endpoint, so the node that stores it is lost too.
   const endpoints = [0, 1, 2].flatMap((step) => ["--endpoint", cluster.nodes[(place + step) % 3].url]);
   const worker = cluster.run("counter", ["worker", "--name", "counter", "--queue", "counter", "--ephemeral", ...endpoints, "--token-file", "admin.token"]);
@@ -112,9 +88,8 @@ test("live output continues through a failover without losing a line, on the los
       const match = await other.locator("[data-line]:has(mark.current)").textContent();
       await without([place], async () => {
         const before = await counted(other);
-        await lost.getByText("This may be out of date").waitFor();
+        await Promise.all([use(), lost.getByText("This may be out of date").waitFor()]);
         assert.ok((await counted(lost)) > 3);
-        await cluster.leader();
         await grows(other, before + 20);
       });
       await grows(lost, await counted(other));
@@ -127,6 +102,33 @@ test("live output continues through a failover without losing a line, on the los
       assert.equal(await counted(lost), await counted(other));
     }),
   );
+}
+
+test("a new leader continues, the page shows each run once, and live output loses no line", LIMIT, async (context) => {
+  const schedule = "tests/every-second";
+  await cluster.api("PUT", `/v1/schedules/${schedule}`, { specs: [{ every: "1s" }], target: { webhook: { url: `${receiver.url}/ok` } } });
+  const old = await cluster.leader();
+  const node = (old.place + 1) % 3;
+  await withPage({ path: `firings?schedule=${encodeURIComponent(schedule)}`, node, allowed }, async (page) => {
+    await badge(page).getByText("3 of 3 up").waitFor();
+    const table = page.getByRole("table", { name: "Firings" });
+    await table.getByRole("link", { name: "Succeeded" }).nth(4).waitFor();
+    await withoutLosingOutput(context, old.place, async () => {
+      const killedAt = Date.now();
+      await badge(page).getByText("2 of 3 up").waitFor();
+      const { leader } = await cluster.leader();
+      assert.notEqual(leader, old.leader);
+      await badge(page).getByText("2 of 3 up", { exact: true }).waitFor();
+
+      const times = async () => (await table.locator("time").evaluateAll((all) => all.map((one) => Date.parse(one.dateTime)))).sort();
+      await waitFor("runs after the failure", async () => (await times()).at(-1) > killedAt + 8_000);
+      await press(page, "Pause");
+      const shown = await times();
+      assert.ok(shown[0] < killedAt, "the page shows runs from before the failure");
+      assert.deepEqual(shown.map((at) => at - shown[0]), shown.map((_, second) => second * 1_000), "one run each second");
+    });
+  });
+  await cluster.api("DELETE", `/v1/schedules/${schedule}`);
 });
 
 test("without a quorum the page is read-only, and names the missing nodes", LIMIT, () =>
