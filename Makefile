@@ -14,7 +14,7 @@ SHELL       := bash -euo pipefail
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
 .PHONY: help demo ui check fix test test-all sdks adapters compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers growth sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
-.PHONY: check-macos test-gate test-nightly test-short test-failover test-dashboard test-new-seeds test-computing test-long test-slow
+.PHONY: check-macos test-gate test-nightly test-short test-failover test-dashboard test-dashboard-long test-new-seeds test-computing test-long test-slow
 .PHONY: test-smoke test-docs test-recipes test-real-clock test-waiting test-portable test-binaries program optimized
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
@@ -124,7 +124,7 @@ test-nightly: test-binaries
 	@export SEED_BASE=$${SEED_BASE:-$$(date +%s)}; \
 	echo "SEED_BASE=$$SEED_BASE repeats the seeds of this run"; \
 	SHORT=1 .ci/steps "test-long test-docs test-publishing" "test-computing test-slow" \
-		--then "test-new-seeds test-real-clock test-waiting adapters test-portable"
+		--then "test-new-seeds test-real-clock test-waiting test-dashboard-long adapters test-portable"
 
 test-binaries: test-setup optimized
 	@$(CARGO) test --locked --profile optimized $(SUITES) --no-run
@@ -181,6 +181,10 @@ test-dashboard: test-setup optimized
 	$(call timed,dashboard,if $(HAS_BROWSER); \
 		then CHROMIUM=$${CHROMIUM:-$$(command -v chromium)} node --test --test-concurrency=1 --test-reporter=spec node/ui/test/*.test.js; \
 		else echo "npm or Chromium is not installed: the dashboard is NOT tested"; [ "$${CI:-}" != true ]; fi)
+
+# Also every theme, width and kind of token, and many more random forms.
+test-dashboard-long:
+	@LONG=1 SEED=$${SEED:-$${SEED_BASE:-$$(date +%s)}} $(MAKE) test-dashboard
 
 test-recipes: optimized
 	@.ci/setup python3 jq

@@ -4,13 +4,12 @@
  */
 
 import assert from "node:assert/strict";
-import { randomInt } from "node:crypto";
 import { after, before, describe, test } from "node:test";
 import { Cluster, waitFor } from "./cluster.js";
 import { dialog, find, press, withPage } from "./session.js";
 import { timeKeys, typeTime } from "./typing.js";
 
-const SEED = Number(process.env.SEED ?? randomInt(1, 2 ** 31));
+const SEED = Number(process.env.SEED ?? 1);
 const ROUNDS = process.env.LONG ? 12 : 1;
 const JOB = { specs: [{ cron: "0 3 1 1 *" }], target: { queue: { name: "jobs" } } };
 /** What a text means if it is no value. Nothing that is stored equals it. */

@@ -56,7 +56,6 @@ interface Found {
   items: Missed[];
   isComplete: boolean;
   outages: Api["Outage"][];
-  backfills: Api["Backfill"][];
 }
 
 const EXPORTED: Record<string, (item: Missed) => string | number | null | undefined> = {
@@ -69,24 +68,19 @@ const EXPORTED: Record<string, (item: Missed) => string | number | null | undefi
 
 const keyOf = ({ id }: Missed) => id;
 const total = (items: Missed[]) => items.reduce((sum, { count }) => sum + count, 0);
-const isWithin = (at: string, from: string, to: string) => Date.parse(at) >= Date.parse(from) && Date.parse(at) <= Date.parse(to);
+const stillMissed = (items: Missed[]) => items.reduce((sum, { count, made_up }) => sum + count - made_up, 0);
 
 async function load(signal: AbortSignal): Promise<Found> {
   const { schedule, namespace } = scheduleQuery();
   const time = timeQuery("24h");
   const none = () => ({ items: [] });
-  const [found, outages, backfills] = await Promise.all([
+  const [found, outages] = await Promise.all([
     get<Api["MissedRuns"]>("/v1/missed", { ...time, schedule, namespace }, signal),
     get<Api["Page_Outage"]>("/v1/outages", { after: time.after }, signal).catch(none),
-    get<Api["Page_Backfill"]>("/v1/backfills", { schedule, limit: 1_000 }, signal),
   ]);
   const isComplete = found.complete && total(found.items) === found.missed + found.intended;
-  return { items: found.items, isComplete, outages: outages.items, backfills: backfills.items };
+  return { items: found.items, isComplete, outages: outages.items };
 }
-
-/** Returns the backfill that has run these times since. */
-const backfillOf = ({ schedule, from, to, fired }: Missed, backfills: Api["Backfill"][]) =>
-  !fired && backfills.find((one) => one.schedule === schedule && one.state !== "failed" && isWithin(from, one.after, one.until) && isWithin(to, one.after, one.state === "cancelled" ? one.position : one.until));
 
 const outageOf = ({ reason, from, to }: Missed, outages: Api["Outage"][]) =>
   BY_OUTAGE.includes(reason) ? outages.find((outage) => Date.parse(from) <= Date.parse(outage.to) && Date.parse(to) >= Date.parse(outage.from)) : undefined;
@@ -94,14 +88,16 @@ const outageOf = ({ reason, from, to }: Missed, outages: Api["Outage"][]) =>
 export function MissedPage() {
   const view = params.value.get("show") ?? "";
   const key = params.value.toString().replace(/&?show=\w+/, "");
-  const list = useLoad(key, load, 30_000);
+  // A requested run stays in the list until it has started.
+  const [hasRequested, setRequested] = useState(false);
+  const list = useLoad(key, load, hasRequested ? 3_000 : 30_000);
   const { data: pauses } = useLoad(key, (signal) => loadOpenPauses({ ...scheduleQuery(), ...timeQuery("24h") }, signal), 30_000);
   const showsPauses = view === "intended" && pauses !== undefined && (pauses.total > 0 || !pauses.isComplete);
   const [selected, setSelected] = useState<ReadonlySet<string>>(new Set());
   const [isRunning, setRunning] = useState(false);
 
   const all = list.data?.items ?? [];
-  const done = all.filter((item) => item.rerun || backfillOf(item, list.data!.backfills));
+  const done = all.filter((item) => item.made_up === item.count);
   const isDone = new Set(done);
   const open = all.filter((item) => !isDone.has(item));
   const intended = open.filter((item) => item.intended);
@@ -112,22 +108,17 @@ export function MissedPage() {
   const groups = groupBy(items, ({ schedule, reason }) => `${schedule} ${reason}`).map((items) => {
     const { schedule, reason, to } = items[0]!;
     const outage = items.map((item) => outageOf(item, list.data!.outages)).find(Boolean);
-    const backfill = view === "done" && backfillOf(items[0]!, list.data!.backfills);
-    const hint = backfill ? (
-      <>
-        Run by backfill <a href={href(["backfills"], { schedule })}>{backfill.id}</a>
-      </>
-    ) : (
+    const hint = (
       <>
         {outage && (
           <>
             The cluster had <a href={href(["cluster"])}>no working leader for {duration(outage.length_ms)}</a> on {dateTime(outage.from)}.{" "}
           </>
         )}
-        {view === "done" ? "Started by a re-run" : ADVICE[reason]}
+        {view === "done" ? "Started since" : items.every((item) => item.rerun) ? "A re-run is waiting to start." : ADVICE[reason]}
       </>
     );
-    return { schedule, title: REASONS[reason] ?? reason, hint, status: view === "done" ? ("ok" as const) : ("missed" as const), items, count: total(items), latest: to };
+    return { schedule, title: REASONS[reason] ?? reason, hint, status: view === "done" ? ("ok" as const) : ("missed" as const), items, count: view === "done" ? total(items) : stillMissed(items), latest: to };
   });
   return (
     <Page title="Missed" actions={<Export name="missed" load={async () => ({ items, next_page_token: list.data?.isComplete ? null : "more" })} columns={EXPORTED} />}>
@@ -137,7 +128,7 @@ export function MissedPage() {
           label="Show"
           value={view}
           choices={[
-            { value: "", label: "Missed", count: total(views[""]), status: "missed" },
+            { value: "", label: "Missed", count: stillMissed(views[""]), status: "missed" },
             { value: "intended", label: "Skipped on purpose", count: total(intended) + (pauses?.total ?? 0) },
             { value: "done", label: "Backfilled", count: total(done) },
           ]}
@@ -185,6 +176,7 @@ export function MissedPage() {
           onClose={() => setRunning(false)}
           onDone={() => {
             setSelected(new Set());
+            setRequested(true);
             return list.reload();
           }}
         />

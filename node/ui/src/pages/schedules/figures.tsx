@@ -41,8 +41,8 @@ export function Figures({ overview, namespace }: { overview: Api["Overview"] | u
         {stats.complete ? plural(fired, "firing") : `${count(fired)}+ firings`} in 24 h
       </a>
       {unstarted && (
-        <a class={unstarted.missed > 0 ? "missed" : ""} href={href(["missed"], { namespace })}>
-          {count(unstarted.missed)}
+        <a class={unstarted.missed > unstarted.made_up ? "missed" : ""} href={href(["missed"], { namespace })}>
+          {count(unstarted.missed - unstarted.made_up)}
           {!unstarted.complete && "+"} missed
         </a>
       )}
