@@ -66,9 +66,9 @@ func setEach(first, last int, set func(id int, at time.Time) error) error {
 
 // burst sets timers with one call each, and then delivers as many others that have the same time.
 func burst(c *cluster, report report) {
-	count, lead := 50_000, 8*time.Second
+	count, lead := 20_000, 5*time.Second
 	if _, ok := c.system.(*driven); ok {
-		count, lead = 20_000, 4*time.Second
+		count, lead = 10_000, 4*time.Second
 	}
 	report("timers set a second, 64 callers", perSecond(count, func() error { return c.setEach(count+1, 2*count) }))
 	due := time.Now().Add(lead).Truncate(time.Second)
@@ -76,9 +76,9 @@ func burst(c *cluster, report report) {
 	report("due at once: delivered and settled a second", float64(count)/time.Since(due).Seconds())
 }
 
-// deliverSteadily delivers 500 timers in each of 10 seconds, and returns their delays.
+// deliverSteadily delivers 500 timers in each of 5 seconds, and returns their delays.
 func deliverSteadily(c *cluster, first time.Time) []float64 {
-	return deliver(c, 5_000, func(id int) time.Time { return first.Add(time.Duration((id-1)/500) * time.Second) })
+	return deliver(c, 2_500, func(id int) time.Time { return first.Add(time.Duration((id-1)/500) * time.Second) })
 }
 
 func steady(c *cluster, report report) {
@@ -87,7 +87,7 @@ func steady(c *cluster, report report) {
 	report("500 due each second: delay p99, ms", quantile(delays, 0.99))
 }
 
-// noisy is steady, while another team sets 8,000 timers a second. Both systems can keep that rate.
+// noisy is steady, while another team sets 8,000 timers a second.
 func noisy(c *cluster, report report) {
 	const interval = 50 * time.Millisecond
 	first := time.Now().Add(3 * time.Second).Truncate(time.Second)
@@ -95,7 +95,7 @@ func noisy(c *cluster, report report) {
 	flooded := make(chan float64)
 	go func() {
 		began, count := first.Add(-time.Second), 0
-		for next := began; time.Since(first) < 10*time.Second; next, count = next.Add(interval), count+batchSize {
+		for next := began; time.Since(first) < 5*time.Second; next, count = next.Add(interval), count+batchSize {
 			time.Sleep(time.Until(next))
 			must(c.flood(count+1, count+batchSize))
 		}
@@ -107,6 +107,7 @@ func noisy(c *cluster, report report) {
 
 func empty(c *cluster, report report) {
 	report("memory of an empty node, MB", c.residentAfterStart()/1e6)
+	report("the same without the pages of its program, MB", median(c.memory("RssAnon"))/1e6)
 }
 
 // deliver sets timers, and waits until all are settled. It returns their delays in milliseconds.
