@@ -69,7 +69,10 @@ test("a run that no worker took is missed, and can be run again", LIMIT, async (
     await page.getByLabel("Select all").check();
     await press(page, "Run selected");
     await confirm(page, "Start 1 run");
+    await page.getByText("A re-run is waiting to start.").waitFor();
+    await cluster.api("POST", "/v1/queues/dead-host/lease", { worker: "back", ttl: "10m", wait: "10s" });
     await page.getByText("Nothing was missed").waitFor();
+    await cluster.api("DELETE", "/v1/queues/dead-host/workers/back");
   });
   await cluster.api("DELETE", "/v1/schedules/lost/dump");
 });

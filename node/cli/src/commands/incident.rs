@@ -80,7 +80,7 @@ pub(super) async fn run(args: RemoteArgs<IncidentCommand>, io: &mut Io<'_>) -> R
                 print(io, &incident, &scope, usize::MAX)?;
                 writeln!(io.out, "state: {}", shown(&incident.state))?;
                 if !incident.machines.is_empty() {
-                    writeln!(io.out, "failed on: {}", shown(&incident.machines.join(", ")))?;
+                    writeln!(io.out, "last failed on: {}", shown(&incident.machines.join(", ")))?;
                 }
                 Ok(())
             })?;

@@ -381,7 +381,12 @@ fn print_freezes(io: &mut Io<'_>, freezes: &[Maintenance]) -> std::io::Result<()
 fn print_workers(io: &mut Io<'_>, status: &Status) -> std::io::Result<()> {
     for (workers, before, after) in [
         (&status.paused_workers, "Paused workers", " `campanile worker resume NAME` ends a pause."),
-        (&status.failing_workers, "Workers that fail jobs which succeed elsewhere", " They are served last."),
+        (
+            &status.failing_workers,
+            "Workers that fail jobs which succeed elsewhere",
+            " They are served last. `campanile firing ls --worker NAME` lists their runs, and `campanile worker pause NAME` \
+             takes one out of service.",
+        ),
         (
             &status.shared_worker_names,
             "Several workers have the same name",
