@@ -192,7 +192,7 @@ pub(super) struct FailuresSkipNothing {
     dropped: Vec<(SimMillis, SimMillis, String)>,
     /// When a freeze of the whole cluster last held the jobs. It ends with one run.
     frozen_at: Option<SimMillis>,
-    /// When the cluster last had no room for another idempotency key, and so refused every request for a lease.
+    /// When the table of idempotency keys was last full, so that the cluster refused every request for a lease.
     full_at: Option<SimMillis>,
 }
 

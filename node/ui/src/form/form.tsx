@@ -129,7 +129,7 @@ export function useUnfold(isNeeded: boolean): void {
 
 /**
  * Returns what a field shows as its error: its flaw, which also prevents the request, or the errors of the API at or
- * inside its places. The field must list those in `data-pointer`.
+ * inside its JSON pointers. The field must list those in `data-pointer`.
  */
 export function useError(pointers: string[], flaw?: Flaw): string | undefined {
   const { errors, setFlaw, isRejected } = useForm();
@@ -145,7 +145,7 @@ export function useError(pointers: string[], flaw?: Flaw): string | undefined {
   return text || undefined;
 }
 
-/** Returns a function that changes the kind of something. It sets the given places, or restores what they were for that kind. */
+/** Returns a function that switches between variants. It sets the given JSON pointers, or restores their values for that variant. */
 export function useSwitch<K>(current: K): (to: K, initial: Record<string, unknown>) => void {
   const { get, set } = useForm();
   const kept = useRef(new Map<K, Record<string, unknown>>()).current;
