@@ -33,13 +33,8 @@ impl MachineState {
         following.take_while(move |schedule| schedule.name.namespace() == namespace)
     }
 
-    /// Returns the names of the namespaces that have schedules.
-    pub fn namespaces(&self) -> impl Iterator<Item = &str> {
-        self.namespaces_from("")
-    }
-
-    /// Like [`Self::namespaces`], from the first schedule whose name is not before `text`. They come in the order of the
-    /// names of their schedules, so `a-b` precedes `a`.
+    /// Returns the namespaces that have schedules, from the first schedule whose name is not before `text`. They come in the
+    /// order of the names of their schedules, so `a-b` precedes `a`.
     pub fn namespaces_from(&self, text: &str) -> impl Iterator<Item = &str> + use<'_> {
         let first_from = move |text: &str| self.schedule(self.names.iter_from_text(text).next()?);
         // '0' follows '/'.
