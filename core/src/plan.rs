@@ -40,7 +40,7 @@ pub use error::PlanError;
 pub use forecast::Forecast;
 pub use freezes::Freezes;
 pub use prepared::Prepared;
-pub use rerun::FiringOverrides;
+pub use rerun::{FiringOverrides, as_restart};
 pub use restore::GapWork;
 pub use watermark::{REWIND_MAX_IN_FLIGHT, WatermarkPreview};
 pub use write::{BulkWrite, PauseOptions, ResumeFrom, WriteTarget};

@@ -57,14 +57,20 @@ impl FixedDelays {
                 self.check_time(firing.uid, firing.scheduled_at)?;
                 self.unfinished.entry(firing.uid).or_default().insert(*firing);
             }
+            Event::Fired { firing, kind: FiringKind::Restart(_), .. } => {
+                self.unfinished.entry(firing.uid).or_default().insert(*firing);
+            }
             Event::Skipped { uid, from, .. } => {
                 self.check_time(*uid, *from)?;
                 self.delays.entry(*uid).and_modify(|delay| delay.last_end = Some(*at));
             }
-            Event::AttemptEnded { firing, outcome: AfterAttempt::End { .. }, .. }
+            Event::AttemptEnded { firing, report, outcome: AfterAttempt::End { .. }, .. }
                 if self.unfinished.get_mut(&firing.uid).is_some_and(|all| all.remove(firing)) =>
             {
-                self.delays.entry(firing.uid).and_modify(|delay| delay.last_end = Some(*at));
+                // If the delay is over when the report comes, the next run is due at once.
+                let end = report.as_ref().and_then(|report| report.ended_at.0).unwrap_or(*at).min(*at);
+                let start = |delay: &Delay| end.max((*at - delay.length).next_millis());
+                self.delays.entry(firing.uid).and_modify(|delay| delay.last_end = Some(start(delay)));
             }
             _ => {}
         }

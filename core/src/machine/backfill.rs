@@ -7,8 +7,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::dropped::Canceller;
 use super::start::{self, NewFiring};
-use super::{ApplyContext, lifecycle, schedule};
+use super::{ApplyContext, finish, lifecycle, schedule};
 use crate::collections::fair_share::ADMIN;
 use crate::model::backfill::{Backfill, BackfillPlan, BackfillState, FIRES_PER_STEP};
 use crate::model::definition::ScheduleName;
@@ -17,6 +18,7 @@ use crate::model::firing::{FiringId, FiringKind};
 use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::reply::{Rejection, Reply};
 use crate::model::schedule::ScheduleVersion;
+use crate::primitives::format::Gate;
 use crate::primitives::id::{BackfillId, LogIndex, RerunNumber, Revision, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 
@@ -56,7 +58,7 @@ pub struct StepBackfill {
     pub failure: Option<Box<str>>,
 }
 
-/// Cancels a backfill. Its existing firings continue.
+/// Cancels a backfill, and those of its firings that have not started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CancelBackfill {
     pub id: BackfillId,
@@ -208,9 +210,19 @@ fn fire(cx: &mut ApplyContext<'_>, id: BackfillId, scheduled_at: Timestamp, run:
     cx.state.change_backfill(id, |backfill| backfill.fired += 1);
 }
 
-/// Cancels a backfill. Has no effect if it has already ended. Its existing firings continue.
+/// Cancels a backfill. One that has created all its firings keeps its state, but they can still be waiting.
 pub(super) fn cancel(cx: &mut ApplyContext<'_>, command: &CancelBackfill) -> Result<Reply, Rejection> {
     let uid = cx.state.backfill(command.id).ok_or(Rejection::NotFound)?.uid;
+    if cx.has(Gate::CancellationUndoes) {
+        let own = cx.state.live_firings_of(uid).filter(|it| it.kind == FiringKind::Backfill(command.id));
+        let waiting: Vec<FiringId> = own.filter(|it| it.counted_attempts() == 0).map(|it| it.id).collect();
+        // The newest first, so that no cancellation unblocks a firing that is cancelled next.
+        for id in waiting.into_iter().rev() {
+            if let Some(firing) = cx.state.firing(id).cloned() {
+                finish::cancel(cx, &firing, Canceller::User(&command.request.by));
+            }
+        }
+    }
     lifecycle::end_backfill(cx, command.id, BackfillState::Cancelled);
     lifecycle::remove_if_done(cx, uid);
     Ok(Reply::Cancelled)

@@ -28,6 +28,9 @@ pub(super) fn is_current(cx: &ApplyContext<'_>, decision: &Decision) -> bool {
             && decision.fire.iter().all(|fire| is_within(decision, fire.scheduled_at))
             && decision.skips.iter().all(|skip| skip.from > decision.after && skip.to <= decision.mark)
             && !passes_over_delay(cx, schedule, decision)
+            && !(decision.fire.iter().map(|fire| fire.scheduled_at))
+                .chain(decision.skips.iter().map(|skip| skip.from))
+                .any(|at| fixed_delay::is_withdrawn(cx, schedule, at))
     })
 }
 

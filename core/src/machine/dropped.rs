@@ -102,7 +102,7 @@ pub(super) fn times(
     freeze: Option<Arc<str>>,
 ) {
     notice::times_skipped(cx, uid, reason, to, count);
-    super::fixed_delay::start_delay(cx, uid);
+    super::fixed_delay::start_delay(cx, uid, None);
     cx.emit(Event::Skipped { uid, revision, reason, from, to, count, freeze: Since(freeze) });
 }
 

@@ -10,6 +10,7 @@ use super::alerts::notice;
 use super::dropped::{self, Canceller};
 use super::{ApplyContext, lifecycle, release};
 use crate::model::attempt::{AttemptReport, Holder, MAX_STORED_TEXT, lost_contact, tail};
+use crate::model::dead_letter::DeadLetterRecord;
 use crate::model::definition::{
     Action, AfterCompletion, CatchUp, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, Policy,
     RetryPolicy, SEND_WITHIN, ScheduleName, Target,
@@ -23,7 +24,6 @@ use crate::model::schedule::{PAUSED_AFTER_FAILURES, RecentFiring};
 use crate::primitives::format::{Gate, Needs, ReplayGate, Since};
 use crate::primitives::id::{BackfillId, Revision, ScheduleUid};
 use crate::primitives::time::Span;
-use crate::state::dead_letter::DeadLetterRecord;
 use crate::state::late_reports::LostFiring;
 use crate::state::recovery_window::MAY_HAVE_RUN;
 
@@ -94,7 +94,7 @@ pub(super) fn end_for_absence(cx: &mut ApplyContext<'_>, firing: &Firing) {
 fn remove(cx: &mut ApplyContext<'_>, firing: &Firing, report: Option<&AttemptReport>, state: FiringResult) {
     cx.state.remove_firing(firing.id);
     emit_attempt_ended(cx, firing, report, AfterAttempt::End { state, lateness: firing.lateness() });
-    super::fixed_delay::firing_ended(cx, firing);
+    super::fixed_delay::firing_ended(cx, firing, report);
     if let FiringKind::Backfill(id) = firing.kind {
         count_in_backfill(cx, id, state);
     }
@@ -166,6 +166,9 @@ fn record_end(
             payload: Since(cx.has(Gate::PendingWorkKept).then(|| firing.payload.clone())),
         };
         add_dead_letter(cx, letter);
+    } else if let (FiringResult::Cancelled, Some(earlier)) = (state, &firing.dead_letter.0) {
+        // The schedule can have been renamed since.
+        add_dead_letter(cx, DeadLetterRecord { schedule: name.clone(), ..DeadLetterRecord::clone(earlier) });
     }
     // A notification has no follow-ups.
     if !firing.is_notification() {
@@ -348,6 +351,11 @@ fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult)
         state,
         attempts: firing.attempt.0.try_into().unwrap_or(u16::MAX),
         lateness_ms: firing.lateness().as_millis().try_into().unwrap_or(u32::MAX),
+        duration_ms: Since(
+            cx.has(Gate::RecentDurations)
+                .then(|| now.since(firing.decided.at))
+                .map_or(0, |span| span.as_millis().max(1).try_into().unwrap_or(u32::MAX)),
+        ),
     };
     let after = match state {
         FiringResult::Succeeded => 0,

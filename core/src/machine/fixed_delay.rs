@@ -2,26 +2,49 @@
 //! firing. The ordinary tick decides the time.
 
 use super::ApplyContext;
+use crate::model::attempt::AttemptReport;
 use crate::model::event::Event;
 use crate::model::firing::Firing;
-use crate::model::schedule::ScheduleState;
+use crate::model::schedule::{Schedule, ScheduleState};
+use crate::primitives::format::Gate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::mutant::{self, Mutant};
-use crate::state::fixed_delay::is_scheduled;
+use crate::primitives::time::Timestamp;
 
 /// Starts the delay after a firing that has left the state.
-pub(super) fn firing_ended(cx: &mut ApplyContext<'_>, firing: &Firing) {
+pub(super) fn firing_ended(cx: &mut ApplyContext<'_>, firing: &Firing, report: Option<&AttemptReport>) {
     let is_forgotten = mutant::is_on(Mutant::DelayNeedsAttempt) && firing.lease().is_none();
-    if is_scheduled(firing) && !is_forgotten && start_delay(cx, firing.id.uid) {
+    if !firing.kind.starts_delay() || is_forgotten {
+        return;
+    }
+    if start_delay(cx, firing.id.uid, report.and_then(|report| report.ended_at.0)) {
         set_next(cx, firing.id.uid);
     }
 }
 
-/// Starts the delay now. Returns false if the schedule has none.
-pub(super) fn start_delay(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {
-    let has_delay = cx.state.schedule(uid).is_some_and(|it| it.definition.fixed_delay().is_some());
-    cx.state.last_ends.extend(has_delay.then_some((uid, cx.commit.at)));
-    has_delay
+/// Withdraws the next time, because the scheduled run has started again.
+pub(super) fn restarted(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+    if cx.state.schedule(uid).is_some_and(|it| it.definition.fixed_delay().is_some()) {
+        cx.state.deferred.times.remove(&uid);
+        set_next(cx, uid);
+    }
+}
+
+/// Starts the delay now, or when the work has ended. Returns false if the schedule has none.
+pub(super) fn start_delay(cx: &mut ApplyContext<'_>, uid: ScheduleUid, ended_at: Option<Timestamp>) -> bool {
+    let Some(delay) = cx.state.schedule(uid).and_then(|it| it.definition.fixed_delay()) else { return false };
+    let now = cx.commit.at;
+    // The next time must be in the future, because a trigger can have taken any earlier one.
+    let earliest = (now - delay).next_millis();
+    cx.state.last_ends.insert(uid, ended_at.map_or(now, |at| at.clamp(earliest, now)));
+    true
+}
+
+/// Returns true if a time was planned for a fixed delay before its run started again.
+pub(super) fn is_withdrawn(cx: &ApplyContext<'_>, schedule: &Schedule, at: Timestamp) -> bool {
+    schedule.definition.fixed_delay().is_some()
+        && cx.has(Gate::DelayFromActualEnd)
+        && cx.state.fixed_delay_due(schedule).is_none_or(|due| at < due)
 }
 
 /// Sets the next time of an active schedule, or finishes it after `end_at` or `max_firings`.

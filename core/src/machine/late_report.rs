@@ -17,6 +17,7 @@ use super::alerts::notice;
 use super::lock;
 use super::{ApplyContext, finish, lifecycle, phase};
 use crate::model::attempt::{AttemptReport, AttemptResult, tail};
+use crate::model::dead_letter::DeadLetterRecord;
 use crate::model::event::{Correction, Event};
 use crate::model::firing::Firing;
 use crate::model::firing::{
@@ -26,7 +27,6 @@ use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
-use crate::state::dead_letter::DeadLetterRecord;
 use crate::state::late_reports::LostFiring;
 
 /// Lets a worker continue until `requested`, if its work may outlive the lease. Returns the granted time.
@@ -111,6 +111,16 @@ fn count(
 /// Replaces the result of a firing that has ended. `on_failure` has run for it already.
 fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, report: &AttemptReport, state: FiringResult) {
     let error: Box<str> = tail(&report.error, MAX_ERROR_BYTES).into();
+    let corrected =
+        |letter: &DeadLetterRecord| DeadLetterRecord { state, error: error.clone(), ..letter.clone() };
+    let has_letter =
+        |rerun: &&Arc<Firing>| rerun.dead_letter.0.as_ref().is_some_and(|it| it.firing == lost.id);
+    let rerun = cx.state.live_runs_of(lost.id).find(has_letter).map(|rerun| rerun.id);
+    if let Some(rerun) = rerun {
+        cx.state.change_firing(rerun, |Firing { dead_letter: Since(letter), .. }| {
+            *letter = letter.as_deref().filter(|_| state.is_failure()).map(corrected).map(Arc::new);
+        });
+    }
     if !state.is_failure() {
         cx.state.dead_letters.remove(lost.id);
         if let (FiringKind::Backfill(id), FiringResult::Succeeded) = (lost.kind, state) {
@@ -120,7 +130,7 @@ fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, report: &AttemptReport,
             });
         }
     } else if let Some(letter) = cx.state.dead_letters.get(lost.id) {
-        let letter = DeadLetterRecord { state, error: error.clone(), ..DeadLetterRecord::clone(letter) };
+        let letter = corrected(letter);
         finish::add_dead_letter(cx, letter);
     }
     let Some(schedule) = cx.state.schedule(lost.id.uid).cloned() else { return };

@@ -10,14 +10,15 @@ use serde::{Deserialize, Serialize};
 
 use super::dropped::{Canceller, NotAdmitted};
 use super::start::{self, NewFiring};
-use super::{ApplyContext, finish, lifecycle, namespace};
+use super::{ApplyContext, finish, fixed_delay, lifecycle, namespace};
+use crate::model::dead_letter::DeadLetterRecord;
 use crate::model::definition::{Overlap, ScheduleName};
 use crate::model::firing::{FiringId, FiringKind, RunsFor};
 use crate::model::idempotency::RequestMeta;
 use crate::model::reply::{DecidedFiring, Rejection, Reply};
 use crate::model::schedule::{Schedule, ScheduleVersion};
 use crate::model::trace::TraceContext;
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::RerunNumber;
 use crate::primitives::time::Timestamp;
 use crate::recurrence::period::Period;
@@ -47,8 +48,8 @@ pub struct Trigger {
 pub struct Rerun {
     /// The id of the new firing. The proposer has read in the ledger that its run number is unused.
     pub firing: FiringId,
-    /// The reason: [`FiringKind::Rerun`], or [`FiringKind::Manual`] for a trigger with a given scheduled
-    /// time.
+    /// The reason: [`FiringKind::Rerun`], [`FiringKind::Restart`], or [`FiringKind::Manual`] for a trigger with a given
+    /// scheduled time.
     pub kind: FiringKind,
     /// The number of re-fired times of the schedule when the proposer read the ledger. If it differs, the
     /// command is stale.
@@ -141,7 +142,12 @@ pub(super) fn rerun(cx: &mut ApplyContext<'_>, command: &Rerun) -> Result<Reply,
         return Ok(Reply::Overlapped);
     };
     // Removes the dead letters of this scheduled time, because it runs again.
-    cx.state.dead_letters.remove_runs(id, command.worker.as_ref());
+    for letter in cx.state.dead_letters.remove_runs(id, command.worker.as_ref()) {
+        keep_dead_letter(cx, letter);
+    }
+    if command.kind.starts_delay() {
+        fixed_delay::restarted(cx, id.uid);
+    }
     cx.state.update_unindexed(id.uid, |schedule| {
         schedule.refire_count += 1;
         if command.kind == FiringKind::Manual {
@@ -150,6 +156,19 @@ pub(super) fn rerun(cx: &mut ApplyContext<'_>, command: &Rerun) -> Result<Reply,
         }
     });
     Ok(reply)
+}
+
+/// Hands a dead letter to the firing that this entry has created in its place.
+fn keep_dead_letter(cx: &mut ApplyContext<'_>, letter: Arc<DeadLetterRecord>) {
+    if !cx.has(Gate::CancellationUndoes) {
+        return;
+    }
+    let mut new = cx.state.live_runs_of(letter.firing).filter(|firing| firing.decided == cx.commit);
+    let rerun = new.find(|firing| firing.worker.is_none() || firing.worker == letter.worker).map(|it| it.id);
+    drop(new);
+    if let Some(rerun) = rerun {
+        cx.state.change_firing(rerun, |firing| firing.dead_letter = Since(Some(letter)));
+    }
 }
 
 /// Returns true if the first run of this scheduled time was a notification. Running it again would fire the
@@ -168,10 +187,10 @@ fn check_rerun(schedule: &Schedule, command: &Rerun, now: Timestamp) -> Result<(
     let id = command.firing;
     let first = id.run.shown() == 0;
     match command.kind {
-        FiringKind::Rerun if first => {
+        FiringKind::Rerun | FiringKind::Restart(_) if first => {
             return Err(Rejection::Invalid("a re-run needs a run number above 0".into()));
         }
-        FiringKind::Rerun | FiringKind::Manual => {}
+        FiringKind::Rerun | FiringKind::Restart(_) | FiringKind::Manual => {}
         FiringKind::Scheduled
         | FiringKind::CatchUp
         | FiringKind::Backfill(_)

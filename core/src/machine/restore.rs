@@ -138,7 +138,7 @@ pub(super) fn classify_new(
         FiringKind::Backfill(id) => {
             WorkOrigin::Backfill(id, cx.state.backfill(id).map_or(0, |it| it.fired + it.skipped))
         }
-        FiringKind::Manual | FiringKind::Rerun => WorkOrigin::Request,
+        FiringKind::Manual | FiringKind::Rerun | FiringKind::Restart(_) => WorkOrigin::Request,
         FiringKind::FollowUp(_) | FiringKind::Notification(_) => origin.expect("a follow-up has its origin"),
     };
     gap.classify(cx.state, schedule, origin)

@@ -15,6 +15,7 @@ use super::Machine;
 use crate::collections::fair_share::{Recent, StoredTenant};
 use crate::model::attempt::AttemptEnd;
 use crate::model::backfill::Backfill;
+use crate::model::dead_letter::DeadLetterRecord;
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::firing::Lock;
 use crate::model::firing::{
@@ -37,7 +38,6 @@ use crate::primitives::format::{FormatVersion, ReplayGate, Since};
 use crate::primitives::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleUid, SessionId};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
-use crate::state::dead_letter::DeadLetterRecord;
 use crate::state::deployment::{Applications, Deployments, Generations, Processes};
 use crate::state::due::{DueIndex, Turns};
 use crate::state::join::Join;
@@ -155,6 +155,7 @@ struct LiveFiring {
     queued_since: Since<10, Option<Box<Timestamp>>>,
     is_queued_webhook: Since<10, bool>,
     lock: Since<11, Lock>,
+    dead_letter: Since<11, Option<Arc<DeadLetterRecord>>>,
     phase: Phase,
 }
 
@@ -421,6 +422,7 @@ impl LiveFiring {
             queued_since: firing.queued_since.clone(),
             is_queued_webhook: firing.is_queued_webhook,
             lock: firing.lock,
+            dead_letter: firing.dead_letter.clone(),
             phase: firing.phase.clone(),
         }
     }
@@ -462,6 +464,7 @@ impl LiveFiring {
             queued_since: self.queued_since,
             is_queued_webhook: self.is_queued_webhook,
             lock: self.lock,
+            dead_letter: self.dead_letter,
             phase,
         }
     }

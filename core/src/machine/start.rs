@@ -160,6 +160,7 @@ pub(super) fn start_as(
         queued_since: Since(None),
         is_queued_webhook: Since(is_queued_webhook),
         lock: Since(lock),
+        dead_letter: Since(None),
         phase,
     };
     let mut from = now.max(id.scheduled_at + delay);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::alerts::problem;
 use super::decide::{self, Decision, Fire};
 use super::follow_up::{self, FireFollowUp};
-use super::{ApplyContext, defer, join, lease, lifecycle, schedule, settle, timers};
+use super::{ApplyContext, defer, fixed_delay, join, lease, lifecycle, schedule, settle, timers};
 use crate::model::event::{Event, SkipReason};
 use crate::model::firing::{FiringId, FiringKind};
 use crate::model::placement::Alternative;
@@ -183,6 +183,7 @@ fn fire_on_time(cx: &mut ApplyContext<'_>, item: &OnTime, rules_current: bool, t
             && schedule.revision == item.revision
             && is_undecided(item.scheduled_at, schedule.watermark)
             && item.scheduled_at <= cx.commit.at
+            && !fixed_delay::is_withdrawn(cx, schedule, item.scheduled_at)
     });
     if !current {
         ticked.stale += 1;

@@ -80,12 +80,14 @@ pub struct AttemptReport {
     pub duration: Since<10, Option<Span>>,
     /// True if it was not sent only because its lease has reached the worker late or never.
     pub never_arrived: Since<10, bool>,
+    /// When the work ended, if that was well before the report and a fixed delay counts from it.
+    pub ended_at: Since<11, Option<Timestamp>>,
 }
 
 impl AttemptReport {
     /// Creates a report without a status and without output.
     pub fn new(result: AttemptResult, sent_at: Timestamp, error: &str) -> Self {
-        let (duration, never_arrived) = Default::default();
+        let (duration, never_arrived, ended_at) = Default::default();
         Self {
             result,
             sent_at,
@@ -94,6 +96,7 @@ impl AttemptReport {
             output: "".into(),
             duration,
             never_arrived,
+            ended_at,
         }
     }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::attempt::{AttemptEnd, Lease};
+use super::dead_letter::DeadLetterRecord;
 use super::definition::{
     CatchUp, CatchUpMode, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, SEND_WITHIN, ScheduleName,
     Target,
@@ -101,6 +102,8 @@ pub enum FiringKind {
     Notification(FiringId),
     /// The time of a timer came.
     Timer(Needs<5>),
+    /// The cluster ran the scheduled run of a fixed delay again, because its lease had never reached a worker.
+    Restart(Needs<11>),
 }
 
 impl FiringKind {
@@ -111,7 +114,7 @@ impl FiringKind {
             Self::CatchUp => "catch_up",
             Self::Manual => "manual",
             Self::Backfill(_) => "backfill",
-            Self::Rerun => "rerun",
+            Self::Rerun | Self::Restart(_) => "rerun",
             Self::FollowUp(_) => "follow_up",
             Self::Notification(_) => "notification",
             Self::Timer(_) => "timer",
@@ -121,6 +124,16 @@ impl FiringKind {
     /// Returns true if the firing is for a time of the specs.
     pub const fn is_scheduled(self) -> bool {
         matches!(self, Self::Scheduled | Self::CatchUp)
+    }
+
+    /// Returns true if a fixed delay begins at the end of the firing.
+    pub const fn starts_delay(self) -> bool {
+        matches!(self, Self::Scheduled | Self::CatchUp | Self::Restart(_))
+    }
+
+    /// Returns true if the firing repeats an earlier one.
+    pub const fn is_rerun(self) -> bool {
+        matches!(self, Self::Rerun | Self::Restart(_))
     }
 
     /// Returns true if the firing was due at its scheduled time, so that a later start is a delay.
@@ -137,6 +150,7 @@ impl FiringKind {
             | Self::Manual
             | Self::Backfill(_)
             | Self::Rerun
+            | Self::Restart(_)
             | Self::Timer(_) => None,
         }
     }
@@ -243,6 +257,8 @@ pub struct Firing {
     /// Whether it waits for a node to send it, and `catch_up.in_queue` can cancel it as it can the firings of workers.
     pub is_queued_webhook: Since<10, bool>,
     pub lock: Since<11, Lock>,
+    /// The dead letter that a re-run has taken off the list. It returns there if the re-run is cancelled.
+    pub dead_letter: Since<11, Option<Arc<DeadLetterRecord>>>,
     pub phase: Phase,
 }
 

@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::definition::{Definition, ScheduleName};
 use super::firing::{FiringId, FiringResult};
+use crate::primitives::format::Since;
 use crate::primitives::id::{LogIndex, RerunNumber, Revision, ScheduleUid};
-use crate::primitives::time::Timestamp;
+use crate::primitives::time::{Span, Timestamp};
 
 /// The number of recent results that a schedule keeps. Older ones are in the ledger.
 pub const KEPT_OUTCOMES: usize = 20;
@@ -96,6 +97,8 @@ pub struct RecentFiring {
     pub run: RerunNumber,
     /// The time from the scheduled time to the decision, in milliseconds. Saturates at 49 days.
     pub lateness_ms: u32,
+    /// The time from the decision to the end, in milliseconds. Saturates at 49 days. Zero if it is not known.
+    pub(crate) duration_ms: Since<11, u32>,
     /// The number of attempts; saturates.
     pub attempts: u16,
     pub state: FiringResult,
@@ -105,6 +108,21 @@ impl RecentFiring {
     /// Returns its id, if it belongs to this schedule.
     pub const fn id(&self, uid: ScheduleUid) -> FiringId {
         FiringId { uid, scheduled_at: self.scheduled_at, run: self.run }
+    }
+
+    pub fn decided_at(&self) -> Timestamp {
+        self.scheduled_at + Span::from_millis(self.lateness_ms.into())
+    }
+
+    /// Returns the time from the decision to the end, including any wait for a worker or a retry.
+    pub fn duration(&self) -> Option<Span> {
+        (self.duration_ms.0 > 0).then(|| Span::from_millis(self.duration_ms.0.into()))
+    }
+
+    /// Returns `None` if the end is not known, or if one of the numbers has saturated.
+    pub fn ended_at(&self) -> Option<Timestamp> {
+        let is_exact = self.lateness_ms < u32::MAX && self.duration_ms.0 < u32::MAX;
+        is_exact.then_some(self.decided_at() + self.duration()?)
     }
 }
 

@@ -83,7 +83,7 @@ impl fmt::Display for PlanError {
                 let mark = timestamp_text(*mark);
                 return write!(
                     out,
-                    "nothing after the start of the range is decided yet: the watermark is {mark}"
+                    "the schedule has reached only {mark}, and later times will run by themselves: begin the range earlier"
                 );
             }
             Self::TooMany(max) => {

@@ -7,7 +7,7 @@ use crate::model::definition::Overlap;
 use crate::model::firing::{FiringId, FiringKind};
 use crate::model::schedule::{Schedule, ScheduleState};
 use crate::model::trace::TraceContext;
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::id::RerunNumber;
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::MachineState;
@@ -110,6 +110,22 @@ impl Planner {
     ) -> bool {
         schedule.state != ScheduleState::Finished
             && self.evaluated(state, schedule).is_ok_and(|series| series.contains(scheduled_at))
+    }
+}
+
+/// Lets a re-run that the cluster starts by itself count as the scheduled run of a fixed delay, if `firing` was that.
+pub fn as_restart(state: &MachineState, firing: FiringId, planned: Operation) -> Operation {
+    let is_scheduled_run = state.has(Gate::DelayFromActualEnd)
+        && state.schedule(firing.uid).is_some_and(|it| it.definition.fixed_delay().is_some())
+        && state.dead_letters().get(firing).is_some_and(|letter| letter.kind.starts_delay());
+    match planned {
+        // The next scheduled run can have started already, and two of them never overlap.
+        Operation::Rerun(rerun) if is_scheduled_run => Operation::Rerun(Rerun {
+            kind: FiringKind::Restart(Needs),
+            overlap: Some(Overlap::QueueAll),
+            ..rerun
+        }),
+        other => other,
     }
 }
 

@@ -141,7 +141,7 @@ impl HealthContext<'_> {
     /// Evaluates a schedule without regard to its upstream schedules.
     fn own(self, schedule: &Schedule) -> Option<Condition> {
         let failed_at = (schedule.consecutive_failures > 0)
-            .then(|| latest_failure(schedule).map_or(schedule.updated_at, decided_at));
+            .then(|| latest_failure(schedule).map_or(schedule.updated_at, RecentFiring::decided_at));
         self.stopped(schedule)
             .or_else(|| self.behind(schedule, failed_at))
             .or_else(|| self.undecided(schedule))
@@ -196,7 +196,7 @@ impl HealthContext<'_> {
         let counted =
             in_a_row.filter(|past| past.state.is_failure()).take(schedule.consecutive_failures as usize);
         let latest = latest_failure(schedule);
-        let since = counted.last().or(latest).map_or(schedule.updated_at, decided_at);
+        let since = counted.last().or(latest).map_or(schedule.updated_at, RecentFiring::decided_at);
         Some(Condition {
             firing: latest.map(|past| past.id(schedule.uid)),
             ..Condition::new(Reason::Failed, since)
@@ -251,10 +251,6 @@ fn latest_failure(schedule: &Schedule) -> Option<&RecentFiring> {
     schedule.newest_outcomes().find(|past| past.state.is_failure())
 }
 
-fn decided_at(past: &RecentFiring) -> Timestamp {
-    past.scheduled_at + Span::from_millis(past.lateness_ms.into())
-}
-
 /// A recurring schedule has passed its `end_at` or its `max_firings`. One that had single times has simply done its
 /// work.
 fn ended(schedule: &Schedule) -> Option<Condition> {
@@ -290,10 +286,12 @@ impl HealthContext<'_> {
     /// With a fixed delay, a run that hangs stops the job without any miss, because no later time exists until it ends.
     fn overrunning(self, schedule: &Schedule, firings: &[&Firing]) -> Option<Condition> {
         let delay = schedule.definition.fixed_delay()?;
-        let firing = firings.iter().find(|firing| firing.kind.is_scheduled())?;
+        let firing = firings.iter().find(|firing| firing.kind.starts_delay() && firing.lease().is_some())?;
         let since = firing.lease()?.started_at;
         let overrun = |span: Span| Span::from_millis(span.as_millis().saturating_mul(OVERRUN_FACTOR));
-        let usual = usual_duration(schedule, delay, firing).map_or(LONG_GRACE_PERIOD, overrun);
+        let successes = schedule.newest_outcomes().filter(|past| past.state == FiringResult::Succeeded);
+        let usual = usual_duration(successes.filter_map(RecentFiring::duration).collect());
+        let usual = usual.map_or(LONG_GRACE_PERIOD, overrun);
         let expected = schedule.definition.policy.expect_duration.0.unwrap_or(Span::ZERO);
         let limit = self.grace_period.max(overrun(delay)).max(usual).max(expected);
         (self.now.since(since) >= limit)
@@ -452,22 +450,9 @@ fn is_lost_after(failed_at: Timestamp, schedule: &Schedule, condition: &Conditio
         && (condition.since > failed_at || has_lost_last_time)
 }
 
-/// Returns how long the successful runs of a job with a fixed delay have taken, before the `running` one.
-///
-/// The state has no durations, but each run has ended one delay before the next was due. A pause or an outage in between looks
-/// like a long run, so the longest one counts only up to a limit, unless most are that long.
-fn usual_duration(schedule: &Schedule, delay: Span, running: &Firing) -> Option<Span> {
-    let first_runs = schedule.newest_outcomes().filter(|past| past.run.0 == 0);
-    let mut runs: Vec<_> =
-        first_runs.map(|past| (past.scheduled_at, past.state == FiringResult::Succeeded)).collect();
-    runs.push((running.id.scheduled_at, false));
-    runs.sort_unstable();
-    // Runs that are closer than the delay include a trigger.
-    let duration = |pair: &[(Timestamp, bool)]| {
-        let ((start, has_succeeded), (next, _)) = (pair[0], pair[1]);
-        (has_succeeded && start + delay <= next).then(|| next.since(start + delay))
-    };
-    let mut durations: Vec<Span> = runs.windows(2).filter_map(duration).collect();
+/// Returns the longest of some durations. An outage makes a run look long, so it counts only up to a limit, unless most are
+/// that long.
+fn usual_duration(mut durations: Vec<Span>) -> Option<Span> {
     durations.sort_unstable();
     let longest = *durations.last()?;
     Some(longest.min(LONG_GRACE_PERIOD).max(durations[durations.len() / 2]))

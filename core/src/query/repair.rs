@@ -62,7 +62,7 @@ pub fn unfinished_rerun(
     chain_at: Option<Timestamp>,
     worker: Option<&str>,
 ) -> Option<FiringId> {
-    let reruns = state.live_runs_of(firing).filter(|live| live.kind == FiringKind::Rerun);
+    let reruns = state.live_runs_of(firing).filter(|live| live.kind.is_rerun());
     let period = chain_at.and_then(|at| state.joins().at(firing.uid, at)).map(|join| join.period);
     let of_period = period.into_iter().flat_map(|period| {
         state

@@ -1,56 +1,21 @@
-//! Dead letters: firings that failed permanently.
+//! The list of dead letters.
 //!
 //! The list keeps [`MAX_DEAD_LETTERS`], in [shares](crate::collections::fair_share) for namespaces, and within each for its
-//! schedules. An entry is removed when the firing is run again or discarded. It can outlast the rows of its firing in the
-//! ledger, so it has all that a re-run needs.
+//! schedules. An entry is removed when the firing is run again or discarded.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
-use serde::{Deserialize, Serialize};
 
 use crate::collections::fair_share::{Shares, TableQuota};
-use crate::model::definition::ScheduleName;
-use crate::model::firing::{FiringId, FiringKind, FiringResult};
-use crate::primitives::format::Since;
-use crate::primitives::id::{AttemptNumber, RerunNumber, ScheduleUid};
+use crate::model::dead_letter::DeadLetterRecord;
+use crate::model::firing::FiringId;
+use crate::primitives::id::{RerunNumber, ScheduleUid};
 use crate::primitives::time::Timestamp;
 
 /// The maximum number of dead letters.
 pub const MAX_DEAD_LETTERS: usize = 10_000;
-
-/// A firing that failed permanently.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DeadLetterRecord {
-    pub firing: FiringId,
-    pub schedule: ScheduleName,
-    /// The queue of the firing, if it had one.
-    pub queue: Option<Arc<str>>,
-    pub kind: FiringKind,
-    pub state: FiringResult,
-    pub ended_at: Timestamp,
-    pub attempts: AttemptNumber,
-    /// The last HTTP status, if the receiver responded.
-    pub status: Option<u16>,
-    /// The last error, shortened. Empty if there was none.
-    pub error: Box<str>,
-    /// The only worker that could lease it (`deliver: every_worker`).
-    pub worker: Option<Box<Arc<str>>>,
-    /// The key of its timer.
-    pub timer: Since<5, Option<Box<str>>>,
-    /// See [`DeadLetterRecord::chain_time`].
-    pub chain_at: Since<6, Option<Timestamp>>,
-    /// The [payload](crate::model::firing::Firing::payload) of the firing. `None` if only the ledger knows it.
-    pub payload: Since<11, Option<Option<Box<str>>>>,
-}
-
-impl DeadLetterRecord {
-    /// Returns the scheduled time of the first firing of its chain, if it was a follow-up or repeated one.
-    pub fn chain_time(&self) -> Option<Timestamp> {
-        self.chain_at.0.or(self.kind.cause().map(|cause| cause.scheduled_at))
-    }
-}
 
 /// All dead letters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -144,11 +109,15 @@ impl DeadLetters {
     }
 
     /// Removes the earlier runs of a scheduled time or a timer, because it is run again. With a worker, removes only
-    /// those of this worker.
-    pub(crate) fn remove_runs(&mut self, id: FiringId, worker: Option<&Arc<str>>) {
+    /// those of this worker. Returns them in the order of their runs.
+    pub(crate) fn remove_runs(
+        &mut self,
+        id: FiringId,
+        worker: Option<&Arc<str>>,
+    ) -> Vec<Arc<DeadLetterRecord>> {
         let (first, last) = id.run.all_runs().into_inner();
         let runs = FiringId { run: RerunNumber(first), ..id }..=FiringId { run: RerunNumber(last), ..id };
-        self.remove_within(runs, |letter| worker.is_none() || letter.worker.as_deref() == worker);
+        self.remove_within(runs, |letter| worker.is_none() || letter.worker.as_deref() == worker)
     }
 
     /// Removes all dead letters of a deleted schedule.
@@ -160,12 +129,13 @@ impl DeadLetters {
         &mut self,
         ids: RangeInclusive<FiringId>,
         is_wanted: impl Fn(&DeadLetterRecord) -> bool,
-    ) {
-        let letters = self.by_firing.range(ids).filter(|(_, letter)| is_wanted(letter));
-        let all: Vec<FiringId> = letters.map(|(id, _)| *id).collect();
-        for id in all {
-            self.remove(id);
+    ) -> Vec<Arc<DeadLetterRecord>> {
+        let letters = self.by_firing.range(ids).map(|(_, letter)| letter);
+        let removed: Vec<_> = letters.filter(|letter| is_wanted(letter)).cloned().collect();
+        for letter in &removed {
+            self.remove(letter.firing);
         }
+        removed
     }
 }
 
@@ -177,6 +147,10 @@ fn id_range(uid: ScheduleUid) -> RangeInclusive<FiringId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::definition::ScheduleName;
+    use crate::model::firing::{FiringKind, FiringResult};
+    use crate::primitives::format::Since;
+    use crate::primitives::id::AttemptNumber;
 
     const QUOTA: TableQuota = TableQuota { size: MAX_DEAD_LETTERS, has_shares: true };
 

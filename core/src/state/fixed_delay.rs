@@ -1,7 +1,6 @@
 //! The next time of a schedule with a fixed delay.
 
 use super::MachineState;
-use crate::model::firing::{Firing, FiringKind};
 use crate::model::schedule::Schedule;
 use crate::primitives::time::Timestamp;
 
@@ -10,15 +9,10 @@ impl MachineState {
     /// after its watermark, and not before `start_at`. `None` while such a firing is unfinished, and for other schedules.
     pub fn fixed_delay_due(&self, schedule: &Schedule) -> Option<Timestamp> {
         let delay = schedule.definition.fixed_delay()?;
-        if self.live_firings_of(schedule.uid).any(|firing| is_scheduled(firing)) {
+        if self.live_firings_of(schedule.uid).any(|firing| firing.kind.starts_delay()) {
             return None;
         }
         let after_last = self.last_ends.get(&schedule.uid).map(|end| *end + delay);
         after_last.max(schedule.definition.window.start_at).max(Some(schedule.watermark.next_millis()))
     }
-}
-
-/// Returns true if the end of a firing starts the delay. Triggers, timers, follow-ups and re-runs do not.
-pub(crate) const fn is_scheduled(firing: &Firing) -> bool {
-    matches!(firing.kind, FiringKind::Scheduled | FiringKind::CatchUp)
 }

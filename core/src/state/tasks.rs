@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::MachineState;
-use super::dead_letter::DeadLetterRecord;
 use super::join::NewNames;
+use crate::model::dead_letter::DeadLetterRecord;
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::firing::Firing;
 use crate::model::follow_up::{FollowUp, FollowUpAction};

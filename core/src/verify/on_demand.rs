@@ -128,7 +128,7 @@ impl ScheduleTracker {
             ));
         }
         match kind {
-            FiringKind::Rerun if firing.run.shown() == 0 => {
+            FiringKind::Rerun | FiringKind::Restart(_) if firing.run.shown() == 0 => {
                 Some((ViolationKind::Phantom, "fired as a re-run, but is a first run".into()))
             }
             FiringKind::FollowUp(cause)

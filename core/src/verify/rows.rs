@@ -18,6 +18,8 @@ impl Verifier {
                 self.fired(position, row.at, *firing, *revision, *kind);
                 if matches!(kind, FiringKind::Scheduled | FiringKind::CatchUp) {
                     self.delay_decided(firing.uid, None);
+                }
+                if kind.starts_delay() {
                     self.schedules.entry(firing.uid).and_modify(|it| _ = it.delay.unfinished.insert(*firing));
                 }
             }
@@ -46,7 +48,9 @@ impl Verifier {
                     (outcome, self.schedules.get_mut(&firing.uid))
                     && tracker.delay.unfinished.remove(firing)
                 {
-                    tracker.delay.last_end = tracker.definition.fixed_delay().map(|_| row.at);
+                    let ended_at = report.as_ref().and_then(|report| report.ended_at.0).unwrap_or(row.at);
+                    let start = |delay| ended_at.clamp((row.at - delay).next_millis(), row.at);
+                    tracker.delay.last_end = tracker.definition.fixed_delay().map(start);
                 }
                 let unknown = self.why_unknown(*firing);
                 let violation = self.checker.attempts.attempt_ended(

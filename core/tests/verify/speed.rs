@@ -75,6 +75,7 @@ fn verify_millis(seconds: u64) -> u128 {
                 output: "".into(),
                 duration: Since::default(),
                 never_arrived: Default::default(),
+                ended_at: Default::default(),
             }),
             outcome: AfterAttempt::End { state: FiringResult::Succeeded, lateness: Span::ZERO },
         });

@@ -200,6 +200,7 @@ fn report((firing, attempt): Held, result: AttemptResult, sent_at: Timestamp) ->
         output: "".into(),
         duration: Since::default(),
         never_arrived: Default::default(),
+        ended_at: Default::default(),
     };
     SettleAttempt::new(firing, attempt, report)
 }

@@ -4,6 +4,7 @@
 pub mod as_of;
 mod explain;
 pub(crate) mod health;
+mod missed;
 pub mod outages;
 pub(crate) mod planners;
 pub mod schedule_lookup;

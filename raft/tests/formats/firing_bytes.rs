@@ -36,6 +36,7 @@ fn events(nth: u64) -> [Vec<u8>; 3] {
         output: "".into(),
         duration: Since::default(),
         never_arrived: Default::default(),
+        ended_at: Default::default(),
     };
     let outcome = AfterAttempt::End { state: FiringResult::Succeeded, lateness: Span::from_millis(5) };
     let fired = Event::Fired {

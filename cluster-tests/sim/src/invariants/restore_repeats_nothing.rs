@@ -63,7 +63,9 @@ impl Work {
                         FiringKind::Backfill(id) => {
                             format!("backfill {id} {:?} of {at:?}", self.backfills.get(id))
                         }
-                        FiringKind::Manual | FiringKind::Rerun => format!("request {index} {part}"),
+                        FiringKind::Manual | FiringKind::Rerun | FiringKind::Restart(_) => {
+                            format!("request {index} {part}")
+                        }
                         FiringKind::FollowUp(cause) => match self.firings.get(cause) {
                             Some((work, _)) => format!("follow-up of ({work})"),
                             None => format!("follow-up of {cause:?}"),

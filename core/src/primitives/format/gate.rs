@@ -65,5 +65,11 @@ gates! {
         CanonicalThrottles,
         /// A rate without a burst has a sliding window, and a change of quotas can have a condition.
         StrictLimits,
+        /// A fixed delay begins when the work has ended, also if its report is late or the cluster has restarted it.
+        DelayFromActualEnd,
+        /// The recent results of a schedule have their durations.
+        RecentDurations,
+        /// A cancelled backfill takes its waiting firings with it, and a cancelled re-run leaves the dead letter that it had.
+        CancellationUndoes,
     }
 }

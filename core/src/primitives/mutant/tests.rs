@@ -107,6 +107,7 @@ impl World {
             output: "".into(),
             duration: Default::default(),
             never_arrived: Default::default(),
+            ended_at: Default::default(),
         };
         let item = SettleAttempt::new(self.firing().id, AttemptNumber(attempt), report);
         match self.commit(at, Operation::LeaseOps(LeaseOps::settle(vec![item]))) {

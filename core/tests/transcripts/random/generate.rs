@@ -86,6 +86,12 @@ const LINES: &[(u64, &str)] = &[
     (1, "put b/x every=2s ping=2s\nclock <later>\ntick\ntrigger b/x overlap=queue_all"),
     (2, "trigger-at <known> scheduled_at=(<earlier>|<now>|<second>)<overrides><trace><request>"),
     (3, "rerun <fired><overrides><request>"),
+    (2, "[hold late tick\n]rerun <dead-letter> by-cluster[\n\ncancel <live>]"),
+    (
+        2,
+        "put a/z fixed-delay=(1s|5s) queue=p[ overlap=<overlap>]\nclock <soon>\ntick\ntake p\nclock <soon>\n\n\
+        settle <last-attempt> (ok ended=<earlier>|refused\nclock <soon>\n\nrerun <dead-letter> by-cluster)",
+    ),
     (
         2,
         "backfill <known> after=<earlier> until=<now>[ again][ overlap=<overlap>][ pace=1s][ max-live=(1|2)]<request>",
@@ -228,7 +234,7 @@ const PARTS: &[(&str, &str)] = &[
         "take",
         "take <queue> worker=(w|w|v|u)[ has=gpu][ namespace=a](||| owner=(a|b))[ handlers=(h|a/x)](||||||| alone| exempt=<known>)(| session=1| session=2|| final)[ max=(2|9)][ ttl=5s]<request>",
     ),
-    ("settle", "settle <attempt> <result>[ output=text][ present=(w|w,v|w,v,u)]"),
+    ("settle", "settle <attempt> <result>[ output=text][ ended=<earlier>][ present=(w|w,v|w,v,u)]"),
     (
         "result",
         "(ok|ok|ok|ok|retry[ not-before=<later>]|timeout|refused|refused|gone|not-sent|requeue|requeue|stopped|broken)",

@@ -92,9 +92,11 @@ impl AttemptInput {
                             self.timers.get(&(firing.uid, key.clone())).copied()
                         }
                         (FiringKind::Manual, Operation::Trigger(request), _) => Some(request.trace.0),
-                        (FiringKind::Manual | FiringKind::Rerun, Operation::Rerun(request), _) => {
-                            Some(request.trace.0)
-                        }
+                        (
+                            FiringKind::Manual | FiringKind::Rerun | FiringKind::Restart(_),
+                            Operation::Rerun(request),
+                            _,
+                        ) => Some(request.trace.0),
                         _ => Some(None),
                     };
                     self.traces.extend(trace.map(|trace| (*firing, trace)));

@@ -9,6 +9,7 @@ use campanile_core::model::backfill::{Backfill, BackfillPlan};
 use campanile_core::model::definition::Overlap;
 use campanile_core::model::event::{Event, EventRow};
 use campanile_core::model::firing::FiringId;
+use campanile_core::plan::as_restart;
 use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError};
 use campanile_core::primitives::id::{BackfillId, RerunNumber, ScheduleUid};
 use campanile_core::primitives::time::{Span, Timestamp};
@@ -113,7 +114,9 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Result<Operation, Plan
         "rerun" => {
             let firing = verbs::firing(runner, words);
             let (machine, past) = (&runner.machine, &runner.past);
-            runner.planner.rerun(machine, firing, overrides(words), verbs::request(words), past)
+            let planned =
+                runner.planner.rerun(machine, firing, overrides(words), verbs::request(words), past);
+            planned.map(|it| if words.flag("by-cluster") { as_restart(machine, firing, it) } else { it })
         }
         "trigger-at" => {
             let scheduled_at = instant(words.value("scheduled_at").expect("scheduled_at="));

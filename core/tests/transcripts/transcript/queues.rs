@@ -9,6 +9,7 @@ use campanile_core::machine::command::{
     ResumeQueue, ResumeWorker, UpdateRoster, UpdateWorkers,
 };
 use campanile_core::model::attempt::Holder;
+use campanile_core::model::dead_letter::DeadLetterRecord;
 use campanile_core::model::definition::{
     Action, Backup, Command, DeliverTo, Ping, QueueTarget, ScheduleName, Target, Webhook, WorkerLabels,
     WorkerSelection,
@@ -21,7 +22,6 @@ use campanile_core::primitives::id::{AttemptNumber, LogIndex, SessionId};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
 use campanile_core::query::webhooks::WebhookBatch;
-use campanile_core::state::dead_letter::DeadLetterRecord;
 use campanile_core::state::due::{Consumer, HostKey, RouteFilter, Served, WorkerRef};
 use campanile_core::state::outliers::OutlierKey;
 use campanile_core::state::roster::WorkerProfile;

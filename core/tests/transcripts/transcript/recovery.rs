@@ -178,7 +178,7 @@ impl Recovery {
             FiringKind::Scheduled | FiringKind::CatchUp => format!("time {at:?}"),
             FiringKind::Timer(_) => format!("timer {timer:?} {at:?}"),
             FiringKind::Backfill(id) => format!("backfill {id}.{} {at:?}", self.backfills[&id]),
-            FiringKind::Manual | FiringKind::Rerun => {
+            FiringKind::Manual | FiringKind::Rerun | FiringKind::Restart(_) => {
                 format!("request {}.{}", entry.after.applied(), self.cluster)
             }
             FiringKind::Notification(_) => "notification".to_owned(),
@@ -210,7 +210,7 @@ impl Recovery {
                     firing.scheduled_at > restored.at || restored.paused.contains(&firing.uid) && may_repeat()
                 }
                 FiringKind::Backfill(id) => self.backfills[&id] == self.cluster,
-                FiringKind::Manual | FiringKind::Rerun => true,
+                FiringKind::Manual | FiringKind::Rerun | FiringKind::Restart(_) => true,
                 FiringKind::Notification(_) => false,
                 FiringKind::FollowUp(cause) => match period_of(entry, firing) {
                     Some((period, _)) => period.from > restored.at,

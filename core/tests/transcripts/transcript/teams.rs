@@ -73,6 +73,7 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
                 output: "".into(),
                 duration: Since::default(),
                 never_arrived: Default::default(),
+                ended_at: Default::default(),
             };
             let uid = runner.machine.named(&words.name(1)).expect("a schedule of that name").uid;
             Operation::RecordPing(RecordPing {

@@ -304,6 +304,7 @@ fn settle(runner: &Runner, words: &Words) -> Operation {
         output: words.value("output").unwrap_or("").into(),
         duration: Since::default(),
         never_arrived: Since(words.flag("requeue")),
+        ended_at: Since(words.value("ended").map(instant)),
     };
     let firing = firing(runner, words);
     let alternative = Since(alternative(runner, words, firing));

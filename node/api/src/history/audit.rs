@@ -1,6 +1,6 @@
 //! The audit log: who changed something, when, from where, and what.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -30,4 +30,7 @@ pub struct AuditEntry {
     /// The names of the schedules in `changes`, by their uid. Left out if there are none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub schedules: BTreeMap<String, String>,
+    /// The top-level fields that it changed in those schedules, by their uid. Left out if it changed no existing one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub fields: BTreeMap<String, BTreeSet<String>>,
 }

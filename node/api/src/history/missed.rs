@@ -18,6 +18,25 @@ pub struct MissedRuns {
     pub items: Vec<MissedRun>,
     /// Whether the whole range was searched. If false, older runs are not counted.
     pub complete: bool,
+    /// The number of scheduled times in pauses that have not ended. They join `intended` then, unless they catch up.
+    #[serde(default)]
+    pub paused: u64,
+    /// Those times by schedule, for at most 5,000 schedules.
+    #[serde(default)]
+    pub pauses: Vec<PausedTimes>,
+}
+
+/// The scheduled times that have passed while a schedule is paused.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PausedTimes {
+    /// The schedule, `namespace/name`.
+    pub schedule: String,
+    /// The first scheduled time.
+    pub from: Rfc3339,
+    /// The last scheduled time.
+    pub to: Rfc3339,
+    /// The number of scheduled times.
+    pub count: u64,
 }
 
 /// A firing that ended without an attempt, or a range of skipped times.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::schedules::hold::Hold;
-use crate::wire::time::Rfc3339;
+use crate::wire::time::{DurationText, Rfc3339};
 
 /// The work of a range of time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -48,6 +48,9 @@ pub struct UpcomingWork {
     pub count: u64,
     /// The schedules that it runs after.
     pub after: Vec<String>,
+    /// Set if it runs this long after the end of each run. It is then listed once, with its earliest start in the range.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fixed_delay: Option<DurationText>,
     /// What holds it. Of several times, it is the first hold of any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,

@@ -139,6 +139,9 @@ pub struct LastFiring {
     pub lateness_ms: u64,
     /// The number of attempts.
     pub attempts: u32,
+    /// When the firing ended. Left out if that is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_at: Option<Rfc3339>,
 }
 
 /// A warning: the definition is valid, but often a mistake.
@@ -186,6 +189,7 @@ impl LastFiring {
             state: end_state_name(past.state).into(),
             lateness_ms: u64::from(past.lateness_ms),
             attempts: past.attempts.into(),
+            ended_at: past.ended_at().map(Rfc3339),
         }
     }
 }

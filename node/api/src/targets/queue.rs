@@ -18,8 +18,9 @@ use crate::wire::problem::{Code, FieldError, Problem};
 use crate::wire::time::{DurationText, Rfc3339};
 
 /// Read-only fields of responses.
-const READ_ONLY: [&str; 9] = [
+const READ_ONLY: [&str; 10] = [
     "name",
+    "state",
     "paused",
     "depth",
     "leased",
@@ -115,6 +116,10 @@ pub struct Rate {
 pub struct Queue {
     /// The name of the queue.
     pub name: String,
+    /// What holds its firings back: `paused`, `limited` (by its rate or `max_in_flight`), `throttled`, or `no_worker` if a firing
+    /// has waited for some seconds, and every worker that could run it is paused or absent. Otherwise `open`.
+    #[serde(default)]
+    pub state: String,
     /// The maximum number of leased firings. `null` for no limit.
     pub max_in_flight: Option<u32>,
     /// The maximum number of leased firings with the same concurrency key.
@@ -183,19 +188,14 @@ pub struct PauseQueueRequest {
 }
 
 impl Queue {
-    /// Returns the current state of a queue.
+    /// Returns a queue for a user who may see the hosts of some namespaces. `lacks_worker` is known only to the nodes.
     #[must_use]
-    pub fn of(machine: &Machine, name: &Arc<str>, now: Timestamp) -> Self {
-        Self::for_namespaces(machine, name, now, |_| true)
-    }
-
-    /// Like [`Queue::of`], for a user who may see the hosts of only some namespaces.
-    #[must_use]
-    pub fn for_namespaces(
+    pub fn of(
         machine: &Machine,
         name: &Arc<str>,
         now: Timestamp,
         is_visible: impl Fn(&str) -> bool,
+        lacks_worker: bool,
     ) -> Self {
         let throttles = machine.throttles().of_queue(name, now).filter(|(key, _)| is_visible(&key.namespace));
         let throttled = throttles.take(MAX_THROTTLED).map(|(key, until)| ThrottledHost {
@@ -208,15 +208,29 @@ impl Queue {
         let burst = settings.effective_burst();
         let QueueSettings { max_in_flight, max_in_flight_per_key, rate, order, namespaces, .. } = settings;
         let counts = machine.due().queued().counts(name);
+        let throttled: Vec<ThrottledHost> = throttled.collect();
+        let oldest_waiting_since = query::queue_ready_at(machine, name).filter(|at| *at <= now);
+        let state = if known.is_some_and(|queue| queue.paused.is_some()) {
+            "paused"
+        } else if lacks_worker {
+            "no_worker"
+        } else if !throttled.is_empty() {
+            "throttled"
+        } else if oldest_waiting_since.is_some() && query::available_leases(machine, name, now) == 0 {
+            "limited"
+        } else {
+            "open"
+        };
         Self {
             name: name.to_string(),
+            state: state.into(),
             max_in_flight,
             max_in_flight_per_key,
             rate: rate.map(|CoreRate { count, per }| Rate { count, per: DurationText(per) }),
             burst,
             order: order.0.map(|order| order.as_str().to_owned()),
             namespaces: names_of(&namespaces.0),
-            throttled: throttled.collect(),
+            throttled,
             paused: known.and_then(|queue| queue.paused.as_ref()).map(|paused| QueuePauseInfo {
                 note: paused.note.to_string(),
                 at: Rfc3339(paused.at),
@@ -224,7 +238,7 @@ impl Queue {
             }),
             depth: counts.waiting,
             leased: counts.leased,
-            oldest_waiting_since: query::queue_ready_at(machine, name).filter(|at| *at <= now).map(Rfc3339),
+            oldest_waiting_since: oldest_waiting_since.map(Rfc3339),
             next_available_at: query::queue_opens_at(machine, name, None, now).map(Rfc3339),
             updated_at: known.map(|queue| Rfc3339(queue.updated_at)),
             updated_by: known.map(|queue| queue.updated_by.to_string()),

@@ -26,7 +26,8 @@ pub struct Worker {
     pub running: u32,
     /// When the worker last asked for work or extended a lease.
     pub last_seen_at: Rfc3339,
-    /// `ready`, `busy` (full or draining), `paused`, or `away` (a permanent worker that has stopped asking for work).
+    /// `ready`, `busy` (full or draining), `paused`, `stopped` (a permanent worker that has signed off), or `away` (one that
+    /// has not asked for work for so long that this is reported).
     pub state: String,
     /// Whether the worker is expected to stay, so that its absence is reported.
     pub permanent: bool,
@@ -41,6 +42,9 @@ pub struct Worker {
     /// Set while its machine fails jobs that succeed elsewhere. It then gets a job only if no other worker takes it in time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failing: Option<WorkerFailures>,
+    /// Whether your namespaces allow you to pause, resume and forget it. That also needs the scope `operate`.
+    #[serde(default)]
+    pub may_manage: bool,
 }
 
 /// The failures because of which a worker is served last.

@@ -14,7 +14,7 @@ use crate::connection::{connect, print_list};
 use crate::input::args::{self, RemoteArgs};
 use crate::input::time_args;
 use crate::terminal::error::CliError;
-use crate::terminal::format::{NOTHING, shown, text};
+use crate::terminal::format::{NOTHING, joined, shown, text};
 use crate::terminal::io::Io;
 use crate::terminal::table::{Column, TableSpec};
 
@@ -70,6 +70,9 @@ struct Entry {
     /// The names of the schedules in `changes`, by uid.
     #[serde(default)]
     schedules: BTreeMap<String, String>,
+    /// The changed fields of those schedules, by uid.
+    #[serde(default)]
+    fields: BTreeMap<String, Vec<String>>,
 }
 
 static ENTRIES: TableSpec<Entry> = TableSpec {
@@ -101,7 +104,10 @@ pub(super) async fn run(args: RemoteArgs<AuditCommand>, io: &mut Io<'_>) -> Resu
 fn changed(entry: &Entry) -> String {
     let mut names: Vec<String> = Vec::new();
     for change in &entry.changes {
-        let schedule = change["uid"].as_str().and_then(|uid| entry.schedules.get(uid)).map(shown);
+        let uid = change["uid"].as_str().unwrap_or_default();
+        let fields =
+            entry.fields.get(uid).filter(|it| !it.is_empty()).map(|it| format!(" ({})", joined(it, "")));
+        let schedule = entry.schedules.get(uid).map(|name| shown(name) + &fields.unwrap_or_default());
         let name = schedule.or_else(|| SUBJECTS.iter().find_map(|subject| change.get(subject)).map(text));
         names.extend(name.filter(|name| !names.contains(name)));
     }

@@ -128,7 +128,7 @@ static QUEUES: TableSpec<Queue> = TableSpec {
     plural: "queues",
     columns: &[
         Column::new("NAME", |queue: &Queue| shown(&queue.name)),
-        Column::new("STATE", |queue: &Queue| state(queue).into()),
+        Column::new("STATE", |queue: &Queue| shown(&queue.state)),
         Column::new("WAITING", |queue: &Queue| shown(&queue.depth)),
         Column::new("LEASED", |queue: &Queue| shown(&queue.leased)),
         Column::new("OLDEST {zone}", |queue: &Queue| optional(queue.oldest_waiting_since.as_ref())),
@@ -141,16 +141,6 @@ static QUEUES: TableSpec<Queue> = TableSpec {
     ],
     name: |queue| shown(&queue.name),
 };
-
-fn state(queue: &Queue) -> &'static str {
-    if queue.paused.is_some() {
-        "paused"
-    } else if queue.throttled.is_empty() {
-        "open"
-    } else {
-        "throttled"
-    }
-}
 
 fn note(queue: &Queue) -> Option<String> {
     if let Some(pause) = &queue.paused {
@@ -221,6 +211,7 @@ fn overview(queue: &Queue, etag: Option<&str>) -> Vec<(&'static str, String)> {
     let updated = queue.updated_at.map(|at| format!("{at} by {}", optional(queue.updated_by.as_ref())));
     let rows = [
         ("Name", shown(&queue.name)),
+        ("State", shown(&queue.state)),
         ("Paused", optional(paused)),
         ("Throttled", joined(&queue.throttled.iter().map(describe_throttle).collect::<Vec<_>>(), "")),
         ("Waiting", shown(&queue.depth)),

@@ -172,7 +172,7 @@ impl<'a> Grouping<'a> {
         let can_return = seen.schedules.iter().any(|schedule| schedule.is_active());
         let has_ended = match member.status {
             Resolved => false,
-            Pending => seen.condition.is_none(),
+            Pending => seen.condition.is_none() && !seen.is_failed_and_held,
             Recovering if can_return && now.since(member.since) < period() => false,
             // A dismissal clears the skipped runs, so the job looks healthy for a while although it still hangs.
             Dismissed if member.reasons == [Reason::Stuck] && self.has_run_from(seen, member.since) => false,

@@ -44,6 +44,8 @@ pub(super) struct Observation<'a> {
     /// The events that report it.
     pub(super) events: Vec<NoticeKind>,
     pub(super) is_over: bool,
+    /// True if its last run has failed, and a pause or a freeze keeps it from running again.
+    pub(super) is_failed_and_held: bool,
     /// The worker that keeps the problem open, although the job has since succeeded.
     pub(super) unrepaired_worker: Option<String>,
 }
@@ -97,6 +99,7 @@ impl<'a> Observer<'a> {
             problem: None,
             events: Vec::new(),
             is_over: true,
+            is_failed_and_held: false,
             unrepaired_worker: None,
         };
         match seen.subject.clone() {
@@ -110,8 +113,12 @@ impl<'a> Observer<'a> {
                 seen.events.extend(seen.problem.iter().flat_map(|problem| &problem.events));
                 let is_resolved =
                     seen.problem.map(|it| health::is_resolved(it, schedule, condition.as_ref()));
+                seen.is_failed_and_held = schedule.consecutive_failures > 0
+                    && condition
+                        .as_ref()
+                        .is_some_and(|it| it.reason.is_intended() && it.reason != Reason::Ended);
                 seen.condition = condition.filter(|it| !it.reason.is_intended());
-                seen.is_over = is_resolved.unwrap_or(seen.condition.is_none());
+                seen.is_over = is_resolved.unwrap_or(seen.condition.is_none() && !seen.is_failed_and_held);
                 if is_resolved == Some(true) {
                     seen.unrepaired_worker = self.unrepaired_worker(&seen);
                     seen.is_over = seen.unrepaired_worker.is_none();

@@ -250,13 +250,14 @@ fn describe<'a>(observer: Observer<'a>, visible: &NamespaceFilter, members: &Mem
     if !is_root && seen.reason() == Some(Reason::Failed) && !may_have_run {
         incident.next.push(advice::rerun(&incident.id, affected.iter().map(|it| it.name.as_str())));
     }
-    let may_manage_workers = |schedule: &Schedule| {
-        let queue = schedule.definition.target.queue();
-        queue.is_some_and(|queue| visible.is_voluntary || visible.owns_queue(observer.machine, queue))
+    let may_manage = |schedule: &Schedule, name: &str| {
+        let waits = observer.records.waits(observer.machine, observer.now);
+        schedule.definition.target.queue().is_some_and(|queue| waits.may_manage(visible, queue, name))
     };
-    let queue = schedule.definition.target.queue().filter(|_| incident.paused_worker.is_some());
-    if queue.is_some_and(|queue| !visible.manages_workers(observer.machine, queue)) {
-        incident.detail += "; if it also serves other teams, only an operator of the cluster can resume it";
+    if incident.paused_worker.as_ref().is_some_and(|name| !may_manage(schedule, name)) {
+        incident.detail += "; only an operator of the cluster can resume it";
+        (incident.paused_worker, incident.worker_queue) = (None, None);
+        incident.next = vec![Health::of(seen.condition.as_ref(), None).next_command(schedule.name.as_str())];
     }
     if let Some(faulty) = failing(members).next()
         && let [name] = &incident.machines[..]
@@ -265,7 +266,7 @@ fn describe<'a>(observer: Observer<'a>, visible: &NamespaceFilter, members: &Mem
         let name = name.clone();
         let lead = if seen.condition.is_some() { ", only" } else { "; the failures were only" };
         incident.detail += &format!("{lead} on {}", layout::workers(&incident.machines));
-        let may_pause = may_manage_workers(faulty.schedules[0]);
+        let may_pause = may_manage(faulty.schedules[0], &name);
         let queue = faulty.schedules[0].definition.target.queue().map(ToString::to_string);
         if faulty_worker::is_paused(observer.machine, faulty.schedules[0], &name) {
             incident.detail += ", which is paused";

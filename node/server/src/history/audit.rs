@@ -3,11 +3,12 @@
 //! A `UserRequest` row is the last one of its log entry, and the rows before it say what changed. The index contains
 //! these rows under their own uid, so a page reads only what it shows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::machine::Machine;
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::event::{DISMISS_FAILURE, Event};
+use campanile_core::primitives::id::Revision;
 use campanile_core::primitives::time::Timestamp;
 use campanile_storage::history::{Entry, Order, Window};
 use campanile_storage::ledger::{Position, Row};
@@ -18,6 +19,7 @@ use super::{
     read_cursor, read_row,
 };
 use campanile_api::audit::AuditEntry;
+use campanile_api::diff;
 use campanile_api::ledger::LedgerEvent;
 use campanile_api::page::Page;
 use campanile_api::problem::Problem;
@@ -43,7 +45,7 @@ pub struct AuditFilter {
     pub since: Option<Timestamp>,
     /// Only requests before this time.
     pub until: Option<Timestamp>,
-    /// The namespaces of the reader. Requests that changed anything else are hidden.
+    /// The namespaces of the reader. Changes of anything else are hidden.
     pub visible: NamespaceFilter,
     /// The maximum number of items.
     pub limit: usize,
@@ -51,8 +53,17 @@ pub struct AuditFilter {
     pub page_token: Option<String>,
 }
 
-/// The first changes of a request, and the names of their schedules by uid.
-type Changes = (Vec<ShownRow>, BTreeMap<String, String>);
+/// The changes of a request that the reader can see.
+#[derive(Default)]
+struct Changes {
+    /// The first ones.
+    rows: Vec<ShownRow>,
+    hidden: u64,
+    /// The names of their schedules, by uid.
+    schedules: BTreeMap<String, String>,
+    /// The fields of those schedules that have changed, by uid.
+    fields: BTreeMap<String, BTreeSet<String>>,
+}
 
 /// What one page may still read.
 struct ScanBudget {
@@ -123,7 +134,9 @@ impl HistoryReader<'_> {
             return Ok(None);
         }
         let position = entry.key.position;
-        let Some((changes, schedules)) = self.changes_before(position, filter, budget)? else {
+        let Some(Changes { rows: changes, hidden, schedules, fields }) =
+            self.changes_before(position, filter, budget)?
+        else {
             return Ok(None);
         };
         let action = changes.iter().find_map(|change| match &change.event {
@@ -139,9 +152,10 @@ impl HistoryReader<'_> {
             address: origin.address.to_string(),
             node: origin.node.0,
             operation,
-            more_changes: u64::from(position.n).saturating_sub(changes.len() as u64),
+            more_changes: u64::from(position.n).saturating_sub(changes.len() as u64 + hidden),
             changes,
             schedules,
+            fields,
         }))
     }
 
@@ -153,13 +167,13 @@ impl HistoryReader<'_> {
         filter: &AuditFilter,
         budget: &mut ScanBudget,
     ) -> Result<Option<Changes>, Problem> {
-        // Only the namespaces of all changes decide whether the request is visible.
+        // Any of the changes can be the one that a filter selects.
         let needs_all = !filter.namespaces.is_all() || !filter.visible.is_all() || filter.schedule.is_some();
         let count = request.n as usize;
         let mut left = if needs_all { count } else { count.min(SHOWN_ROWS) };
         let mut after = request.index.checked_sub(1).map(Position::end_of);
-        let (mut changes, mut schedules) = (Vec::new(), BTreeMap::new());
-        let mut is_selected = filter.namespaces.is_all() && filter.schedule.is_none();
+        let mut changes = Changes::default();
+        let mut is_selected = !needs_all;
         while left > 0 {
             let rows = self.store.rows_after(after, left)?;
             let last = rows.last().map(|row| row.position).filter(|last| last.index == request.index);
@@ -167,34 +181,50 @@ impl HistoryReader<'_> {
             budget.spend(&rows);
             for row in &rows {
                 let change = read_row(row)?;
-                let is_shown = changes.len() < SHOWN_ROWS;
-                if needs_all || is_shown {
-                    let uid = self.schedule_of(&change.event)?;
-                    let name = match &change.event {
-                        Event::ActionRecorded { action, target, .. } if &**action == DISMISS_FAILURE => {
-                            ScheduleName::parse(target).ok()
-                        }
-                        _ => uid.map(|uid| self.name_of(uid)).transpose()?.flatten(),
-                    };
-                    let is_in = |namespaces: &NamespaceFilter| match &name {
-                        Some(name) => namespaces.includes(name),
-                        None => namespaces.is_all() || namespaces.owns_setting(self.machine, &change.event),
-                    };
-                    if !is_in(&filter.visible) {
-                        return Ok(None);
+                let uid = self.schedule_of(&change.event)?;
+                let name = match &change.event {
+                    Event::ActionRecorded { action, target, .. } if &**action == DISMISS_FAILURE => {
+                        ScheduleName::parse(target).ok()
                     }
-                    is_selected |=
-                        is_in(&filter.namespaces) && (filter.schedule.is_none() || filter.schedule == name);
-                    if let (true, Some(uid), Some(name)) = (is_shown, uid, name) {
-                        schedules.insert(uid.to_string(), name.to_string());
-                    }
+                    _ => uid.map(|uid| self.name_of(uid)).transpose()?.flatten(),
+                };
+                let is_in = |namespaces: &NamespaceFilter| match &name {
+                    Some(name) => namespaces.includes(name),
+                    None => namespaces.is_all() || namespaces.owns_setting(self.machine, &change.event),
+                };
+                if !is_in(&filter.visible) {
+                    changes.hidden += 1;
+                    continue;
                 }
-                if is_shown {
-                    changes.push(ShownRow::of(row.position.to_string(), &change, &row.hash));
+                is_selected |=
+                    is_in(&filter.namespaces) && (filter.schedule.is_none() || filter.schedule == name);
+                if changes.rows.len() == SHOWN_ROWS {
+                    continue;
                 }
+                changes
+                    .schedules
+                    .extend(uid.zip(name).map(|(uid, name)| (uid.to_string(), name.to_string())));
+                changes.fields.extend(self.changed_fields(&change.event, request.index)?);
+                changes.rows.push(ShownRow::of(row.position.to_string(), &change, &row.hash));
             }
             (after, left) = (Some(last), left.saturating_sub(rows.len()));
         }
-        Ok(is_selected.then_some((changes, schedules)))
+        Ok(is_selected.then_some(changes))
+    }
+
+    /// Returns the uid and the top-level fields that a new revision has changed, if the ledger still has the one before it.
+    fn changed_fields(
+        &self,
+        event: &Event,
+        index: u64,
+    ) -> Result<Option<(String, BTreeSet<String>)>, Problem> {
+        let Event::Defined { uid, name, definition, revision: Revision(2..), .. } = event else {
+            return Ok(None);
+        };
+        let Some(before) = self.store.schedule_at(*uid, index - 1)?.defined else { return Ok(None) };
+        let changes = diff::fields(Some(&before.definition), definition);
+        let fields = changes.iter().filter_map(|change| change.pointer.split('/').nth(1));
+        let fields = fields.chain((before.name != *name).then_some("name"));
+        Ok(Some((uid.to_string(), fields.map(str::to_owned).collect())))
     }
 }

@@ -265,12 +265,12 @@ impl Search {
 
     fn add_decision(&mut self, id: FiringId, kind: FiringKind, at: Timestamp) {
         let key = (id.uid, self.workers.remove(&id), id.scheduled_at);
-        let is_requested = matches!(kind, FiringKind::Rerun | FiringKind::Backfill(_) | FiringKind::Manual);
+        let is_requested = kind.is_rerun() || matches!(kind, FiringKind::Backfill(_) | FiringKind::Manual);
         if self.started.remove(&id) && is_requested {
             self.late_starts.entry(key.clone()).or_insert(at);
         }
         match (kind, self.ends.remove(&id)) {
-            (FiringKind::Rerun | FiringKind::Backfill(_), None) => {
+            (FiringKind::Rerun | FiringKind::Restart(_) | FiringKind::Backfill(_), None) => {
                 self.reruns.insert(key);
             }
             (FiringKind::Scheduled | FiringKind::CatchUp, Some((ended_at, reason))) => {

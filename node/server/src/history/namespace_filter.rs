@@ -1,10 +1,13 @@
 //! Selects schedules by namespace.
 
+use std::sync::Arc;
+
 use campanile_core::machine::Machine;
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::event::{DISMISS_INCIDENT, Event};
 use campanile_core::model::queue::Namespaces;
 use campanile_core::model::token::{Access, Scope, Token};
+use campanile_core::state::roster::{WorkerKey, all_of_host};
 
 /// The namespaces that a request reads and changes: those of its user, or the one that it asks for. The default is all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -100,10 +103,30 @@ impl NamespaceFilter {
             || machine.queue(queue).is_some_and(|queue| self.is_named_in(&queue.settings.namespaces.0))
     }
 
-    /// Returns true if its user can certainly pause and resume the workers of a queue. In a shared queue, that depends on whom
-    /// each worker serves.
-    pub(crate) fn manages_workers(&self, machine: &Machine, queue: &str) -> bool {
-        self.is_voluntary || self.has_queue_alone(machine, queue)
+    /// Returns true if its user can pause, resume and forget a worker that serves these namespaces.
+    pub(crate) fn may_manage_worker(
+        &self,
+        machine: &Machine,
+        (queue, name): &WorkerKey,
+        served: &Namespaces,
+    ) -> bool {
+        // The pause of a host can reach further than this process.
+        let pause = machine.roster().pause_for(queue, name, served);
+        let of_host =
+            pause.filter(|(name, _)| all_of_host(name).is_some_and(|host| name.starts_with(&*host)));
+        let affected = of_host.map_or(served, |(_, pause)| &pause.scope.0);
+        self.is_voluntary
+            || self.has_queue_alone(machine, queue)
+            || Namespaces(self.names.clone()).covers(affected)
+    }
+
+    /// Returns the queues that the schedules of the selected namespaces use, and are allowed to. Empty if all are selected.
+    pub(crate) fn used_queues<'a>(&'a self, machine: &'a Machine) -> impl Iterator<Item = &'a Arc<str>> {
+        let schedules = self.names.iter().flat_map(|namespace| machine.in_namespace(namespace));
+        let queues = schedules.filter_map(|schedule| schedule.definition.target.limiting_queue());
+        queues
+            .filter(|name| machine.queue(name).is_none_or(|queue| queue.settings.namespaces.0.is_all()))
+            .filter(|name| self.foreign_owner(machine, name).is_none())
     }
 
     /// Returns true if no other than the selected namespaces can use a queue.

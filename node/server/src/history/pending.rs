@@ -8,6 +8,7 @@ use campanile_core::machine::Machine;
 use campanile_core::model::definition::{Definition, QueueTarget, Target};
 use campanile_core::model::firing::{Firing, Phase};
 use campanile_core::model::maintenance::Maintenance;
+use campanile_core::model::queue::Namespaces;
 use campanile_core::model::schedule::Schedule;
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query::health::Reason;
@@ -18,6 +19,7 @@ use campanile_core::recurrence::cron::timestamp_text;
 
 use campanile_api::webhook_host::WebhookHost;
 
+use super::NamespaceFilter;
 use crate::cluster::presence::{Fleet, KnownWorker};
 use crate::cluster::worker_directory::WorkerDirectory;
 
@@ -25,6 +27,8 @@ use crate::cluster::worker_directory::WorkerDirectory;
 const SHOWN_AFTER: Span = Span::from_secs(5);
 /// The maximum number of schedules that are named for a busy worker.
 const MAX_NAMED_JOBS: usize = 3;
+/// The maximum number of firings of a queue for which a worker is searched.
+const MAX_FIRINGS_CHECKED: usize = 10;
 
 /// Describes a firing that a pause holds.
 const ON_HOLD: &str = "is held until its schedule is resumed";
@@ -129,6 +133,33 @@ impl<'a> Waits<'a> {
         }))
     }
 
+    /// Returns true if a firing has waited in a queue for some time, and all workers that match it are paused or absent.
+    pub(crate) fn lacks_worker(self, queue: &Arc<str>) -> bool {
+        let mut firsts = self.machine.due().queued().firsts_for_workers(queue);
+        firsts.retain(|(ready_at, _)| self.now.since(*ready_at) >= SHOWN_AFTER);
+        firsts.sort_unstable();
+        firsts.iter().take(MAX_FIRINGS_CHECKED).filter_map(|(_, id)| self.machine.firing(*id)).any(|firing| {
+            let candidates = self.candidates(Job::of_firing(self.machine, firing), queue);
+            !candidates.workers().any(|(found, it)| it.is_present && found.obstacle != Some(Obstacle::Paused))
+        })
+    }
+
+    /// Returns true if a user can pause and resume a worker, or `HOST/*`.
+    pub(crate) fn may_manage(self, user: &NamespaceFilter, queue: &str, name: &str) -> bool {
+        let key = (queue.into(), name.into());
+        let fleet = self.fleet(&key.0);
+        let served =
+            fleet.workers.iter().find(|worker| worker.name == key.1).map(|it| &it.profile.namespaces);
+        user.may_manage_worker(self.machine, &key, served.unwrap_or(&Namespaces::default()))
+    }
+
+    fn fleet(self, queue: &Arc<str>) -> Arc<Fleet> {
+        match self.workers {
+            Some(directory) => directory.known(self.machine, queue),
+            None => Arc::new(Fleet::new(self.machine, queue, KnownWorker::all(self.machine, queue, &[]))),
+        }
+    }
+
     /// Returns the paused worker for which a schedule waits, if that is why it is not healthy.
     pub(crate) fn to_resume(self, schedule: &Schedule, reason: Reason) -> Option<String> {
         match reason {
@@ -148,10 +179,7 @@ impl<'a> Waits<'a> {
         'a: 'b,
     {
         let Self { machine, now, .. } = self;
-        let fleet = match self.workers {
-            Some(directory) => directory.known(machine, queue),
-            None => Arc::new(Fleet::new(machine, queue, KnownWorker::all(machine, queue, &[]))),
-        };
+        let fleet = self.fleet(queue);
         let samples = fleet.samples(job);
         // A job avoids a worker only while it can wait for another one.
         let holds = |reason: &Obstacle| match reason {

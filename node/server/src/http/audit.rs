@@ -24,7 +24,7 @@ pub(super) static OPERATIONS: LazyLock<Vec<&'static str>> =
 /// List the changes of users, newest first.
 ///
 /// Each entry says who sent a request, when, from where, and what it changed. A user with access to some namespaces sees
-/// only requests that changed nothing else.
+/// only the changes in those.
 #[utoipa::path(
     get, path = "/v1/audit", operation_id = "list_audit", tag = "ledger",
     params(

@@ -100,7 +100,7 @@ pub(crate) async fn get(
 
 /// Cancel a backfill.
 ///
-/// It creates no more firings. Its existing firings continue. A backfill that has ended does not change.
+/// It creates no more firings, and those that have not started are cancelled. A backfill that has ended keeps its state.
 #[utoipa::path(
     delete, path = "/v1/backfills/{id}", operation_id = "cancel_backfill", tag = "backfills",
     params(

@@ -23,7 +23,7 @@ use crate::service::write::Caller;
 
 /// List the queues that have limits or firings.
 ///
-/// A user of some namespaces sees the queues that name one of them.
+/// A user of some namespaces sees the queues that name one of them, and the open ones that their schedules use.
 #[utoipa::path(
     get, path = "/v1/queues", operation_id = "list_queues", tag = "queues",
     params(
@@ -66,12 +66,12 @@ pub(crate) async fn get(
 ) -> ApiResult {
     let name = named(name)?;
     let machine = app.service.replica.read(consistency).await?;
-    if !principal.namespaces().owns_queue(&machine, &name) {
+    let namespaces = principal.namespaces();
+    if !namespaces.owns_queue(&machine, &name) && !namespaces.used_queues(&machine).any(|used| *used == name)
+    {
         principal.check_all_namespaces(&format!("queue {name}"))?;
     }
-    let now = app.service.now().max(machine.clock());
-    let queue = Queue::for_namespaces(&machine, &name, now, |it| principal.namespaces().has(it));
-    let shown = json(StatusCode::OK, &queue);
+    let shown = json(StatusCode::OK, &app.service.queue(&machine, &name, &namespaces));
     Ok(match machine.queue(&name) {
         Some(known) => with_etag(shown, known.updated_index),
         None => shown,

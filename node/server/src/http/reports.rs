@@ -78,10 +78,12 @@ pub(crate) async fn explain(
     search_ledger(&app, consistency, move |service, machine| {
         let is_led = service.cluster_handle().leader().is_some();
         let mut explanation = service.reports().explain(machine, &name, at, &hosts, is_led)?;
-        if explanation.worker_queue.as_ref().is_some_and(|queue| !visible.manages_workers(machine, queue)) {
+        if let (Some(queue), Some(name)) = (&explanation.worker_queue, &explanation.paused_worker)
+            && !service.history_store().waits(machine, service.now()).may_manage(&visible, queue, name)
+        {
+            (explanation.paused_worker, explanation.worker_queue) = (None, None);
             for text in explanation.summary.iter_mut().chain([&mut explanation.text]) {
-                *text +=
-                    " If the worker also serves other teams, only an operator of the cluster can resume it.";
+                *text += " Only an operator of the cluster can resume that worker.";
             }
         }
         Ok(explanation)
@@ -234,8 +236,8 @@ pub(crate) async fn stats(State(app): State<App>, mut params: QueryParams) -> Ap
 
 /// List the scheduled runs that never started, newest first.
 ///
-/// A run is missed if it was due, never started, and was not held, skipped or cancelled on purpose. The times in a pause
-/// or in a freeze that catches up appear when it ends. The search reads the newest 200,000 events.
+/// A run is missed if it was due, never started, and was not held, skipped or cancelled on purpose. The times in a
+/// freeze that catches up appear when it ends. The search reads the newest 200,000 events.
 #[utoipa::path(
     get, path = "/v1/missed", operation_id = "list_missed_runs", tag = "firings",
     params(
@@ -259,11 +261,11 @@ pub(crate) async fn missed(State(app): State<App>, mut params: QueryParams) -> A
     };
     let consistency = params.finish_read()?;
     search_ledger(&app, consistency, move |service, machine| {
-        let uid = match &schedule {
-            Some(name) => Some(machine.named(name).ok_or_else(|| schedule_not_found(name))?.uid),
+        let only = match &schedule {
+            Some(name) => Some(&**machine.named(name).ok_or_else(|| schedule_not_found(name))?),
             None => None,
         };
-        service.reports().history.missed(machine, uid, &filter)
+        service.reports().missed(machine, only, &filter)
     })
     .await
 }

@@ -59,7 +59,7 @@ pub(crate) async fn list(
 
 /// Sign a worker off.
 ///
-/// A worker calls this when it stops, and leaves the list of workers. A permanent worker is still expected back.
+/// A worker calls this when it stops, and leaves the list of workers. A permanent worker is expected back, and stays as `stopped`.
 /// The token must have all namespaces that the worker serves.
 #[utoipa::path(
     delete, path = "/v1/queues/{name}/workers/{worker}", operation_id = "sign_off_worker", tag = "leases",
@@ -158,9 +158,6 @@ pub(crate) async fn forget(
     _: NoParams,
 ) -> ApiResult {
     let worker = worker_key(path)?;
-    if !principal.namespaces().owns_queue(&app.service.cluster_handle().state(), &worker.0) {
-        principal.check_all_namespaces(&format!("a worker of queue {}", worker.0))?;
-    }
     app.service.forget_worker(&caller, worker.clone(), &principal.access).await?;
     app.service.sign_off(worker);
     Ok(StatusCode::NO_CONTENT.into_response())

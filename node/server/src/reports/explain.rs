@@ -58,6 +58,8 @@ struct ExplainContext<'a> {
     pending: Option<String>,
     /// What the firing waits for that has caused the skip of this time, if it has never started.
     blocker: Option<String>,
+    /// The reason in the list of missed runs, if the first run has ended without having started.
+    missed_because: Option<String>,
     /// The paused worker that a schedule for every worker has left out.
     left_out: Option<String>,
     paused_worker: Option<String>,
@@ -131,7 +133,13 @@ impl Reports<'_> {
         let left_out = schedule.and_then(|live| left_out(machine, live, at));
         let has_no_worker = record.skip.as_ref().is_some_and(|skip| skip.reason == SkipReason::NoWorker);
         let paused_worker = pending.iter().chain(&blocker).find_map(|wait| wait.paused_worker.clone());
+        let missed_because = match record.main_firing().filter(|it| it.attempts.is_empty() && live.is_none())
+        {
+            Some(firing) => self.why_missed(machine, record.uid, firing)?,
+            None => None,
+        };
         let mut context = ExplainContext {
+            missed_because,
             paused_worker: paused_worker.or_else(|| left_out.clone().filter(|_| has_no_worker)),
             queue: schedule.and_then(|live| live.definition.target.queue()).map(ToString::to_string),
             runs_after_freeze,

@@ -21,7 +21,7 @@ use super::Reports;
 use crate::reports::planners::report_budget;
 use campanile_api::hold::{Hold as ShownHold, times_name};
 use campanile_api::problem::Problem;
-use campanile_api::time::Rfc3339;
+use campanile_api::time::{DurationText, Rfc3339};
 use campanile_api::upcoming::{FrozenTimes, Upcoming, UpcomingWork};
 
 /// Maximum number of schedules that are evaluated.
@@ -82,9 +82,7 @@ impl Reports<'_> {
             found.complete &= found.schedules <= MAX_SCHEDULES && !budget.is_exhausted();
             let Some(range) = open_part(schedule, &range).filter(|_| found.complete) else { continue };
             let (mut times, count) = if schedule.definition.upstream().is_empty() {
-                let Ok(series) = self.planners.with(|planner| planner.series_of(machine, schedule)) else {
-                    continue;
-                };
+                let Some(series) = self.series_from(machine, schedule, range.start) else { continue };
                 let mut forecast = Forecast::of(machine, schedule, &series, self.planners.options);
                 let (times, count) = own_times(machine, schedule, &range, &series, &mut forecast, &budget);
                 // The end of an active freeze also decides the times that it has held so far.
@@ -130,11 +128,22 @@ impl Reports<'_> {
                 at: Rfc3339(at),
                 count,
                 after: schedule.definition.upstream().iter().map(ToString::to_string).collect(),
+                fixed_delay: schedule.definition.fixed_delay().map(DurationText),
                 hold,
                 usual_ms,
             });
         }
         Ok(found)
+    }
+
+    /// Returns the scheduled times. Those of a fixed delay depend on its runs, so it has one: its earliest from `from` on.
+    fn series_from(&self, machine: &Machine, schedule: &Schedule, from: Timestamp) -> Option<Occurrences> {
+        let Some(delay) = schedule.definition.fixed_delay() else {
+            return self.planners.with(|planner| planner.series_of(machine, schedule)).ok();
+        };
+        let due = machine.fixed_delay_due(schedule).unwrap_or(self.now() + delay);
+        let once = schedule.definition.only_at(Some(due.max(from)));
+        self.planners.with(|planner| planner.series(machine, &once)).ok()
     }
 
     fn usual_ms(&self, machine: &Machine, schedule: &Schedule) -> Result<Option<u64>, Problem> {

@@ -17,6 +17,7 @@ use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{DiscardDeadLetters, Operation};
+use campanile_core::model::dead_letter::DeadLetterRecord;
 use campanile_core::model::firing::{FiringId, FiringKind};
 use campanile_core::model::reply::Reply;
 use campanile_core::model::schedule::Schedule;
@@ -24,7 +25,6 @@ use campanile_core::plan::FiringOverrides;
 use campanile_core::primitives::id::ScheduleUid;
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query::repair;
-use campanile_core::state::dead_letter::DeadLetterRecord;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 

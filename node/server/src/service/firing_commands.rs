@@ -9,7 +9,7 @@ use campanile_core::machine::command::{CancelFiring, Operation, Precondition, Re
 use campanile_core::model::definition::{Definition, ScheduleName};
 use campanile_core::model::firing::FiringId;
 use campanile_core::model::reply::{DecidedFiring, Reply};
-use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError, WriteTarget};
+use campanile_core::plan::{FiringHistory, FiringOverrides, PlanError, WriteTarget, as_restart};
 use campanile_core::primitives::id::{AttemptNumber, RerunNumber};
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::query::repair::{self, Repair};
@@ -135,6 +135,9 @@ impl Service {
                 FiringOverrides { payload: options.overrides.payload.clone().or(kept), ..options.overrides };
             match planner.rerun(machine, id, overrides, request.clone(), past) {
                 Ok(body) => match check_worker(&history, machine, &body, id, decided_index) {
+                    Ok(()) if options.unstarted.is_some() => {
+                        PlanOutcome::Propose(Box::new(as_restart(machine, id, body)))
+                    }
                     Ok(()) => PlanOutcome::Propose(Box::new(body)),
                     Err(problem) => PlanOutcome::Refuse(problem),
                 },
@@ -248,7 +251,7 @@ pub(super) fn refuse_if_restarted(
     let Some(firing) = history.firing(machine, id)?.filter(is_unstarted) else { return Ok(()) };
     for run in (id.run.0..).skip(1) {
         let Some(later) = history.firing(machine, FiringId { run: RerunNumber(run), ..id })? else { break };
-        if later.kind == "rerun" && later.worker == firing.worker {
+        if later.kind == "rerun" && later.state != "cancelled" && later.worker == firing.worker {
             let Firing { id: rerun, state, .. } = later;
             let detail = format!(
                 "firing {id} did not start, and has already been re-run as {rerun} ({state}); cancel or re-run that one instead"

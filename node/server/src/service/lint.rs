@@ -274,8 +274,10 @@ pub(super) fn check_old_target(
     let schedule = current?;
     let oldest = state.live_firings_of(schedule.uid).take(MAX_FIRINGS_READ);
     let waiting = oldest.filter(|firing| firing.lease().is_none() && !firing.is_notification());
-    let runs = match waiting.filter(|firing| firing.definition.target != definition.target).count() {
-        0 => return None,
+    let old: Vec<_> = waiting.filter(|firing| firing.definition.target != definition.target).collect();
+    // Later runs have the new target, and must not be cancelled with them.
+    let until = timestamp_text(old.last()?.id.scheduled_at.next_millis());
+    let runs = match old.len() {
         1 => "1 waiting run keeps".to_owned(),
         count if schedule.unfinished as usize > MAX_FIRINGS_READ => {
             format!("at least {count} waiting runs keep")
@@ -283,8 +285,8 @@ pub(super) fn check_old_target(
         count => format!("{count} waiting runs keep"),
     };
     let message = format!(
-        "{runs} the earlier target; to use the new one, run `campanile firing cancel --schedule {}`, and repeat those that you \
-         need with `campanile firing rerun ID`",
+        "{runs} the earlier target; to use the new one, run `campanile firing cancel --schedule {} --until {until}`, and \
+         repeat those that you need with `campanile firing rerun ID`",
         schedule.name
     );
     Some(warning("old_target", "/target", message))

@@ -164,6 +164,7 @@ impl Service {
                 output: last_lines(output, output.len() as u64).into(),
                 duration: Since::default(),
                 never_arrived: Default::default(),
+                ended_at: Default::default(),
             }),
         };
         let is_result = report.is_some();

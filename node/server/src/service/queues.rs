@@ -1,5 +1,6 @@
 //! Reads and changes queues: limits, pauses, and the number of waiting runs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use campanile_api::page::{Page, decode_name_token};
@@ -19,7 +20,7 @@ use crate::history::NamespaceFilter;
 
 impl Service {
     /// Returns a page of queues. A queue is listed if it has settings or runs, or if a schedule uses it. A user who is
-    /// restricted to some namespaces sees the queues that name one of them.
+    /// restricted to some namespaces sees the queues that name one of them, and the open ones that their schedules use.
     pub fn queues(
         &self,
         machine: &Machine,
@@ -28,15 +29,19 @@ impl Service {
         page_token: Option<&str>,
     ) -> Result<Page<Queue>, Problem> {
         let after = decode_name_token(page_token)?;
-        let now = self.now().max(machine.clock());
+        let used: BTreeSet<_> = namespaces.used_queues(machine).collect();
         let names = machine
             .queue_names_after(after.as_deref(), if namespaces.is_all() { limit + 1 } else { usize::MAX });
-        let is_listed = |name: &Arc<str>| namespaces.owns_queue(machine, name);
-        let queues = names
-            .into_iter()
-            .filter(is_listed)
-            .map(|name| Queue::for_namespaces(machine, &name, now, |it| namespaces.has(it)));
+        let is_listed = |name: &Arc<str>| used.contains(name) || namespaces.owns_queue(machine, name);
+        let queues = names.into_iter().filter(is_listed).map(|name| self.queue(machine, &name, namespaces));
         Ok(Page::by_name(limit, queues, |queue| &queue.name))
+    }
+
+    /// Returns a queue as a user of these namespaces sees it.
+    pub fn queue(&self, machine: &Machine, name: &Arc<str>, namespaces: &NamespaceFilter) -> Queue {
+        let now = self.now().max(machine.clock());
+        let lacks_worker = self.history.waits(machine, now).lacks_worker(name);
+        Queue::of(machine, name, now, |it| namespaces.has(it), lacks_worker)
     }
 
     pub async fn put_queue(
@@ -119,8 +124,7 @@ impl Service {
     ) -> Result<WrittenResource<Queue>, WriteError> {
         let show = |machine: &Machine| {
             let updated_index = machine.queue(name).map(|queue| queue.updated_index).unwrap_or_default();
-            let now = self.now().max(machine.clock());
-            Some((Queue::for_namespaces(machine, name, now, |it| caller.namespaces.has(it)), updated_index))
+            Some((self.queue(machine, name, &caller.namespaces), updated_index))
         };
         self.write_named(caller, ("queue", name), body, show).await
     }

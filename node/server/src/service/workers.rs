@@ -123,7 +123,15 @@ impl Service {
                 namespaces.is_named_in(served)
                     || (served.is_all() && namespaces.owns_queue(&machine, &worker.queue))
             };
-            let listed = seen.into_iter().filter(|worker| !worker.said.has_left && is_visible(worker));
+            // A permanent worker that has signed off is expected back, so it stays in the list.
+            let expected = |worker: SeenWorker| {
+                if !worker.said.has_left {
+                    return Some(worker);
+                }
+                let said = last_known(&machine, &worker.key(), now).filter(|it| it.said.is_permanent)?.said;
+                Some(SeenWorker { said: Announcement { has_left: true, ..said }, ..worker })
+            };
+            let listed = seen.into_iter().filter_map(expected).filter(is_visible);
             let mut all: BTreeMap<WorkerKey, SeenWorker> =
                 listed.map(|worker| (worker.key(), worker)).collect();
             let is_asked_for = |key: &&WorkerKey| {
@@ -139,7 +147,9 @@ impl Service {
             }
             let view = |worker: SeenWorker| {
                 let running = running.get(&worker.key()).copied().unwrap_or(0);
-                let mut shown = view(&machine, worker, running, now);
+                let may_manage =
+                    namespaces.may_manage_worker(&machine, &worker.key(), &worker.said.namespaces);
+                let mut shown = Worker { may_manage, ..view(&machine, worker, running, now) };
                 shown.namespaces.retain(|name| namespaces.has(name));
                 shown.failing = failures(&machine, &shown, &namespaces, now);
                 shown
@@ -286,6 +296,7 @@ fn view(machine: &Machine, worker: SeenWorker, running: u32, now: Timestamp) -> 
     let state = match (is_away, pause, is_busy) {
         (true, ..) => "away",
         (false, Some(_), _) => "paused",
+        (false, None, _) if worker.said.has_left => "stopped",
         (false, None, true) => "busy",
         (false, None, false) => "ready",
     };
@@ -303,6 +314,7 @@ fn view(machine: &Machine, worker: SeenWorker, running: u32, now: Timestamp) -> 
         paused: pause.map(|(_, pause)| WorkerPause { by: pause.by.to_string(), since: Rfc3339(pause.since) }),
         shared_name,
         failing: None,
+        may_manage: false,
     }
 }
 

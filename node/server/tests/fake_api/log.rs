@@ -153,6 +153,7 @@ impl Log {
                     output: "done".into(),
                     duration: Default::default(),
                     never_arrived: Default::default(),
+                    ended_at: Default::default(),
                 },
             )
         };

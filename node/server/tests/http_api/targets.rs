@@ -60,6 +60,7 @@ impl Api {
             output: "".into(),
             duration: Since::default(),
             never_arrived: Default::default(),
+            ended_at: Default::default(),
         };
         let item = SettleAttempt::new(leased.firing, leased.lease.attempt, report);
         self.work(LeaseOps::settle(vec![item]));

@@ -193,6 +193,7 @@ pub(super) fn report() -> AttemptReport {
         output: "out".into(),
         duration: Since::default(),
         never_arrived: Default::default(),
+        ended_at: Default::default(),
     }
 }
 

@@ -181,6 +181,7 @@ fn throttle_host(machine: &mut Machine) {
         output: "".into(),
         duration: Since(None),
         never_arrived: Default::default(),
+        ended_at: Default::default(),
     };
     apply(
         machine,

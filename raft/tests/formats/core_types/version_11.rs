@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{
-    BeginAttempt, Command, LeaseOps, Operation, Precondition, PutQueue, SetLimits, SettleAttempt, Tick,
-    UpdateContact,
+    BeginAttempt, Command, LeaseOps, Operation, Precondition, PutQueue, Rerun, SetLimits, SettleAttempt,
+    Tick, UpdateContact,
 };
 use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder};
 use campanile_core::model::definition::{Overlap, ScheduleName, Target, Webhook};
+use campanile_core::model::firing::FiringKind;
 use campanile_core::model::namespace::Limits;
 use campanile_core::model::queue::{QueueSettings, Rate};
 use campanile_core::primitives::format::{FormatVersion, Needs, Since};
@@ -32,8 +33,17 @@ pub(super) fn commands() -> Vec<Command> {
     });
     let [lost, regained] = [1, 2].map(|attempt| vec![(firing(), AttemptNumber(attempt))]);
     let (limits, seen) = (Limits::default(), Since(Some(Limits { timers: Some(3), ..Limits::default() })));
+    let restart = super::commands::commands().into_iter().find_map(|command| match command.body {
+        Operation::Rerun(rerun) => {
+            Some(Operation::Rerun(Rerun { kind: FiringKind::Restart(Needs), ..rerun }))
+        }
+        _ => None,
+    });
+    let late = AttemptReport { ended_at: Since(Some(at(60))), ..report() };
     let bodies = [
         put.unwrap(),
+        restart.unwrap(),
+        Operation::LeaseOps(LeaseOps::settle(vec![SettleAttempt::new(firing(), AttemptNumber(1), late)])),
         Operation::Tick(Tick { failover_grace: Since(Some(Span::from_secs(45))), ..Tick::default() }),
         Operation::UpdateContact(UpdateContact { lost, regained, needs: Needs }),
         strict_queue(),

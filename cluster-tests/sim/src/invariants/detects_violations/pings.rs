@@ -32,6 +32,7 @@ fn watched() -> HistoryBuilder {
         output: "mark-1".into(),
         duration: Since::default(),
         never_arrived: Default::default(),
+        ended_at: Default::default(),
     };
     let uid = builder.machine.named(&name("n/watched")).unwrap().uid;
     builder.commit(Operation::RecordPing(RecordPing {

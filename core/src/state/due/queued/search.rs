@@ -55,6 +55,12 @@ impl QueueIndex {
         firsts.filter(|(_, at, _)| *at <= now).min().map(|(_, _, id)| id)
     }
 
+    /// Returns the first firing of each priority and of each requirement for a worker, with the time from which it is ready.
+    pub fn firsts_for_workers(&self, queue: &str) -> Vec<(Timestamp, FiringId)> {
+        let orders = self.groups_for(queue, None).flat_map(|(_, orders)| [&orders.timers, &orders.others]);
+        orders.flat_map(Order::priorities).map(|(_, at, id)| (at, id)).collect()
+    }
+
     /// Returns the webhook of a queue that can start first, and when. Does not consider pauses, rates and limits of the queue,
     /// apart from that for each key.
     pub(crate) fn oldest_webhook(&self, queue: &str) -> Option<(Timestamp, FiringId)> {

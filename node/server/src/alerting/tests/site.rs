@@ -476,6 +476,7 @@ impl Site {
                     output: output.into(),
                     duration: Since::default(),
                     never_arrived: Default::default(),
+                    ended_at: Default::default(),
                 };
                 SettleAttempt::new(leased.firing, leased.lease.attempt, report)
             });

@@ -86,7 +86,7 @@ fn period(context: &ExplainContext<'_>) -> Option<String> {
         ),
         "skipped" => format!(
             "For the period from {from} to {until}, it was skipped ({}); a further success upstream tries again.",
-            period.reason.as_deref().unwrap_or_default()
+            period.reason.as_deref().unwrap_or_default().replace('_', " ")
         ),
         "waiting" => format!("For the period from {from} to {until}, it waits for {missing}."),
         _ => format!(
@@ -326,7 +326,14 @@ fn result(context: &ExplainContext<'_>, firing: &Firing) -> String {
         let due = format!("{name} was due at {}", format_time(context.at));
         return match &*firing.state {
             "queued" | "waiting" | "running" => format!("{due} and has not started: {}.", waits_for(context)),
-            _ => format!("{due} and never started: {}.", end_reason(firing)),
+            _ => {
+                let held = match context.missed_because.as_deref() {
+                    Some("frozen") => "a freeze held it, and ",
+                    Some("queue_paused") => "its queue was paused, and ",
+                    _ => "",
+                };
+                format!("{due} and never started: {held}{}.", end_reason(firing))
+            }
         };
     };
     match &*firing.state {
@@ -417,9 +424,9 @@ fn origin(firing: &Firing, sentences: &mut Sentences) {
 fn after_skip(context: &ExplainContext<'_>) -> Option<String> {
     let skip = context.record.skip.as_ref()?;
     Some(format!(
-        "Before that it had been skipped ({}) at {}.",
-        skip.reason.as_str(),
-        format_time(skip.decided.at.0)
+        "Before that it had been skipped at {}. {}",
+        format_time(skip.decided.at.0),
+        skip_reason(context, skip)
     ))
 }
 
@@ -494,7 +501,7 @@ fn reruns(firings: &[Firing]) -> Option<String> {
 
 fn render_skipped(context: &ExplainContext<'_>, sentences: &mut Sentences) {
     let Some(skip) = &context.record.skip else { return };
-    sentences.push(format!("{}: it was skipped ({}).", did_not_run(context), skip.reason.as_str()));
+    sentences.push(format!("{}: it was skipped.", did_not_run(context)));
     sentences.push(skip_reason(context, skip));
     sentences.full.push(skip_decision(skip));
     sentences.full.extend(context.in_force());
@@ -746,9 +753,13 @@ pub(super) fn format_time(at: Timestamp) -> String {
     timestamp_text(at)
 }
 
-/// Formats a duration. Zero is `0ms`.
+/// Formats a duration. Milliseconds matter only in a short one.
 fn format_duration(span: Span) -> String {
-    if span == Span::ZERO { "0ms".to_owned() } else { span.to_string() }
+    match span.as_millis() {
+        0 => "0ms".to_owned(),
+        1..10_000 => span.to_string(),
+        millis => Span::from_secs((millis + 500) / 1_000).to_string(),
+    }
 }
 
 /// Returns ` by ann`, or an empty text if the principal is not known.

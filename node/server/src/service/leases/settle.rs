@@ -39,6 +39,10 @@ use crate::service::Consistency;
 use crate::service::lease_lookup::{lease_lost, leased};
 use crate::service::workers::WorkerOptions;
 use crate::service::write::{Caller, WriteError, rejection_error};
+use campanile_core::primitives::format::Gate;
+
+/// A report that comes within this time after the work marks its end. The start that a worker reports is not more exact.
+const REPORT_LATENCY: Span = Span::from_secs(1);
 
 /// How long the new leases are remembered after they would have ended without a heartbeat. A busy worker gets too many
 /// to keep them for a day.
@@ -179,6 +183,9 @@ impl Leases {
             None => (request.error, request.output),
         };
         let (error, output) = (tail(&error), self.outputs.store_reported(lease, output).await.into());
+        let has_delay = firing.as_ref().is_some_and(|firing| firing.definition.fixed_delay().is_some())
+            && self.replica.cluster.state().has(Gate::DelayFromActualEnd);
+        let ended_at = duration.map(|it| sent_at + it.0 + REPORT_LATENCY).filter(|at| has_delay && *at < now);
         let alternative = match firing.filter(|firing| is_refused || may_be_retried(firing, outcome)) {
             Some(firing) => self.workers.alternative(&firing, is_refused).await,
             None => Alternative::None,
@@ -187,7 +194,12 @@ impl Leases {
             if is_refused && alternative != Alternative::None { AttemptResult::NotSent } else { outcome };
         let duration =
             Since(duration.map(|it| leased_at.map_or(it.0, |leased_at| it.0.min(now.since(leased_at)))));
-        let report = AttemptReport { output, duration, ..AttemptReport::new(result, sent_at, error) };
+        let report = AttemptReport {
+            output,
+            duration,
+            ended_at: Since(ended_at),
+            ..AttemptReport::new(result, sent_at, error)
+        };
         let item = SettleAttempt {
             alternative: Since(alternative),
             ..SettleAttempt::new(lease.firing, lease.attempt, report)

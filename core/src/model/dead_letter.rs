@@ -1,0 +1,44 @@
+//! Dead letters: firings that failed permanently. One can outlast the rows of its firing in the ledger, so it has all that a
+//! re-run needs.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::definition::ScheduleName;
+use super::firing::{FiringId, FiringKind, FiringResult};
+use crate::primitives::format::Since;
+use crate::primitives::id::AttemptNumber;
+use crate::primitives::time::Timestamp;
+
+/// A firing that failed permanently.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeadLetterRecord {
+    pub firing: FiringId,
+    pub schedule: ScheduleName,
+    /// The queue of the firing, if it had one.
+    pub queue: Option<Arc<str>>,
+    pub kind: FiringKind,
+    pub state: FiringResult,
+    pub ended_at: Timestamp,
+    pub attempts: AttemptNumber,
+    /// The last HTTP status, if the receiver responded.
+    pub status: Option<u16>,
+    /// The last error, shortened. Empty if there was none.
+    pub error: Box<str>,
+    /// The only worker that could lease it (`deliver: every_worker`).
+    pub worker: Option<Box<Arc<str>>>,
+    /// The key of its timer.
+    pub timer: Since<5, Option<Box<str>>>,
+    /// See [`DeadLetterRecord::chain_time`].
+    pub chain_at: Since<6, Option<Timestamp>>,
+    /// The [payload](crate::model::firing::Firing::payload) of the firing. `None` if only the ledger knows it.
+    pub payload: Since<11, Option<Option<Box<str>>>>,
+}
+
+impl DeadLetterRecord {
+    /// Returns the scheduled time of the first firing of its chain, if it was a follow-up or repeated one.
+    pub fn chain_time(&self) -> Option<Timestamp> {
+        self.chain_at.0.or(self.kind.cause().map(|cause| cause.scheduled_at))
+    }
+}
