@@ -103,15 +103,24 @@ def measure_runs(site):
     yield "one ping", ON_ONE, cost(site, lambda: site.call("POST", "/v1/schedules/base/ping/ping"))
 
 
-def measure(grow, size, receiver, browser):
-    with Lab() as lab:
-        site = Site(lab, receiver)
-        grow(site, size)
+def measure(site, browser):
+    # The slowest periodic task runs every five seconds.
+    yield "an idle node, in five seconds", ON_ONE, cost(site, lambda: time.sleep(5), repeats=1)
+    yield from measure_runs(site)
+    yield from measure_commands(site)
+    yield from measure_pages(site, browser)
+    yield from measure_routes(site)
+
+
+def compare(grow, size, receiver, browser):
+    """Measures each operation on both nodes in turn, so that other work on the machine slows them alike."""
+    with Lab() as one, Lab() as other:
+        sites = Site(one, receiver), Site(other, receiver)
+        for site, count in zip(sites, (size, 10 * size), strict=True):
+            grow(site, count)
         time.sleep(2)
-        # The slowest periodic task runs every five seconds.
-        found = [("an idle node, in five seconds", ON_ONE, cost(site, lambda: time.sleep(5), repeats=1))]
-        found += [*measure_runs(site), *measure_commands(site), *measure_pages(site, browser), *measure_routes(site)]
-        return found
+        pairs = zip(*(measure(site, browser) for site in sites), strict=True)
+        return [Row(grow.__name__, *small, large[2]) for small, large in pairs]
 
 
 def burst(receiver, namespaces=1, queues=1):
@@ -152,8 +161,7 @@ def main(selected):
         for grow, size in DIMENSIONS.items():
             if grow.__name__ in (selected or names):
                 print(f"{size} and {10 * size} {grow.__name__} ...", flush=True)
-                small, large = (measure(grow, count, receiver, browser) for count in (size, 10 * size))
-                rows += [Row(grow.__name__, *one, other[2]) for one, other in zip(small, large, strict=True)]
+                rows += compare(grow, size, receiver, browser)
     rows.sort(key=lambda row: -row.ratio() / row.limit)
     (ROOT / "target/growth.json").write_text(json.dumps([asdict(row) for row in rows], indent=1))
     above = [row for row in rows if row.ratio() > row.limit]

@@ -17,15 +17,18 @@ use campanile_storage::ledger::{Position, Row};
 
 use super::firing_builder::FiringBuilder;
 use super::{
-    FiringFilter, HistoryReader, HistoryStore, MAX_SCANNED_ROWS, parse_position, read_row, unreadable_ledger,
+    FiringFilter, HistoryReader, HistoryStore, MAX_SCANNED_ROWS, PAGE_BYTES, parse_position, read_row,
+    unreadable_ledger,
 };
 
 /// The number of entries in the first range.
 const FIRST_RANGE: u64 = 64;
 /// The maximum number of entries in a range.
 const MAX_RANGE: u64 = 1 << 16;
-/// The maximum number of rows in one read: more than any single entry has.
-const READ_ROWS: usize = 16_384;
+/// The number of rows in the first read of a range.
+const FIRST_READ: usize = 256;
+/// A range with this many rows is too long.
+const MAX_CHUNK_ROWS: usize = 16_384;
 
 pub(super) fn page(reader: &mut HistoryReader<'_>, filter: &FiringFilter) -> Result<Page<Firing>, Problem> {
     let before = filter.page_token.as_deref().map(read_token).transpose()?;
@@ -80,18 +83,24 @@ pub(super) fn for_each_row_before(
     Ok(())
 }
 
-/// Returns the rows from entry `start` up to `end`, exclusive; `None` if one read cannot return them all.
+/// Returns the rows from entry `start` up to `end`, exclusive; `None` if those of several entries are too many.
 fn read_chunk(store: &HistoryStore, start: u64, end: Position) -> Result<Option<Vec<Row>>, Problem> {
-    let after = start.checked_sub(1).map(Position::end_of);
-    let mut rows = store.rows_after(after, READ_ROWS)?;
-    let complete = rows.len() < READ_ROWS
-        && rows.last().is_none_or(|last| store.ledger.head().position == Some(last.position))
-        || rows.last().is_some_and(|last| last.position >= end);
-    if !complete && start < end.index {
-        return Ok(None);
+    let mut rows: Vec<Row> = Vec::new();
+    let mut bytes = 0;
+    loop {
+        let after = rows.last().map(|row| row.position).or(start.checked_sub(1).map(Position::end_of));
+        // The ledger is read forwards and past `end`, so each read is only as large as those before it.
+        let read = store.rows_after(after, rows.len().max(FIRST_READ))?;
+        let is_last = read.last().is_none_or(|last| last.position >= end);
+        bytes += read.iter().map(|row| row.body.len()).sum::<usize>();
+        rows.extend(read.into_iter().take_while(|row| row.position < end));
+        if is_last {
+            return Ok(Some(rows));
+        }
+        if start < end.index && (rows.len() >= MAX_CHUNK_ROWS || bytes >= PAGE_BYTES) {
+            return Ok(None);
+        }
     }
-    rows.retain(|row| row.position < end);
-    Ok(Some(rows))
 }
 
 /// Returns the firing that a row decided, if it decided one that matches the filter.

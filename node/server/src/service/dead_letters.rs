@@ -64,7 +64,20 @@ impl Selected {
         machine: &'a Machine,
         before: Option<(Timestamp, FiringId)>,
     ) -> impl Iterator<Item = &'a Arc<DeadLetterRecord>> + 'a {
-        let selected = self.filter.select(machine.dead_letters().newest(before));
+        let letters = machine.dead_letters();
+        let candidates: Box<dyn Iterator<Item = _> + Send> =
+            match self.filter.schedule.as_ref().and_then(|name| machine.named(name)) {
+                Some(schedule) => {
+                    let key = |letter: &&Arc<DeadLetterRecord>| (letter.ended_at, letter.firing);
+                    let own =
+                        letters.of(schedule.uid).filter(|it| before.is_none_or(|before| key(it) < before));
+                    let mut own: Vec<_> = own.collect();
+                    own.sort_unstable_by_key(key);
+                    Box::new(own.into_iter().rev())
+                }
+                None => Box::new(letters.newest(before)),
+            };
+        let selected = self.filter.select(candidates);
         selected.filter(move |letter| {
             let is_member = |all: &BTreeMap<_, _>| {
                 all.get(&letter.firing.uid).is_some_and(|since| letter.ended_at >= *since)
