@@ -189,6 +189,21 @@ impl Machine {
         bulk::simulate(&mut ApplyContext::new(&mut state, commit, before), set).map(drop)
     }
 
+    /// Returns a copy in which an operation has taken effect, to check others against. The ledger has no rows for it, so
+    /// the copy stays at the same log index.
+    ///
+    /// # Errors
+    /// The rejection that the operation would get.
+    pub fn with_operation(&self, at: Timestamp, body: Operation) -> Result<Self, Rejection> {
+        let mut copy = self.clone();
+        let command = Command { at: at.max(self.clock()), epoch: self.epoch(), body };
+        if let (Reply::Rejected(why), _) = copy.apply(LogIndex(self.applied().0 + 1), &command) {
+            return Err(why);
+        }
+        copy.state.applied = self.applied();
+        Ok(copy)
+    }
+
     /// Returns a copy in which these schedules have their new names, to compare a set with. It has no revisions for them,
     /// and so must not apply commands.
     #[must_use]

@@ -31,8 +31,12 @@ pub use firings::{backfill, firing, lease, lease_batch, lease_id, mask, output, 
 mod schedules;
 pub use schedules::{
     advice, apply, calendar, definition, deployment, diff, edit, health, hold, incident, maintenance, notify,
-    parse_definition, preview, schedule, schedule_commands, watermark,
+    parse_definition, preview, resource, schedule, schedule_commands, watermark,
 };
+
+// The checks and warnings that need the time or a state, for a node and for files without a cluster.
+mod validation;
+pub use validation::{lint, offline, queue_access, times};
 
 // The cluster and its administration: nodes, namespaces, tokens, sign-in and restores.
 mod admin;

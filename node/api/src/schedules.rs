@@ -14,6 +14,7 @@ pub mod maintenance;
 pub mod notify;
 pub mod parse_definition;
 pub mod preview;
+pub mod resource;
 pub mod schedule;
 pub mod schedule_commands;
 pub mod watermark;

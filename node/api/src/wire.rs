@@ -7,6 +7,7 @@ pub mod page;
 pub mod payload;
 pub mod problem;
 #[doc(hidden)]
+mod rejection;
 pub mod released_texts;
 pub mod size;
 pub mod suggest;

@@ -28,6 +28,7 @@ use campanile_core::primitives::format::FormatVersion;
 use campanile_core::primitives::text::NotText;
 use campanile_core::primitives::time::{Span, Timestamp};
 
+pub(crate) use spanned::Positions;
 pub use spanned::Unreadable;
 
 /// Options that all schedules of an import share.

@@ -31,7 +31,6 @@ mod incidents;
 mod lease_lookup;
 pub mod leases;
 pub mod ledger_stream;
-mod lint;
 pub mod list;
 mod maintenance;
 pub mod named_resource;

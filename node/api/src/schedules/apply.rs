@@ -14,20 +14,22 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::definition::ScheduleDefinition;
-use super::diff::{FieldChange, OccurrenceDiff};
+use super::diff::{Credentials, FieldChange, OccurrenceDiff};
 use super::parse_definition;
 use super::preview::UpcomingRun;
+use super::resource::{MAX_RESOURCES, Resource, ResourceChange};
 use super::schedule::Warning;
 use crate::wire::object_reader::{Json, ObjectReader, ValidationErrors};
 use crate::wire::payload::{JsonBody, compact, count_values, too_large};
 use crate::wire::problem::{Code, Problem};
 use campanile_core::primitives::format::FormatVersion;
+use campanile_core::primitives::time::Timestamp;
 
 /// The namespace of a name that has none.
 const DEFAULT_NAMESPACE: &str = "default";
 /// The maximum bytes of a schedule in a set, without spaces. It is that of the body for a single schedule.
 const MAX_ITEM: usize = 1 << 20;
-/// A body with more fields is not split. It has three.
+/// A body with more fields is not split. It has four.
 const MAX_FIELDS: usize = 100;
 
 /// A set of schedules to create or update.
@@ -36,6 +38,11 @@ pub struct ApplyRequest {
     /// The schedules, at most 100,000. Each name must be unique. Read-only fields of responses are accepted and
     /// ignored.
     pub schedules: Vec<NamedDefinition>,
+    /// The calendars, queues, quotas and notification channels that the schedules use, at most 10,000. Each has a `kind`
+    /// (`calendar`, `queue`, `quota` or `notify`), its `name` or `namespace`, and the fields of its own `PUT`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<Object>)]
+    pub resources: Vec<Value>,
     /// Deletes all schedules that have this label and are not in the set. Write `{"key": "value"}` or `"key=value"`.
     /// Every schedule of the set must have the label too.
     #[serde(default)]
@@ -87,6 +94,16 @@ pub struct ApplyResponse {
     /// deployment may still run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired: Vec<String>,
+    /// The former name of each schedule that was renamed. These are also listed as changed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub renamed: BTreeMap<String, String>,
+    /// The result for each of the `resources`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub resources: Vec<ResourceChange>,
+    /// In a dry run with `prune_label`: the first 100 stored resources that the set lacks, apart from those of other namespaces.
+    /// They are never deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unlisted: Vec<String>,
     /// Definitions that are valid, but often a mistake. Each `pointer` starts with the index in the set.
     pub warnings: Vec<Warning>,
     /// The changes of each schedule. Only in the response of a dry run.
@@ -113,10 +130,14 @@ pub struct ScheduleDiff {
 }
 
 /// A validated [`ApplyRequest`].
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ApplyParams {
     /// The schedules to create or update.
     pub schedules: Vec<(ScheduleName, Arc<CoreDefinition>)>,
+    /// The resources to create or update first.
+    pub resources: Vec<Resource>,
+    /// Whether the user may see the credentials of what is stored.
+    pub credentials: Credentials,
     /// The prune label, as key and value.
     pub prune: Option<(Box<str>, Box<str>)>,
     /// Returns the changes without applying them.
@@ -152,40 +173,45 @@ pub enum PartialApply {
 ///
 /// # Errors
 /// `unknown_field` or `invalid_schedule` with the errors of all schedules. `payload_too_large` if the set has too many.
-pub fn read_apply(bytes: &[u8], format: FormatVersion) -> Result<ApplyParams, Problem> {
-    let (body, items) = split(bytes)?;
+pub fn read_apply(bytes: &[u8], format: FormatVersion, now: Timestamp) -> Result<ApplyParams, Problem> {
+    let (body, [schedules, resources]) = split(bytes)?;
     let errors = ValidationErrors::default();
-    let params =
-        Json::new(&body, "", &errors).object(|fields| Some(read_fields(fields, &items, &errors, format)));
+    let params = Json::new(&body, "", &errors).object(|fields| {
+        // Reports a value that is not a list.
+        fields.list("resources");
+        let resources = read_resources(&resources, &errors, now);
+        Some(ApplyParams { resources, ..read_fields(fields, &schedules, &errors, format) })
+    });
     errors.finish(params)
 }
 
-/// Returns the body without the items of `schedules`, and the text of each item. A parsed item takes many times
+/// The lists of a set, each with its limit.
+const LISTS: [(&str, usize); 2] = [("schedules", MAX_SET), ("resources", MAX_RESOURCES)];
+
+/// Returns the body without the items of [`LISTS`], and the text of each item. A parsed item takes many times
 /// as much memory as its text, so the items are parsed one by one.
-fn split(bytes: &[u8]) -> Result<(JsonBody, Vec<&RawValue>), Problem> {
+fn split(bytes: &[u8]) -> Result<(JsonBody, [Vec<&RawValue>; 2]), Problem> {
     let has_few_fields = count_values(bytes, 1) <= MAX_FIELDS;
     let fields = has_few_fields.then(|| serde_json::from_slice::<BTreeMap<String, &RawValue>>(bytes));
     let Some(Ok(fields)) = fields else {
         // No valid request. `parse` reports the position of a syntax error.
-        return Ok((JsonBody::parse(bytes)?, Vec::new()));
+        return Ok((JsonBody::parse(bytes)?, Default::default()));
     };
-    let (mut items, mut rest) = (Vec::new(), serde_json::Map::new());
+    let (mut items, mut rest) = (<[Vec<&RawValue>; 2]>::default(), serde_json::Map::new());
     for (name, raw) in fields {
+        let list = LISTS.iter().position(|(list, _)| *list == name);
         // Counts the items without storing them.
-        let count = match name.as_str() {
-            "schedules" => serde_json::from_str::<Vec<IgnoredAny>>(raw.get()).ok().map(|items| items.len()),
-            _ => None,
-        };
-        let value = match count {
-            Some(count) if count > MAX_SET => {
-                let detail = format!("{count} schedules are too many for one apply: at most {MAX_SET}");
+        let count = list.and_then(|_| Some(serde_json::from_str::<Vec<IgnoredAny>>(raw.get()).ok()?.len()));
+        let value = match list.zip(count) {
+            Some((list, count)) if count > LISTS[list].1 => {
+                let detail = format!("{count} {name} are too many for one apply: at most {}", LISTS[list].1);
                 return Err(Problem::new(Code::PayloadTooLarge, detail));
             }
-            Some(_) => {
-                items = serde_json::from_str(raw.get()).unwrap_or_default();
+            Some((list, _)) => {
+                items[list] = serde_json::from_str(raw.get()).unwrap_or_default();
                 Value::Array(Vec::new())
             }
-            None if matches!(name.as_str(), "schedules" | "dry_run" | "prune_label") => {
+            None if list.is_some() || matches!(name.as_str(), "dry_run" | "prune_label") => {
                 parse_part(raw)?.value
             }
             // Only the name of an unknown field is reported.
@@ -194,6 +220,24 @@ fn split(bytes: &[u8]) -> Result<(JsonBody, Vec<&RawValue>), Problem> {
         rest.insert(name, value);
     }
     Ok((JsonBody::from_value(Value::Object(rest)), items))
+}
+
+fn read_resources(items: &[&RawValue], errors: &ValidationErrors, now: Timestamp) -> Vec<Resource> {
+    let (mut ids, mut resources) = (BTreeSet::new(), Vec::new());
+    for (index, item) in items.iter().enumerate().take_while(|_| !errors.is_full()) {
+        let pointer = format!("/resources/{index}");
+        match parse_part(item).and_then(|body| Resource::read(body, now)) {
+            Ok(resource) if ids.contains(&resource.id) => {
+                errors.add(pointer, format!("{} is in the set twice", resource.id), "keep one of them");
+            }
+            Ok(resource) => {
+                ids.insert(resource.id.clone());
+                resources.push(resource);
+            }
+            Err(problem) => errors.merge_nested(&pointer, problem),
+        }
+    }
+    resources
 }
 
 fn parse_part(part: &RawValue) -> Result<JsonBody, Problem> {
@@ -217,7 +261,7 @@ fn read_fields(
     }
     // Reports a value that is not a list.
     fields.list("schedules");
-    let (mut names, mut formerly) = (BTreeSet::new(), BTreeMap::new());
+    let (mut names, mut formerly) = (BTreeMap::new(), BTreeMap::new());
     let mut schedules = Vec::with_capacity(items.len());
     for (index, item) in items.iter().enumerate() {
         if errors.is_full() {
@@ -233,7 +277,7 @@ fn read_fields(
         };
         let json = Json::new(&body, &pointer, errors);
         let Some(name) = read_name(json) else { continue };
-        if !names.insert(name.clone()) {
+        if names.insert(name.clone(), index).is_some() {
             json.add_error_inside("/name", format!("{name} is in the set twice"), "keep one of them");
         }
         if let Some(definition) = parse_definition::read_definition(json, &name, &["formerly"], format) {
@@ -250,15 +294,15 @@ fn read_fields(
             schedules.push((name, Arc::new(definition)));
         }
     }
-    if let Some((former, name)) = formerly.iter().find(|(former, _)| names.contains(former)) {
+    for (former, name) in formerly.iter().filter(|(former, _)| names.contains_key(*former)) {
         let detail = format!("{former} is in the set, and is a former name of {name}");
-        fields.add_error(
-            "schedules",
+        errors.add(
+            format!("/schedules/{}/formerly", names[name]),
             detail,
             "to reuse the name, apply the rename alone first, and then remove the name from `formerly`",
         );
     }
-    ApplyParams { schedules, prune, dry_run, deployment: None, environment: None, formerly, only: None }
+    ApplyParams { schedules, prune, dry_run, formerly, ..ApplyParams::default() }
 }
 
 fn read_former_names(json: Json<'_>, name: &ScheduleName) -> Vec<ScheduleName> {
@@ -338,7 +382,7 @@ mod tests {
             ),
             schedule_json(r#""namespace": "b", "name": "c", "labels": {"app": "x=y"}, "payload": null"#),
         );
-        let params = read_apply(text.as_bytes(), FormatVersion::NEWEST).unwrap();
+        let params = read_apply(text.as_bytes(), FormatVersion::NEWEST, Timestamp::EPOCH).unwrap();
         let names: Vec<String> = params.schedules.iter().map(|(name, _)| name.to_string()).collect();
         assert_eq!(names, ["default/a", "b/c"]);
         assert_eq!(&*params.schedules[0].1.payload, r#"{"n":12345678901234567890123}"#);
@@ -348,18 +392,23 @@ mod tests {
     #[test]
     fn a_set_has_at_most_100_000_schedules() {
         let list = |count: usize| format!(r#"{{"schedules": [{}0]}}"#, "0,".repeat(count - 1));
-        let problem = read_apply(list(MAX_SET + 1).as_bytes(), FormatVersion::NEWEST).unwrap_err();
+        let problem =
+            read_apply(list(MAX_SET + 1).as_bytes(), FormatVersion::NEWEST, Timestamp::EPOCH).unwrap_err();
         assert_eq!(
             (problem.code, problem.detail.as_str()),
             (Code::PayloadTooLarge, "100001 schedules are too many for one apply: at most 100000")
         );
         assert_eq!(
-            read_apply(list(MAX_SET).as_bytes(), FormatVersion::NEWEST).unwrap_err().code,
+            read_apply(list(MAX_SET).as_bytes(), FormatVersion::NEWEST, Timestamp::EPOCH).unwrap_err().code,
             Code::InvalidSchedule
         );
         let wrong = [("[]", Code::InvalidSchedule), ("{", Code::BadRequest), ("", Code::InvalidSchedule)];
         for (text, code) in wrong {
-            assert_eq!(read_apply(text.as_bytes(), FormatVersion::NEWEST).unwrap_err().code, code, "{text}");
+            assert_eq!(
+                read_apply(text.as_bytes(), FormatVersion::NEWEST, Timestamp::EPOCH).unwrap_err().code,
+                code,
+                "{text}"
+            );
         }
     }
 
@@ -372,7 +421,7 @@ mod tests {
             schedule_json(r#""name": "a b""#),
             schedule_json(r#""name": "a", "labels": {}"#),
         );
-        let problem = read_apply(text.as_bytes(), FormatVersion::NEWEST).unwrap_err();
+        let problem = read_apply(text.as_bytes(), FormatVersion::NEWEST, Timestamp::EPOCH).unwrap_err();
         let pointers: Vec<&str> = problem.errors.iter().map(|error| error.pointer.as_str()).collect();
         assert_eq!(
             pointers,
@@ -390,7 +439,8 @@ mod tests {
         for label in ["5", "\"app\"", "\"=x\"", "{}", r#"{"a": 1}"#, r#"{"a": "1", "b": "2"}"#] {
             let text = format!(r#"{{"schedules": [], "prune_label": {label}}}"#);
             assert_eq!(
-                read_apply(text.as_bytes(), FormatVersion::NEWEST).unwrap_err().errors[0].pointer,
+                read_apply(text.as_bytes(), FormatVersion::NEWEST, Timestamp::EPOCH).unwrap_err().errors[0]
+                    .pointer,
                 "/prune_label",
                 "{label}"
             );

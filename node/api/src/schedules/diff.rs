@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 use super::definition::ScheduleDefinition;
 use super::preview::UpcomingRun;
 use super::schedule::Warning;
+use crate::redact::Redact;
 use crate::rules::defaults::default_policy;
 use crate::wire::object_reader::escape;
 use crate::wire::payload::Payload;
@@ -60,25 +61,36 @@ pub struct OccurrenceDiff {
     pub unchanged: u64,
 }
 
+/// Whether a user may see the credentials in a definition. Hidden ones are not compared, because that would confirm a guess.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Credentials {
+    /// The user can write them.
+    #[default]
+    Shown,
+    /// The user can only read.
+    Hidden,
+}
+
+impl Credentials {
+    /// Returns a value as the user may see it.
+    pub fn apply_to<T: Redact>(self, mut value: T) -> T {
+        if self == Self::Hidden {
+            value.redact();
+        }
+        value
+    }
+}
+
 /// Returns the fields in which two definitions differ. Without an old one, returns all fields that are not at their
 /// default.
 #[must_use]
-pub fn fields(old: Option<&CoreDefinition>, new: &CoreDefinition) -> Vec<FieldChange> {
-    let Some(old) = old else { return non_default_fields(new) };
-    let (from, to) = (to_json_map(old), to_json_map(new));
-    let mut changes = Vec::new();
-    for (name, to) in &to {
-        let pointer = format!("/{}", escape(name));
-        let from = from.get(name).unwrap_or(&Value::Null);
-        let mut inside = Vec::new();
-        compare(&pointer, from, to, &mut inside);
-        let whole_field = || FieldChange { pointer: pointer.clone(), from: raw(from), to: raw(to) };
-        match inside.len() {
-            0 => {}
-            few if few <= MAX_INSIDE => changes.append(&mut inside),
-            _ => changes.push(whole_field()),
-        }
-    }
+pub fn fields(
+    old: Option<&CoreDefinition>,
+    new: &CoreDefinition,
+    credentials: Credentials,
+) -> Vec<FieldChange> {
+    let Some(old) = old else { return non_default_fields(new, credentials) };
+    let mut changes = changes_of(&to_json_map(old, credentials), &to_json_map(new, credentials));
     // The parsed value loses excess digits and the order of keys, so payloads are also compared as text.
     if old.payload != new.payload && !changes.iter().any(|change| change.pointer.starts_with("/payload")) {
         changes.push(FieldChange {
@@ -90,13 +102,31 @@ pub fn fields(old: Option<&CoreDefinition>, new: &CoreDefinition) -> Vec<FieldCh
     changes
 }
 
+/// Returns the fields in which two objects differ.
+pub(crate) fn changes_of(old: &Map<String, Value>, new: &Map<String, Value>) -> Vec<FieldChange> {
+    let mut changes = Vec::new();
+    for name in new.keys().chain(old.keys().filter(|name| !new.contains_key(*name))) {
+        let pointer = format!("/{}", escape(name));
+        let [from, to] = [old, new].map(|side| side.get(name).unwrap_or(&Value::Null));
+        let mut inside = Vec::new();
+        compare(&pointer, from, to, &mut inside);
+        match inside.len() {
+            ..=MAX_INSIDE => changes.append(&mut inside),
+            _ => changes.push(FieldChange { pointer, from: raw(from), to: raw(to) }),
+        }
+    }
+    changes
+}
+
 /// Returns the fields that differ from their defaults.
-fn non_default_fields(new: &CoreDefinition) -> Vec<FieldChange> {
+fn non_default_fields(new: &CoreDefinition, credentials: Credentials) -> Vec<FieldChange> {
     let policy = Arc::new(default_policy(&new.specs, &new.target));
-    let usual =
-        to_json_map(&CoreDefinition { policy, ..CoreDefinition::new(Vec::new(), new.target.clone()) });
+    let usual = to_json_map(
+        &CoreDefinition { policy, ..CoreDefinition::new(Vec::new(), new.target.clone()) },
+        credentials,
+    );
     let changed = |name: &str, value: &Value| name == "target" || usual.get(name) != Some(value);
-    let fields = to_json_map(new);
+    let fields = to_json_map(new, credentials);
     let kept = fields.iter().filter(|(name, value)| changed(name, value));
     kept.map(|(name, value)| FieldChange {
         pointer: format!("/{}", escape(name)),
@@ -106,9 +136,9 @@ fn non_default_fields(new: &CoreDefinition) -> Vec<FieldChange> {
     .collect()
 }
 
-fn to_json_map(definition: &CoreDefinition) -> Map<String, Value> {
+fn to_json_map(definition: &CoreDefinition, credentials: Credentials) -> Map<String, Value> {
     // Serialization cannot fail: the struct has only texts, numbers and lists.
-    match serde_json::to_value(ScheduleDefinition::from(definition)) {
+    match serde_json::to_value(credentials.apply_to(ScheduleDefinition::from(definition))) {
         Ok(Value::Object(map)) => map,
         _ => Map::new(),
     }
@@ -146,6 +176,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    fn fields(old: Option<&CoreDefinition>, new: &CoreDefinition) -> Vec<FieldChange> {
+        super::fields(old, new, Credentials::Shown)
+    }
     use crate::schedules::parse_definition;
     use crate::wire::payload::JsonBody;
 

@@ -3,6 +3,7 @@
 use campanile_core::model::definition::check_times;
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::recurrence::cron::Occurrence;
+use campanile_core::recurrence::occurrences::{Occurrences, SearchBudget};
 use campanile_core::recurrence::spec::{Exclusion as CoreExclusion, Spec as CoreSpec, Window};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -90,6 +91,27 @@ pub struct UpcomingRun {
 }
 
 impl UpcomingRun {
+    /// Returns the next scheduled times, each in the time zone of the first spec that produces it. The second value is true
+    /// if the search budget ended before `count` were found.
+    pub fn list(
+        series: &Occurrences,
+        specs: &[CoreSpec],
+        mut after: Timestamp,
+        count: usize,
+        budget: &SearchBudget,
+    ) -> (Vec<Self>, bool) {
+        let mut next = Vec::with_capacity(count);
+        while next.len() < count {
+            if budget.is_exhausted() {
+                return (next, true);
+            }
+            let Some((index, occurrence)) = series.next_of(after, budget) else { break };
+            after = occurrence.at;
+            next.push(Self::of(occurrence, specs.get(index).map_or("UTC", CoreSpec::time_zone)));
+        }
+        (next, false)
+    }
+
     /// Returns a scheduled time with its local time in `time_zone`.
     #[must_use]
     pub fn of(occurrence: Occurrence, time_zone: &str) -> Self {

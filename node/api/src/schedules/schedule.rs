@@ -179,6 +179,14 @@ pub fn definition_of(definition: &CoreDefinition, state: &ScheduleState) -> Sche
     ScheduleDefinition { paused: matches!(state, ScheduleState::Paused { .. }), ..definition.into() }
 }
 
+impl Warning {
+    /// Returns it for a request that has the definition at `pointer`.
+    #[must_use]
+    pub fn inside(self, pointer: &str) -> Self {
+        Self { pointer: format!("{pointer}{}", self.pointer), ..self }
+    }
+}
+
 impl LastFiring {
     /// Returns the result of one firing of a schedule.
     #[must_use]

@@ -70,7 +70,7 @@ pub struct QueueRequest {
 }
 
 /// A [`QueueRequest`] that has been checked.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueUpdate {
     settings: QueueSettings,
     keeps_namespaces: bool,
@@ -78,6 +78,12 @@ pub struct QueueUpdate {
 }
 
 impl QueueUpdate {
+    /// Returns an update that also resets the order and the namespaces if it leaves them out, as a file does.
+    #[must_use]
+    pub fn complete(self) -> Self {
+        Self { keeps_namespaces: false, keeps_order: false, ..self }
+    }
+
     /// Returns the settings that replace `current`. A program that does not know namespaces cannot open a queue.
     #[must_use]
     pub fn onto(&self, current: QueueSettings, format: FormatVersion) -> QueueSettings {

@@ -17,8 +17,9 @@ use campanile_api::output::grouped;
 use campanile_api::parse_definition;
 use campanile_api::payload::JsonBody;
 use campanile_api::preview::PreviewParams;
-use campanile_api::problem::{Code, Problem};
-use campanile_client::{ApiRequest, Client, Error};
+use campanile_api::problem::Code;
+use campanile_api::resource::{Resource, Settings};
+use campanile_client::{ApiRequest, Client};
 use campanile_core::model::definition::{Definition, ScheduleName};
 use campanile_core::model::describe::{describe, describe_definition, describe_moves};
 use campanile_core::plan::{Forecast, Freezes};
@@ -34,12 +35,13 @@ use serde_json::{Value, json};
 
 use super::explain::CalendarMap;
 use super::maintenance;
+use super::schedule::check::read_valid;
 use crate::connection::response::has_code;
 use crate::connection::{connect, path_of};
 use crate::input::args::{self, Connect, Output};
-use crate::input::manifest::read_all;
+use crate::input::manifest::Documents;
 use crate::input::time_args::{self, TimeText};
-use crate::terminal::error::CliError;
+use crate::terminal::error::{CliError, problem_to_error};
 use crate::terminal::format::{self, escape_control, plural, shown};
 use crate::terminal::io::Io;
 use crate::terminal::print::Format;
@@ -236,7 +238,15 @@ impl<'a> Agenda<'a> {
 
     /// Adds the schedules of files.
     async fn add_files(&mut self, args: &AgendaArgs, io: &mut Io<'_>) -> Result<(), CliError> {
-        for document in read_all(io, &args.files)? {
+        let Documents { schedules, resources } = read_valid(io, &args.files)?;
+        for resource in resources {
+            let read =
+                Resource::read(JsonBody::from_value(resource.body), self.now).map_err(problem_to_error)?;
+            if let (Settings::Calendar(calendar), Some(name)) = (read.settings, read.id.name) {
+                self.calendars.0.insert(name.to_string(), calendar);
+            }
+        }
+        for document in schedules {
             let labels = &document.body["labels"];
             let is_selected = args.namespace.as_deref().is_none_or(|name| name == document.name.namespace())
                 && args.label.iter().all(|(key, value)| labels[key.as_str()] == value.as_str());
@@ -555,10 +565,4 @@ fn times_of(schedule: &Value) -> Result<PreviewParams, CliError> {
     let fields = ["specs", "exclude", "if_excluded", "start_at", "end_at"];
     let fields: Value = fields.into_iter().map(|name| (name, schedule[name].clone())).collect();
     read(&JsonBody::from_value(fields)).map_err(problem_to_error)
-}
-
-/// Converts a problem that was found locally, so that it is printed like the response of a node.
-fn problem_to_error(problem: Problem) -> CliError {
-    let body = serde_json::to_value(problem).unwrap_or_default();
-    Error::Problem(Box::new(serde_json::from_value(body).unwrap_or_default())).into()
 }

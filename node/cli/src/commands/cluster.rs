@@ -91,7 +91,12 @@ pub(super) async fn run(args: RemoteArgs<ClusterCommand>, io: &mut Io<'_>) -> Re
             let response = client.send(&ApiRequest::delete(format!("/v1/cluster/nodes/{id}"))).await?;
             print_one(io, format, &response.body, &id.to_string(), |io, _| {
                 Ok(writeln!(io.out, "removed node {id}")?)
-            })
+            })?;
+            io.message(
+                "workers, applications and the command line know only the addresses that you gave them: replace that of this \
+                 node in CAMPANILE_ENDPOINT, in contexts and in load balancers, before you remove the last node that they know",
+            );
+            Ok(())
         }
     }
 }

@@ -1,8 +1,10 @@
 //! `campanile schedule`: calls the subcommands, and implements the short ones.
 
 pub(super) mod apply;
+pub(super) mod check;
 mod create;
 mod edit;
+mod export;
 mod flags;
 mod put;
 mod remove;
@@ -39,6 +41,7 @@ use crate::terminal::print::{Format, print_one, print_separator, print_typed};
 use crate::terminal::progress::{slow_read, with_status_line};
 use crate::terminal::table::TablePrinter;
 use apply::ApplyArgs;
+use check::CheckArgs;
 use create::CreateArgs;
 use edit::EditArgs;
 use remove::RemoveArgs;
@@ -107,7 +110,9 @@ pub(super) enum ScheduleCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Create or replace schedules from files and directories, atomically
+    /// Check files without a cluster, and report every error and warning with its line
+    Check(CheckArgs),
+    /// Create or replace schedules from files and directories, atomically, with the calendars, queues, quotas and channels in them
     Apply {
         #[command(flatten)]
         set: ApplyArgs,
@@ -122,6 +127,12 @@ pub(super) enum ScheduleCommand {
     Diff {
         #[command(flatten)]
         set: ApplyArgs,
+    },
+    /// Print the schedules, calendars, queues, quotas and notification channels as a file for `apply`
+    Export {
+        /// Only what this namespace has, and the calendars and queues that its schedules use
+        #[arg(short, long, value_parser = segment)]
+        namespace: Option<String>,
     },
     /// Print the JSON Schema of schedule files, with which editors complete and check them
     Schema,
@@ -261,6 +272,9 @@ pub(super) struct RevisionsArgs {
 }
 
 pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) -> Result<(), CliError> {
+    if let ScheduleCommand::Check(check) = &args.command {
+        return check::run(check, args.output.format, io);
+    }
     let given_timeout = args.connect.given.timeout.then_some(args.connect.timeout);
     let request_timeout = match &args.command {
         ScheduleCommand::Create(create) => {
@@ -298,6 +312,8 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
         }
         ScheduleCommand::Diff { set } => apply::diff(&client, &set.files, set.label, format, io).await,
         ScheduleCommand::Schema => unreachable!("returned to the caller as a `ServerCommand`"),
+        ScheduleCommand::Check(_) => unreachable!("it needs no connection"),
+        ScheduleCommand::Export { namespace } => export::run(&client, namespace, format, io).await,
         ScheduleCommand::Create(args) => create::run(&client, &args, format, io).await,
         ScheduleCommand::Edit(args) => edit::run(&client, &args, given_timeout, format, io).await,
         ScheduleCommand::Rm(args) => remove::run(&client, &args, format, io).await,

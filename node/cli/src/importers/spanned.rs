@@ -12,6 +12,7 @@ mod yaml;
 
 use std::collections::BTreeSet;
 
+use campanile_api::object_reader::escape;
 use serde_json::{Number, Value};
 
 use super::{Import, Severity, SourceLocation};
@@ -84,6 +85,37 @@ impl SpannedValue {
                 entries.iter().map(|entry| (entry.key.clone(), entry.value.to_value())).collect()
             }
         }
+    }
+}
+
+/// The lines of the values in a text.
+pub(crate) struct Positions(Vec<SpannedValue>);
+
+impl Positions {
+    /// Reads a stream of JSON or YAML documents. It has no lines if that fails.
+    pub(crate) fn of(text: &str) -> Self {
+        Self(json::read_stream(text).or_else(|_| yaml::read(text)).unwrap_or_default())
+    }
+
+    /// Returns the line of the value at a JSON pointer in a document. For a missing value, it is that of its nearest parent.
+    pub(crate) fn line(&self, document: usize, pointer: &str) -> Option<usize> {
+        let mut value = self.0.get(document)?;
+        let mut line = value.location.line;
+        for token in pointer.split('/').skip(1) {
+            let child = match &value.kind {
+                Kind::List(items) => {
+                    token.parse().ok().and_then(|index: usize| items.get(index)).map(|it| (it.location, it))
+                }
+                _ => value
+                    .entries()
+                    .iter()
+                    .find(|entry| escape(&entry.key) == token)
+                    .map(|it| (it.location, &it.value)),
+            };
+            let Some((location, child)) = child else { break };
+            (line, value) = (location.line, child);
+        }
+        Some(line)
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) fn read_file(io: &mut Io<'_>, path: &Path) -> Result<Vec<u8>, CliErro
 }
 
 /// Reads a text file, or standard input for `-`.
-pub(super) fn read_text_file(io: &mut Io<'_>, path: &Path) -> Result<Text, CliError> {
+pub(crate) fn read_text_file(io: &mut Io<'_>, path: &Path) -> Result<Text, CliError> {
     Ok(text::decode(&read_file(io, path)?))
 }
 

@@ -1,15 +1,15 @@
-//! Reads schedule definitions from files and directories, as YAML or JSON with any number of documents.
+//! Reads schedules and the resources that they use from files and directories, as YAML or JSON with any number of documents.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use campanile_api::time::Rfc3339;
 use campanile_core::model::definition::ScheduleName;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::files::{check_text, read_text_file};
-use super::yaml;
+use super::yaml::{self, YamlError};
 use crate::terminal::error::CliError;
 use crate::terminal::io::Io;
 use crate::terminal::progress::Progress;
@@ -53,33 +53,118 @@ impl StoredVersion {
     }
 }
 
-/// Reads the definitions of files and directories in order. Reads everything before anything is sent, so
+/// A calendar, a queue, a quota or notification channels from a file. The node's own code reads its fields.
+#[derive(Clone)]
+pub(crate) struct ResourceManifest {
+    pub(crate) source: String,
+    pub(crate) body: Value,
+}
+
+pub(crate) enum Document {
+    Schedule(ScheduleManifest),
+    Resource(ResourceManifest),
+}
+
+/// The documents of some files.
+#[derive(Clone, Default)]
+pub(crate) struct Documents {
+    pub(crate) schedules: Vec<ScheduleManifest>,
+    pub(crate) resources: Vec<ResourceManifest>,
+}
+
+/// Where a document is in its file: in which of its values that are not empty, and at which JSON pointer there.
+pub(crate) type Position = (usize, String);
+
+impl Documents {
+    pub(crate) fn add(&mut self, document: Document) {
+        match document {
+            Document::Schedule(schedule) => self.schedules.push(schedule),
+            Document::Resource(resource) => self.resources.push(resource),
+        }
+    }
+
+    /// Returns the body of a request that applies them.
+    pub(crate) fn request(&self, prune: Option<&(String, String)>, dry_run: bool) -> String {
+        #[derive(Serialize)]
+        struct Body<'a> {
+            schedules: Vec<&'a Value>,
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            resources: Vec<&'a Value>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            prune_label: Option<String>,
+            dry_run: bool,
+        }
+        let body = Body {
+            schedules: self.schedules.iter().map(|document| &document.body).collect(),
+            resources: self.resources.iter().map(|document| &document.body).collect(),
+            prune_label: prune.map(|(key, value)| format!("{key}={value}")),
+            dry_run,
+        };
+        serde_json::to_string(&body).expect("the documents are JSON")
+    }
+
+    /// Splits a JSON pointer into that request. Returns its document, as in `billing.yaml, schedule 3 (billing/run)`, and the
+    /// pointer to the field.
+    pub(crate) fn locate<'a>(&self, pointer: &'a str) -> Option<(String, &'a str)> {
+        let (list, index, field) = split_pointer(pointer)?;
+        let source = match list {
+            "schedules" => self.schedules.get(index).map(|it| format!("{} ({})", it.source, it.name))?,
+            _ => self.resources.get(index)?.source.clone(),
+        };
+        Some((source, field))
+    }
+
+    /// Rewrites the pointer of an error to its position in the files.
+    pub(crate) fn relocate(&self, pointer: &mut String) {
+        if let Some((source, field)) = self.locate(pointer) {
+            *pointer = format!("{source} {field}").trim_end().to_owned();
+        }
+    }
+}
+
+/// Splits `/schedules/3/jitter` into `schedules`, 3 and `/jitter`.
+pub(crate) fn split_pointer(pointer: &str) -> Option<(&str, usize, &str)> {
+    let (list, rest) = pointer.strip_prefix('/')?.split_once('/')?;
+    let (index, field) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    matches!(list, "schedules" | "resources").then_some((list, index.parse().ok()?, field))
+}
+
+/// Reads the documents of files and directories in order. Reads everything before anything is sent, so
 /// that a syntax error in the last file leaves the cluster unchanged.
-pub(crate) fn read_all(io: &mut Io<'_>, paths: &[PathBuf]) -> Result<Vec<ScheduleManifest>, CliError> {
-    let mut files = Vec::new();
-    paths.iter().try_for_each(|path| collect(path, &mut Visited::default(), &mut files))?;
+pub(crate) fn read_all(io: &mut Io<'_>, paths: &[PathBuf]) -> Result<Documents, CliError> {
     let mut progress = Progress::default();
-    let documents = read_files(io, &files, &mut progress);
+    let documents = read_files(io, &list_files(paths)?, &mut progress);
     progress.clear(io);
     let documents = documents?;
-    if documents.is_empty() {
-        return Err(CliError::usage("the input has no schedules", ""));
+    if documents.schedules.is_empty() && documents.resources.is_empty() {
+        return Err(no_documents());
     }
     Ok(documents)
 }
 
-fn read_files(
-    io: &mut Io<'_>,
-    files: &[PathBuf],
-    progress: &mut Progress,
-) -> Result<Vec<ScheduleManifest>, CliError> {
-    let mut documents = Vec::new();
-    for (index, file) in files.iter().enumerate() {
+pub(crate) fn no_documents() -> CliError {
+    CliError::usage("the input has no schedules", "")
+}
+
+/// Returns the files that these files and directories stand for.
+pub(crate) fn list_files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, CliError> {
+    let mut files = Vec::new();
+    paths.iter().try_for_each(|path| collect(path, &mut Visited::default(), &mut files))?;
+    Ok(files)
+}
+
+fn read_files(io: &mut Io<'_>, files: &[PathBuf], progress: &mut Progress) -> Result<Documents, CliError> {
+    let mut documents = Documents::default();
+    for (index, path) in files.iter().enumerate() {
         if index % FILES_PER_STEP == FILES_PER_STEP - 1 {
             let words = format!("{index} of {} files read", files.len());
             progress.draw(io, index as f64 / files.len() as f64, &words);
         }
-        documents.extend(read(io, file)?);
+        let text = read_text_file(io, path)?;
+        for document in read_strictly(&file_name(path), &text)? {
+            check_text(path, &text, document.body())?;
+            documents.add(document);
+        }
     }
     Ok(documents)
 }
@@ -126,64 +211,99 @@ fn collect(path: &Path, visited: &mut Visited, files: &mut Vec<PathBuf>) -> Resu
     Ok(())
 }
 
-/// Reads the definitions of one file: documents or lists of documents.
-fn read(io: &mut Io<'_>, path: &Path) -> Result<Vec<ScheduleManifest>, CliError> {
-    let text = read_text_file(io, path)?;
-    let file = if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() };
-    let manifests = read_text(&file, &text)?;
-    manifests.iter().try_for_each(|it| check_text(path, &text, &it.body))?;
-    Ok(manifests)
+pub(crate) fn file_name(path: &Path) -> String {
+    if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
 }
 
-/// Reads the definitions of a text. `file` names it in errors.
-pub(crate) fn read_text(file: &str, text: &str) -> Result<Vec<ScheduleManifest>, CliError> {
-    let values = parse(text).map_err(|why| CliError::usage(format!("{file}: {why}"), ""))?;
-    let definitions: Vec<Value> = values.into_iter().flat_map(unfold).collect();
-    definitions
-        .into_iter()
+/// Reads the documents of a text, or lists of them. `file` names it in messages. A document that cannot be read is the end
+/// of a sentence that says why.
+pub(crate) fn read_documents(
+    file: &str,
+    text: &str,
+) -> Result<Vec<(Position, Result<Document, String>)>, YamlError> {
+    let values = parse(text)?.into_iter().filter(|value| !value.is_null()).enumerate();
+    let bodies = values.flat_map(|(number, value)| unfold(value).map(move |(at, body)| ((number, at), body)));
+    let read = |(index, (position, body)): (usize, (Position, Value))| {
+        let document = match body["kind"].as_str() {
+            Some(kind) if kind != "schedule" => {
+                let name = [&body["name"], &body["namespace"]].into_iter().find_map(Value::as_str);
+                let source = format!(
+                    "{file}, document {} ({})",
+                    index + 1,
+                    [kind, name.unwrap_or_default()].join(" ").trim_end()
+                );
+                Ok(Document::Resource(ResourceManifest { source, body }))
+            }
+            _ => schedule(format!("{file}, schedule {}", index + 1), body).map(Document::Schedule),
+        };
+        (position, document)
+    };
+    Ok(bodies.enumerate().map(read).collect())
+}
+
+/// Like [`read_documents`], but fails at the first mistake.
+fn read_strictly(file: &str, text: &str) -> Result<Vec<Document>, CliError> {
+    let all = read_documents(file, text).map_err(|why| CliError::usage(format!("{file}: {why}"), ""))?;
+    let wrong = |index: usize, why| CliError::usage(format!("{file}, schedule {} {why}", index + 1), "");
+    all.into_iter()
         .enumerate()
-        .map(|(index, body)| {
-            let origin = format!("{file}, schedule {}", index + 1);
-            document(origin.clone(), body).map_err(|why| CliError::usage(format!("{origin} {why}"), ""))
-        })
+        .map(|(index, (_, document))| document.map_err(|why| wrong(index, why)))
         .collect()
+}
+
+/// Reads a text that has only schedules.
+pub(crate) fn read_text(file: &str, text: &str) -> Result<Vec<ScheduleManifest>, CliError> {
+    let schedule = |document| match document {
+        Document::Schedule(schedule) => Ok(schedule),
+        Document::Resource(other) => {
+            Err(CliError::usage(format!("{} is not a schedule", other.source), "remove its kind"))
+        }
+    };
+    read_strictly(file, text)?.into_iter().map(schedule).collect()
+}
+
+impl Document {
+    pub(crate) const fn body(&self) -> &Value {
+        match self {
+            Self::Schedule(ScheduleManifest { body, .. }) | Self::Resource(ResourceManifest { body, .. }) => {
+                body
+            }
+        }
+    }
 }
 
 /// Reads a file with one object, such as a freeze.
 pub(crate) fn read_object(io: &mut Io<'_>, path: &Path) -> Result<Value, CliError> {
     let wrong = |why: &str| CliError::usage(format!("{}: {why}", path.display()), "");
     let text = read_text_file(io, path)?;
-    match <[Value; 1]>::try_from(parse(&text).map_err(|why| wrong(&why))?) {
+    match <[Value; 1]>::try_from(parse(&text).map_err(|why| wrong(&why.to_string()))?) {
         Ok([object]) if object.is_object() => check_text(path, &text, &object).map(|()| object),
         _ => Err(wrong("the file must have one YAML or JSON object")),
     }
 }
 
 /// Parses a stream of JSON documents, as printed by `-o json` and `-o jsonl`, or a YAML stream.
-fn parse(text: &str) -> Result<Vec<Value>, String> {
+fn parse(text: &str) -> Result<Vec<Value>, YamlError> {
     if text.trim_start().starts_with(['{', '['])
         && let Ok(values) = serde_json::Deserializer::from_str(text).into_iter::<Value>().collect()
     {
         return Ok(values);
     }
-    yaml::parse_values(text).map_err(|error| error.to_string())
+    yaml::parse_values(text)
 }
 
-/// Splits a list, or a response with `items`, into its schedules. An empty document has none, and neither has a
-/// JSON Schema, which users keep beside their schedules for their editor.
-fn unfold(value: Value) -> Vec<Value> {
-    match value {
-        Value::Null => Vec::new(),
-        schema if is_json_schema(&schema) => Vec::new(),
-        Value::Array(items) => items,
-        Value::Object(mut map) if map.get("items").is_some_and(Value::is_array) => {
-            match map.remove("items") {
-                Some(Value::Array(items)) => items,
-                _ => Vec::new(),
-            }
+/// Splits a list, or a response with `items`, into its documents, each with its JSON pointer. A JSON Schema has none, because
+/// users keep one beside their schedules for their editor.
+fn unfold(mut value: Value) -> impl Iterator<Item = (String, Value)> {
+    let list = if value["items"].is_array() { "/items" } else { "" };
+    let documents = match value.pointer_mut(list).and_then(Value::as_array_mut).map(std::mem::take) {
+        Some(items) => {
+            items.into_iter().enumerate().map(|(index, item)| (format!("{list}/{index}"), item)).collect()
         }
-        other => vec![other],
-    }
+        None if is_json_schema(&value) => Vec::new(),
+        None => vec![(String::new(), value)],
+    };
+    documents.into_iter()
 }
 
 fn is_json_schema(value: &Value) -> bool {
@@ -191,7 +311,7 @@ fn is_json_schema(value: &Value) -> bool {
 }
 
 /// Validates the name of a definition and removes the fields that only responses have.
-fn document(origin: String, body: Value) -> Result<ScheduleManifest, String> {
+fn schedule(origin: String, body: Value) -> Result<ScheduleManifest, String> {
     let Value::Object(mut fields) = body else { return Err("is not a schedule: it has no fields".into()) };
     let Some(Value::String(name)) = fields.get("name") else {
         return Err("has no name, or its name is not a string".into());
@@ -211,7 +331,7 @@ fn document(origin: String, body: Value) -> Result<ScheduleManifest, String> {
         fields.remove(added);
     }
     // `null` means the default. Without these fields, a list of 100,000 schedules fits into one request.
-    fields.retain(|_, value| !value.is_null());
+    fields.retain(|name, value| !value.is_null() && (name != "kind" || *value != "schedule"));
     fields.insert("namespace".into(), name.namespace().into());
     fields.insert("name".into(), name.name().into());
     Ok(ScheduleManifest { source: origin, name, body: Value::Object(fields), copy_of })
@@ -223,10 +343,13 @@ mod tests {
 
     use super::*;
 
+    fn parse(text: &str) -> Result<Vec<Value>, String> {
+        super::parse(text).map_err(|error| error.to_string())
+    }
+
     fn names(text: &str) -> Result<Vec<String>, String> {
-        let values = parse(text)?;
-        let documents = values.into_iter().flat_map(unfold).map(|body| document(String::new(), body));
-        documents.map(|document| document.map(|document| document.name.to_string())).collect()
+        let schedules = read_text("file", text).map_err(|error| format!("{error:?}"))?;
+        Ok(schedules.iter().map(|schedule| schedule.name.to_string()).collect())
     }
 
     #[test]
@@ -320,11 +443,11 @@ mod tests {
     #[test]
     fn fields_that_only_responses_have_are_removed() {
         let response = json!({"name": "a", "uid": "7", "revision": 2, "status": {}, "updated_by": "me", "labels": {"x": "y"}});
-        let put = document(String::new(), response).expect("a document").body;
+        let put = schedule(String::new(), response).expect("a document").body;
         assert_eq!(put, json!({"namespace": "default", "name": "a", "labels": {"x": "y"}}));
         for (paused, is_left) in [(true, false), (false, true)] {
             let body = json!({"name": "a", "paused": paused, "status": {"state": "paused"}});
-            let put = document(String::new(), body).expect("a document").body;
+            let put = schedule(String::new(), body).expect("a document").body;
             assert_eq!(put.get("status").is_some(), is_left, "a status alone does not pause");
         }
     }

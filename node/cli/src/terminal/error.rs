@@ -116,6 +116,12 @@ impl CliError {
     }
 }
 
+/// Converts a problem that was found locally, so that it is printed like the response of a node.
+pub(crate) fn problem_to_error(problem: campanile_api::problem::Problem) -> CliError {
+    let body = serde_json::to_value(problem).unwrap_or_default();
+    Error::Problem(Box::new(serde_json::from_value(body).unwrap_or_default())).into()
+}
+
 /// Flushes the output, prints the error if there is one, and returns the exit code.
 pub(crate) fn finish(done: Result<(), CliError>, io: &mut Io<'_>) -> ExitStatus {
     let flushed = io.out.flush().map_err(CliError::Io);

@@ -222,7 +222,7 @@ impl HistoryReader<'_> {
             return Ok(None);
         };
         let Some(before) = self.store.schedule_at(*uid, index - 1)?.defined else { return Ok(None) };
-        let changes = diff::fields(Some(&before.definition), definition);
+        let changes = diff::fields(Some(&before.definition), definition, diff::Credentials::Shown);
         let fields = changes.iter().filter_map(|change| change.pointer.split('/').nth(1));
         let fields = fields.chain((before.name != *name).then_some("name"));
         Ok(Some((uid.to_string(), fields.map(str::to_owned).collect())))

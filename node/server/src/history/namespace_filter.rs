@@ -51,13 +51,13 @@ impl NamespaceFilter {
         if self.is_all() { None } else { self.owner(machine, name).filter(|owner| !self.has(owner)) }
     }
 
-    /// Returns the longest prefix of a name that is a namespace: a selected one, or one with a schedule, a token or
+    /// Returns the longest prefix of a name that is a namespace: one that is named here, or one with a schedule, a token or
     /// limits.
-    fn owner<'a>(&self, machine: &Machine, name: &'a str) -> Option<&'a str> {
+    pub(crate) fn owner<'a>(&self, machine: &Machine, name: &'a str) -> Option<&'a str> {
         let is_named =
             |token: &Token, prefix: &str| token.access.namespaces.iter().any(|own| **own == *prefix);
         name.rmatch_indices('.').map(|(end, _)| &name[..end]).find(|prefix| {
-            self.has(prefix)
+            self.names.iter().any(|own| **own == **prefix)
                 || machine.in_namespace(prefix).next().is_some()
                 || machine.quotas().contains_key(*prefix)
                 || machine.tokens().values().any(|token| is_named(token, prefix))
@@ -118,6 +118,11 @@ impl NamespaceFilter {
         self.is_voluntary
             || self.has_queue_alone(machine, queue)
             || Namespaces(self.names.clone()).covers(affected)
+    }
+
+    /// Returns true if its user can read the settings and the state of a queue.
+    pub(crate) fn sees_queue(&self, machine: &Machine, queue: &str) -> bool {
+        self.owns_queue(machine, queue) || self.used_queues(machine).any(|used| **used == *queue)
     }
 
     /// Returns the queues that the schedules of the selected namespaces use, and are allowed to. Empty if all are selected.

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, MatchedPath, RawPathParams, Request};
-use axum::http::{Extensions, HeaderMap, Method};
+use axum::http::{HeaderMap, Method};
 use campanile_api::problem::{Code, Problem};
 use campanile_core::model::token::{Access, Scope};
 use campanile_core::primitives::format;
@@ -90,7 +90,8 @@ const RULES: &[(&str, Needs, Area)] = &[
     ("GET /v1/explain/{namespace}/{name}/timers/{key}", Needs::Read, Area::Namespace),
     ("PUT /v1/applications/{namespace}/{name}/deployments/{id}", Needs::Write, Area::Namespace),
     ("DELETE /v1/applications/{namespace}/{name}/deployments/{id}", Needs::Write, Area::Namespace),
-    ("POST /v1/apply", Needs::Write, Area::Filtered),
+    // Unless it is a dry run, the handler needs the scope write.
+    ("POST /v1/apply", Needs::Read, Area::Filtered),
     ("POST /v1/preview", Needs::Read, Area::Shared),
     ("GET /v1/backfills", Needs::Read, Area::Filtered),
     ("POST /v1/backfills", Needs::Operate, Area::Filtered),
@@ -256,8 +257,22 @@ pub(crate) async fn authorize(app: &App, request: Request) -> Result<Request, Pr
         let mut parameters = parameters.iter().flat_map(RawPathParams::iter);
         parameters.find(|(own, _)| *own == name).map_or("", |(_, value)| value)
     };
-    check(app, &parts.extensions, needs, area, parameter)?;
+    if needs != Needs::Nothing {
+        let no_user = || Problem::new(Code::Unauthenticated, "the request has no user");
+        check(app, parts.extensions.get().ok_or_else(no_user)?, needs, area, parameter)?;
+    }
     Ok(Request::from_parts(parts, body))
+}
+
+/// Fails if a user may not send a `PUT` to a route, with this name as its parameter.
+pub(super) fn check_put(app: &App, user: &Principal, route: &str, name: &str) -> Result<(), Problem> {
+    let (needs, area) = rule("PUT", route).expect("the route has a rule");
+    check(app, user, needs, area, |_| name)
+}
+
+/// Fails if a user lacks the scope `write`.
+pub(super) fn check_write(app: &App, user: &Principal) -> Result<(), Problem> {
+    check(app, user, Needs::Write, Area::Filtered, |_| "")
 }
 
 /// Returns true if a request needs no token.
@@ -280,17 +295,11 @@ fn rule(method: &str, route: &str) -> Option<(Needs, Area)> {
 
 fn check<'a>(
     app: &App,
-    extensions: &Extensions,
+    user: &Principal,
     needs: Needs,
     area: Area,
     parameter: impl Fn(&str) -> &'a str,
 ) -> Result<(), Problem> {
-    if needs == Needs::Nothing {
-        return Ok(());
-    }
-    let Some(user) = extensions.get::<Principal>() else {
-        return Err(Problem::new(Code::Unauthenticated, "the request has no user"));
-    };
     if let Some(needed) = needs.scope(parameter("name"))
         && !needs.is_met(&user.access, &needed)
     {

@@ -9,19 +9,24 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use campanile_api::apply::{ApplyParams, ApplyRequest, ApplyResponse, PartialApply, read_apply};
 use campanile_api::deployment::{DeploymentClaim, DeploymentStatus, deployment_id};
+use campanile_api::diff::Credentials;
+use campanile_api::lint::warning;
 use campanile_api::object_reader::read;
 use campanile_api::problem::Problem;
+use campanile_api::resource::{Kind, ResourceId};
 use campanile_api::schedule::Warning;
+use campanile_core::machine::Machine;
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::primitives::time::Span;
 use campanile_core::state::deployment::DeploymentId;
 
-use super::App;
 use super::body::{SET_LIMIT, read_json};
 use super::extract::preference;
 use super::query::{NoParams, QueryParams};
 use super::response::{ApiResult, ok};
+use super::{App, access};
 use crate::auth::Principal;
+use crate::service::Consistency;
 use crate::service::write::Caller;
 
 /// Apply a set of schedules.
@@ -29,6 +34,9 @@ use crate::service::write::Caller;
 /// Creates or updates all schedules of the set. With `prune_label`, it also deletes schedules that are not in the set
 /// and have no timers. A task also stays while it has other work or callers, and while another deployment runs.
 /// Either all changes succeed or none, also if a node fails meanwhile. The body has at most 64 MiB.
+///
+/// The `resources` are stored before the schedules, once the whole set is valid. Each that changes needs the permission of its
+/// own request. All but a dry run needs the scope `write`. Without that scope, credentials are neither shown nor compared.
 #[utoipa::path(
     post, path = "/v1/apply", operation_id = "apply", tag = "schedules",
     params(
@@ -66,21 +74,68 @@ pub(crate) async fn apply(
     // The size was checked when the body arrived. The extractor for `Bytes` would reject more than 2 MiB.
     let body = to_bytes(body, SET_LIMIT).await.map_err(|_| Problem::bad_request("the body is incomplete"))?;
     let namespaces = principal.namespaces();
-    let user_namespaces = namespaces.clone();
+    let may_write = access::check_write(&app, &principal);
+    let credentials = if may_write.is_ok() { Credentials::Shown } else { Credentials::Hidden };
     let set = app.service.run_blocking_for_write(move |service| {
-        let format = service.cluster_handle().state().format_level();
-        let mut set = ApplyParams { deployment, environment, only, ..read_apply(&body, format)? };
-        let warnings = service.prepare_set(&mut set, &user_namespaces);
-        Ok((set, warnings))
+        let read = read_apply(&body, service.cluster_handle().state().format_level(), service.now());
+        // The answer to an invalid set of a reader must be its errors, so only a valid one tells whether it is a dry run.
+        let set = ApplyParams { deployment, environment, only, credentials, ..read? };
+        if set.dry_run { Ok(set) } else { may_write.map(|()| set) }
     });
-    let (set, warnings) = set.await?;
+    let mut set = set.await?;
     set.schedules.iter().try_for_each(|(name, _)| principal.check_namespace(name.namespace()))?;
+    let machine = match set.dry_run {
+        true => app.service.replica.read(Consistency::Linearizable).await?,
+        false => app.service.cluster_handle().state(),
+    };
+    set.resources.iter().try_for_each(|resource| check_read(&principal, &machine, &resource.id))?;
+    let user = namespaces.clone();
+    let prepared = app.service.run_blocking_for_write(move |service| {
+        let warnings = service.prepare_set(&machine, &mut set, &user);
+        Ok((service.plan_resources(&machine, &set, &user)?, set, warnings))
+    });
+    let (resources, set, mut warnings) = prepared.await?;
+    for (index, resource) in resources.changed(&set).filter(|_| credentials == Credentials::Shown) {
+        match check_change(&app, &principal, &resource.id) {
+            Err(problem) if set.dry_run => {
+                warnings.push(warning("forbidden", &format!("/resources/{index}"), problem.detail))
+            }
+            checked => checked?,
+        }
+    }
     let mut applied = match set.dry_run {
-        true => app.service.dry_run_apply(set, namespaces).await?,
-        false => app.service.apply(&caller, set, namespaces).await?,
+        true => app.service.dry_run_apply(set, resources, namespaces).await?,
+        false => app.service.apply(&caller, set, resources, namespaces).await?,
     };
     applied.warnings.extend(warnings.into_iter().chain(ignored));
     ok(&applied)
+}
+
+/// Fails if a user may not read a resource. Even the answer that it is unchanged would tell what it is.
+fn check_read(user: &Principal, machine: &Machine, id: &ResourceId) -> Result<(), Problem> {
+    match (id.kind, id.name.as_deref()) {
+        (Kind::Calendar, _) => Ok(()),
+        (Kind::Queue, Some(name))
+            if machine.queue(name).is_none() || user.namespaces().sees_queue(machine, name) =>
+        {
+            Ok(())
+        }
+        (Kind::Quota | Kind::Notify, Some(namespace)) => user.check_namespace(namespace),
+        _ => user.check_all_namespaces(&id.to_string()),
+    }
+}
+
+/// Fails if a user may not change a resource with its own request.
+fn check_change(app: &App, user: &Principal, id: &ResourceId) -> Result<(), Problem> {
+    let route = match (id.kind, &id.name) {
+        (Kind::Calendar, _) => "/v1/calendars/{name}",
+        (Kind::Queue, _) => "/v1/queues/{name}",
+        (Kind::Quota, _) => "/v1/namespaces/{name}/limits",
+        (Kind::Notify, Some(_)) => "/v1/recipients/{namespace}",
+        (Kind::Notify, None) => "/v1/recipients",
+    };
+    access::check_put(app, user, route, id.name.as_deref().unwrap_or_default())
+        .map_err(|problem| Problem { detail: format!("{id} would change: {}", problem.detail), ..problem })
 }
 
 /// Returns the stated environment, or the warning that it is no namespace. That is an error only on request, because released

@@ -67,8 +67,7 @@ pub(crate) async fn get(
     let name = named(name)?;
     let machine = app.service.replica.read(consistency).await?;
     let namespaces = principal.namespaces();
-    if !namespaces.owns_queue(&machine, &name) && !namespaces.used_queues(&machine).any(|used| *used == name)
-    {
+    if !namespaces.sees_queue(&machine, &name) {
         principal.check_all_namespaces(&format!("queue {name}"))?;
     }
     let shown = json(StatusCode::OK, &app.service.queue(&machine, &name, &namespaces));

@@ -1,5 +1,6 @@
 //! A pool of planners.
 
+use campanile_api::times::MAX_SEARCH_UNITS;
 use campanile_core::model::definition::Definition;
 use campanile_core::model::describe;
 use campanile_core::plan::{self, Planner};
@@ -7,9 +8,6 @@ use campanile_core::recurrence::occurrences::SearchBudget;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::history::cancellation;
-
-/// Search budget of one request: up to half a second if almost everything is excluded.
-pub(crate) const MAX_SEARCH_UNITS: u64 = 500_000;
 
 /// Returns the search budget of a report. It also counts as exhausted when the client disconnects.
 pub(crate) const fn report_budget() -> SearchBudget {

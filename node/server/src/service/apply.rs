@@ -2,11 +2,13 @@
 //! reports by name. A set that does not fit into one entry is staged first.
 
 mod changes;
+mod credentials;
 mod deployment;
 mod dry_run;
 mod ownership;
 mod prune;
 mod rename;
+mod resources;
 mod staged;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,13 +16,13 @@ use std::sync::Arc;
 
 use campanile_api::apply::{ApplyParams, ApplyResponse};
 use campanile_api::object_reader::ValidationErrors;
-use campanile_api::problem::{Code, FieldError, Problem};
+use campanile_api::problem::{Code, Problem};
 use campanile_api::schedule::Warning;
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{Operation, RequestMeta};
 use campanile_core::model::definition::{Definition, ScheduleName};
 use campanile_core::model::reply::{Change, Rejection, Reply, WriteResult};
-use campanile_core::plan::BulkWrite;
+use campanile_core::plan::{BulkWrite, Planner};
 use campanile_core::primitives::id::{Revision, ScheduleUid};
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::recurrence::occurrences::SpecError;
@@ -29,15 +31,17 @@ use parking_lot::Mutex;
 use self::changes::Changes;
 use self::deployment::{change_by, check_deployment};
 use self::rename::Renames;
+use self::resources::ResourcePlan;
 use super::Service;
 use super::former_names::follow_renames;
 use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::one_offs;
 use super::schedules::unexpected;
-use super::validate::{PastTimes, cannot_evaluate};
-use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
+use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, guard, rejection_error};
 use crate::cluster::handle::NotCommitted;
 use crate::history::NamespaceFilter;
+use campanile_api::lint;
+use campanile_api::times::{PastTimes, cannot_evaluate};
 
 /// The schedule names for the parts of the last planned command: first puts, then prunes.
 type PlannedNames = Arc<Mutex<Vec<ScheduleName>>>;
@@ -54,20 +58,21 @@ struct ValidSet {
 }
 
 impl Service {
-    /// Puts a set of schedules and removes those to prune, all or nothing. Removes only schedules in the given
-    /// namespaces, which must include those of the set.
+    /// Puts the resources of a set. Then puts its schedules and removes those to prune, all or nothing. Removes only
+    /// schedules in the given namespaces, which must include those of the set.
     ///
     /// Fails with `invalid_schedule`, which lists the errors of every schedule.
-    pub async fn apply(
+    pub(crate) async fn apply(
         self: &Arc<Self>,
         caller: &Caller,
         params: ApplyParams,
+        resources: ResourcePlan,
         namespaces: NamespaceFilter,
     ) -> Result<ApplyResponse, WriteError> {
-        let (params, before) = (Arc::new(params), self.cluster_handle().state());
+        let (params, before) = (Arc::new(params), Arc::clone(&resources.machine));
         let (reply, mut valid) = match before.requests().lookup(&caller.request()).ok().flatten() {
             Some(reply) => (reply, ValidSet::default()),
-            None => self.apply_new(caller, &params, &before, namespaces).await?,
+            None => self.apply_new(caller, &params, &resources, namespaces).await?,
         };
         let Reply::Applied(written) = reply else { return Err(unexpected(&reply)) };
         if written.iter().any(|written| written.change != Change::Unchanged) {
@@ -76,17 +81,23 @@ impl Service {
         }
         let response = self
             .run_blocking_for_write(move |service| Ok(service.response(&params, &before, &written, valid)));
-        Ok(response.await?)
+        Ok(resources.add_to(response.await?))
     }
 
     /// Completes the definitions of a set with their owner, the times that must stay, the present names of their references, and whether their author is
     /// restricted to some namespaces. Slow.
-    pub(crate) fn prepare_set(&self, params: &mut ApplyParams, namespaces: &NamespaceFilter) -> Vec<Warning> {
-        let machine = Renames::find(&self.cluster.state(), params, namespaces).machine;
+    pub(crate) fn prepare_set(
+        &self,
+        stored: &Arc<Machine>,
+        params: &mut ApplyParams,
+        namespaces: &NamespaceFilter,
+    ) -> Vec<Warning> {
+        let machine = Renames::find(stored, params, namespaces).machine;
         let declared: BTreeSet<ScheduleName> =
             params.schedules.iter().map(|(name, _)| name.clone()).collect();
         let mut warnings = ownership::record(&machine, params);
         warnings.extend(self.keep_next_runs(&machine, params));
+        warnings.extend(credentials::keep_hidden(&machine, params));
         for (name, definition) in &mut params.schedules {
             if let Some((followed, warning)) =
                 follow_renames(&machine, (name, definition), |it| declared.contains(it))
@@ -107,13 +118,19 @@ impl Service {
         self: &Arc<Self>,
         caller: &Caller,
         params: &Arc<ApplyParams>,
-        before: &Arc<Machine>,
+        resources: &ResourcePlan,
         namespaces: NamespaceFilter,
     ) -> Result<(Reply, ValidSet), WriteError> {
-        let (machine, set) = (before.clone(), params.clone());
-        let valid =
-            self.run_blocking_for_write(move |service| Ok(service.validate_set(&machine, &set, &namespaces)));
+        let (machine, set) = (Arc::clone(&resources.machine), params.clone());
+        // The log would reject the schedules only after the resources have changed.
+        let needs_simulation = resources.changed(params).next().is_some();
+        let valid = self.run_blocking_for_write(move |service| {
+            Ok(service.validate_set(&machine, &set, &namespaces, needs_simulation))
+        });
         let valid = valid.await??;
+        for (_, resource) in resources.changed(params) {
+            self.put_resource(caller, resource).await?;
+        }
         if valid.size <= staged::ALWAYS_STAGED {
             match self.apply_in_one_entry(caller, params, &valid.changes).await {
                 Err(WriteError::NotCommitted(NotCommitted::TooLarge { .. })) => {}
@@ -141,11 +158,12 @@ impl Service {
         before: &Arc<Machine>,
         params: &ApplyParams,
         namespaces: &NamespaceFilter,
+        needs_simulation: bool,
     ) -> Result<ValidSet, WriteError> {
         let now = self.now().max(before.clock());
         check_deployment(before, params, now)?;
         let renames = Renames::find(before, params, namespaces);
-        renames.check(before)?;
+        renames.check(before, params)?;
         let (machine, errors, mut size) = (&*renames.machine, ValidationErrors::default(), 0);
         let (completed, mut warnings) = self.completed_one_offs(machine, params)?;
         warnings.extend(renames.warnings(params, &completed));
@@ -187,11 +205,11 @@ impl Service {
             warnings.extend(
                 found_warnings
                     .into_iter()
-                    .chain(super::lint::check_stays_paused(current, definition))
-                    .chain(super::lint::check_references(machine, definition, |it| {
+                    .chain(lint::check_stays_paused(current, definition))
+                    .chain(lint::check_references(machine, definition, |it| {
                         set.contains_key(it) || params.formerly.contains_key(it)
                     }))
-                    .map(|warning| Warning { pointer: format!("{pointer}{}", warning.pointer), ..warning }),
+                    .map(|warning| warning.inside(&pointer)),
             );
         }
         errors.finish(Some(()))?;
@@ -199,8 +217,8 @@ impl Service {
         warnings.extend(pruned.warnings);
         retired.extend(pruned.retired);
         let changes = Arc::new(Changes { renames, completed, prunes: pruned.deleted });
-        if params.dry_run {
-            self.simulate(before, params, &changes, now)?;
+        if needs_simulation {
+            self.simulate(before, params, &changes, namespaces, now)?;
         }
         Ok(ValidSet { warnings, changes, retired, size })
     }
@@ -235,13 +253,18 @@ impl Service {
         machine: &Machine,
         params: &ApplyParams,
         changes: &Changes,
+        namespaces: &NamespaceFilter,
         now: Timestamp,
     ) -> Result<(), WriteError> {
         let write =
             changes.write(machine, params, RequestMeta { origin: None, by: "campanile".into(), key: None });
         let names = part_names(&write);
-        let planned = self.planners.with(|planner| planner.apply(machine, now, write));
-        let Ok(Operation::BulkApply(set)) = planned else { return Ok(()) };
+        // A planner of the pool would remember the times of calendars that are not committed.
+        let Ok(planned) = Planner::new(self.planners.options).apply(machine, now, write) else {
+            return Ok(());
+        };
+        guard::check(machine, namespaces, &planned)?;
+        let Operation::BulkApply(set) = planned else { return Ok(()) };
         match machine.check_set(now, &set) {
             // A stale plan is made again.
             Ok(()) | Err(Rejection::StalePlan) => Ok(()),
@@ -260,7 +283,8 @@ impl Service {
         let written: Vec<&WriteResult> =
             written.iter().filter(|written| written.change != Change::Unchanged).collect();
         let uids: Vec<ScheduleUid> = written.iter().map(|written| written.uid).collect();
-        let mut applied = ApplyResponse { retired, warnings, ..ApplyResponse::default() };
+        let mut applied =
+            ApplyResponse { retired, warnings, renamed: changes.renames.names(), ..ApplyResponse::default() };
         let mut changes: BTreeMap<ScheduleName, Change> =
             changes.renames.stored.keys().map(|to| (to.clone(), Change::Changed)).collect();
         for (name, written) in self.names(before, &uids).into_iter().zip(written) {
@@ -344,12 +368,8 @@ fn refused_part(params: &ApplyParams, parts: &[ScheduleName], rejection: Rejecti
                 None => problem.detail.clone(),
             };
             if problem.errors.is_empty() {
-                problem.errors.push(FieldError {
-                    pointer: schedule_pointer(params, name),
-                    detail: problem.detail.clone(),
-                    hint: "nothing was changed; correct this schedule and apply the set again".into(),
-                    column: None,
-                });
+                let hint = "no schedule was changed; correct this one and apply the set again";
+                *problem = problem.at(schedule_pointer(params, name), hint);
             }
             problem.detail = detail;
             WriteError::Problem(problem)

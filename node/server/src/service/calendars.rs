@@ -20,12 +20,12 @@ use campanile_core::state::MachineState;
 
 use super::diff::{self, DiffLimits, DiffSide};
 use super::dry_run::change_name;
-use super::lint::all_excluded;
 use super::named_resource::{WrittenResource, referencing_schedules, refused_named};
 use super::write::{Caller, WriteError};
 use super::{Consistency, Service};
 use crate::history::NamespaceFilter;
-use crate::reports::planners::MAX_SEARCH_UNITS;
+use campanile_api::lint::all_excluded;
+use campanile_api::times::MAX_SEARCH_UNITS;
 
 /// Maximum number of schedules that a dry run checks.
 const MAX_CHECKED_SCHEDULES: usize = 100;
@@ -102,7 +102,7 @@ impl Service {
         Ok(response.await?)
     }
 
-    fn dry_run_effects(
+    pub(super) fn dry_run_effects(
         &self,
         machine: &Machine,
         name: &str,

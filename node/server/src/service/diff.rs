@@ -88,7 +88,7 @@ pub(super) fn diff_occurrences(
 }
 
 /// Returns an occurrence in the time zone of its spec.
-pub(super) fn local(occurrence: Occurrence, specs: &[Spec], spec_index: usize) -> UpcomingRun {
+fn local(occurrence: Occurrence, specs: &[Spec], spec_index: usize) -> UpcomingRun {
     UpcomingRun::of(occurrence, specs.get(spec_index).map_or("UTC", Spec::time_zone))
 }
 
@@ -123,7 +123,6 @@ mod tests {
     use campanile_core::model::definition::{Target, Webhook};
     use campanile_core::recurrence::occurrences::{NoCalendars, ParseCache};
 
-    use super::super::schedule_view::upcoming;
     use super::*;
 
     fn minutely() -> (Occurrences, Definition) {
@@ -156,8 +155,9 @@ mod tests {
     #[test]
     fn an_incomplete_list_is_marked() {
         let (series, definition) = minutely();
-        let shown =
-            |max| upcoming(&series, &definition.specs, Timestamp::EPOCH, 3, &SearchBudget::up_to(max));
+        let shown = |max| {
+            UpcomingRun::list(&series, &definition.specs, Timestamp::EPOCH, 3, &SearchBudget::up_to(max))
+        };
         assert_eq!(shown(0), (Vec::new(), true));
         let (next, cut) = shown(1_000);
         assert_eq!((next.len(), cut), (3, false));

@@ -2,28 +2,29 @@
 
 use std::sync::Arc;
 
-use campanile_api::diff::{FieldChange, ScheduleDryRun, fields};
+use campanile_api::diff::{Credentials, FieldChange, ScheduleDryRun, fields};
 use campanile_api::preview::DEFAULT_COUNT;
+use campanile_api::preview::UpcomingRun;
 use campanile_api::problem::Problem;
 use campanile_api::schedule::Warning;
 use campanile_core::machine::Machine;
-use campanile_core::machine::command::{Command, Precondition, RequestMeta};
+use campanile_core::machine::command::{Precondition, RequestMeta};
 use campanile_core::model::definition::{Definition, ScheduleName};
-use campanile_core::model::reply::{Change, Reply};
+use campanile_core::model::reply::Change;
 use campanile_core::model::schedule::Schedule;
 use campanile_core::plan::WriteTarget;
-use campanile_core::primitives::id::LogIndex;
 use campanile_core::recurrence::occurrences::{Occurrences, SearchBudget};
 
 use super::diff::{self, DiffLimits, DiffSide};
 use super::namespace_check::{NamespaceCheck, has_limited_author};
-use super::schedule_view::upcoming;
 use super::schedules::if_match_missing;
-use super::validate::{cannot_evaluate, without_exclusions};
+use super::validate::check_backup_directory;
 use super::write::{WriteError, rejection_error};
-use super::{Consistency, Service, lint};
+use super::{Consistency, Service};
 use crate::history::NamespaceFilter;
-use crate::reports::planners::MAX_SEARCH_UNITS;
+use campanile_api::lint;
+use campanile_api::times::MAX_SEARCH_UNITS;
+use campanile_api::times::cannot_evaluate;
 
 impl Service {
     /// Returns what [`Service::put`] would do.
@@ -66,15 +67,8 @@ impl Service {
             .planners
             .with(|planner| planner.put(machine, at, wanted, Arc::new(definition.clone())))
             .map_err(|bad| cannot_evaluate(&bad, &definition.specs, &definition.exclude))?;
-        let command = Command { at, epoch: machine.epoch(), body };
-        match machine.clone().apply(LogIndex(machine.applied().0 + 1), &command).0 {
-            Reply::Rejected(rejection) => match rejection_error(rejection) {
-                WriteError::Problem(problem) => Err(*problem),
-                // Another leader was elected. That does not matter for the checks.
-                WriteError::NotCommitted(_) => Ok(()),
-            },
-            _ => Ok(()),
-        }
+        machine.with_operation(at, body)?;
+        Ok(())
     }
 
     /// Returns what `definition` would change. Slow.
@@ -97,7 +91,7 @@ impl Service {
             fired,
         });
         let [old, new] = diff::without_paused(current, Some(definition), [old, Some(new)]);
-        let (next, cut) = upcoming(&series, &definition.specs, now, DEFAULT_COUNT, &budget);
+        let (next, cut) = UpcomingRun::list(&series, &definition.specs, now, DEFAULT_COUNT, &budget);
         let mut warnings = self.warnings(machine, current, definition, &series, &lint::DefinitionSet::new());
         warnings.extend(lint::check_stays_paused(current, definition));
         warnings.extend(lint::check_references(machine, definition, |_| false));
@@ -105,7 +99,7 @@ impl Service {
         warnings.extend(cut.then(|| lint::cut_short(next.len())));
         Ok(ScheduleDryRun {
             change: change_name(change(current, definition)).into(),
-            fields: changed_fields(current, definition),
+            fields: changed_fields(current, definition, Credentials::Shown),
             times: diff::diff_occurrences(old.as_ref(), new.as_ref(), bounds),
             text: self.planners.english(definition),
             next: if definition.paused { Vec::new() } else { next },
@@ -123,23 +117,11 @@ impl Service {
         set: &lint::DefinitionSet<'_>,
     ) -> Vec<Warning> {
         let now = self.now().max(machine.clock());
-        let bare =
-            (!definition.exclude.is_empty()).then(|| without_exclusions(machine, definition)).flatten();
         let mut found = self.planners.with(|planner| {
-            let cache = planner.parse_cache();
-            let mut found = lint::check_specs(&definition.specs, cache, now);
-            found.extend(lint::check_after(machine, set, definition, cache, now));
-            found.extend(bare.iter().flat_map(|bare| lint::check_exclusions(definition, bare, cache, now)));
-            found
+            lint::check_definition((machine, set), current, (definition, series), planner.parse_cache(), now)
         });
-        found.extend(lint::check_occurrences(definition, current, series, bare.as_ref(), now));
-        found.extend(lint::check_ping_phase(definition));
-        found.extend(lint::check_remote_retry(definition));
         found.extend(lint::check_webhook_queues(machine, definition));
-        found.extend(lint::check_webhook_key(definition));
-        let old_queue = lint::check_old_queue(machine, current, definition);
-        found.extend(old_queue.or_else(|| lint::check_old_target(machine, current, definition)));
-        found.extend(lint::check_backup_directory(current, definition));
+        found.extend(check_backup_directory(current, definition));
         found.extend(self.notify_warning(current, definition));
         found
     }
@@ -155,11 +137,15 @@ pub(super) fn change(current: Option<&Schedule>, definition: &Definition) -> Cha
 }
 
 /// Returns the fields that a put of this definition changes. `paused` is the actual state before and after the put.
-pub(super) fn changed_fields(current: Option<&Schedule>, definition: &Definition) -> Vec<FieldChange> {
-    let Some(current) = current else { return fields(None, definition) };
+pub(super) fn changed_fields(
+    current: Option<&Schedule>,
+    definition: &Definition,
+    credentials: Credentials,
+) -> Vec<FieldChange> {
+    let Some(current) = current else { return fields(None, definition, credentials) };
     let with = |definition: &Definition, paused| Definition { paused, ..definition.clone() };
     let old = with(&current.definition, current.is_paused());
-    fields(Some(&old), &with(definition, current.is_paused_after(definition)))
+    fields(Some(&old), &with(definition, current.is_paused_after(definition)), credentials)
 }
 
 /// Returns the API name of a change.

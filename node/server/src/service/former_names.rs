@@ -4,7 +4,7 @@ use campanile_api::schedule::Warning;
 use campanile_core::machine::Machine;
 use campanile_core::model::definition::{Definition, ScheduleName};
 
-use super::lint::warning;
+use campanile_api::lint::warning;
 
 /// Warns if creating a schedule with this name would run a renamed job a second time.
 pub(super) fn check_former_name(machine: &Machine, name: &ScheduleName) -> Option<Warning> {

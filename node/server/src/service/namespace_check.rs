@@ -8,9 +8,9 @@
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
-use std::sync::Arc;
 
 use campanile_api::problem::{Code, FieldError, Problem};
+use campanile_api::queue_access::{added_queues, closed_queues};
 use campanile_core::machine::Machine;
 use campanile_core::model::definition::{Action, Definition, NotifySettings, ScheduleName, Target};
 use campanile_core::model::schedule::Schedule;
@@ -58,7 +58,7 @@ impl<'a> NamespaceCheck<'a> {
         definition: &Definition,
     ) -> Vec<FieldError> {
         let old = current.map(|current| &*current.definition);
-        let mut errors = self.closed_queues(name.namespace(), old, definition);
+        let mut errors = closed_queues(self.machine, name.namespace(), old, definition);
         let is_new_target = old.is_none_or(|old| old.target != definition.target);
         if self.namespaces.lacks_admin && is_new_target && matches!(definition.target, Target::Backup(..)) {
             let detail = "a backup has the data of all namespaces, so this target needs the scope admin";
@@ -91,28 +91,6 @@ impl<'a> NamespaceCheck<'a> {
             notify.into_iter().flat_map(|notify| self.foreign_recipients("/notify", old_notify, notify)),
         );
         errors
-    }
-
-    /// Returns the new uses of queues that are for other namespaces. This limit applies to all users.
-    fn closed_queues(
-        &self,
-        namespace: &str,
-        old: Option<&Definition>,
-        definition: &Definition,
-    ) -> Vec<FieldError> {
-        let closed = added_queues(old, definition).filter_map(|(pointer, name)| {
-            let is_open = self.machine.queue(name)?.settings.namespaces.0.includes(namespace);
-            (!is_open).then(|| FieldError {
-                pointer,
-                detail: format!("queue {name} is for other namespaces than {namespace}"),
-                hint: format!(
-                    "use a queue of your own (`campanile queue ls`), or ask an admin to add {namespace} with \
-                     `campanile queue put {name} --namespace …`, which must also repeat the present namespaces"
-                ),
-                column: None,
-            })
-        });
-        closed.collect()
     }
 
     /// Adds an error for each new follow-up or upstream schedule in another namespace.
@@ -241,22 +219,6 @@ pub(super) fn has_limited_author(
         !user.is_all() && current.is_none_or(|current| !current.is_as_defined_by(definition));
     let is_marked = current.is_some_and(|current| current.definition.has_limited_author.0);
     Since(is_marked || is_limited_change)
-}
-
-/// Returns the queues that `new` uses and `old` does not, each with the JSON pointer of its target.
-fn added_queues<'a>(
-    old: Option<&'a Definition>,
-    new: &'a Definition,
-) -> impl Iterator<Item = (String, &'a Arc<str>)> {
-    new.targets_with_pointers().filter_map(move |(pointer, target)| {
-        let name = target.limiting_queue()?;
-        // That a webhook has shared the limits of a queue gives no access to its workers.
-        let is_known = |old: &Definition| match target.queue() {
-            Some(_) => old.queues().any(|used| used == name),
-            None => old.limiting_queues().any(|used| used == name),
-        };
-        (!old.is_some_and(is_known)).then_some((pointer, name))
-    })
 }
 
 fn error(pointer: &str, detail: String, hint: String) -> FieldError {

@@ -15,7 +15,6 @@ use campanile_core::primitives::format::Needs;
 use url::Url;
 
 use super::Service;
-use super::lint::warning;
 use super::named_resource::WrittenResource;
 use super::namespace_check::NamespaceCheck;
 use super::validate::unknown_secret;
@@ -23,6 +22,7 @@ use super::write::{Caller, WriteError};
 use crate::egress::EgressDenied;
 use crate::history::NamespaceFilter;
 use crate::reports::schedule_lookup::schedule_not_found;
+use campanile_api::lint::warning;
 
 impl Service {
     /// Sends a test alert to the recipients of a schedule, a namespace or the cluster.

@@ -7,7 +7,7 @@ use campanile_core::model::definition::{AfterCompletion, Definition, ScheduleNam
 use campanile_core::primitives::time::Timestamp;
 
 use super::Service;
-use super::lint::warning;
+use campanile_api::lint::warning;
 
 /// Returns the last time of a schedule that has only `at` specs and deletes itself after them.
 pub(super) fn last_time(definition: &Definition) -> Option<Timestamp> {

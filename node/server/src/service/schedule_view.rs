@@ -26,16 +26,15 @@ use campanile_core::primitives::time::Timestamp;
 use campanile_core::query::health::{self, Condition, HealthContext, Reason};
 use campanile_core::query::hold;
 use campanile_core::recurrence::occurrences::{Occurrences, ParseCache, SearchBudget};
-use campanile_core::recurrence::spec::Spec;
 use campanile_core::state::MachineState;
 
-use super::diff::local;
-use super::validate::cannot_evaluate;
-use super::{Service, lint};
+use super::Service;
 use crate::history::pending;
 use crate::reports::health::detail;
-use crate::reports::planners::MAX_SEARCH_UNITS;
 use crate::reports::upcoming::hold_at;
+use campanile_api::lint;
+use campanile_api::times::MAX_SEARCH_UNITS;
+use campanile_api::times::cannot_evaluate;
 
 /// Number of next scheduled times in the view of one schedule.
 const NEXT_SHOWN: usize = 5;
@@ -216,7 +215,7 @@ impl Service {
         let specs = &known.as_ref().unwrap_or(definition).specs;
         let series = self.series(machine, known.as_ref().unwrap_or(definition))?;
         let (mut items, is_truncated) =
-            upcoming(&series, specs, after, count, &SearchBudget::up_to(MAX_SEARCH_UNITS));
+            UpcomingRun::list(&series, specs, after, count, &SearchBudget::up_to(MAX_SEARCH_UNITS));
         let now = self.now();
         let mut forecast = Forecast::of(machine, schedule, &series, self.planners.options);
         for run in items.iter_mut().filter(|run| run.scheduled_at.0 >= now) {
@@ -238,7 +237,7 @@ impl Service {
             .map_err(|bad| cannot_evaluate(&bad, specs, exclude))?;
         let after = query.after.unwrap_or(now);
         let (next, is_truncated) =
-            upcoming(&series, specs, after, query.count, &SearchBudget::up_to(MAX_SEARCH_UNITS));
+            UpcomingRun::list(&series, specs, after, query.count, &SearchBudget::up_to(MAX_SEARCH_UNITS));
         let mut found = lint::check_specs(specs, &mut cache, now);
         if next.is_empty() && !is_truncated && !exclude.is_empty() {
             let message = "the exclusions leave out everything".to_owned();
@@ -296,26 +295,4 @@ pub(super) fn next_times(
         next.extend(later.take(left.saturating_sub(1)).map(|occurrence| Rfc3339(occurrence.at)));
     }
     next
-}
-
-/// Returns the next scheduled times, each in the time zone of the first spec that produces it. The second value is true
-/// if the search budget ended before `count` were found.
-pub(super) fn upcoming(
-    series: &Occurrences,
-    specs: &[Spec],
-    after: Timestamp,
-    count: usize,
-    budget: &SearchBudget,
-) -> (Vec<UpcomingRun>, bool) {
-    let mut next = Vec::with_capacity(count);
-    let mut after = after;
-    while next.len() < count {
-        if budget.is_exhausted() {
-            return (next, true);
-        }
-        let Some((index, occurrence)) = series.next_of(after, budget) else { break };
-        after = occurrence.at;
-        next.push(local(occurrence, specs, index));
-    }
-    (next, false)
 }

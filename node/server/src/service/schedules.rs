@@ -25,11 +25,11 @@ use tokio::time::Instant;
 
 use super::former_names::{check_former_name, follow_renames};
 use super::namespace_check::{NamespaceCheck, has_limited_author};
-use super::validate::cannot_evaluate;
 use super::write::{Caller, PlanOutcome, PlanWithService, PlanWrite, WriteError, rejection_error};
 use super::{Service, one_offs};
 use crate::history::{self, NamespaceFilter};
 use crate::reports::schedule_lookup::schedule_not_found;
+use campanile_api::times::cannot_evaluate;
 
 /// Maximum number of attempts to merge a patch while other requests change the schedule.
 pub(super) const MAX_PATCH_ATTEMPTS: usize = 16;

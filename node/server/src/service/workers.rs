@@ -22,11 +22,12 @@ use campanile_core::query::worker::admits;
 use campanile_core::state::roster::{WorkerKey, WorkerProfile, function_hash};
 use tokio::time::timeout;
 
-use super::{Service, lint};
+use super::Service;
 use crate::cluster::presence;
 use crate::cluster::worker_registry::{Announcement, MAX_WORKERS, SeenWorker, WorkerQuery};
 use crate::history::NamespaceFilter;
 use crate::history::pending::describe_admission;
+use campanile_api::lint;
 
 /// The maximum length of the name of a worker's program, in characters.
 const MAX_CLIENT_LENGTH: usize = 100;

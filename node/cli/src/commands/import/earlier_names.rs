@@ -133,7 +133,19 @@ pub(super) fn rename(
     let jobs: Vec<_> = stored.iter().map(|body| Job::new(body, None)).collect();
     let free = jobs.iter().map(|job| (job.name, job)).collect();
     let mut pairs = Pairs { lines: &lines, free, job_of: vec![None; lines.len()] };
-    pairs.pair(|job, _| job.name, |line, _| line.derived.is_none() || source.is_none());
+    // A `# name:` takes no job whose command has moved to another line. The cluster then refuses to reuse that name.
+    let mut spare_lines = BTreeMap::<String, i64>::new();
+    for (all, sign) in [(&lines, 1), (&jobs, -1)] {
+        all.iter().for_each(|it| *spare_lines.entry(it.command_key()).or_default() += sign);
+    }
+    let has_moved =
+        |line: &Job<'_>, job: &Job<'_>| line.command != job.command && spare_lines[&job.command_key()] >= 0;
+    pairs.pair(
+        |job, _| job.name,
+        |line, job| if line.derived.is_none() { !has_moved(line, job) } else { source.is_none() },
+    );
+    let stated: BTreeSet<&str> =
+        lines.iter().filter(|line| line.derived.is_none()).map(|line| line.name).collect();
     let outcome = source.map(|source| pair_lines(&mut pairs, source, documents)).unwrap_or_else(|| {
         let fingerprint =
             |line: &Job<'_>| line.derived.and_then(|it| Some(format!("-{}", it.fingerprint.as_ref()?)));
@@ -160,7 +172,9 @@ pub(super) fn rename(
     for ((document, line), job) in documents.iter_mut().zip(&lines).zip(pairs.job_of) {
         let namespace = document.name.namespace().to_owned();
         match job.filter(|job| job.name != line.name) {
-            Some(job) if line.derived.is_none() => document.body["formerly"] = json!([job.name]),
+            Some(job) if line.derived.is_none() || stated.contains(job.name) => {
+                document.body["formerly"] = json!([job.name])
+            }
             Some(job) => {
                 document.name = ScheduleName::new(&namespace, job.name).expect("a stored name is valid")
             }

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use campanile_api::apply::{ApplyResponse, ScheduleDiff};
 use campanile_api::diff::{FieldChange, OccurrenceDiff, ScheduleDryRun};
+use campanile_api::resource::ResourceChange;
 use campanile_api::schedule::Warning;
 use campanile_client::{ApiRequest, Client, Error};
 use clap::Args;
-use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::commands::changes::redact;
@@ -19,9 +19,9 @@ use crate::connection::response::{Summary, list_in, read_as};
 use crate::importers::SOURCE_LABEL;
 use crate::input::args;
 use crate::input::files::confirm_or_fail;
-use crate::input::manifest::{ScheduleManifest, read_all};
+use crate::input::manifest::{Documents, ScheduleManifest, read_all};
 use crate::terminal::error::{CliError, ExitStatus};
-use crate::terminal::format::{escape_control, shown};
+use crate::terminal::format::{escape_control, joined, shown};
 use crate::terminal::io::Io;
 use crate::terminal::ordered;
 use crate::terminal::print::{Format, print_warnings_of_set};
@@ -65,16 +65,8 @@ pub(super) struct Mode {
 
 /// The schedules to apply, and the label to prune by.
 struct ScheduleSet {
-    documents: Vec<ScheduleManifest>,
+    documents: Documents,
     prune: Option<(String, String)>,
-}
-
-#[derive(Serialize)]
-struct ApplyBody<'a> {
-    schedules: Vec<&'a Value>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    prune_label: Option<String>,
-    dry_run: bool,
 }
 
 impl ScheduleSet {
@@ -91,7 +83,7 @@ impl ScheduleSet {
         let has_label =
             |document: &&ScheduleManifest| document.body["labels"][key.as_str()] == value.as_str();
         let without: Vec<&ScheduleManifest> =
-            self.documents.iter().filter(|document| !has_label(document)).collect();
+            self.documents.schedules.iter().filter(|document| !has_label(document)).collect();
         let names: Vec<&str> =
             without.iter().take(MAX_NAMED).map(|document| document.name.as_str()).collect();
         let more = without.len() - names.len();
@@ -101,7 +93,7 @@ impl ScheduleSet {
             count => Err(CliError::usage(
                 format!(
                     "{count} of {} schedules do not have the label {key}={value}: {}{more}",
-                    self.documents.len(),
+                    self.documents.schedules.len(),
                     names.join(", ")
                 ),
                 "--prune needs the label on every schedule of the files",
@@ -109,33 +101,14 @@ impl ScheduleSet {
         }
     }
 
-    fn body(&self, dry_run: bool) -> Result<String, CliError> {
-        let body = ApplyBody {
-            schedules: self.documents.iter().map(|document| &document.body).collect(),
-            prune_label: self.prune.as_ref().map(|(key, value)| format!("{key}={value}")),
-            dry_run,
-        };
-        Ok(serde_json::to_string(&body).map_err(io::Error::from)?)
+    fn body(&self, dry_run: bool) -> String {
+        self.documents.request(self.prune.as_ref(), dry_run)
     }
 
-    /// Converts a JSON pointer into the request to a position in the files: `billing.yaml, schedule 3 (billing/run)
-    /// /specs/0/cron`.
-    fn describe_pointer(&self, pointer: &str) -> Option<String> {
-        let rest = pointer.strip_prefix("/schedules/")?;
-        let (index, rest) = rest.split_once('/').map_or((rest, ""), |(index, rest)| (index, rest));
-        let document = self.documents.get(index.parse::<usize>().ok()?)?;
-        let pointer = if rest.is_empty() { String::new() } else { format!(" /{rest}") };
-        Some(format!("{} ({}){pointer}", document.source, document.name))
-    }
-
-    /// Splits the pointer of a warning into the position of its schedule in the files, and the pointer to the field.
+    /// Splits the pointer of a warning into the position of its document in the files, and the pointer to the field.
     fn locate(&self, warning: Warning) -> (String, Warning) {
-        let pointer = &warning.pointer;
-        // `/schedules/3/jitter` consists of `/schedules/3` and `/jitter`.
-        let length = pointer.match_indices('/').nth(2).map_or(pointer.len(), |(offset, _)| offset);
-        let (schedule, field) = pointer.split_at(length);
-        match self.describe_pointer(schedule) {
-            Some(source) => (source, Warning { pointer: field.into(), ..warning }),
+        match self.documents.locate(&warning.pointer) {
+            Some((source, field)) => (source, Warning { pointer: field.into(), ..warning }),
             None => (String::new(), warning),
         }
     }
@@ -156,7 +129,7 @@ pub(super) async fn apply(
 /// Applies documents without pruning.
 pub(super) async fn put_all(
     client: &Client,
-    documents: Vec<ScheduleManifest>,
+    documents: Documents,
     dry_run: bool,
     format: Format,
     io: &mut Io<'_>,
@@ -185,11 +158,11 @@ async fn apply_set(
 /// Applies the schedules of an import, and prints the result.
 pub(crate) async fn apply_all(
     client: &Client,
-    documents: Vec<ScheduleManifest>,
+    schedules: Vec<ScheduleManifest>,
     prune: Option<(String, String)>,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
-    let set = ScheduleSet { documents, prune };
+    let set = ScheduleSet { documents: Documents { schedules, resources: Vec::new() }, prune };
     let applied = send(client, &set, false, io).await?;
     print_applied(io, Format::Table, &applied)
 }
@@ -203,7 +176,8 @@ async fn fetch_changes(client: &Client, set: &ScheduleSet, io: &mut Io<'_>) -> R
 /// the label.
 async fn confirm_prune(client: &Client, set: &ScheduleSet, io: &mut Io<'_>) -> Result<(), CliError> {
     let Some((key, value)) = &set.prune else { return Ok(()) };
-    let kept: BTreeSet<&str> = set.documents.iter().map(|document| document.name.as_str()).collect();
+    let kept: BTreeSet<&str> =
+        set.documents.schedules.iter().map(|document| document.name.as_str()).collect();
     let (mut pruned, mut labelled) = (0, 0);
     let mut pages =
         client.pages(ApiRequest::get("/v1/schedules").query("label", &format!("{key}={value}")), None);
@@ -215,7 +189,7 @@ async fn confirm_prune(client: &Client, set: &ScheduleSet, io: &mut Io<'_>) -> R
     let is_few = |pruned: usize| pruned <= 1 || pruned * 10 <= labelled;
     if !is_few(pruned) {
         // Only the cluster knows which of them the set renames. If it refuses the set, the question comes first.
-        let body = set.body(true)?;
+        let body = set.body(true);
         let client = client
             .with_timeout(client.timeout() + TIME_PER_BYTE * u32::try_from(body.len()).unwrap_or(u32::MAX));
         if let Ok(response) = client.send(&ApiRequest::post_text("/v1/apply", body, "application/json")).await
@@ -233,11 +207,11 @@ async fn confirm_prune(client: &Client, set: &ScheduleSet, io: &mut Io<'_>) -> R
 
 /// Sends the set, and rewrites the pointers of errors and warnings to positions in the files.
 async fn send(client: &Client, set: &ScheduleSet, dry_run: bool, io: &mut Io<'_>) -> Result<Value, CliError> {
-    let body = set.body(dry_run)?;
+    let body = set.body(dry_run);
     let more_time = TIME_PER_BYTE * u32::try_from(body.len()).unwrap_or(u32::MAX);
     let client = client.with_timeout(client.timeout() + more_time);
     let request = ApiRequest::post_text("/v1/apply", body, "application/json");
-    let count = set.documents.len();
+    let count = set.documents.schedules.len();
     let words = |seconds| Some(format!("{count} schedules sent, waiting for the cluster: {seconds} s"));
     match with_status_line(client.send(&request), io, words).await {
         Ok(response) => {
@@ -246,11 +220,7 @@ async fn send(client: &Client, set: &ScheduleSet, dry_run: bool, io: &mut Io<'_>
             Ok(response.body)
         }
         Err(Error::Problem(mut problem)) => {
-            for error in &mut problem.errors {
-                if let Some(source) = set.describe_pointer(&error.pointer) {
-                    error.pointer = source;
-                }
-            }
+            problem.errors.iter_mut().for_each(|error| set.documents.relocate(&mut error.pointer));
             Err(Error::Problem(problem).into())
         }
         Err(other) => Err(other.into()),
@@ -265,14 +235,20 @@ fn print_applied(io: &mut Io<'_>, format: Format, applied: &Value) -> Result<(),
         Format::Table | Format::Name => {}
     }
     let applied: &ApplyResponse = &read_as(applied)?;
-    let ApplyResponse { created, changed, unchanged, pruned, .. } = applied;
+    let ApplyResponse { created, changed, unchanged, pruned, renamed, .. } = applied;
+    if format == Format::Table {
+        for ResourceChange { resource, change, .. } in changed_resources(applied) {
+            writeln!(io.out, "{} {}", shown(change), shown(resource))?;
+        }
+        for (to, from) in renamed {
+            writeln!(io.out, "renamed {} to {}", shown(from), shown(to))?;
+        }
+    }
     for (change, names) in
         [("created", created), ("changed", changed), ("unchanged", unchanged), ("pruned", pruned)]
     {
         if format == Format::Table && change == "unchanged" {
-            if !names.is_empty() {
-                io.message(&format!("{} unchanged", names.len()));
-            }
+            print_unchanged(io, applied);
             continue;
         }
         for name in names.iter().map(shown) {
@@ -286,6 +262,17 @@ fn print_applied(io: &mut Io<'_>, format: Format, applied: &Value) -> Result<(),
         print_retired(io, applied)?;
     }
     Ok(())
+}
+
+fn changed_resources(response: &ApplyResponse) -> impl Iterator<Item = &ResourceChange> {
+    response.resources.iter().filter(|resource| resource.change != "unchanged")
+}
+
+fn print_unchanged(io: &mut Io<'_>, response: &ApplyResponse) {
+    let count = response.unchanged.len() + response.resources.len() - changed_resources(response).count();
+    if count > 0 {
+        io.message(&format!("{count} unchanged"));
+    }
 }
 
 /// Prints the tasks that `--prune` keeps.
@@ -306,7 +293,9 @@ pub(super) async fn diff(
     let mut dry_run = fetch_changes(client, &set, io).await?;
     ignore_missing_sources(&mut dry_run);
     print_set(io, format, &dry_run, Values::Whole)?;
-    let diffs = !list_in(&dry_run, "diffs").is_empty();
+    let is_changed = |resource: &Value| resource["change"] != "unchanged";
+    let diffs =
+        !list_in(&dry_run, "diffs").is_empty() || list_in(&dry_run, "resources").iter().any(is_changed);
     if diffs { Err(CliError::AlreadyReported(ExitStatus::Failed)) } else { Ok(()) }
 }
 
@@ -358,17 +347,22 @@ fn print_set(io: &mut Io<'_>, format: Format, dry_run: &Value, values: Values) -
     match format {
         Format::Json => writeln!(io.out, "{}", ordered::json(dry_run)?)?,
         Format::Yaml => write!(io.out, "{}", ordered::yaml(dry_run)?)?,
-        Format::Jsonl => list_in(dry_run, "diffs").iter().try_for_each(|diff| writeln!(io.out, "{diff}"))?,
+        Format::Jsonl => {
+            let resources = list_in(dry_run, "resources").iter().filter(|it| it["change"] != "unchanged");
+            resources.chain(list_in(dry_run, "diffs")).try_for_each(|diff| writeln!(io.out, "{diff}"))?;
+        }
         Format::Name => {
             let diffs = read_as::<ApplyResponse>(dry_run)?.diffs;
             diffs.iter().flatten().try_for_each(|diff| writeln!(io.out, "{}", shown(&diff.schedule)))?;
         }
         Format::Table => {
             let dry_run: ApplyResponse = read_as(dry_run)?;
+            changed_resources(&dry_run).try_for_each(|resource| print_resource(io, resource, values))?;
             dry_run.diffs.iter().flatten().try_for_each(|diff| print_diff(io, diff, values))?;
             print_retired(io, &dry_run)?;
-            if !dry_run.unchanged.is_empty() {
-                io.message(&format!("{} unchanged", dry_run.unchanged.len()));
+            print_unchanged(io, &dry_run);
+            if !dry_run.unlisted.is_empty() {
+                io.message(&format!("not in the files, and never pruned: {}", joined(&dry_run.unlisted, "")));
             }
         }
     }
@@ -386,31 +380,54 @@ pub(super) fn print_dry_run(io: &mut Io<'_>, name: &str, dry_run: ScheduleDryRun
 }
 
 fn print_diff(io: &mut Io<'_>, diff: &ScheduleDiff, values: Values) -> Result<(), CliError> {
-    let change = shown(&diff.change);
+    print_fields(io, (&diff.schedule, &diff.change), &diff.fields, |pointer, json| {
+        values.show(pointer, json)
+    })?;
+    if diff.change == "unchanged" {
+        return Ok(());
+    }
+    if diff.change != "pruned" {
+        writeln!(io.out, "    {}", shown(&diff.text))?;
+    }
+    print_time_changes(io, diff.times.as_ref())
+}
+
+fn print_resource(io: &mut Io<'_>, resource: &ResourceChange, values: Values) -> Result<(), CliError> {
+    // Only channels have credentials, and they have the same fields as `notify` of a schedule.
+    let show = |pointer: &str, json: &str| values.show(&format!("/notify{pointer}"), json);
+    print_fields(io, (&resource.resource, &resource.change), &resource.fields, show)?;
+    for moved in &resource.schedules {
+        writeln!(io.out, "    {}", shown(&moved.schedule))?;
+        print_time_changes(io, Some(&moved.times))?;
+    }
+    Ok(())
+}
+
+fn print_fields(
+    io: &mut Io<'_>,
+    (name, change): (&str, &str),
+    fields: &[FieldChange],
+    show: impl Fn(&str, &str) -> String,
+) -> Result<(), CliError> {
+    let change = shown(&change);
     let (sign, colour) = match change.as_str() {
         "created" => ("+", GREEN),
         "pruned" => ("-", RED),
         "changed" => ("~", YELLOW),
         _ => ("=", ""),
     };
-    let head = format!("{sign} {} {change}", shown(&diff.schedule));
+    let head = format!("{sign} {} {change}", shown(&name));
     writeln!(io.out, "{}", paint(io, colour, &head))?;
-    if change == "unchanged" {
-        return Ok(());
-    }
-    for FieldChange { pointer, from, to } in &diff.fields {
+    for FieldChange { pointer, from, to } in fields {
         // The values are JSON, so that strings and numbers look different.
-        let line = match (&*values.show(pointer, &from.0), &*values.show(pointer, &to.0)) {
+        let line = match (&*show(pointer, &from.0), &*show(pointer, &to.0)) {
             ("", to) => format!("{pointer}: {to}"),
             (from, "") => format!("{pointer}: {from} removed"),
             (from, to) => format!("{pointer}: {from} -> {to}"),
         };
         writeln!(io.out, "    {}", escape_control(&line))?;
     }
-    if change != "pruned" {
-        writeln!(io.out, "    {}", shown(&diff.text))?;
-    }
-    print_time_changes(io, diff.times.as_ref())
+    Ok(())
 }
 
 /// Prints the removed and added scheduled times in order.

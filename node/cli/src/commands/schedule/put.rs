@@ -13,7 +13,7 @@ use crate::commands::changes;
 use crate::commands::update::{retry_on_conflict, unchanged};
 use crate::connection::path_of;
 use crate::connection::response::{Summary, read_as};
-use crate::input::manifest::{ScheduleManifest, StoredVersion, read_all};
+use crate::input::manifest::{ScheduleManifest, StoredVersion};
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format;
 use crate::terminal::io::Io;
@@ -33,11 +33,13 @@ pub(super) async fn run(
     format: Format,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
-    let documents = read_all(io, files)?;
-    if if_match.is_some() && documents.len() > 1 {
+    let documents = super::check::read_valid(io, files)?;
+    if if_match.is_some() && (documents.schedules.len() > 1 || !documents.resources.is_empty()) {
         return Err(CliError::usage("--if-match needs a single schedule, but the input has several", ""));
     }
-    if documents.iter().any(|document| document.body.get("formerly").is_some()) {
+    if !documents.resources.is_empty()
+        || documents.schedules.iter().any(|it| it.body.get("formerly").is_some())
+    {
         if if_match.is_some() {
             return Err(CliError::usage(
                 "--if-match does not work with `formerly`",
@@ -47,7 +49,7 @@ pub(super) async fn run(
         return apply::put_all(client, documents, mode == PutMode::Dry, format, io).await;
     }
     let condition = if_match.map_or(Precondition::None, Precondition::Unchanged);
-    put_each(client, &documents, &condition, mode, format, io).await
+    put_each(client, &documents.schedules, &condition, mode, format, io).await
 }
 
 /// Puts each document and continues after a rejection. Returns the exit code of the first failure.

@@ -3,6 +3,7 @@
 //! It is derived from the OpenAPI document, and so from the types of the API. Those describe responses too, which have
 //! every field and must tolerate new ones. A file can leave fields out and has shorthands, but an unknown field is an error.
 
+use campanile_api::resource::Kind;
 use serde_json::{Map, Value, json};
 
 use crate::input::manifest::RESPONSE_ONLY_FIELDS;
@@ -13,12 +14,23 @@ use crate::terminal::io::Io;
 const DIALECT: &str = "http://json-schema.org/draft-07/schema#";
 
 /// The values that can be `{"secret": "NAME"}` instead of a string.
-const STRINGS_OR_SECRETS: [&str; 5] = [
+const STRINGS_OR_SECRETS: [&str; 8] = [
     "/Command/properties/env/additionalProperties",
     "/Webhook/properties/headers/additionalProperties",
     "/Notify/properties/slack",
     "/Notify/properties/pagerduty",
     "/Notify/properties/webhook",
+    "/NotifyDocument/properties/slack",
+    "/NotifyDocument/properties/pagerduty",
+    "/NotifyDocument/properties/webhook",
+];
+
+/// The other kinds of documents, each with the schema of its own request.
+const RESOURCES: [(Kind, &str); 4] = [
+    (Kind::Calendar, "CalendarRequest"),
+    (Kind::Queue, "QueueRequest"),
+    (Kind::Quota, "NamespaceLimits"),
+    (Kind::Notify, "Notify"),
 ];
 
 pub(crate) fn print(openapi: &Value, io: &mut Io<'_>) -> Result<(), CliError> {
@@ -29,21 +41,29 @@ pub(crate) fn print(openapi: &Value, io: &mut Io<'_>) -> Result<(), CliError> {
 fn file_schema(components: &Value) -> Value {
     let mut definitions = Map::new();
     define("Schedule", schedule(components), components, &mut definitions);
+    let mut document = reference("Schedule");
+    for (kind, request) in RESOURCES {
+        let name = format!("{request}Document");
+        define(&name, resource(kind, &components[request]), components, &mut definitions);
+        let has_kind = json!({ "required": ["kind"], "properties": { "kind": { "const": kind.as_str() } } });
+        document = json!({ "if": has_kind, "then": reference(&name), "else": document });
+    }
+    definitions.insert("Document".into(), document);
     let mut definitions = Value::Object(definitions);
     allow_shorthands(&mut definitions);
 
-    let list = json!({ "type": "array", "items": reference("Schedule") });
+    let list = json!({ "type": "array", "items": reference("Document") });
     json!({
         "$schema": DIALECT,
         "title": "Campanile schedule file",
-        "description": "A schedule, a list of schedules, or an object with such a list in `items`.",
+        "description": "A schedule or a document with a `kind`, a list of them, or an object with such a list in `items`.",
         "type": ["object", "array", "null"],
         "if": { "type": "array" },
         "then": list,
         "else": {
             "if": { "required": ["items"] },
             "then": { "properties": { "items": list } },
-            "else": reference("Schedule"),
+            "else": reference("Document"),
         },
         "definitions": definitions,
     })
@@ -69,6 +89,11 @@ fn schedule(components: &Value) -> Value {
         "pattern": format!("^({segment}/)?{segment}$"),
     });
     fields.insert("name".into(), name);
+    let kinds: Vec<_> = ["schedule"].into_iter().chain(Kind::ALL.map(|(name, _)| name)).collect();
+    fields.insert(
+        "kind".into(),
+        json!({ "description": "What the document is. The default is `schedule`.", "enum": kinds }),
+    );
     let backfill = "`true` is short for `catch_up: {mode: all, window: unlimited}`.";
     fields
         .insert("automatic_backfill".into(), json!({ "type": ["boolean", "null"], "description": backfill }));
@@ -83,6 +108,17 @@ fn schedule(components: &Value) -> Value {
         "anyOf": [{ "required": ["specs"] }, { "required": ["after"] }],
         "properties": fields,
     })
+}
+
+/// Adds the kind and the name to the fields of a request.
+fn resource(kind: Kind, request: &Value) -> Value {
+    let mut schema = request.clone();
+    schema["properties"]["kind"] = json!({ "const": kind.as_str(), "description": "What the document is." });
+    schema["properties"][kind.key()] =
+        json!({ "type": "string", "description": format!("Its {}.", kind.key()) });
+    // Channels without a namespace are those of the cluster.
+    schema["required"] = if kind == Kind::Notify { json!(["kind"]) } else { json!(["kind", kind.key()]) };
+    schema
 }
 
 fn clone_entry((name, value): (&String, &Value)) -> (String, Value) {

@@ -15,6 +15,15 @@ pub(super) fn read(text: &str) -> Result<SpannedValue, Unreadable> {
     Source { text, lines }.node(raw, MAX_DEPTH)
 }
 
+/// Reads any number of values, and skips those that are null.
+pub(super) fn read_stream(text: &str) -> Result<Vec<SpannedValue>, Unreadable> {
+    let source = Source { text, lines: text.match_indices('\n').map(|(at, _)| at).collect() };
+    let values = serde_json::Deserializer::from_str(text).into_iter::<&RawValue>();
+    let nodes =
+        values.map(|raw| source.node(raw.map_err(|error| unreadable(&error, error.line()))?, MAX_DEPTH));
+    nodes.filter(|node| !matches!(node, Ok(SpannedValue { kind: Kind::Null, .. }))).collect()
+}
+
 /// Converts a parser error. `line` is passed separately, because the parser may have seen only a part of the text.
 fn unreadable(error: &serde_json::Error, line: usize) -> Unreadable {
     let text = error.to_string();

@@ -22,9 +22,9 @@ use sha2::{Digest, Sha256};
 
 use crate::service::Service;
 use crate::service::dry_run::change;
-use crate::service::lint::warning;
 use crate::service::schedules::unexpected;
 use crate::service::write::{Caller, PlanOutcome, PlanWithService, WriteError, rejection_error};
+use campanile_api::lint::warning;
 
 const WARNING_CODE: &str = "other_deployment";
 const REMEDY: &str = "unless a rollout is in progress, give all replicas the same definitions, and each application its own name";

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use campanile_api::apply::{ApplyParams, ApplyResponse, ScheduleDiff};
-use campanile_api::diff::FieldChange;
+use campanile_api::diff::{Credentials, FieldChange};
+use campanile_api::preview::UpcomingRun;
 use campanile_core::machine::Machine;
 use campanile_core::model::definition::{Definition, ScheduleName};
 use campanile_core::model::reply::Change;
@@ -13,13 +14,13 @@ use serde_json::Value;
 
 use super::ValidSet;
 use super::changes::Changes;
+use super::resources::{ResourcePlan, unlisted};
 use crate::history::NamespaceFilter;
-use crate::reports::planners::MAX_SEARCH_UNITS;
+use crate::service::Service;
 use crate::service::diff::{self, DiffLimits, DiffSide};
 use crate::service::dry_run::{change_name, changed_fields};
-use crate::service::schedule_view::upcoming;
 use crate::service::write::WriteError;
-use crate::service::{Consistency, Service};
+use campanile_api::times::MAX_SEARCH_UNITS;
 
 /// Maximum number of occurrences that a dry run compares, shared by all schedules of the set.
 const MAX_COMPARED: usize = 10_000;
@@ -46,22 +47,33 @@ impl Service {
     /// Returns what [`Service::apply`] would do.
     ///
     /// Fails with `invalid_schedule`, which lists the errors of every schedule.
-    pub async fn dry_run_apply(
+    pub(crate) async fn dry_run_apply(
         self: &Arc<Self>,
         params: ApplyParams,
-        namespaces: NamespaceFilter,
+        resources: ResourcePlan,
+        mut namespaces: NamespaceFilter,
     ) -> Result<ApplyResponse, WriteError> {
-        let machine = self.replica.read(Consistency::Linearizable).await?;
+        let is_reader = params.credentials == Credentials::Hidden;
+        // Another token will apply what a reviewer compares, and that one may be allowed to change backups.
+        namespaces.lacks_admin &= !(is_reader && namespaces.is_all());
         let response = self.run_blocking(move |service| {
-            let valid = service.validate_set(&machine, &params, &namespaces);
-            Ok(valid.map(|valid| service.preview_set(&machine, &params, valid)))
+            let machine = Arc::clone(&resources.machine);
+            let valid = service.validate_set(&machine, &params, &namespaces, true);
+            Ok(valid.map(|valid| {
+                let mut preview = resources.add_to(service.preview_set(&machine, &params, valid));
+                preview.unlisted = unlisted(&machine, &params, &namespaces);
+                // It compares the target with those of earlier revisions, including their credentials.
+                preview.warnings.retain(|warning| !is_reader || warning.code != "old_target");
+                preview
+            }))
         });
         response.await?
     }
 
     fn preview_set(&self, before: &Machine, params: &ApplyParams, valid: ValidSet) -> ApplyResponse {
         let ValidSet { warnings, changes, retired, .. } = valid;
-        let mut applied = ApplyResponse { retired, warnings, ..ApplyResponse::default() };
+        let mut applied =
+            ApplyResponse { retired, warnings, renamed: changes.renames.names(), ..ApplyResponse::default() };
         for (index, (name, _)) in params.schedules.iter().enumerate() {
             let list = match change(&changes, before, params, index) {
                 Change::Created => &mut applied.created,
@@ -88,6 +100,7 @@ impl Service {
             (change != Change::Unchanged).then(|| {
                 let mut diff =
                     self.diff(machine, name, current, Some(definition), change_name(change), bounds);
+                diff.fields = changed_fields(current, definition, params.credentials);
                 diff.fields.extend(name_change(changes, name));
                 diff
             })
@@ -118,7 +131,7 @@ impl Service {
         let next = new.as_ref().filter(|(_, definition)| may_search && !definition.paused).map_or_else(
             Vec::new,
             |(series, definition)| {
-                upcoming(series, &definition.specs, bounds.now, NEXT_SHOWN, bounds.budget).0
+                UpcomingRun::list(series, &definition.specs, bounds.now, NEXT_SHOWN, bounds.budget).0
             },
         );
         let shown = definition.or(current.map(|current| &current.definition));
@@ -126,7 +139,7 @@ impl Service {
         ScheduleDiff {
             schedule: name.to_string(),
             change: change.to_owned(),
-            fields: definition.map_or_else(Vec::new, |definition| changed_fields(current, definition)),
+            fields: Vec::new(),
             times: may_search.then(|| diff::diff_occurrences(from.as_ref(), to.as_ref(), bounds)),
             text,
             next,

@@ -17,7 +17,7 @@ use campanile_core::model::task::{ENVIRONMENT, OWNER};
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::query::owner::Owner;
 
-use crate::service::lint::warning;
+use campanile_api::lint::warning;
 
 /// The application that applies a set.
 pub(super) struct Environment {

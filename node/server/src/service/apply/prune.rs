@@ -16,7 +16,7 @@ use campanile_core::primitives::time::Timestamp;
 use super::deployment;
 use super::ownership::Environment;
 use crate::history::NamespaceFilter;
-use crate::service::lint::warning;
+use campanile_api::lint::warning;
 
 /// The maximum number of warnings about handlers without a function.
 const MAX_WARNINGS: usize = 100;

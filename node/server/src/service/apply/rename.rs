@@ -18,7 +18,7 @@ use campanile_core::query::running_backfill;
 use super::prune::PruneScope;
 use crate::history::NamespaceFilter;
 use crate::service::former_names::check_former_name;
-use crate::service::lint::warning;
+use campanile_api::lint::warning;
 
 /// The renames that a set needs.
 #[derive(Default)]
@@ -60,15 +60,33 @@ impl Renames {
         Self { stored, machine }
     }
 
-    /// Refuses renames that the cluster cannot make now.
-    pub(super) fn check(&self, before: &Machine) -> Result<(), Problem> {
+    /// Returns the present names, by the new ones.
+    pub(super) fn names(&self) -> BTreeMap<String, String> {
+        self.stored.iter().map(|(to, schedule)| (to.to_string(), schedule.name.to_string())).collect()
+    }
+
+    /// Refuses renames that may take another job, and those that the cluster cannot make now.
+    pub(super) fn check(&self, before: &Machine, params: &ApplyParams) -> Result<(), Problem> {
+        let refuse = |from: &ScheduleName, to, why: &str| {
+            Err(Problem::new(Code::InvalidSchedule, format!("{from} cannot become {to}: {why}")))
+        };
+        // The label of an application proves that a schedule is its own, and a refusal would keep it from starting.
+        for (other, to) in params.formerly.iter().filter(|_| params.deployment.is_none()) {
+            let renamed = self.stored.get(to).filter(|it| it.name != *other && before.named(other).is_some());
+            if let Some(Schedule { name, .. }) = renamed.map(|it| &**it) {
+                let why = format!("{other} exists too; remove the name of the other job from `formerly`");
+                return refuse(name, to, &why);
+            }
+        }
         for (to, schedule) in &self.stored {
+            if let Some((key, own)) = &params.prune
+                && let Some(set) = schedule.definition.about.labels.get(key).filter(|set| *set != own)
+            {
+                let why = format!("it belongs to the set {key}={set}; remove its name from `formerly`");
+                return refuse(&schedule.name, to, &why);
+            }
             if running_backfill(before, schedule.uid).is_some() {
-                let why = "a backfill of it runs; wait for its end, or cancel it";
-                return Err(Problem::new(
-                    Code::InvalidSchedule,
-                    format!("{} cannot become {to}: {why}", schedule.name),
-                ));
+                return refuse(&schedule.name, to, "a backfill of it runs; wait for its end, or cancel it");
             }
         }
         Ok(())
@@ -83,7 +101,9 @@ impl Renames {
         }
         for (old, to) in params.formerly.iter().filter(|(old, _)| machine.named(old).is_some()) {
             let why = match machine.named(to) {
-                Some(_) => format!("{to} exists already; to rename it, remove {to} and apply again"),
+                Some(_) => format!(
+                    "{to} exists already; if {old} is another job, remove it from `formerly`, and otherwise delete one of the two"
+                ),
                 None => format!(
                     "its label `application` differs from that of {to}; give both the same, or delete {old}"
                 ),

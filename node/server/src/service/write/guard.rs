@@ -17,7 +17,11 @@ use campanile_core::model::schedule::Schedule;
 use crate::history::NamespaceFilter;
 
 /// Checks what an operation does to existing schedules.
-pub(super) fn check(machine: &Machine, user: &NamespaceFilter, operation: &Operation) -> Result<(), Problem> {
+pub(in crate::service) fn check(
+    machine: &Machine,
+    user: &NamespaceFilter,
+    operation: &Operation,
+) -> Result<(), Problem> {
     if !user.lacks_admin {
         return Ok(());
     }

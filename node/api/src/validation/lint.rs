@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use campanile_api::backup::Destination;
-use campanile_api::schedule::Warning;
 use campanile_core::model::definition::{After, Definition, Delivery, Jitter, Overlap, ScheduleName, Target};
 use campanile_core::model::follow_up::MAX_FOLLOW_UP_DEPTH;
 use campanile_core::model::maintenance::MaintenanceKind;
@@ -15,7 +13,8 @@ use campanile_core::recurrence::period::Period;
 use campanile_core::recurrence::spec::{Exclusion, Spec};
 use campanile_core::state::MachineState;
 
-use crate::reports::planners::MAX_SEARCH_UNITS;
+use super::times::{MAX_SEARCH_UNITS, without_exclusions};
+use crate::schedule::Warning;
 
 /// How far ahead exclusions are checked: 365 days.
 const HORIZON: Span = Span::from_secs(365 * 86_400);
@@ -34,12 +33,33 @@ const COMPARED_PERIODS: usize = 40;
 const MAX_FIRINGS_READ: usize = 1_000;
 
 /// Builds a warning about the field at the JSON pointer `pointer`.
-pub(super) fn warning(code: &str, pointer: &str, message: String) -> Warning {
+pub fn warning(code: &str, pointer: &str, message: String) -> Warning {
     Warning { code: code.to_owned(), pointer: pointer.to_owned(), message }
 }
 
+/// Returns the warnings for a definition that replaces `current`. `series` has its occurrences. Slow.
+pub fn check_definition(
+    (state, set): (&MachineState, &DefinitionSet<'_>),
+    current: Option<&Schedule>,
+    (definition, series): (&Definition, &Occurrences),
+    cache: &mut ParseCache,
+    now: Timestamp,
+) -> Vec<Warning> {
+    let bare = (!definition.exclude.is_empty()).then(|| without_exclusions(state, definition)).flatten();
+    let mut found = check_specs(&definition.specs, cache, now);
+    found.extend(check_after(state, set, definition, cache, now));
+    found.extend(bare.iter().flat_map(|bare| check_exclusions(definition, bare, cache, now)));
+    found.extend(check_occurrences(definition, current, series, bare.as_ref(), now));
+    found.extend(check_ping_phase(definition));
+    found.extend(check_remote_retry(definition));
+    found.extend(check_webhook_key(definition));
+    let old_queue = check_old_queue(state, current, definition);
+    found.extend(old_queue.or_else(|| check_old_target(state, current, definition)));
+    found
+}
+
 /// Returns the warnings for each cron expression and recurrence rule.
-pub(super) fn check_specs(specs: &[Spec], cache: &mut ParseCache, now: Timestamp) -> Vec<Warning> {
+pub fn check_specs(specs: &[Spec], cache: &mut ParseCache, now: Timestamp) -> Vec<Warning> {
     let mut warnings = Vec::new();
     for (index, spec) in specs.iter().enumerate() {
         let (field, found) = match spec {
@@ -55,7 +75,7 @@ pub(super) fn check_specs(specs: &[Spec], cache: &mut ParseCache, now: Timestamp
 }
 
 /// Returns the warnings for a whole definition. `bare` has the occurrences without exclusions. Slow.
-pub(super) fn check_occurrences(
+fn check_occurrences(
     definition: &Definition,
     current: Option<&Schedule>,
     series: &Occurrences,
@@ -83,7 +103,7 @@ pub(super) fn check_occurrences(
 
 /// Warns about a ping schedule with an unanchored interval. The external job runs at its own phase, which need not
 /// match the scheduled times.
-pub(super) fn check_ping_phase(definition: &Definition) -> Option<Warning> {
+fn check_ping_phase(definition: &Definition) -> Option<Warning> {
     let grace = definition.target.ping()?.grace;
     let index = definition.specs.iter().position(
         |spec| matches!(spec, Spec::Every { every, anchor } if *every > grace && *anchor == Timestamp::EPOCH),
@@ -97,7 +117,7 @@ pub(super) fn check_ping_phase(definition: &Definition) -> Option<Warning> {
 
 /// Warns if a timeout would stop only the client of a job that runs elsewhere, and a retry would then start a second
 /// copy. The worker cannot see such a job, because it is not among the processes of the command.
-pub(super) fn check_remote_retry(definition: &Definition) -> Option<Warning> {
+fn check_remote_retry(definition: &Definition) -> Option<Warning> {
     let command = definition.target.command()?;
     let policy = &definition.policy;
     if command.timeout.is_none() || policy.delivery == Delivery::AtMostOnce || policy.retry.max_attempts == 1
@@ -144,19 +164,8 @@ fn remote_client(command: &str) -> Option<String> {
     })
 }
 
-/// Warns if this node lacks the folder of a backup, which would otherwise show only at its first run. Only a new target
-/// is checked, so that reading a schedule never waits for a disk.
-pub(super) fn check_backup_directory(current: Option<&Schedule>, definition: &Definition) -> Option<Warning> {
-    let is_new = current.is_none_or(|current| current.definition.target != definition.target);
-    let (Target::Backup(backup, _), true) = (&definition.target, is_new) else { return None };
-    let Ok(Destination::Directory(directory)) = Destination::parse(&backup.to) else { return None };
-    let message =
-        || format!("this node has no folder {}: create it on all nodes, or the backups fail", backup.to);
-    (!directory.is_dir()).then(|| warning("no_such_folder", "/target/backup/to", message()))
-}
-
 /// Warns if the schedule stays paused after the change.
-pub(super) fn check_stays_paused(current: Option<&Schedule>, definition: &Definition) -> Option<Warning> {
+pub fn check_stays_paused(current: Option<&Schedule>, definition: &Definition) -> Option<Warning> {
     let current = current.filter(|current| !definition.paused && current.is_paused_after(definition))?;
     match &current.state {
         ScheduleState::Paused { until: None, .. } => Some(warning(
@@ -174,11 +183,7 @@ pub(super) fn check_stays_paused(current: Option<&Schedule>, definition: &Defini
 }
 
 /// Warns if a firing of an earlier revision waits for the end of a freeze.
-pub(super) fn check_held_firings(
-    state: &MachineState,
-    schedule: &Schedule,
-    now: Timestamp,
-) -> Option<Warning> {
+pub fn check_held_firings(state: &MachineState, schedule: &Schedule, now: Timestamp) -> Option<Warning> {
     state.windows().of(MaintenanceKind::Freeze, schedule, now)?;
     let mut firings = state.live_firings_of(schedule.uid);
     let id = firings.find(|firing| firing.revision != schedule.revision && firing.lease().is_none())?.id;
@@ -191,7 +196,7 @@ pub(super) fn check_held_firings(
 }
 
 /// Warns if a follow-up or upstream schedule does not exist. It may be created later, or its name may be misspelt.
-pub(super) fn check_references<'a>(
+pub fn check_references<'a>(
     state: &'a MachineState,
     definition: &'a Definition,
     is_declared: impl Fn(&ScheduleName) -> bool + 'a,
@@ -215,7 +220,7 @@ pub(super) fn check_references<'a>(
 }
 
 /// Warns if a webhook names a queue without limits. They may be set later, or its name may be misspelt.
-pub(super) fn check_webhook_queues(state: &MachineState, definition: &Definition) -> Vec<Warning> {
+pub fn check_webhook_queues(state: &MachineState, definition: &Definition) -> Vec<Warning> {
     let unlimited = definition.targets_with_pointers().filter_map(|(pointer, target)| {
         let (_, name) = target.queued_webhook().filter(|(_, name)| state.queue(name).is_none())?;
         let message = format!(
@@ -227,7 +232,7 @@ pub(super) fn check_webhook_queues(state: &MachineState, definition: &Definition
 }
 
 /// Warns if a webhook has a concurrency key that does not keep its runs apart. A queue would, and so would another `overlap`.
-pub(super) fn check_webhook_key(definition: &Definition) -> Option<Warning> {
+fn check_webhook_key(definition: &Definition) -> Option<Warning> {
     let Target::Webhook(webhook) = &definition.target else { return None };
     let key = definition.concurrency_key.as_ref()?;
     if webhook.queue.0.is_some() || definition.policy.overlap != Overlap::Allow {
@@ -241,7 +246,7 @@ pub(super) fn check_webhook_key(definition: &Definition) -> Option<Warning> {
 }
 
 /// Warns if runs wait in a queue that the definition does not use. They keep their definition, and so their queue.
-pub(super) fn check_old_queue(
+fn check_old_queue(
     state: &MachineState,
     current: Option<&Schedule>,
     definition: &Definition,
@@ -266,7 +271,7 @@ pub(super) fn check_old_queue(
 
 /// Warns if unfinished firings keep a target that an edit replaces. Someone who has just corrected a command does not expect
 /// the old one to run again.
-pub(super) fn check_old_target(
+fn check_old_target(
     state: &MachineState,
     current: Option<&Schedule>,
     definition: &Definition,
@@ -293,7 +298,7 @@ pub(super) fn check_old_target(
 }
 
 /// Warns about calendars whose dates and spans are all in the past.
-pub(super) fn check_calendars(state: &MachineState, definition: &Definition, now: Timestamp) -> Vec<Warning> {
+pub fn check_calendars(state: &MachineState, definition: &Definition, now: Timestamp) -> Vec<Warning> {
     let expired = |(index, exclusion): (usize, &Exclusion)| {
         let name = exclusion.calendar()?;
         let calendar = &state.calendar(name)?.calendar;
@@ -308,7 +313,7 @@ pub(super) fn check_calendars(state: &MachineState, definition: &Definition, now
 }
 
 /// Warns that a list of scheduled times is incomplete.
-pub(super) fn cut_short(shown: usize) -> Warning {
+pub fn cut_short(shown: usize) -> Warning {
     let message =
         format!("the search for scheduled times took too long: {shown} are shown, and there may be more");
     warning("cut_short", "", message)
@@ -350,7 +355,7 @@ fn runs_now(definition: &Definition, current: Option<&Schedule>, now: Timestamp)
 }
 
 /// Warns if the exclusions remove every scheduled time within a year, and there would be some without them.
-pub(super) fn all_excluded(without: &Occurrences, series: &Occurrences, now: Timestamp) -> Option<Warning> {
+pub fn all_excluded(without: &Occurrences, series: &Occurrences, now: Timestamp) -> Option<Warning> {
     let within = |series: &Occurrences| series.next(now).is_some_and(|next| next.at <= now + HORIZON);
     (within(without) && !within(series)).then(|| {
         let message = match series.next(now) {
@@ -399,7 +404,7 @@ fn used_up(definition: &Definition, current: Option<&Schedule>) -> Option<Warnin
 
 /// Warns about excluded cron expressions that do not do what they seem to. `bare` has the scheduled times without
 /// exclusions.
-pub(super) fn check_exclusions(
+fn check_exclusions(
     definition: &Definition,
     bare: &Occurrences,
     cache: &mut ParseCache,
@@ -443,10 +448,10 @@ fn idle_until(
 }
 
 /// The definitions that are applied together with the checked one. They take precedence over those in the state.
-pub(super) type DefinitionSet<'a> = BTreeMap<&'a ScheduleName, &'a Definition>;
+pub type DefinitionSet<'a> = BTreeMap<&'a ScheduleName, &'a Definition>;
 
 /// Returns the warnings for a definition with `after`.
-pub(super) fn check_after(
+fn check_after(
     state: &MachineState,
     set: &DefinitionSet<'_>,
     definition: &Definition,
