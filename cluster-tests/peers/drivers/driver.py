@@ -14,8 +14,6 @@ from nats.js.api import ConsumerConfig
 
 CALLERS = 64
 CONCURRENCY = 800
-# Each job has a thread, and more of them only compete for the interpreter.
-THREADS = 100
 
 lines = deque()
 
@@ -34,7 +32,7 @@ def received(payload, firing):
 
 class OfCampanile:
     async def connect(self, endpoints):
-        self.app = Campanile("q", endpoints, concurrency=THREADS, ttl=5.0)
+        self.app = Campanile("q", endpoints, concurrency=CONCURRENCY, ttl=5.0)
 
         @self.app.task
         def remind(job):

@@ -107,7 +107,7 @@ def test_a_report_takes_the_next_lease_unless_the_worker_stops(fake_node: StartN
 
 def test_jobs_that_share_a_thread_do_not_share_a_context(fake_node: StartNode) -> None:
     settled = {"settled": [SETTLED[1]], "lost": [], "leases": []}
-    node = fake_node(reports=[(200, {**settled, "leases": [{**LEASED, "lease": "lse_2"}]}), (200, settled)])
+    node = fake_node(reports=[(200, {**settled, "leases": [LEASED]})] * 19 + [(200, settled)])
     app, user = Campanile("app", [node.url], concurrency=1), ContextVar("user", default="nobody")
     seen: list[tuple[threading.Thread, str]] = []
 
@@ -117,5 +117,6 @@ def test_jobs_that_share_a_thread_do_not_share_a_context(fake_node: StartNode) -
         user.set("ada")
 
     with running(app):
-        wait_until(lambda: len(seen) == 2)
-    assert seen == [(seen[0][0], "nobody")] * 2
+        wait_until(lambda: len(seen) == 20)
+    assert len({thread for thread, _ in seen}) < 20
+    assert {name for _, name in seen} == {"nobody"}

@@ -15,36 +15,41 @@ class Alarms:
 
     def __init__(self, delay: float) -> None:
         self.delay = delay
-        self._lock = threading.Lock()
         self._due: dict[Callable[[], None], float] = {}
-        self._has_thread = False
+        self._running = threading.Lock()
+        """Is held while the thread runs. Nobody waits for it, for the reason that `ThreadPool` gives."""
 
     def set(self, function: Callable[[], None]) -> None:
         """Calls a function after the delay. It must return at once."""
-        with self._lock:
-            if not self._has_thread:
-                threading.Thread(target=self._run, daemon=True).start()
-                self._has_thread = True
-            self._due[function] = time.monotonic() + self.delay
+        self._due[function] = time.monotonic() + self.delay
+        if not self._running.acquire(blocking=False):
+            return
+        try:
+            threading.Thread(target=self._run, daemon=True).start()
+        except RuntimeError:
+            self.cancel(function)
+            self._running.release()
+            raise
 
     def cancel(self, function: Callable[[], None]) -> None:
         """Removes an alarm. Its function can still be called if it is due."""
-        with self._lock:
-            self._due.pop(function, None)
+        self._due.pop(function, None)
 
     def _run(self) -> None:
         while True:
-            with self._lock:
-                if not self._due:
-                    self._has_thread = False
-                    return
-                function, due = next(iter(self._due.items()))
-                if (left := due - time.monotonic()) <= 0:
-                    del self._due[function]
-            if left > 0:
-                time.sleep(left)
-                continue
-            try:
-                function()
-            except Exception:
-                logger.exception("a lease is not renewed")
+            for function, due in self._due.copy().items():
+                self._call_at(function, due)
+            self._running.release()
+            # An alarm that was set before the release has started no thread.
+            if not self._due or not self._running.acquire(blocking=False):
+                return
+
+    def _call_at(self, function: Callable[[], None], due: float) -> None:
+        if function in self._due and (left := due - time.monotonic()) > 0:
+            time.sleep(left)
+        if self._due.pop(function, None) is None:
+            return
+        try:
+            function()
+        except Exception:
+            logger.exception("a lease is not renewed")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections import deque
 from collections.abc import Callable
-from typing import Generic, TypeVar
+from typing import Generic, Protocol, TypeVar
 
 from .fork import reset_after_fork, reset_if_forked
 from .pending import Pending, wake
@@ -14,6 +14,27 @@ Result = TypeVar("Result")
 
 IDLE = 1.0
 """Seconds for which a thread without calls stays. To start a thread blocks the caller, which can be an event loop."""
+
+
+class Encoded(Protocol):
+    """A call with its part of a request."""
+
+    body: bytes
+
+
+Item = TypeVar("Item", bound=Encoded)
+
+
+def take_batch(waiting: deque[Item], max_items: int, max_bytes: int) -> list[Item]:
+    """Removes the first calls that fit into one request. A call that is too large is sent alone."""
+    batch: list[Item] = []
+    size = 0
+    while waiting and len(batch) < max_items:
+        size += len(waiting[0].body) + 1
+        if batch and size > max_bytes:
+            break
+        batch.append(waiting.popleft())
+    return batch
 
 
 class Batcher(Generic[Result]):
@@ -81,13 +102,7 @@ class Batcher(Generic[Result]):
             if not self._lock.wait_for(lambda: self._is_due(len(self._ready)), IDLE):
                 self._senders -= 1
                 return []
-            batch: list[Pending[Result]] = []
-            size = 0
-            while self._ready and len(batch) < self._max_items:
-                size += len(self._ready[0].body) + 1
-                if batch and size > self._max_bytes:
-                    break
-                batch.append(self._ready.popleft())
+            batch = take_batch(self._ready, self._max_items, self._max_bytes)
             self._in_flight += 1
             self._calls_in_flight += len(batch)
             if self._is_due(len(self._ready)):

@@ -116,7 +116,9 @@ class Lease:
         self._reports = reports or ReportSender(client)
         self._watch_call: Call | None = None
         self._confirmation: Call | None = None
-        self._confirmation_aborted = threading.Event()
+        self._confirmation_aborted: threading.Event | None = None
+        """Most leases need no confirmation, and an event is expensive."""
+        self._must_abort_confirmation = False
         self._sequence = itertools.count(1)
         """Numbers the checkpoints, so that the cluster can ignore a request that arrives after a later one."""
         self._lost: str | None = None
@@ -134,13 +136,17 @@ class Lease:
 
     def abort_confirmation(self) -> None:
         """Keeps `may_start` from waiting for a node when the worker stops."""
-        self._confirmation_aborted.set()
+        self._must_abort_confirmation = True
+        if self._confirmation_aborted:
+            self._confirmation_aborted.set()
         if self._confirmation:
             self._confirmation.abort()
 
     def _confirm(self, shutdown: threading.Event, can_requeue: bool) -> str | None:
         """Sends heartbeats until one leaves enough of the lease. Returns why the job must not start, if so."""
-        aborted = self._confirmation_aborted
+        aborted = self._confirmation_aborted = threading.Event()
+        if self._must_abort_confirmation:
+            aborted.set()
         while (now := time.monotonic()) < self._timer.cutoff:
             until = max(now + RESPONSE_TIMEOUT, 0 if self._timer.may_outlive else self._timer.end)
             sent = CLOCK.now()
@@ -177,6 +183,8 @@ class Lease:
     ) -> None:
         self._closed.set()
         self._alarms.cancel(self._start_keeping)
+        # The job refers to its lease. With this circular reference, only the garbage collector could free them.
+        self._stop = lambda: None
         if self._watch_call:
             self._watch_call.abort()
 

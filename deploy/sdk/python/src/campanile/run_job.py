@@ -8,8 +8,8 @@ import inspect
 import logging
 import threading
 import traceback
-from collections.abc import Callable, Coroutine, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, closing, contextmanager, suppress
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, ExitStack, closing, suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
@@ -123,7 +123,7 @@ class JobRun:
         with consumer_span(self._job), ExitStack() as stack:
             for hook in [*PROCESS_HOOKS.in_thread, *self._hooks.in_thread]:
                 stack.enter_context(hook(self._job))
-            with _exit_as_return():
+            with _ExitAsReturn():
                 returned = self._function(self._job)
                 return self._await(returned) if inspect.iscoroutine(returned) else returned
         return None  # The function has exited, or a hook has suppressed an exception.
@@ -183,7 +183,7 @@ class JobRun:
                 async with AsyncExitStack() as stack:
                     for manager in managers:
                         await stack.enter_async_context(manager)
-                    with _exit_as_return():
+                    with _ExitAsReturn():
                         return await coroutine
             return None
         except (SystemExit, KeyboardInterrupt) as error:
@@ -197,14 +197,11 @@ class JobRun:
             self._task.cancel()
 
 
-@contextmanager
-def _exit_as_return() -> Iterator[None]:
+class _ExitAsReturn(AbstractContextManager[object]):
     """Suppresses `sys.exit()` and `sys.exit(0)`, with which code from a script reports a success."""
-    try:
-        yield
-    except SystemExit as error:
-        if error.code not in (None, 0):
-            raise
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> bool:
+        return isinstance(error, SystemExit) and error.code in (None, 0)
 
 
 def _delay(retry: Retry) -> timedelta | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from typing import Any
 
 from .client import VERSION
@@ -19,12 +19,14 @@ def current_traceparent() -> str | None:
     return f"00-{span.trace_id:032x}-{span.span_id:016x}-{span.trace_flags:02x}" if span.is_valid else None
 
 
-@contextmanager
-def consumer_span(job: Job) -> Iterator[None]:
+def consumer_span(job: Job) -> AbstractContextManager[None]:
     """Makes a span for an attempt current within the block, and records the exception of the block on it."""
-    if not (trace := _api()):
-        yield
-        return
+    trace = _api()
+    return _span(trace, job) if trace else nullcontext()
+
+
+@contextmanager
+def _span(trace: Any, job: Job) -> Iterator[None]:
     from opentelemetry.context import Context  # noqa: PLC0415
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator  # noqa: PLC0415
 

@@ -14,7 +14,8 @@ from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass, field
 from datetime import timedelta
-from functools import cache
+from functools import cache, partial
+from queue import Empty, SimpleQueue
 from typing import Any
 from urllib.parse import urlencode
 
@@ -29,11 +30,14 @@ from .namespaces import ServedNamespaces
 from .reports import Reported, Reports
 from .run_job import EventLoop, JobRun
 from .session import Session
+from .thread_pool import ThreadPool
 
 logger = logging.getLogger("campanile")
 
 MAX_LEASES = 100
 """Leases that the API grants in one response."""
+MAX_POLLS = 10
+"""Requests that wait for work at the same time."""
 MAX_IN_QUERY = 100
 """Functions that the query of a request can name. More are named in the body."""
 MAX_QUERY_LENGTH = 7000
@@ -80,8 +84,13 @@ class QueueWorker:
     def __post_init__(self) -> None:
         self._name = f"{socket.gethostname()}/{os.getpid()}"
         self._path = f"/v1/queues/{path_segment(self.queue)}"
-        self._slots = threading.Semaphore(self.concurrency)
-        self._request: Call | None = None
+        self._slots: SimpleQueue[None] = SimpleQueue()
+        """One item for each free slot. A semaphore has a lock, which `ThreadPool` must avoid."""
+        self._free_slots(self.concurrency)
+        self._polls = min(max(self.concurrency // MAX_LEASES, 1), MAX_POLLS)
+        """One for each 100 slots, because firings that are due together would otherwise need a commit for each 100."""
+        self._requests: dict[int, Call] = {}
+        """The last request for work of each thread that polls."""
         self._unnamed_until = 0.0
         self._in_query_until = 0.0
         self._max_query_length = MAX_QUERY_LENGTH
@@ -89,7 +98,16 @@ class QueueWorker:
         self._session = Session(self.client, self.queue, preferences)
         self._shares_name = False
         self._report_sender = ReportSender(self.client)
-        self._reports = Reports(self._report_sender, self._report_request, self.stop, self._session)
+        self._threads = ThreadPool(self._fail_without_threads)
+        self._lacks_threads = False
+        self._reports = Reports(
+            self._report_sender,
+            self._report_request,
+            self.stop,
+            self._session,
+            threads=self._threads,
+            concurrency=self.concurrency,
+        )
         self._alarms = Alarms(WATCH_DELAY)
         self._starting: set[Lease] = set()
         self._runs: set[JobRun] = set()
@@ -101,7 +119,7 @@ class QueueWorker:
 
     def run(self) -> None:
         """Runs jobs until `stop` is set, then waits for the running ones. Their heartbeats continue."""
-        poller = threading.Thread(target=self._poll, daemon=True)
+        poller = threading.Thread(target=self._poll, args=(self._polls,), daemon=True)
         poller.start()
         threading.Thread(target=self._session.run, daemon=True).start()
         self.stop.wait()
@@ -128,42 +146,55 @@ class QueueWorker:
 
     def _drain(self, poller: threading.Thread) -> None:
         while poller.is_alive():
-            if self._request:
-                self._request.abort()
+            for request in self._requests.copy().values():
+                request.abort()
             # The poller can wait for a slot, and then ends without a request.
             poller.join(SHUTDOWN_GRACE)
         logger.info("queue %s: stopped, waiting for running jobs", self.queue)
         for _ in range(self.concurrency):
-            self._slots.acquire()
+            self._slots.get()
 
-    def _poll(self) -> None:
+    def _free_slots(self, count: int) -> None:
+        for _ in range(count):
+            self._slots.put(None)
+
+    def _poll(self, count: int) -> None:
+        """Asks for work in this thread and `count - 1` others. Returns when all have ended."""
+        others = threading.Thread(target=self._poll, args=(count - 1,), daemon=True)
         try:
+            if count > 1:
+                others.start()
             while not self.stop.is_set():
                 self._fill_slots()
         except Exception as error:
-            self.error = error
-            self.stop.set()
+            self._fail(error)
+        if others.is_alive():
+            others.join()
+
+    def _fail(self, error: Exception) -> None:
+        self.error = error
+        self.stop.set()
+
+    def _fail_without_threads(self, error: RuntimeError) -> None:
+        """Starts no more jobs, because their heartbeats need threads too."""
+        self._lacks_threads = True
+        self._fail(error)
 
     def _fill_slots(self) -> None:
         """Waits for a free slot and leases work for all free slots."""
-        self._slots.acquire()
+        self._slots.get()
         free = 1
-        while free < MAX_LEASES and self._slots.acquire(blocking=False):
-            free += 1
-        unstarted: list[Mapping[str, Any]] = []
+        with suppress(Empty):
+            while free < MAX_LEASES:
+                self._slots.get_nowait()
+                free += 1
         try:
             sent = CLOCK.now()
-            unstarted = [] if self.stop.is_set() else self._lease(free, sent)
-            while unstarted:
-                threading.Thread(target=self._use_slot, args=(unstarted[0], sent), daemon=True).start()
-                del unstarted[0]
+            for leased in [] if self.stop.is_set() else self._lease(free, sent):
+                self._threads.submit(partial(self._use_slot, leased, sent))
                 free -= 1
         finally:
-            # Leases are left only if the process cannot start another thread.
-            for leased in unstarted:
-                self._session.give_back(leased["lease"])
-            for _ in range(free):
-                self._slots.release()
+            self._free_slots(free)
 
     def _route(self, action: str) -> tuple[str, dict[str, Any]]:
         """Returns the path of a request for work, and the fields of its body that name the functions."""
@@ -188,7 +219,11 @@ class QueueWorker:
     def _lease(self, free: int, sent: float) -> list[Mapping[str, Any]]:
         # The timer of a lease starts before the wait. At least two thirds of it are then left. An automatic ttl
         # would make an idle worker ask every two seconds, so its maximum counts here.
-        wait = min(MAX_WAIT, (MAX_AUTO_TTL if self.ttl == "auto" else self.ttl) / 3)
+        ttl = MAX_AUTO_TTL if self.ttl == "auto" else self.ttl
+        wait = min(MAX_WAIT, ttl / 3)
+        if self._polls > 1:
+            # Of several requests, one would often be so old that its leases need a heartbeat before their jobs start.
+            wait = min(wait, max(ttl / 4, IDLE))
         namespaces = self.namespaces.names()
         path, handlers = self._route("lease")
         body = {**self._order(free), "wait": duration_text(timedelta(seconds=wait)), **handlers}
@@ -209,7 +244,8 @@ class QueueWorker:
     def _take(self, path: str, body: Mapping[str, Any], timeout: float) -> tuple[list[Mapping[str, Any]], Call]:
         """Sends a request for work. Returns the leases to start, and the call that has the response."""
         with self._session.request() as request:
-            call = self._request = Call("POST", path, body, timeout, headers=request.headers)
+            call = Call("POST", path, body, timeout, headers=request.headers)
+            self._requests[threading.get_ident()] = call
             try:
                 # Only the same key gets the leases of a lost response, so the call is repeated until a node responds.
                 leases = self.client.send(call, math.inf)
@@ -253,15 +289,17 @@ class QueueWorker:
             return [], call
 
     def _use_slot(self, leased: Mapping[str, Any], sent: float) -> None:
-        """Runs a job, and each lease that comes with the answer to a report. Then frees the slot."""
+        """Runs a job. Its report keeps the slot, but needs no thread while it waits for the answer."""
         try:
-            while following := Context().run(self._run_job, leased, sent).next:
-                leased, sent = following
+            if ended := Context().run(self._run_job, leased, sent):
+                self._report(leased["lease"], *ended)
+                return
         except Exception:
             logger.exception("%s: the result was not reported", leased.get("firing"))
-        self._slots.release()
+        self._free_slots(1)
 
-    def _run_job(self, leased: Mapping[str, Any], sent: float) -> Reported:
+    def _run_job(self, leased: Mapping[str, Any], sent: float) -> tuple[Lease, dict[str, Any]] | None:
+        """Returns the lease and its report, unless the job has not started or is detached."""
         job = read_job(leased)
         function = self._function_of(job, leased.get("handler"))
         run = JobRun(function, job, self.event_loop, self.hooks)
@@ -277,7 +315,7 @@ class QueueWorker:
         )
         if not self._may_start(lease):
             self._session.give_back(leased["lease"])
-            return Reported()
+            return None
         job._attach(lease)
         self._runs.add(run)
         try:
@@ -288,41 +326,54 @@ class QueueWorker:
         except Detached as detached:
             lease.detach()
             detached.owner(lease)
-            return Reported()
+            return None
         finally:
             self._runs.remove(run)
         report = lease.finish(outcome.name, outcome.error, outcome.delay)
         if function is _reject_unknown and report["outcome"] == "retry":
             # Nothing has started, so another worker can get the firing without the loss of an attempt.
             report["refused"] = True
-        return self._report(lease, leased["lease"], report)
+        return lease, report
 
     def _may_start(self, lease: Lease) -> bool:
         can_requeue = self._session.is_recorded
         self._starting.add(lease)
         try:
             # A job that starts after `drain_within` would be asked to stop immediately, and use up an attempt.
-            if self._is_interrupted and can_requeue:
+            if self._lacks_threads or (self._is_interrupted and can_requeue):
                 return False
             return lease.may_start(self.stop, can_requeue=can_requeue)
         finally:
             self._starting.remove(lease)
 
-    def _report(self, lease: Lease, lease_id: str, report: dict[str, Any]) -> Reported:
-        reported = Reported()
-        state: str | CampanileError
+    def _report(self, lease_id: str, lease: Lease, report: dict[str, Any]) -> None:
+        # A batch has no field for a refusal.
+        if "refused" in report:
+            self._pass_slot(lease, report, Reported())
+        else:
+            self._reports.send(lease_id, report, lease.report_until(), partial(self._pass_slot, lease, report))
+
+    def _pass_slot(self, lease: Lease, report: dict[str, Any], answer: Reported) -> None:
+        """Concludes a report. Then runs the lease that has come with its answer, or frees the slot."""
         try:
-            # A batch has no field for a refusal.
-            if "refused" not in report:
-                reported = self._reports.send(lease_id, report, lease.report_until())
-            state = reported.state or lease.settle(report, self.stop)
+            self._conclude(lease, report, answer.state)
+        except Exception:
+            logger.exception("%s: the result was not reported", lease.name)
+        if answer.next:
+            self._use_slot(*answer.next)
+        else:
+            self._free_slots(1)
+
+    def _conclude(self, lease: Lease, report: dict[str, Any], state: str | Exception | None) -> None:
+        """Logs the state of an attempt. Sends its report alone first, if no batch has settled it."""
+        try:
+            state = state or lease.settle(report, self.stop)
         except CampanileError as error:
             state = error
-        if isinstance(state, CampanileError):
+        if isinstance(state, Exception):
             logger.warning("%s: the result %r does not count: %s", lease.name, report["outcome"], state)
         else:
             logger.info("%s: %s%s", lease.name, state, f": {report['error']}" if report["error"] else "")
-        return reported
 
     def _function_of(self, job: Job, handler: str | None) -> Callable[[Job], object]:
         # A notification has the name of the schedule that it reports about. It must not run that schedule again.
