@@ -6,6 +6,7 @@ import { COMMAND_TIMEOUT, DEFAULT_TIMEOUT, type Requester, shutdownTimeout, TRY_
 import { ApiError, isLeaseLost, messageOf, UnavailableError } from "./errors.js";
 import { execute, type JobHandler, type Report } from "./execute.js";
 import { JobStopped, type Logger, type StopReason } from "./job.js";
+import { LazyAbort } from "./lazy-abort.js";
 import { type LeasedFiring, LeaseTimer, type Ttl } from "./lease.js";
 import { leaseNow, SUSPENSION_CHECK } from "./lease-clock.js";
 import { errorText, JobOutput, OutputUpload } from "./output.js";
@@ -23,7 +24,7 @@ const WATCH_WAIT = 20_000;
 const REJECTED_DELAY = 1_000;
 
 const SHUTDOWN = "the worker stopped before the job ended";
-/** A reason for `abort`. The default reason is a new error, whose stack trace costs more than a short job. */
+/** All attempts share this reason for `abort`, because the stack trace of a new error costs more than a short job. */
 const ENDED = new Error("the job has ended");
 
 interface HeartbeatOptions {
@@ -36,9 +37,9 @@ interface HeartbeatOptions {
 /** One attempt of a firing, from its lease to its result. */
 export class Attempt {
   readonly #timer: LeaseTimer;
-  readonly #stop = new AbortController();
+  readonly #stop = new LazyAbort();
   /** Aborts when the job has ended or the lease is lost, so that the heartbeats end. */
-  readonly #ended = new AbortController();
+  readonly #ended = new LazyAbort();
   readonly #output = new JobOutput();
   /** Set if the result does not count. */
   #lost: JobStopped | undefined;
@@ -110,7 +111,7 @@ export class Attempt {
 
   /** Asks the job to stop because the worker stops. If it does, the firing is tried again. */
   interrupt(): void {
-    if (!this.#ended.signal.aborted) this.#stop.abort(new JobStopped("shutdown", SHUTDOWN));
+    if (!this.#ended.aborted) this.#stop.abort(new JobStopped("shutdown", SHUTDOWN));
   }
 
   /** Stops the heartbeats, and reports nothing. The function still runs, so no other worker may start before the ttl. */
@@ -181,7 +182,7 @@ export class Attempt {
       hasReturned = true;
       return result;
     };
-    const report = await execute(observed, this.leased, this.#stop.signal, this.#output, this.logger, store).catch(
+    const report = await execute(observed, this.leased, this.#stop, this.#output, this.logger, store).catch(
       (): Report => ({ outcome: "retry", error: "the error of the job cannot be printed" }),
     );
     if (!(this.isUninterruptible && hasReturned)) return report;
@@ -229,7 +230,7 @@ export class Attempt {
     try {
       for (;;) {
         this.#obey(await this.client.request("GET", path, undefined, options));
-        if (this.#stop.signal.aborted) return;
+        if (this.#stop.aborted) return;
         await sleep(WATCH_DELAY, undefined, { signal });
       }
     } catch (error) {
@@ -243,8 +244,7 @@ export class Attempt {
       await this.#heartbeat(leaseNow() + DEFAULT_TIMEOUT, { checkpoint, prefer: `sequence=${++this.#sequence}` });
     } catch (error) {
       if (isLeaseLost(error)) this.#lose("lease_lost", messageOf(error));
-      if (this.#ended.signal.aborted)
-        throw this.#lost ?? new TypeError("the job has ended; await saveCheckpoint in it");
+      if (this.#ended.aborted) throw this.#lost ?? new TypeError("the job has ended; await saveCheckpoint in it");
       throw error;
     }
   }
@@ -264,14 +264,13 @@ export class Attempt {
   }
 
   #obey({ stop }: { stop: boolean }): void {
-    if (stop && !this.#ended.signal.aborted)
-      this.#stop.abort(new JobStopped("cancelled", "a newer run replaces this one"));
+    if (stop && !this.#ended.aborted) this.#stop.abort(new JobStopped("cancelled", "a newer run replaces this one"));
   }
 
   #lose(reason: StopReason, detail: string): void {
     // What happens to the lease after the end of the job has not stopped the job.
-    if (this.#ended.signal.aborted) return;
-    this.#ended.abort();
+    if (this.#ended.aborted) return;
+    this.#ended.abort(ENDED);
     this.logger.warn(`${this.#name}: the lease is lost, stopping the job: ${detail}`);
     this.#lost = new JobStopped(reason, detail);
     this.#stop.abort(this.#lost);
@@ -288,7 +287,7 @@ export class Attempt {
     for (let limit: TryLimit | undefined; ; limit ??= reportLimit(MIN_REPORT_TIME)) {
       const left = this.#lost ? 0 : this.#timer.end - leaseNow();
       // A job that was asked to stop can still succeed, but only within its lease.
-      const needsLease = !isFinal && this.#stop.signal.aborted && report.outcome === "succeeded";
+      const needsLease = !isFinal && this.#stop.aborted && report.outcome === "succeeded";
       if (needsLease && left <= 0) report = { outcome: "cancelled" };
       try {
         const timeout = needsLease && left > 0 ? left : Math.max(left, MIN_REPORT_TIME, limit?.current ?? 0);
@@ -303,7 +302,8 @@ export class Attempt {
     const output = this.#output.report();
     const send = (body: object) => this.settle(this.leased.lease, body, timeout, limit);
     const { outcome, error = "" } = report;
-    const settled = await send({ ...report, error: errorText(error), output }).catch((refusal: unknown) => {
+    // V8 is slow to add fields to an object that begins with a spread.
+    const settled = await send({ output, ...report, error: errorText(error) }).catch((refusal: unknown) => {
       if (isLeaseLost(refusal) || !(refusal instanceof ApiError)) throw refusal;
       this.logger.error(`${this.#name}: the report was rejected, sending only the outcome: ${refusal.message}`);
       return send({ outcome });

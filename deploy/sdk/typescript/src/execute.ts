@@ -7,6 +7,7 @@ import { withOutput } from "./console.js";
 import { durationText } from "./duration.js";
 import { messageOf } from "./errors.js";
 import { Job, JobStopped, type Logger, logThrown, PermanentError, Refusal, RetryError } from "./job.js";
+import type { LazyAbort } from "./lazy-abort.js";
 import type { LeasedFiring } from "./lease.js";
 import type { JobOutput } from "./output.js";
 import { inSpan } from "./tracing.js";
@@ -26,18 +27,18 @@ export interface Report {
 export async function execute(
   handler: JobHandler,
   leased: LeasedFiring,
-  signal: AbortSignal,
+  stop: LazyAbort,
   output: JobOutput,
   logger: Logger,
   store: StoreCheckpoint,
 ): Promise<Report> {
-  const job = new Job(leased, signal, output, logger, store);
-  if (isShutdown(signal)) return { ...failure(signal.reason, job, output, logger), refused: true };
+  const job = new Job(leased, stop, output, logger, store);
+  if (isShutdown(stop)) return { ...failure(stop.reason, job, output, logger), refused: true };
   try {
-    signal.throwIfAborted();
+    if (stop.aborted) throw stop.reason;
     const result = await withOutput(output, () => inSpan(leased, () => handler(job)));
     // The function may have returned early. No newer firing would do the rest.
-    if (isShutdown(signal)) signal.throwIfAborted();
+    if (isShutdown(stop)) throw stop.reason;
     if (typeof result !== "string" && result != null) output.write(`${valueText(result)}\n`);
     if (typeof result === "string" && result !== "") job.log(result);
     return { outcome: "succeeded" };
@@ -72,7 +73,7 @@ function failure(error: unknown, job: Job, output: JobOutput, logger: Logger): R
   return report;
 }
 
-function isShutdown({ reason }: AbortSignal): boolean {
+function isShutdown({ reason }: { readonly reason: unknown }): boolean {
   return reason instanceof JobStopped && reason.reason === "shutdown";
 }
 

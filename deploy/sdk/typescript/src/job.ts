@@ -6,6 +6,7 @@ import { checkpointOf, type StoreCheckpoint } from "./checkpoint.js";
 import { withOutput } from "./console.js";
 import { type Duration, durationText } from "./duration.js";
 import { messageOf } from "./errors.js";
+import type { LazyAbort } from "./lazy-abort.js";
 import type { LeasedFiring } from "./lease.js";
 import type { JobOutput } from "./output.js";
 
@@ -109,8 +110,7 @@ export class Job<Payload = unknown> {
   constructor(
     /** All fields of the API. */
     readonly leased: LeasedFiring,
-    /** Aborts when the job must stop, with a `JobStopped` as its reason. Pass it to `fetch` and other functions. */
-    readonly signal: AbortSignal,
+    private readonly stop: LazyAbort,
     private readonly output: JobOutput,
     private readonly logger: Logger,
     private readonly store: StoreCheckpoint,
@@ -125,6 +125,11 @@ export class Job<Payload = unknown> {
     this.idempotencyKey = leased.firing;
     this.fencingToken = leased.fencing_token;
     this.checkpoint = leased.checkpoint ?? undefined;
+  }
+
+  /** Aborts when the job must stop, with a `JobStopped` as its reason. Pass it to `fetch` and other functions. */
+  get signal(): AbortSignal {
+    return this.stop.signal;
   }
 
   /**

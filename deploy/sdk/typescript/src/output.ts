@@ -18,11 +18,13 @@ const UPLOAD_INTERVAL = 500;
 const LAST_UPLOAD = 5_000;
 /** Maximum number of requests in one upload. Two are usual: one for the start and one for the end of the output. */
 const MAX_UPLOADS = 8;
+/** Most jobs print nothing, and even an empty buffer is expensive to create. */
+const EMPTY = Buffer.alloc(0);
 
 /** The output of a job: the first 64 KiB, and at least the last 64 KiB. */
 export class JobOutput {
   /** The first 64 KiB, and then the end. If the buffer is full, the older half of the end is removed. */
-  #bytes = Buffer.alloc(0);
+  #bytes = EMPTY;
   #length = 0;
   /** Number of bytes that were removed behind the first 64 KiB. */
   #removed = 0;
@@ -60,6 +62,7 @@ export class JobOutput {
 
   /** Returns all of a short output, or its last whole lines below a line that says how much was left out. */
   report(): string {
+    if (this.#length === 0) return "";
     const text = this.#bytes.subarray(0, this.#length);
     if (this.isShort()) return text.toString();
     const end = tail(text, MAX_REPORT - MAX_GAP_LINE);
@@ -72,6 +75,7 @@ export class JobOutput {
 
 /** Returns the end of an error message that fits into a report. */
 export function errorText(text: string): string {
+  if (text === "") return "";
   return tail(Buffer.from(text), MAX_REPORT).toString();
 }
 
@@ -139,7 +143,7 @@ export class OutputUpload {
       if (part.length === 0) return;
       const skip = offset > this.#next && count > 0;
       // This may be another node than before, which needs the start. Ask before bytes are left out.
-      if (offset > this.#next && !skip) [offset, part] = [this.#next, Buffer.alloc(0)];
+      if (offset > this.#next && !skip) [offset, part] = [this.#next, EMPTY];
       const path = `${this.path}?offset=${offset}&skip=${skip}`;
       const options = { signal: this.#stop.signal, idempotencyKey: null };
       this.#next = (await this.client.request<{ next: number }>("PUT", path, part, options)).next;

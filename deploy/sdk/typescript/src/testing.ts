@@ -12,6 +12,7 @@ import type { RequestOptions } from "./client.js";
 import { type Duration, millisOf } from "./duration.js";
 import { ApiError } from "./errors.js";
 import { execute } from "./execute.js";
+import { LazyAbort } from "./lazy-abort.js";
 import type { LeasedFiring } from "./lease.js";
 import { JobOutput } from "./output.js";
 import { internals, type Registry } from "./registry.js";
@@ -119,8 +120,7 @@ export class TestMode {
       saved = { checkpoint: checkpointOf(checkpoint) };
     };
     const leased = { ...this.#lease(declared, payload, timer), ...structuredClone(saved) };
-    const { signal } = new AbortController();
-    const { outcome, error } = await execute(this.#registry.call, leased, signal, output, QUIET, store);
+    const { outcome, error } = await execute(this.#registry.call, leased, new LazyAbort(), output, QUIET, store);
     return { name, timer, outcome: outcome as TestResult["outcome"], error, output: output.text(), ...saved };
   }
 
