@@ -40,6 +40,8 @@ const (
 	longestWait = 2 * time.Second
 	// maxResponse is the size of a page of 1,000 large definitions.
 	maxResponse = 128 << 20
+	// maxPreallocated limits the memory that a response gets for its Content-Length, before its bytes have arrived.
+	maxPreallocated = 1 << 20
 )
 
 // DefaultClient is the client of each [App] that has no other one.
@@ -302,7 +304,7 @@ func (c *Client) try(ctx context.Context, index int, via *route, r request, body
 		return noResponse(ctx, err)
 	}
 	defer response.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxResponse))
+	answer, err := readBody(response)
 	isSuccess := response.StatusCode >= 200 && response.StatusCode <= 299
 	// Decoding finds a cut too, so a large result needs no second pass.
 	isDecoded := isSuccess && result != nil && len(answer) > 0
@@ -347,6 +349,14 @@ func (c *Client) try(ctx context.Context, index int, via *route, r request, body
 		r.onSuccess(response.Header)
 	}
 	return nil
+}
+
+// readBody is [io.ReadAll] with a buffer of the announced size, because a growing one is copied several times.
+func readBody(response *http.Response) ([]byte, error) {
+	size := min(max(response.ContentLength, 0), maxPreallocated)
+	body := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
+	_, err := body.ReadFrom(io.LimitReader(response.Body, maxResponse))
+	return body.Bytes(), err
 }
 
 // isCutShort reports whether a body must be JSON, and is not. HTTP itself does not show this if a proxy ends a body by

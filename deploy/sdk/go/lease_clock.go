@@ -16,26 +16,39 @@ const (
 // A leaseClock is the monotonic clock plus the time in which the machine was suspended. The monotonic clock stands still
 // meanwhile, but leases expire. Do not compare its times with [time.Now]. The zero value is ready to use.
 type leaseClock struct {
-	// continuous replaces continuousClock in tests.
-	continuous func() time.Duration
+	// jumped returns how far a test has moved the wall clock and the continuous clock.
+	jumped func() time.Duration
 
 	mutex     sync.Mutex
 	suspended time.Duration
 	// The readings of both clocks at the last jump.
 	lastMonotonic  time.Time
 	lastContinuous time.Duration
+	// comparedAt is the time of the wall clock at the last comparison.
+	comparedAt time.Time
 }
 
 func (c *leaseClock) now() time.Time {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	read := c.continuous
-	if read == nil {
-		read = continuousClock
+	var jumped time.Duration
+	if c.jumped != nil {
+		jumped = c.jumped()
 	}
+	// The continuous clock needs a system call, which is too slow for each call. A suspension also moves the wall clock.
+	now := time.Now()
+	if wall := now.Round(0).Add(jumped); wall.Sub(c.comparedAt).Abs() >= clockNoise {
+		c.comparedAt = wall
+		c.compare(jumped)
+	}
+	return now.Add(c.suspended)
+}
+
+// compare adds a forward jump of the continuous clock to the suspensions. The caller must hold the mutex.
+func (c *leaseClock) compare(jumped time.Duration) {
 	// With a reading on each side, a delay between the readings never looks like a suspension.
 	before := time.Now()
-	continuous := read()
+	continuous := continuousClock() + jumped
 	after := time.Now()
 	jump := continuous - c.lastContinuous - after.Sub(c.lastMonotonic)
 	isFirst := c.lastMonotonic.IsZero()
@@ -45,7 +58,6 @@ func (c *leaseClock) now() time.Time {
 	if isFirst || jump.Abs() > clockNoise {
 		c.lastMonotonic, c.lastContinuous = before, continuous
 	}
-	return after.Add(c.suspended)
 }
 
 func (c *leaseClock) until(t time.Time) time.Duration {

@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// jumping returns a function that moves the continuous clock, as a suspension does.
+// jumping returns a function that moves the wall clock and the continuous clock, as a suspension does.
 func jumping(clock *leaseClock) func(time.Duration) {
 	var offset atomic.Int64
-	clock.continuous = func() time.Duration { return continuousClock() + time.Duration(offset.Load()) }
+	clock.jumped = func() time.Duration { return time.Duration(offset.Load()) }
 	return func(by time.Duration) { offset.Add(int64(by)) }
 }
 
