@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::machine::command::{Decision, OnTime, PauseEnd, Tick};
-use crate::model::definition::{CatchUp, Definition, FAILOVER_GRACE, Jitter};
+use crate::model::definition::{CatchUp, Definition, FAILOVER_GRACE, Jitter, Overlap};
 use crate::model::firing::MayHaveRun;
 use crate::model::schedule::{Schedule, ScheduleState};
 use crate::primitives::format::{Gate, Since};
@@ -157,6 +157,14 @@ impl Planner {
         let fresh_budget = if backlog.peek().is_some() { budget.div_ceil(2) } else { budget };
         let used = self.plan_all(state, fresh.filter(is_free), now, fresh_budget, tick);
         self.plan_all(state, backlog, now, budget.saturating_sub(used), tick);
+        // Of schedules with one key and the same times, `overlap: skip` lets only the first run. So they take turns.
+        let last_turn = |uid| {
+            let schedule = state.schedule(uid).filter(|it| it.definition.concurrency_key.is_some())?;
+            let takes_turns = schedule.definition.policy.overlap == Overlap::Skip;
+            takes_turns.then_some(schedule.newest_outcomes().next()?.scheduled_at)
+        };
+        tick.on_time.sort_by_cached_key(|item| (item.scheduled_at, last_turn(item.uid)));
+        tick.decisions.sort_by_cached_key(|decision| last_turn(decision.uid));
     }
 
     /// Plans schedules in order until `budget` is used up. Returns how much of it they use.

@@ -1,9 +1,11 @@
 //! Tests the command line against the real HTTP API of a fake cluster, in one process.
 
+mod check;
 mod export;
 mod ledger_stream;
 mod logs;
 mod outages;
+mod random_sets;
 mod sets;
 mod timers;
 

@@ -58,7 +58,7 @@ impl Receivers {
     /// Returns the connection from a node to the notification channels.
     pub fn messages(&self) -> PostJson {
         let receivers = self.clone();
-        Arc::new(move |url, body| {
+        Arc::new(move |url, body, _| {
             let receivers = receivers.clone();
             async move { receivers.serve_message(url.as_str(), url.path(), &body).await }.boxed()
         })

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::alerts::notice;
 use super::dropped::{self, Canceller};
 use super::{ApplyContext, lifecycle, release};
-use crate::model::attempt::{AttemptReport, Holder, MAX_STORED_TEXT, lost_contact, tail};
+use crate::model::attempt::{AttemptReport, AttemptResult, Holder, MAX_STORED_TEXT, lost_contact, tail};
 use crate::model::dead_letter::DeadLetterRecord;
 use crate::model::definition::{
     Action, AfterCompletion, CatchUp, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, Policy,
@@ -89,6 +89,16 @@ pub(super) fn end_for_absence(cx: &mut ApplyContext<'_>, firing: &Firing) {
         let cause = result_of(cx, firing, name, FiringResult::TimedOut);
         add_follow_ups(cx, Vec::new(), None, cause);
     }
+}
+
+/// Ends the firing of a scheduled time whose job has succeeded slightly earlier. That run has started the follow-ups.
+pub(super) fn end_after_early_success(cx: &mut ApplyContext<'_>, id: FiringId) {
+    let Some(firing) = cx.state.firing(id).cloned() else { return };
+    let output = "its ping came just before the scheduled time, and is recorded as a manual run".into();
+    let report = AttemptReport { output, ..AttemptReport::new(AttemptResult::Succeeded, cx.commit.at, "") };
+    remove(cx, &firing, Some(&report), FiringResult::Succeeded);
+    count_result(cx, &firing, FiringResult::Succeeded);
+    release::release_after(cx, &firing);
 }
 
 fn remove(cx: &mut ApplyContext<'_>, firing: &Firing, report: Option<&AttemptReport>, state: FiringResult) {
@@ -343,6 +353,7 @@ fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult)
     notice::firing_ended(cx, firing.id, worker, state, before);
     if state == FiringResult::Succeeded {
         notice::caught_up(cx, uid, firing.lease().map_or(Span::ZERO, |lease| now.since(lease.started_at)));
+        record_success(cx, firing.id);
     }
     cx.state.count_end(uid, state);
     let outcome = RecentFiring {
@@ -376,6 +387,13 @@ fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult)
     }
 }
 
+/// Moves the time up to which a schedule has done its work. A timer is for one item, and does not do that work.
+fn record_success(cx: &mut ApplyContext<'_>, id: FiringId) {
+    if cx.has(Gate::LastSuccess) && !id.run.has_place() {
+        cx.state.update_unindexed(id.uid, |it| it.succeeded_for.0 = it.succeeded_for.0.max(id.scheduled_at));
+    }
+}
+
 /// Replaces the result of a firing, which was counted as a failure. A success ends the failures in a row, unless a
 /// later firing has failed.
 pub(super) fn correct_result(cx: &mut ApplyContext<'_>, lost: &LostFiring, state: FiringResult) {
@@ -395,6 +413,7 @@ pub(super) fn correct_result(cx: &mut ApplyContext<'_>, lost: &LostFiring, state
     notice::firing_ended(cx, lost.id, worker, state, before);
     if state == FiringResult::Succeeded {
         notice::caught_up(cx, uid, Span::ZERO);
+        record_success(cx, lost.id);
     }
     let highest = recovers.then(|| set_failures(cx, uid, worker, 0));
     cx.state.update_unindexed(uid, |schedule| {

@@ -67,7 +67,7 @@ pub(super) fn set_recipients(cx: &mut ApplyContext<'_>, command: &SetRecipients)
     if old.map(|old| &old.settings) == settings.as_ref() {
         return Ok(Reply::Setting(Change::Unchanged, old_index.unwrap_or_default(), Needs));
     }
-    let mut secrets = settings.iter().flat_map(|settings| settings.secrets.0.values());
+    let mut secrets = settings.iter().flat_map(|settings| settings.secret_names());
     if let Some(unknown) = secrets.find(|name| cx.state.secret(name).is_none()) {
         return Err(Rejection::NoSecret((**unknown).into()));
     }

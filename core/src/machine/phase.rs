@@ -75,6 +75,7 @@ pub(super) fn start_attempt(cx: &mut ApplyContext<'_>, id: FiringId, lease: Leas
         };
         assert!(can_start, "{id:?} starts an attempt while it is {:?}", firing.phase);
         (firing.attempt, firing.has_own_wait) = (lease.attempt, Since(false));
+        firing.last_success = lease.last_success;
         firing.phase = Phase::Running(lease);
         if firing.lock.0 == Lock::Yielded {
             firing.lock = Since(Lock::Claimed);
@@ -122,7 +123,15 @@ fn wait(firing: &mut Firing, until: Timestamp, is_own: bool, grace: Span) {
 /// Grants a lease on the next attempt of a waiting firing.
 pub(super) fn grant(cx: &mut ApplyContext<'_>, firing: &Firing, holder: Holder, ttl: Span) -> Lease {
     let now = cx.commit.at;
+    let last_success = match cx.state.schedule(firing.id.uid) {
+        // A success on one machine says nothing about the others.
+        Some(schedule) if firing.attempt.0 == 0 && firing.worker.is_none() => {
+            Since(Some(schedule.succeeded_for.0).filter(|at| *at != Timestamp::EPOCH))
+        }
+        _ => firing.last_success,
+    };
     let lease = Lease {
+        last_success,
         attempt: AttemptNumber(firing.attempt.0 + 1),
         holder,
         started_at: now,

@@ -271,6 +271,7 @@ fn create(cx: &mut ApplyContext<'_>, command: &PutSchedule, uid: ScheduleUid) ->
         last_manual_time: cx.commit.at - Span::from_millis(1),
         consecutive_failures: 0,
         last_success: Timestamp::EPOCH,
+        succeeded_for: Since(Timestamp::EPOCH),
         outcomes: None,
     });
     notice::expect_success(cx, uid);

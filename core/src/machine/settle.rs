@@ -212,8 +212,17 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
         return false;
     }
+    let has_succeeded = cx.has(Gate::EarlyPingSucceeds) && ping::has_early_success(cx.state, &firing);
+    if has_succeeded && !cx.can_grant() {
+        return false;
+    }
     if cx.has(ReplayGate::EarlyPings) && ping::claim_early_run(cx.state, &firing) {
-        finish::cancel(cx, &firing, Canceller::EarlyPing);
+        if has_succeeded {
+            phase::grant(cx, &firing, Holder::Node(cx.state.current_leader.node), Span::ZERO);
+            finish::end_after_early_success(cx, id);
+        } else {
+            finish::cancel(cx, &firing, Canceller::EarlyPing);
+        }
         lifecycle::remove_if_done(cx, id.uid);
     } else if let Some(target) = firing.definition.target.ping() {
         return fail(cx, &firing, &ping::absence(cx.state, &firing, target.grace));

@@ -156,6 +156,7 @@ struct LiveFiring {
     is_queued_webhook: Since<10, bool>,
     lock: Since<11, Lock>,
     dead_letter: Since<11, Option<Arc<DeadLetterRecord>>>,
+    last_success: Since<11, Option<Timestamp>>,
     phase: Phase,
 }
 
@@ -422,6 +423,7 @@ impl LiveFiring {
             queued_since: firing.queued_since.clone(),
             is_queued_webhook: firing.is_queued_webhook,
             lock: firing.lock,
+            last_success: firing.last_success,
             dead_letter: firing.dead_letter.clone(),
             phase: firing.phase.clone(),
         }
@@ -464,6 +466,7 @@ impl LiveFiring {
             queued_since: self.queued_since,
             is_queued_webhook: self.is_queued_webhook,
             lock: self.lock,
+            last_success: self.last_success,
             dead_letter: self.dead_letter,
             phase,
         }

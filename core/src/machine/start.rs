@@ -161,6 +161,7 @@ pub(super) fn start_as(
         is_queued_webhook: Since(is_queued_webhook),
         lock: Since(lock),
         dead_letter: Since(None),
+        last_success: Since(None),
         phase,
     };
     let mut from = now.max(id.scheduled_at + delay);

@@ -62,6 +62,8 @@ pub struct Lease {
     pub until: Timestamp,
     /// The number that the receiver compares, to reject a stale sender.
     pub fencing_token: FencingToken,
+    /// See [`Firing::last_success`](super::firing::Firing::last_success).
+    pub last_success: Since<11, Option<Timestamp>>,
 }
 
 /// The report of a holder about its attempt.

@@ -182,9 +182,15 @@ impl Definition {
         std::iter::once(&self.target).chain(self.actions().filter_map(Action::target))
     }
 
+    /// Returns the time zone of its first spec that has one, or of its period. Otherwise it is `UTC`.
+    pub fn time_zone(&self) -> &str {
+        let period = self.policy.after.0.as_ref().and_then(|after| after.period.as_ref());
+        self.specs.iter().chain(period).map(Spec::time_zone).find(|zone| *zone != "UTC").unwrap_or("UTC")
+    }
+
     /// Returns the names of the secrets that its targets and recipients use.
     pub fn secrets(&self) -> impl Iterator<Item = &Arc<str>> {
-        let of_recipients = self.policy.notify.iter().flat_map(|notify| notify.secrets.0.values());
+        let of_recipients = self.policy.notify.iter().flat_map(|notify| notify.secret_names());
         self.targets().flat_map(Target::secrets).chain(of_recipients)
     }
 

@@ -259,6 +259,9 @@ pub struct Firing {
     pub lock: Since<11, Lock>,
     /// The dead letter that a re-run has taken off the list. It returns there if the re-run is cancelled.
     pub dead_letter: Since<11, Option<Arc<DeadLetterRecord>>>,
+    /// The latest scheduled time for which its schedule had succeeded when its first attempt started. It is not fixed at the
+    /// decision, because the run before it may have been active then.
+    pub last_success: Since<11, Option<Timestamp>>,
     pub phase: Phase,
 }
 

@@ -68,6 +68,8 @@ pub struct Schedule {
     /// The time of the last success, or [`Timestamp::EPOCH`] before the first one. An `Option` would need 8
     /// bytes more.
     pub(crate) last_success: Timestamp,
+    /// The latest scheduled time for which a run has succeeded, or [`Timestamp::EPOCH`]. It only moves forward.
+    pub(crate) succeeded_for: Since<11, Timestamp>,
     /// The recent results, the newest last. Shared, because each tick copies the schedule.
     pub outcomes: Option<Arc<[RecentFiring]>>,
 }

@@ -96,7 +96,7 @@ impl MachineState {
     pub(crate) fn set_recipients(&mut self, namespace: Option<Arc<str>>, new: Option<Recipients>) {
         let old = self.recipients.remove(&namespace);
         for (recipients, by) in [(&new, 1), (&old, -1)] {
-            let secrets = recipients.iter().flat_map(|recipients| recipients.settings.secrets.0.values());
+            let secrets = recipients.iter().flat_map(|recipients| recipients.settings.secret_names());
             self.secret_users.count(secrets.map(|name| &**name), by);
         }
         self.recipients.extend(new.map(|new| (namespace, new)));

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::MachineState;
-use crate::model::firing::{Firing, FiringId};
+use crate::model::firing::{Firing, FiringId, FiringResult};
 use crate::primitives::format::ReplayGate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::time::{Span, Timestamp};
@@ -136,6 +136,13 @@ pub(crate) fn claim_early_run(state: &mut MachineState, firing: &Firing) -> bool
         log.unexpected_at = None;
     }
     is_early
+}
+
+/// Returns true if the last run that no firing waited for is the latest result of the schedule, and a success.
+pub(crate) fn has_early_success(state: &MachineState, firing: &Firing) -> bool {
+    let began_at = state.pings.get(&firing.id.uid).and_then(|log| log.unexpected_at);
+    let latest = state.schedule(firing.id.uid).and_then(|schedule| schedule.newest_outcomes().next());
+    latest.is_some_and(|run| Some(run.scheduled_at) == began_at && run.state == FiringResult::Succeeded)
 }
 
 /// Returns the error of a firing that has had no ping.

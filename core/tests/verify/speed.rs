@@ -61,6 +61,7 @@ fn verify_millis(seconds: u64) -> u128 {
                 started_at: scheduled_at,
                 until: scheduled_at + Span::from_secs(30),
                 fencing_token: FencingToken::of(index, n as usize),
+                last_success: Default::default(),
             };
             Event::AttemptStarted { firing: id(uid), lease }
         });

@@ -104,6 +104,8 @@ fn the_agenda_of_files_needs_no_cluster() {
         name: b\nspecs: [{cron: 0 7 * * *}]\n---\n\
         name: c\nlabels: {team: web}\npaused: true\nspecs: [{every: 1h}]\n";
     let args = ["agenda", "--for", "2d", "--after", "2026-12-24", "-l", "team=web", "--from", "-"];
+    assert_eq!(cli_reading(&args, files).exit, ExitStatus::Failed, "`schedule check` refuses them too");
+    let files = &files.replace("specs:", "target: {command: {run: x}}\nspecs:");
     let ran = cli_reading(&args, files);
     assert_eq!(ran.exit, ExitStatus::Done, "{}", ran.err);
     let times: Vec<Vec<&str>> = ran.out.lines().skip(1).map(|line| cells(line)[..2].to_vec()).collect();

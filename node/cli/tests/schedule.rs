@@ -150,6 +150,11 @@ fn get_prints_a_readable_summary_of_a_schedule() {
     assert!(!out.contains("Note") && !out.contains("Until"), "{out}");
 }
 
+/// Returns the YAML of a valid schedule without times.
+fn manual(name: &str) -> String {
+    format!("name: {name}\nspecs: []\ntarget: {{command: {{run: x}}}}\n")
+}
+
 #[test]
 fn a_rejected_document_does_not_stop_the_others() {
     let node = Node::start(|request| match request.path.as_str() {
@@ -164,7 +169,7 @@ fn a_rejected_document_does_not_stop_the_others() {
     });
     let ran = cli_reading(
         &["schedule", "put", "-f", "-", "--endpoint", &node.url()],
-        "name: a\n---\nname: b\n---\nname: c\n",
+        &["a", "b", "c"].map(manual).join("---\n"),
     );
     assert_eq!((ran.exit, ran.out.as_str()), (ExitStatus::Failed, "created default/a\ncreated default/c\n"));
     assert!(ran.err.contains("default/b (standard input, schedule 2):\nerror: no specs\n"), "{}", ran.err);
@@ -182,7 +187,7 @@ fn a_warning_about_many_schedules_is_printed_once() {
             ),
         )
     });
-    let documents: Vec<String> = (0..4).map(|number| format!("name: s{number}\n")).collect();
+    let documents: Vec<String> = (0..4).map(|number| manual(&format!("s{number}"))).collect();
     let args = ["schedule", "put", "-f", "-", "--endpoint", &node.url()];
     let ran = cli_reading(&args, &documents.join("---\n"));
     assert_eq!((ran.exit, ran.err.as_str()), (ExitStatus::Done, "warning: default/s0 and 3 more: look\n"));

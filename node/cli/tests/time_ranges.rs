@@ -53,7 +53,12 @@ fn the_agenda_reads_from_as_a_time_or_as_the_files_of_older_releases() {
     let folder = tempfile::tempdir().unwrap();
     let [a, b] = ["a", "b"].map(|name| {
         let path = folder.path().join(name);
-        std::fs::write(&path, json!({"name": name, "specs": [{"cron": "@daily"}]}).to_string()).unwrap();
+        std::fs::write(
+            &path,
+            json!({"name": name, "specs": [{"cron": "@daily"}], "target": {"command": {"run": "x"}}})
+                .to_string(),
+        )
+        .unwrap();
         path.display().to_string()
     });
     for flags in [

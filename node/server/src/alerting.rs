@@ -38,6 +38,7 @@ mod stalls;
 #[cfg(test)]
 mod tests;
 pub(crate) mod view;
+mod webhook_auth;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -63,6 +64,7 @@ use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 use url::{Host, Position, Url};
 
+pub use self::webhook_auth::WebhookAuth;
 use crate::auth::secret_cipher::SecretCipher;
 use crate::config::Config;
 use email::Mailer;
@@ -89,7 +91,9 @@ const MAX_CHANGES_PER_ENTRY: usize = 200;
 
 /// Sends a POST request with a JSON body. Returns the status, `Retry-After` and the start of the response.
 pub type PostJson = Arc<
-    dyn Fn(Url, Vec<u8>) -> BoxFuture<'static, Result<(u16, Option<String>, String), String>> + Send + Sync,
+    dyn Fn(Url, Vec<u8>, WebhookAuth) -> BoxFuture<'static, Result<(u16, Option<String>, String), String>>
+        + Send
+        + Sync,
 >;
 
 /// What messages say about the cluster.
@@ -118,7 +122,7 @@ pub(crate) enum Recipient {
     Email(Box<str>),
     Slack(Box<str>),
     PagerDuty(Box<str>),
-    Webhook(Box<str>),
+    Webhook(Box<str>, WebhookAuth),
     /// The address is in a secret that this node cannot read. The text says why.
     Unreadable(Channel, Box<str>),
 }
@@ -219,17 +223,20 @@ impl Notifier {
         let mut recipients = BTreeSet::new();
         for settings in all {
             recipients.extend(settings.email.iter().cloned().map(Recipient::Email));
-            recipients.extend(
-                Channel::ALL
-                    .into_iter()
-                    .filter_map(|channel| Some(Recipient::new(channel, settings.address(channel)?))),
-            );
-            recipients.extend(settings.secrets.0.iter().map(|(channel, name)| {
-                match self.secrets.value(machine, name) {
-                    Ok(address) => Recipient::new(*channel, address.expose().trim()),
-                    Err(why) => Recipient::Unreadable(*channel, why.into()),
-                }
-            }));
+            let of_channel = |channel| {
+                let address = match settings.secrets.0.get(&channel) {
+                    Some(name) => self.secrets.value(machine, name).map(|text| text.expose().trim().into()),
+                    None => Ok(Box::<str>::from(settings.address(channel)?)),
+                };
+                let recipient = address.and_then(|address| match channel {
+                    Channel::Webhook => {
+                        Ok(Recipient::Webhook(address, WebhookAuth::read(&self.secrets, machine, settings)?))
+                    }
+                    Channel::Slack | Channel::PagerDuty => Ok(Recipient::new(channel, &address)),
+                });
+                Some(recipient.unwrap_or_else(|why| Recipient::Unreadable(channel, why.into())))
+            };
+            recipients.extend(Channel::ALL.into_iter().filter_map(of_channel));
         }
         recipients
     }
@@ -241,10 +248,17 @@ impl Notifier {
                 Some(mailer) => mailer.send(address, message).await,
                 None => Err("no mail server is configured: set host and from in [smtp]".to_owned().into()),
             },
-            Recipient::Slack(url) => self.post(url, &slack::body(url, message), &[400, 403, 404, 410]).await,
+            Recipient::Slack(url) => {
+                self.post(url, &slack::body(url, message), WebhookAuth::default(), &[400, 403, 404, 410])
+                    .await
+            }
             Recipient::Unreadable(_, why) => Err(why.to_string().into()),
             // 404 is not permanent, because a receiver can return it during a deployment.
-            Recipient::Webhook(url) => self.post(url, message, &[410]).await,
+            Recipient::Webhook(url, auth) => {
+                let mut auth = auth.clone();
+                auth.message.clone_from(&message.id);
+                self.post(url, message, auth, &[410]).await
+            }
             Recipient::PagerDuty(_) => {
                 self.page(recipient, pagerduty::requests(&self.cluster, message)).await
             }
@@ -257,7 +271,10 @@ impl Notifier {
         let mut result = Ok(());
         for mut request in requests {
             request["routing_key"] = service.address().into();
-            match self.post(&self.pagerduty_url, &request, &[400]).await.map_err(|error| service.mask(error))
+            match self
+                .post(&self.pagerduty_url, &request, WebhookAuth::default(), &[400])
+                .await
+                .map_err(|error| service.mask(error))
             {
                 Err(error) if !error.is_permanent => return Err(error),
                 // Continue after a permanent error, so that one rejected request does not block the others.
@@ -297,11 +314,17 @@ impl Notifier {
     }
 
     /// Sends JSON. A response with one of the `permanent` statuses is not worth another try.
-    async fn post(&self, url: &str, body: &impl Serialize, permanent: &[u16]) -> Result<(), SendError> {
+    async fn post(
+        &self,
+        url: &str,
+        body: &impl Serialize,
+        auth: WebhookAuth,
+        permanent: &[u16],
+    ) -> Result<(), SendError> {
         let url = Url::parse(url).map_err(|error| error.to_string())?;
         let body = serde_json::to_vec(body).map_err(|error| error.to_string())?;
-        let mask = Mask::new(secret_path(&url));
-        match (self.post_json)(url, body).await? {
+        let mask = Mask::new(secret_path(&url).into_iter().chain(auth.secrets()));
+        match (self.post_json)(url, body, auth).await? {
             (200..300, ..) => Ok(()),
             (status, retry_after, text) => Err(SendError {
                 why: format!("HTTP status {status} {}", mask.text(text.trim())).trim_end().to_owned(),
@@ -323,7 +346,7 @@ impl Recipient {
         match channel {
             Channel::Slack => Self::Slack(address.into()),
             Channel::PagerDuty => Self::PagerDuty(address.into()),
-            Channel::Webhook => Self::Webhook(address.into()),
+            Channel::Webhook => Self::Webhook(address.into(), WebhookAuth::default()),
         }
     }
 
@@ -331,7 +354,7 @@ impl Recipient {
     pub(crate) const fn max_events(&self) -> usize {
         match self {
             Self::PagerDuty(_) => usize::MAX,
-            Self::Email(_) | Self::Slack(_) | Self::Webhook(_) | Self::Unreadable(..) => 100,
+            Self::Email(_) | Self::Slack(_) | Self::Webhook(..) | Self::Unreadable(..) => 100,
         }
     }
 
@@ -339,7 +362,7 @@ impl Recipient {
         let (Self::Email(address)
         | Self::Slack(address)
         | Self::PagerDuty(address)
-        | Self::Webhook(address)
+        | Self::Webhook(address, _)
         | Self::Unreadable(_, address)) = self;
         address
     }
@@ -351,7 +374,7 @@ impl Recipient {
 
     /// Removes the URL or the key from an error.
     fn mask(&self, error: SendError) -> SendError {
-        let (Self::Slack(address) | Self::PagerDuty(address) | Self::Webhook(address)) = self else {
+        let (Self::Slack(address) | Self::PagerDuty(address) | Self::Webhook(address, _)) = self else {
             return error;
         };
         let url = Url::parse(address).ok();
@@ -366,7 +389,7 @@ impl Recipient {
             Self::Email(_) => "email",
             Self::Slack(_) => "slack",
             Self::PagerDuty(_) => "pagerduty",
-            Self::Webhook(_) => "webhook",
+            Self::Webhook(..) => "webhook",
             Self::Unreadable(channel, _) => channel.as_str(),
         }
     }
@@ -378,7 +401,7 @@ impl fmt::Display for Recipient {
         match self {
             Self::Email(address) => out.write_str(address),
             Self::Unreadable(..) => out.write_str("a secret"),
-            Self::Slack(url) | Self::Webhook(url) => {
+            Self::Slack(url) | Self::Webhook(url, _) => {
                 let url = Url::parse(url).ok();
                 out.write_str(url.as_ref().and_then(Url::host_str).unwrap_or("an invalid URL"))
             }

@@ -93,7 +93,11 @@ fn a_test_node_names_its_dashboard_and_the_next_command() {
 fn a_directory_whose_name_is_a_time_stays_a_directory_for_the_agenda() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::create_dir(folder.path().join("2026-12-24")).unwrap();
-    std::fs::write(folder.path().join("2026-12-24/a.yaml"), "{name: a, specs: [{every: 24h}]}").unwrap();
+    std::fs::write(
+        folder.path().join("2026-12-24/a.yaml"),
+        "{name: a, specs: [{every: 24h}], target: {command: {run: x}}}",
+    )
+    .unwrap();
     let mut agenda = Command::new(env!("CARGO_BIN_EXE_campanile"));
     agenda.env_clear().current_dir(folder.path()).args(["agenda", "--from", "2026-12-24", "-o", "name"]);
     let ran = agenda.args(["--endpoint", &dead_url()]).output().unwrap();

@@ -78,8 +78,13 @@ fn minor_columns_go_first_and_wide_output_and_pipes_have_everything() {
 #[test]
 fn the_agenda_names_or_counts_each_job_of_a_minute() {
     let url = dead_url();
-    let files: String =
-        (1..=7).map(|n| format!("{{name: job-{n}, specs: [{{cron: 30 2 * * *}}]}}\n---\n")).collect();
+    let files: String = (1..=7)
+        .map(|n| {
+            format!(
+                "{{name: job-{n}, specs: [{{cron: 30 2 * * *}}], target: {{command: {{run: x}}}}}}\n---\n"
+            )
+        })
+        .collect();
     let shown = cli_at_terminal(&words("agenda --from -", &url), 80, &files).out;
     assert!(shown.contains("job-5") && shown.contains("and 2 more") && shown.lines().count() == 7, "{shown}");
     assert!(cli_at_terminal(&words("agenda --from - -o wide", &url), 80, &files).out.contains("job-7"));

@@ -27,7 +27,9 @@ fn the_page_of_the_fields_is_current() {
         body += &page.section(name, &path);
         next += 1;
     }
-    for (name, definition) in page.definitions.as_object().unwrap() {
+    // The documents with a `kind` have the fields of requests, which the page of the API lists.
+    let is_of_schedule = |(name, _): &(&String, _)| !name.ends_with("Document") && *name != "Rate";
+    for (name, definition) in page.definitions.as_object().unwrap().iter().filter(is_of_schedule) {
         let is_shown = page.sections.iter().any(|(shown, _)| shown == name);
         assert!(is_shown || definition.get("properties").is_none(), "the fields of {name} are on no page");
     }

@@ -27,6 +27,7 @@ fn events(nth: u64) -> [Vec<u8>; 3] {
         started_at: later(9),
         until: later(60_009),
         fencing_token: FencingToken(INDEX + nth),
+        last_success: Default::default(),
     };
     let report = AttemptReport {
         result: AttemptResult::Succeeded,

@@ -114,6 +114,10 @@ pub struct NotifySettings {
     pub after_failures: Since<5, Option<u32>>,
     /// Whether the channels of the namespace or the cluster get their alerts too, instead of being replaced.
     pub inherit: Since<8, bool>,
+    /// The name of the secret that signs the requests to `webhook`.
+    pub webhook_secret: Since<11, Option<Arc<str>>>,
+    /// The headers of those requests, each with the name of the secret that has its value.
+    pub webhook_headers: Since<11, BTreeMap<Box<str>, Arc<str>>>,
 }
 
 impl Default for NotifySettings {
@@ -128,6 +132,8 @@ impl Default for NotifySettings {
             secrets: Since::default(),
             after_failures: Since(None),
             inherit: Since(false),
+            webhook_secret: Since(None),
+            webhook_headers: Since::default(),
         }
     }
 }
@@ -145,6 +151,16 @@ impl NotifySettings {
             Channel::PagerDuty => self.pagerduty.as_deref(),
             Channel::Webhook => self.webhook.as_deref(),
         }
+    }
+
+    /// Returns the names of all secrets that it uses.
+    pub fn secret_names(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.secrets.0.values().chain(self.webhook_secrets())
+    }
+
+    /// Returns the names of the secrets that authenticate its requests to `webhook`.
+    pub fn webhook_secrets(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.webhook_secret.0.iter().chain(self.webhook_headers.0.values())
     }
 
     /// Returns true if it sets nothing, like `notify: {}`, which turns alerts off.
@@ -181,7 +197,9 @@ impl NotifySettings {
     /// Returns the approximate size in the log, in bytes.
     pub(super) fn encoded_size(&self) -> usize {
         let addresses = self.email.iter().map(|address| address.len() + 8).sum::<usize>();
-        addresses + self.texts().map(|text| text.len() + 8).sum::<usize>() + 16
+        let of_webhook =
+            self.webhook_secrets().map(|name| &**name).chain(self.webhook_headers.0.keys().map(|it| &**it));
+        addresses + self.texts().chain(of_webhook).map(|text| text.len() + 8).sum::<usize>() + 16
     }
 
     fn texts(&self) -> impl Iterator<Item = &str> {

@@ -71,5 +71,9 @@ gates! {
         RecentDurations,
         /// A cancelled backfill takes its waiting firings with it, and a cancelled re-run leaves the dead letter that it had.
         CancellationUndoes,
+        /// An attempt is told the scheduled time of its schedule's last success.
+        LastSuccess,
+        /// A scheduled time whose ping came slightly early succeeds if that run has.
+        EarlyPingSucceeds,
     }
 }

@@ -86,7 +86,8 @@ const LINES: &[(u64, &str)] = &[
     (1, "put b/x every=2s ping=2s\nclock <later>\ntick\ntrigger b/x overlap=queue_all"),
     (2, "trigger-at <known> scheduled_at=(<earlier>|<now>|<second>)<overrides><trace><request>"),
     (3, "rerun <fired><overrides><request>"),
-    (2, "[hold late tick\n]rerun <dead-letter> by-cluster[\n\ncancel <live>]"),
+    (1, "[hold 0 tick\n]rerun <dead-letter> by-cluster"),
+    (1, "rerun <dead-letter>[ by-cluster]\n\ncancel <live>"),
     (
         2,
         "put a/z fixed-delay=(1s|5s) queue=p[ overlap=<overlap>]\nclock <soon>\ntick\ntake p\nclock <soon>\n\n\

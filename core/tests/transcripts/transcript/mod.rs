@@ -6,6 +6,7 @@ pub mod audit;
 mod drain;
 pub mod health;
 mod incidents;
+mod last_success;
 mod latest;
 mod locks;
 mod notices;

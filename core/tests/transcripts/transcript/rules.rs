@@ -26,6 +26,7 @@ use super::recovery::is_orphan;
 #[derive(Default, Clone)]
 pub struct Rules {
     fixed_delays: campanile_testkit::fixed_delay::FixedDelays,
+    spans: super::last_success::Spans,
     /// The upstream results that were decided for each schedule since its definition, in order.
     results: BTreeMap<ScheduleUid, Vec<Arc<UpstreamResult>>>,
     /// The firing of each run with an id.
@@ -42,11 +43,13 @@ impl Rules {
         let (mut rules, rows) =
             (Self::default(), Vec::from_iter(rows.iter().flat_map(|(_, rows)| rows.clone())));
         rules.fixed_delays.check(&rows, machine).unwrap();
+        rules.spans.check(&rows);
         rules
     }
 
     pub fn check(&mut self, entry: &Entry<'_>) {
         self.fixed_delays.check(entry.rows, entry.after).unwrap();
+        self.spans.check(entry.rows);
         nothing_starts_in_a_hold(entry);
         self.a_period_starts_after_its_upstream(entry);
         a_firing_has_its_period(entry);

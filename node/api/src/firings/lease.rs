@@ -191,6 +191,13 @@ pub struct LeasedFiring {
     /// The period that it runs for, if its schedule has `after` or follows one that has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub period: Option<Period>,
+    /// The latest scheduled time for which the schedule had succeeded when the first attempt started. Left out if there is
+    /// none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_success: Option<Rfc3339>,
+    /// The IANA time zone of the schedule. Left out if it is UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
 }
 
 /// Extends a lease.

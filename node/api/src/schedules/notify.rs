@@ -9,12 +9,14 @@ use utoipa::ToSchema;
 
 use crate::firings::firing::Firing;
 use crate::targets::secret::{TextOrSecret, read_secret_name};
-use crate::targets::webhook::check_url;
+use crate::targets::webhook::{check_header, check_url};
 use crate::wire::object_reader::{FromJson, Json, ObjectReader, from_json};
 use crate::wire::time::Rfc3339;
 
 /// The maximum length of an e-mail address (RFC 5321).
 const MAX_ADDRESS: usize = 254;
+/// The maximum number of headers of a webhook.
+const MAX_HEADERS: usize = 8;
 
 /// The notification channels for alerts about a schedule, and the events that they receive. Whatever is left out is
 /// inherited from the namespace or the cluster. An empty object disables alerts.
@@ -40,6 +42,12 @@ pub struct Notify {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(format = "uri")]
     pub webhook: Option<String>,
+    /// The name of a secret with which the requests to `webhook` are signed, as those of a job with `secret_ref` are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub webhook_secret_ref: Option<String>,
+    /// Headers for the requests to `webhook`, at most 8, each with the name of the secret that contains its value.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub webhook_secret_headers: BTreeMap<String, String>,
     /// The names of the secrets that contain the value of `slack`, `pagerduty` or `webhook`. In a request, those fields can
     /// also be `{"secret": "NAME"}`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -231,6 +239,13 @@ impl From<&NotifySettings> for Notify {
             slack: text(&settings.slack),
             pagerduty: text(&settings.pagerduty),
             webhook: text(&settings.webhook),
+            webhook_secret_ref: settings.webhook_secret.0.as_deref().map(str::to_owned),
+            webhook_secret_headers: settings
+                .webhook_headers
+                .0
+                .iter()
+                .map(|(name, secret)| (name.to_string(), secret.to_string()))
+                .collect(),
             secrets: secrets.map(|(channel, name)| (channel.as_str().to_owned(), name.to_string())).collect(),
             after_failures: settings.after_failures.0,
             inherit: settings.inherit.0,
@@ -275,7 +290,20 @@ fn read_settings(fields: &mut ObjectReader<'_>) -> NotifySettings {
         TextOrSecret::Text(text) => Some(text),
         TextOrSecret::Secret(name) => secrets.insert(channel, name).and(None),
     });
+    let mut headers = BTreeMap::new();
+    fields.for_each_in("webhook_secret_headers", |name, json| {
+        match check_header(&name.to_ascii_lowercase(), "") {
+            Ok(()) if headers.len() == MAX_HEADERS => {
+                json.add_error(format!("more than {MAX_HEADERS} headers"), "remove some")
+            }
+            Ok(()) => headers
+                .extend(read_secret_name(json).map(|secret| (name.to_ascii_lowercase().into(), secret))),
+            Err((why, hint)) => json.add_error(why, hint),
+        }
+    });
     let settings = NotifySettings {
+        webhook_secret: Since(fields.read_with("webhook_secret_ref", read_secret_name)),
+        webhook_headers: Since(headers),
         on: on.unwrap_or_else(|| NoticeKind::DEFAULT.to_vec()).into(),
         email: email.unwrap_or_default().into(),
         slack,
@@ -285,6 +313,10 @@ fn read_settings(fields: &mut ObjectReader<'_>) -> NotifySettings {
         after_failures: Since(fields.read_in_range("after_failures", 1..=1000)),
         inherit: Since(fields.read("inherit").unwrap_or(false)),
     };
+    let has_webhook = settings.webhook.is_some() || settings.secrets.0.contains_key(&Channel::Webhook);
+    if !has_webhook && settings.webhook_secrets().next().is_some() {
+        fields.add_error("webhook", "is missing", "the URL for which the signature and the headers are");
+    }
     for (field, detail, hint) in check_recipients(&settings) {
         fields.add_error(field, detail, hint);
     }

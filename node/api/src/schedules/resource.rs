@@ -76,7 +76,17 @@ impl Kind {
                 &["max_in_flight", "max_in_flight_per_key", "rate", "burst", "order", "namespaces"]
             }
             Self::Quota => &["schedules", "timers", "firings"],
-            Self::Notify => &["on", "email", "slack", "pagerduty", "webhook", "secrets", "after_failures"],
+            Self::Notify => &[
+                "on",
+                "email",
+                "slack",
+                "pagerduty",
+                "webhook",
+                "webhook_secret_ref",
+                "webhook_secret_headers",
+                "secrets",
+                "after_failures",
+            ],
         }
     }
 

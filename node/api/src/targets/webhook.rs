@@ -234,7 +234,7 @@ fn read_header(json: Json<'_>, name: &str, value: &str) -> Box<str> {
     lower.into()
 }
 
-fn check_header(name: &str, value: &str) -> Result<(), (String, &'static str)> {
+pub(crate) fn check_header(name: &str, value: &str) -> Result<(), (String, &'static str)> {
     let token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     if name.is_empty() || name.len() > 200 || !name.bytes().all(token) {
         return Err((format!("{name:?} is not a valid header name"), "letters, digits and '-'"));

@@ -101,7 +101,7 @@ fn assumed_state(params: &ApplyParams, now: Timestamp, checked: &mut Checked) ->
         _ => None,
     });
     let channels = channels.chain(definitions().filter_map(|it| it.policy.notify.as_deref()));
-    let of_channels = channels.flat_map(|it: &NotifySettings| it.secrets.0.values()).map(|name| &**name);
+    let of_channels = channels.flat_map(|it: &NotifySettings| it.secret_names()).map(|name| &**name);
     let of_targets =
         definitions().flat_map(Definition::targets).flat_map(Target::secrets).map(|name| &**name);
     checked.unchecked.secrets = of_targets.chain(of_channels).map(Arc::from).collect();

@@ -170,6 +170,11 @@ pub(super) async fn run(args: RemoteArgs<FiringCommand>, io: &mut Io<'_>) -> Res
             match (print_list(&client, request, Some(limit), &FIRINGS, format, io).await, unfiltered) {
                 (Err(CliError::Api(error)), Some(name)) => {
                     let mut firings = find_after_deletion(&client, &name, error).await?;
+                    if let Some(now) = firings[0]["schedule"].as_str().filter(|now| *now != name.as_str()) {
+                        let (detail, hint) =
+                            (format!("{name} was renamed to {now}"), format!("use --schedule {now}"));
+                        return Err(CliError::Input { exit: ExitStatus::NotFound, detail, hint });
+                    }
                     firings.truncate(limit as usize);
                     io.message(&format!(
                         "{name} was deleted; these are the firings of its last scheduled time"

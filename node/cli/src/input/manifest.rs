@@ -202,7 +202,19 @@ fn collect(path: &Path, visited: &mut Visited, files: &mut Vec<PathBuf>) -> Resu
     entries.sort();
     for entry in entries {
         let hidden = entry.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'));
-        let known = entry.extension().is_some_and(|ending| EXTENSIONS.iter().any(|known| ending == *known));
+        let has_ending = |path: &Path, endings: &[&str]| {
+            path.extension()
+                .is_some_and(|ending| endings.iter().any(|known| ending.eq_ignore_ascii_case(known)))
+        };
+        let known = has_ending(&entry, &EXTENSIONS);
+        // Notepad adds this ending unasked. If the file were left out, `--prune` would delete its schedules.
+        if !hidden && has_ending(&entry, &["txt"]) && has_ending(&entry.with_extension(""), &EXTENSIONS) {
+            let detail = format!("{} has the ending .txt after that of a schedule file", entry.display());
+            return Err(CliError::usage(
+                detail,
+                "remove `.txt` from its name, or move it out of the directory",
+            ));
+        }
         if !hidden && (known || entry.is_dir()) {
             collect(&entry, visited, files)?;
         }

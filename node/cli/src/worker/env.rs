@@ -28,7 +28,7 @@ pub struct EnvVariable {
     value: fn(&LeasedFiring) -> Option<String>,
 }
 
-pub const ENV_VARIABLES: [EnvVariable; 16] = [
+pub const ENV_VARIABLES: [EnvVariable; 18] = [
     EnvVariable {
         name: "CAMPANILE_FIRING",
         description: "The id of the firing. It is the same in each attempt, so use it as an idempotency key.",
@@ -44,6 +44,18 @@ pub const ENV_VARIABLES: [EnvVariable; 16] = [
         description: "The scheduled time in RFC 3339 and UTC, such as `2026-12-01T01:30:00Z`. A late run or a backfill \
                       gets the time that it runs for, not the present.",
         value: |leased| Some(leased.scheduled_at.to_string()),
+    },
+    EnvVariable {
+        name: "CAMPANILE_LAST_SUCCESS",
+        description: "The scheduled time of the schedule's last success, in the same form. An incremental job processes the span \
+                      from there to its own scheduled time. It is not set before the first success.",
+        value: |leased| leased.last_success.map(|at| at.to_string()),
+    },
+    EnvVariable {
+        name: "CAMPANILE_TIME_ZONE",
+        description: "The time zone of the schedule, such as `Europe/Berlin`. For its local date, use \
+                      `TZ=$CAMPANILE_TIME_ZONE date`.",
+        value: |leased| Some(leased.time_zone.as_deref().unwrap_or("UTC").to_owned()),
     },
     EnvVariable {
         name: "CAMPANILE_ATTEMPT",

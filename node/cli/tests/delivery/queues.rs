@@ -9,7 +9,7 @@ use crate::cli_support::{Node, ReceivedRequest, json_response, problem};
 fn queue(paused: bool) -> Value {
     let note = paused.then(|| json!({"note": "the database moves", "at": AT, "by": "alice"}));
     json!({
-        "name": "batch", "max_in_flight": 10, "max_in_flight_per_key": 1, "rate": {"count": 600, "per": "1h"},
+        "name": "batch", "state": if paused { "paused" } else { "open" }, "max_in_flight": 10, "max_in_flight_per_key": 1, "rate": {"count": 600, "per": "1h"},
         "paused": note, "depth": 7, "leased": 3, "oldest_waiting_since": AT, "next_available_at": null, "updated_at": AT, "updated_by": "bob",
     })
 }

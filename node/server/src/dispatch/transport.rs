@@ -84,9 +84,10 @@ const POST_RESPONSE: usize = 200;
 pub async fn post_json(
     transport: &dyn WebhookTransport,
     url: Url,
+    mut headers: HeaderMap,
     body: Vec<u8>,
 ) -> Result<(u16, Option<String>, String), String> {
-    let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     let outgoing = OutgoingRequest {
         method: Method::POST,
         url,

@@ -206,7 +206,7 @@ fn dependencies(
     let sender = sender(config, &egress)?;
     let oidc = oidc::oidc(config)?;
     Ok(NodeDependencies {
-        notifier: Some(notifier(config, &sender)?),
+        notifier: Some(notifier(config, &sender, clock)?),
         cluster: config.cluster.name.clone(),
         clock,
         guard,
@@ -294,11 +294,15 @@ fn members(config: &Config, consensus: &Consensus) -> MemberAddresses {
 }
 
 /// Creates the channels for notifications. They share the connections and the egress policy of webhooks.
-fn notifier(config: &Config, sender: &webhook::WebhookSender) -> Result<Arc<Notifier>, ServeError> {
+fn notifier(
+    config: &Config,
+    sender: &webhook::WebhookSender,
+    clock: Clock,
+) -> Result<Arc<Notifier>, ServeError> {
     let transport = sender.transport();
-    let post: PostJson = Arc::new(move |url, body| {
-        let transport = Arc::clone(&transport);
-        Box::pin(async move { post_json(&*transport, url, body).await })
+    let post: PostJson = Arc::new(move |url, body, auth| {
+        let (transport, headers) = (Arc::clone(&transport), auth.headers(&body, clock.now()));
+        Box::pin(async move { post_json(&*transport, url, headers?, body).await })
     });
     let authorities = config.dispatch.ca_file.as_deref().map(read_certificates).transpose();
     let authorities = authorities.map_err(|error| ServeError::Usage(error.to_string()))?.unwrap_or_default();

@@ -674,6 +674,8 @@ fn show(machine: &Machine, leased: &LeasedFiring, take: &LeaseFromQueue) -> Opti
             .map(|name| worker_handler_name(machine, take, name).to_owned()),
         timer: firing.timer.0.as_deref().map(str::to_owned),
         period: firing.period().map(Into::into),
+        last_success: lease.last_success.0.map(Rfc3339),
+        time_zone: Some(firing.definition.time_zone()).filter(|zone| *zone != "UTC").map(str::to_owned),
     })
 }
 

@@ -12,7 +12,7 @@ use std::ops::Bound;
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_api::queue_access::{added_queues, closed_queues};
 use campanile_core::machine::Machine;
-use campanile_core::model::definition::{Action, Definition, NotifySettings, ScheduleName, Target};
+use campanile_core::model::definition::{Action, Channel, Definition, NotifySettings, ScheduleName, Target};
 use campanile_core::model::schedule::Schedule;
 use campanile_core::model::task::OWNER;
 use campanile_core::primitives::format::Since;
@@ -176,15 +176,23 @@ impl<'a> NamespaceCheck<'a> {
         old: Option<&NotifySettings>,
         new: &NotifySettings,
     ) -> Vec<FieldError> {
+        // Whoever can change where a secret goes can read it.
+        fn sent_parts(it: &NotifySettings) -> impl PartialEq {
+            (&it.webhook, it.secrets.0.get(&Channel::Webhook), &it.webhook_secret, &it.webhook_headers)
+        }
+        let of_webhook =
+            new.webhook_secrets().filter(|_| old.is_none_or(|old| sent_parts(old) != sent_parts(new)));
+        let of_webhook = of_webhook.map(|name| (&Channel::Webhook, name));
         let new = new
             .secrets
             .0
             .iter()
             .filter(|(channel, name)| old.is_none_or(|old| old.secrets.0.get(channel) != Some(name)));
-        new.filter_map(|(channel, name)| {
-            self.foreign_secret(&format!("{pointer}/{}", channel.as_str()), name)
-        })
-        .collect()
+        new.chain(of_webhook)
+            .filter_map(|(channel, name)| {
+                self.foreign_secret(&format!("{pointer}/{}", channel.as_str()), name)
+            })
+            .collect()
     }
 
     fn foreign_secret(&self, pointer: &str, secret: &str) -> Option<FieldError> {

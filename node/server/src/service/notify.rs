@@ -136,7 +136,13 @@ impl Service {
             .0
             .iter()
             .filter_map(|(channel, name)| unknown_secret(machine, pointer(*channel), name));
-        denied.chain(unknown).collect()
+        let of_webhook = notify
+            .webhook_secrets()
+            .filter_map(|name| unknown_secret(machine, pointer(Channel::Webhook), name));
+        let signing = notify.webhook_secret.0.as_deref();
+        let cannot_sign =
+            signing.and_then(|name| self.cannot_sign(machine, format!("{at}/webhook_secret_ref"), name));
+        denied.chain(unknown).chain(of_webhook).chain(cannot_sign).collect()
     }
 
     /// Warns if e-mail cannot be sent, or if a missing success is not reported.

@@ -50,14 +50,7 @@ impl Service {
         for (target_pointer, target) in definition.targets_with_pointers() {
             if let Some(name) = target.secret() {
                 let pointer = format!("{target_pointer}/webhook/secret_ref");
-                let text = self.secret_cipher.value(machine, name);
-                if text.is_ok_and(|text| SigningKey::parse(text.expose()).is_err()) {
-                    let detail = format!(
-                        "the secret {name} cannot sign requests, because it does not begin with whsec_"
-                    );
-                    let hint = "for a token, write {\"secret\": NAME} as the value of a header".into();
-                    errors.push(FieldError { pointer: pointer.clone(), detail, hint, column: None });
-                }
+                errors.extend(self.cannot_sign(machine, pointer.clone(), name));
                 errors.extend(unknown_secret(machine, pointer, name));
             }
             if let Some(name) = target.secret_url() {
@@ -75,6 +68,14 @@ impl Service {
             }
         }
         errors
+    }
+
+    /// Returns an error if a secret is not a signing key.
+    pub(super) fn cannot_sign(&self, machine: &Machine, pointer: String, name: &str) -> Option<FieldError> {
+        SigningKey::parse(self.secret_cipher.value(machine, name).ok()?.expose()).err()?;
+        let detail = format!("the secret {name} cannot sign requests, because it does not begin with whsec_");
+        let hint = "for a token, use the secret as the value of a header".into();
+        Some(FieldError { pointer, detail, hint, column: None })
     }
 
     /// Checks new webhook targets against the egress policy. Hosts that the schedule already calls are skipped, so that a

@@ -213,6 +213,7 @@ async fn a_request_has_only_the_headers_of_its_definition_and_of_campanile() {
         "campanile-run",
         "campanile-schedule",
         "campanile-scheduled-at",
+        "campanile-time-zone",
         "content-length",
         "content-type",
         "host",

@@ -121,7 +121,7 @@ async fn a_redirected_alert_names_the_target() {
     let egress = EgressPolicy::new(EgressRules::allow_private(), Arc::new(Vec::new));
     let (transport, _) = HttpTransport::new(Arc::new(egress)).unwrap();
     let url = format!("http://127.0.0.1:{port}/alerts").parse().unwrap();
-    let (status, _, text) = post_json(&transport, url, Vec::new()).await.unwrap();
+    let (status, _, text) = post_json(&transport, url, Default::default(), Vec::new()).await.unwrap();
     assert!(status == 301 && text.starts_with("redirects to /alerts/; "), "{status} {text}");
 }
 

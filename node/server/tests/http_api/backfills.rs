@@ -179,7 +179,7 @@ async fn a_cancelled_backfill_fires_nothing_more_and_stays_cancelled() {
     }
     api.log.work(AttemptResult::Succeeded);
     let ended = api.until(&path, |backfill| backfill["in_flight"] == 0).await;
-    assert_eq!((&ended["fired"], &ended["succeeded"]), (&json!(5), &json!(5)));
+    assert_eq!((&ended["fired"], &ended["succeeded"]), (&json!(5), &json!(0)), "none had started");
     let firings = api.get("/v1/schedules/a/b/firings?limit=1000").await.body;
     assert_eq!(scheduled_times(&firings, "backfill").len(), 5);
 }

@@ -286,7 +286,7 @@ async fn a_time_skipped_as_too_late_names_the_catch_up_window_and_the_outage() {
         &minute(7),
         "skipped",
         &[
-            "a/b did not run at 2026-12-01T00:07:00Z: it was skipped (too_late).",
+            "a/b did not run at 2026-12-01T00:07:00Z: it was skipped.",
             "It was decided 53m late, because there was no working leader from 2026-12-01T00:00:30Z to 2026-12-01T01:00:00Z, \
              and the catch-up window is 1m.",
             "Node 2 (term 2) decided that at 2026-12-01T01:00:00Z, in entry ",
@@ -334,7 +334,7 @@ async fn the_catch_up_modes_are_named() {
     let api =
         with(json!({"specs": [{"every": "1s"}], "catch_up": {"mode": "all", "window": "unlimited"}})).await;
     api.advance(Span::from_secs(3600));
-    let limit = ["skipped (limit)", "with more missed times than the limit for catch-up: the newest run"];
+    let limit = ["it was skipped.", "with more missed times than the limit for catch-up: the newest run"];
     explain(&api, "a/b", &minute(5), "skipped", &limit).await;
 }
 
@@ -348,7 +348,7 @@ async fn a_time_skipped_by_overlap_names_the_running_firing() {
         "When it was due, its firing for 2026-12-01T00:01:00Z ({}) was still running: overlap is skip.",
         first[0].firing
     );
-    let explanation = explain(&api, "a/b", &minute(2), "skipped", &["skipped (overlap)", &other]).await;
+    let explanation = explain(&api, "a/b", &minute(2), "skipped", &["it was skipped.", &other]).await;
     assert_eq!(explanation["skipped"]["firing"], first[0].firing.to_string());
 }
 
@@ -357,7 +357,7 @@ async fn a_time_skipped_by_a_full_backlog_names_the_host_and_the_limit() {
     let api = with(unmerged(json!({"queue_limit": 2}))).await;
     (0..3).for_each(|_| api.next_minute());
     let backlog = [
-        "skipped (backlog)",
+        "it was skipped.",
         "When it was due, 2 firings of this schedule already waited to be sent to jobs.internal, the last of them for \
          2026-12-01T00:02:00Z (frg_",
         "); queue_limit allows no more.",
@@ -372,7 +372,7 @@ async fn a_time_decided_late_and_skipped_by_overlap_names_both_reasons() {
     api.change_leader(2, Span::from_secs(150));
     api.advance(Span::ZERO);
     let by_then = [
-        "skipped (overlap). It was decided 1m late, because there was no working leader from 2026-12-01T00:00:30Z to \
+        "skipped. It was decided 1m late, because there was no working leader from 2026-12-01T00:00:30Z to \
          2026-12-01T00:03:00Z, and by then its firing for 2026-12-01T00:01:00Z (",
         ") was still waiting (no node has sent it yet): overlap is skip.",
     ];
@@ -388,7 +388,7 @@ async fn a_time_skipped_by_a_pause_or_a_watermark_names_the_user() {
     api.log.pass(Span::from_secs(180));
     post(&api, "resume", json!({})).await;
     let sentences = [
-        "skipped (paused_gap)",
+        "it was skipped.",
         "It had been paused by anonymous at 2026-12-01T00:01:30Z, with the note \"the bank is closed\"; the pause ended at \
          2026-12-01T00:04:30Z without catch-up.",
         "with 3 scheduled times from 2026-12-01T00:02:00Z to 2026-12-01T00:04:00Z",
@@ -400,8 +400,7 @@ async fn a_time_skipped_by_a_pause_or_a_watermark_names_the_user() {
     );
 
     post(&api, "watermark", json!({"to": "2026-12-01T00:10:00Z"})).await;
-    let ahead =
-        ["skipped (superseded)", "The watermark was moved forward to 2026-12-01T00:10:00Z by anonymous."];
+    let ahead = ["it was skipped.", "The watermark was moved forward to 2026-12-01T00:10:00Z by anonymous."];
     explain(&api, "a/b", &minute(9), "skipped", &ahead).await;
 }
 
@@ -416,10 +415,8 @@ async fn a_skipped_time_that_a_backfill_ran_later_reports_both() {
     let path = format!("/v1/explain/a/b?at={}", minute(5));
     api.until(&path, |body| body["verdict"] == "fired").await;
     drop(leader);
-    let sentences = [
-        "It belongs to backfill bkf_",
-        "Before that it had been skipped (coalesced) at 2026-12-01T01:00:00Z.",
-    ];
+    let sentences =
+        ["It belongs to backfill bkf_", "Before that it had been skipped at 2026-12-01T01:00:00Z."];
     explain(&api, "a/b", &minute(5), "fired", &sentences).await;
 }
 

@@ -30,7 +30,10 @@ async fn the_runs_that_a_dead_worker_loses_are_missed() {
     assert_eq!(summary(&api).await, json!([3, 0, "not_taken"]));
     assert_eq!(api.get("/v1/missed?namespace=b").await.body["missed"], 0);
     let counted = api.get("/v1/missed?count_only=true&after=2026-12-01T00:01:00Z").await.body;
-    assert_eq!(counted, json!({"missed": 2, "intended": 0, "made_up": 0, "items": [], "complete": true}));
+    assert_eq!(
+        counted,
+        json!({"missed": 2, "intended": 0, "made_up": 0, "items": [], "complete": true, "paused": 0, "pauses": []})
+    );
 
     let waiting = api.get("/v1/firings?state=queued").await.body["items"][0]["id"].clone();
     api.post(&format!("/v1/firings/{}/cancel", waiting.as_str().unwrap()), &json!({})).await;

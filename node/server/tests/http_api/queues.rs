@@ -27,7 +27,7 @@ async fn a_queue_exists_with_default_limits_before_it_is_configured() {
     assert_eq!((&listed["items"][0]["name"], &listed["items"][0]["depth"]), (&json!("batch"), &json!(0)));
     fire(&api, 3);
     let shown = api.get(PATH).await;
-    let expected = json!({"name": "batch", "max_in_flight": null, "max_in_flight_per_key": 1, "rate": null, "paused": null, "depth": 3,
+    let expected = json!({"name": "batch", "state": "no_worker", "max_in_flight": null, "max_in_flight_per_key": 1, "rate": null, "paused": null, "depth": 3,
         "leased": 0, "oldest_waiting_since": "2026-12-01T00:01:00Z", "next_available_at": "2026-12-01T00:03:00Z", "updated_at": null, "updated_by": null});
     assert_eq!((shown.body.clone(), shown.header("etag")), (expected, ""));
     api.post("/v1/queues/batch/lease", &json!({"worker": "w", "max": 2})).await;

@@ -97,7 +97,8 @@ const TABLE: [(&[&str], Bound, &str); 21] = [
          POST /v1/queues/{name}/workers/{worker}/pause POST /v1/queues/{name}/workers/{worker}/resume \
          PUT /v1/freezes/{name} DELETE /v1/freezes/{name} PUT /v1/silences/{name} DELETE /v1/silences/{name}",
     ),
-    (WRITE, Bound::All, "POST /v1/apply"),
+    // A dry run needs no more. `review.rs` tests who may apply a set.
+    (READ, Bound::All, "POST /v1/apply"),
     (
         WRITE,
         Bound::Own,

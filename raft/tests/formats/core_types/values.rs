@@ -142,6 +142,8 @@ pub(super) fn definition() -> Arc<Definition> {
                 webhook: Some("https://people.example".into()),
                 after_failures: Since::default(),
                 inherit: Since::default(),
+                webhook_secret: Since::default(),
+                webhook_headers: Since::default(),
                 secrets: Since::default(),
             })),
             expect_success_within: Some(Span::from_secs(7_200)),
@@ -204,6 +206,7 @@ pub(super) fn lease() -> Lease {
         started_at: at(60),
         until: at(100),
         fencing_token: FencingToken::of(LogIndex(7), 1),
+        last_success: Default::default(),
     }
 }
 

@@ -8,7 +8,7 @@ use campanile_core::machine::command::{
     Tick, UpdateContact,
 };
 use campanile_core::model::attempt::{AttemptReport, AttemptResult, Holder};
-use campanile_core::model::definition::{Overlap, ScheduleName, Target, Webhook};
+use campanile_core::model::definition::{NotifySettings, Overlap, ScheduleName, Target, Webhook};
 use campanile_core::model::firing::FiringKind;
 use campanile_core::model::namespace::Limits;
 use campanile_core::model::queue::{QueueSettings, Rate};
@@ -27,6 +27,11 @@ pub(super) fn commands() -> Vec<Command> {
             definition.target = Target::Webhook(Box::new(webhook));
             let policy = Arc::make_mut(&mut definition.policy);
             (policy.overlap, policy.retry.is_auto) = (Overlap::AUTO, Since(true));
+            policy.notify = Some(Arc::new(NotifySettings {
+                webhook_secret: Since(Some("signing".into())),
+                webhook_headers: Since([("Authorization".into(), "token".into())].into()),
+                ..NotifySettings::default()
+            }));
             Some(Operation::PutSchedule(put))
         }
         _ => None,

@@ -21,7 +21,7 @@ use crate::input::args;
 use crate::input::files::confirm_or_fail;
 use crate::input::manifest::{Documents, ScheduleManifest, read_all};
 use crate::terminal::error::{CliError, ExitStatus};
-use crate::terminal::format::{escape_control, joined, shown};
+use crate::terminal::format::{escape_control, joined, plural, shown};
 use crate::terminal::io::Io;
 use crate::terminal::ordered;
 use crate::terminal::print::{Format, print_warnings_of_set};
@@ -270,8 +270,15 @@ fn changed_resources(response: &ApplyResponse) -> impl Iterator<Item = &Resource
 
 fn print_unchanged(io: &mut Io<'_>, response: &ApplyResponse) {
     let count = response.unchanged.len() + response.resources.len() - changed_resources(response).count();
+    let hidden = match response.warnings.iter().filter(|warning| warning.code == "not_compared").count() {
+        0 => String::new(),
+        hidden => format!(
+            ", as far as this token can see: {} not fully compared",
+            plural(hidden as u64, "document")
+        ),
+    };
     if count > 0 {
-        io.message(&format!("{count} unchanged"));
+        io.message(&format!("{count} unchanged{hidden}"));
     }
 }
 

@@ -615,7 +615,7 @@ fn notifier(clock: Clock, inbox: Arc<Mutex<Inbox>>) -> Arc<Notifier> {
     let mut config = load_from(Vec::new(), &ServeArgs { dev: true, ..ServeArgs::default() }).unwrap().config;
     let webhook = Some("http://chat.example".into());
     config.notify = vec![NotifyRule { webhook, pagerduty: Some("key".into()), ..NotifyRule::default() }];
-    let receive: PostJson = Arc::new(move |url, body| {
+    let receive: PostJson = Arc::new(move |url, body, _| {
         let second = clock.now().since(START).as_millis() / 1_000;
         let mut inbox = inbox.lock().unwrap();
         let mut status = 200;

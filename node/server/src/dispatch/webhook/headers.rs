@@ -10,8 +10,8 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use super::WebhookRequest;
 use crate::dispatch::firing_request::traceparent;
 
-/// Space for the content type, the signature, and the three headers that the transport adds.
-const SPARE_HEADERS: usize = 5;
+/// Space for the content type, the signature, the last success, and the three headers that the transport adds.
+const SPARE_HEADERS: usize = 6;
 /// The ASCII characters that are percent-encoded in the key of a timer.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'+');
 const CLOUD_EVENTS_ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%');
@@ -54,6 +54,7 @@ pub(super) fn build(
         [("campanile-period-from", period.from), ("campanile-period-until", period.until)]
             .map(|(name, at)| (name, timestamp_text(at)))
     });
+    let last_success = request.lease.last_success.0.map(|at| ("campanile-last-success", timestamp_text(at)));
     let event = webhook.cloud_events.then(|| cloud_event_headers(&id, request.name.as_str(), &scheduled_at));
     for (name, value) in standard
         .into_iter()
@@ -61,6 +62,7 @@ pub(super) fn build(
         .chain(cause)
         .chain(timer)
         .chain(period)
+        .chain(last_success)
         .chain(event.into_iter().flatten())
     {
         headers.insert(HeaderName::from_static(name), header_value(&value)?);
@@ -84,13 +86,14 @@ fn standard_headers(
     id: &str,
     scheduled_at: &str,
     unix_secs: i64,
-) -> [(&'static str, String); 12] {
+) -> [(&'static str, String); 13] {
     let firing = request.firing;
     [
         ("idempotency-key", id.to_owned()),
         ("campanile-firing", id.to_owned()),
         ("campanile-schedule", request.name.to_string()),
         ("campanile-scheduled-at", scheduled_at.to_owned()),
+        ("campanile-time-zone", firing.definition.time_zone().to_owned()),
         ("campanile-attempt", request.lease.attempt.to_string()),
         ("campanile-kind", firing.kind.as_str().to_owned()),
         ("campanile-run", firing.id.run.shown().to_string()),

@@ -56,11 +56,16 @@ impl Service {
         let is_reader = params.credentials == Credentials::Hidden;
         // Another token will apply what a reviewer compares, and that one may be allowed to change backups.
         namespaces.lacks_admin &= !(is_reader && namespaces.is_all());
+        let active = params.schedules.iter().filter(|(_, it)| !it.paused).map(|(name, it)| (name, &**it));
+        let of_workers = self.worker_warnings(active.collect()).await;
         let response = self.run_blocking(move |service| {
             let machine = Arc::clone(&resources.machine);
             let valid = service.validate_set(&machine, &params, &namespaces, true);
             Ok(valid.map(|valid| {
                 let mut preview = resources.add_to(service.preview_set(&machine, &params, valid));
+                if !preview.created.is_empty() || !preview.changed.is_empty() {
+                    preview.warnings.extend(of_workers);
+                }
                 preview.unlisted = unlisted(&machine, &params, &namespaces);
                 // It compares the target with those of earlier revisions, including their credentials.
                 preview.warnings.retain(|warning| !is_reader || warning.code != "old_target");
