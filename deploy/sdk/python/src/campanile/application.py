@@ -6,13 +6,12 @@ import asyncio
 import inspect
 import logging
 import re
-import signal
 import ssl
 import threading
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from concurrent.futures import Future, wait
-from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
+from contextlib import AbstractContextManager, asynccontextmanager
 from datetime import datetime
 from typing import Any, TypeVar, cast, overload
 
@@ -31,6 +30,7 @@ from .run_job import EventLoop
 from .runtime import Health, Runtime
 from .schedule import CatchUp, Duration, Overlap, RetryPolicy, definition, full_name
 from .schedules import Schedules
+from .signals import stop_on_signals
 from .task import Task
 from .token_rotation import RotationClient
 from .worker import INTERRUPT_GRACE, QueueWorker
@@ -284,7 +284,7 @@ class Campanile:
         Raises:
             ApiError: the cluster rejected a request of the worker, for example because the token is wrong.
         """
-        with _stop_on_signals(self.stop):
+        with stop_on_signals(self.stop):
             # This thread must not wait for `_stop`, because the signal handler runs in it and sets `_stop`.
             _join(self._start(queues, deploys=False))
 
@@ -296,7 +296,7 @@ class Campanile:
         Raises:
             ApiError: waiting does not help, as with an invalid definition or a wrong token.
         """
-        with _stop_on_signals(self.stop):
+        with stop_on_signals(self.stop):
             _join(self._start((), deploys=True))
 
     async def run_async(self) -> None:
@@ -448,30 +448,6 @@ def _join(ended: Future[None]) -> None:
     while not ended.done():
         wait([ended], SIGNAL_CHECK)
     ended.result()
-
-
-@contextmanager
-def _stop_on_signals(stop: Callable[[], None]) -> Iterator[None]:
-    """Calls `stop` at the first SIGTERM or SIGINT. The second one has its usual effect."""
-    if threading.current_thread() is not threading.main_thread():
-        yield
-        return
-    previous = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)}
-
-    def restore() -> None:
-        for number, handler in previous.items():
-            signal.signal(number, handler or signal.SIG_DFL)
-
-    def handle(*_: object) -> None:
-        restore()
-        stop()
-
-    for number in previous:
-        signal.signal(number, handle)
-    try:
-        yield
-    finally:
-        restore()
 
 
 def _former_names(formerly: Sequence[str]) -> dict[str, Any]:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import os
+import sys
 import threading
+import traceback
+from contextlib import AbstractContextManager
 from typing import Protocol
 from weakref import WeakValueDictionary
 
@@ -13,6 +16,27 @@ class Resettable(Protocol):
 
     def _after_fork(self) -> None:
         """Replaces them. It must take no lock, because a thread of the parent can have held it."""
+
+
+class ExitInChild(AbstractContextManager[None]):
+    """Ends a child that was forked within the block when it leaves the block, as the end of a script would.
+
+    Otherwise the child of a job would continue as a worker, and report a result for the attempt of its parent.
+    """
+
+    def __enter__(self) -> None:
+        self._pid = os.getpid()
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        if os.getpid() == self._pid:
+            return
+        code = 1
+        try:
+            code = _report_exit(error)
+            sys.stdout.flush()
+            sys.stderr.flush()
+        finally:
+            os._exit(code)
 
 
 _objects: WeakValueDictionary[int, Resettable] = WeakValueDictionary()
@@ -43,6 +67,19 @@ def reset_if_forked() -> None:
             for owner in list(_objects.values()):
                 owner._after_fork()
             _pid = pid
+
+
+def _report_exit(error: BaseException | None) -> int:
+    """Prints what Python prints when a script ends in this way, and returns the exit code."""
+    if error is None:
+        return 0
+    if not isinstance(error, SystemExit):
+        traceback.print_exception(error)
+        return 1
+    if isinstance(error.code, int | None):
+        return (error.code or 0) % 256
+    print(error.code, file=sys.stderr)
+    return 1
 
 
 # Windows has no fork.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import threading
 import time
 
@@ -32,9 +33,16 @@ class JobOutput:
         self._head = bytearray()
         self._tail = bytearray()
         self._total = 0
+        self._pid = os.getpid()
+
+    def is_inherited(self) -> bool:
+        """Returns true in the child of a fork, whose copy nobody uploads."""
+        return os.getpid() != self._pid
 
     def write(self, text: str) -> None:
-        """Appends text."""
+        """Appends text, except in the child of a fork, where a thread of the parent can have held the lock."""
+        if self.is_inherited():
+            return
         new = text.encode(errors="replace")
         with self._lock:
             room = KEPT - len(self._head)

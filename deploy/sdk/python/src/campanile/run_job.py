@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
+from .fork import ExitInChild
 from .hooks import PROCESS_HOOKS, Hooks
 from .job import Cancelled, Detached, Failed, Job, Retry
 from .job_logging import current_job
@@ -123,7 +124,7 @@ class JobRun:
         with consumer_span(self._job), ExitStack() as stack:
             for hook in [*PROCESS_HOOKS.in_thread, *self._hooks.in_thread]:
                 stack.enter_context(hook(self._job))
-            with _ExitAsReturn():
+            with _ExitAsReturn(), ExitInChild():
                 returned = self._function(self._job)
                 return self._await(returned) if inspect.iscoroutine(returned) else returned
         return None  # The function has exited, or a hook has suppressed an exception.
@@ -183,7 +184,7 @@ class JobRun:
                 async with AsyncExitStack() as stack:
                     for manager in managers:
                         await stack.enter_async_context(manager)
-                    with _ExitAsReturn():
+                    with _ExitAsReturn(), ExitInChild():
                         return await coroutine
             return None
         except (SystemExit, KeyboardInterrupt) as error:
