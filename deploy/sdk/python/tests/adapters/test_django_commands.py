@@ -19,7 +19,7 @@ TIME_ZONE = "America/New_York"
 DATABASES = {"default": {}, "unused": {"ENGINE": "driver_that_is_not_installed"}}
 """
 COMMAND = """
-import logging, subprocess, sys, threading
+import io, logging, multiprocessing, os, subprocess, sys, threading
 from django.core.management import BaseCommand, CommandError, call_command
 from orders import jobs
 
@@ -29,6 +29,33 @@ class Command(BaseCommand):
 
     def handle(self, code, **options):
         return exec(code, {**globals(), "self": self})
+"""
+EXPORT = """
+import argparse, pathlib
+from django.core.management import BaseCommand
+
+class Touch(argparse.Action):
+    def __call__(self, parser, namespace, value, option=None):
+        pathlib.Path(value).write_text("")
+
+shared = argparse.ArgumentParser(add_help=False)
+shared.add_argument("--output", type=argparse.FileType("w"), default="report.csv")
+
+class Command(BaseCommand):
+    def create_parser(self, *names):
+        return super().create_parser(*names, parents=[shared], fromfile_prefix_chars="@")
+
+    def add_arguments(self, parser):
+        either = parser.add_mutually_exclusive_group()
+        either.add_argument("--input", type=argparse.FileType("r"))
+        either.add_argument("--touch", action=Touch)
+        parser.add_argument("--days", type=int, choices=[1, 7])
+        parser.add_argument("--level", type=lambda text: len(text), choices=[3])
+        part = parser.add_subparsers().add_parser("part")
+        part.add_argument("file", type=lambda name: open(name, "w"))
+
+    def handle(self, output, **options):
+        output.write("new")
 """
 RARE = "0 0 29 2 *"
 PRINTS = """
@@ -40,6 +67,10 @@ subprocess.run(["echo", "child"], stdout=sys.stdout, check=True)
 """
 ENDS = {
     "prints": (PRINTS, "succeeded", "plain\nerror\nbytés\nout\nerr\nthread\nnested\nWARNING shop: logged\n", ""),
+    "with": ("with sys.stdout as out, sys.stderr: out.write('a')\nprint('b')", "succeeded", "ab\n", ""),
+    "type": ("print(isinstance(sys.stdout, io.TextIOWrapper))", "succeeded", "True\n", ""),
+    "pool": ("with multiprocessing.Pool(2) as pool: print(pool.map(abs, [-1]))", "succeeded", "[1]\n", ""),
+    "fork": ("if not (pid := os.fork()): sys.exit(3)\nprint(os.waitpid(pid, 0)[1] >> 8)", "succeeded", "3\n", ""),
     "exit": ("sys.exit()", "succeeded", "", ""),
     "exit-0": ("sys.exit(0)", "succeeded", "", ""),
     "exit-3": ("print('so far'); sys.exit(3)", "failed", "so far\n", "exit code 3"),
@@ -57,6 +88,9 @@ for name in "ab":
     app.command("evaluate", code, name=name, cron={RARE!r}, time_zone="Asia/Tokyo")
 app.job(cron={RARE!r}, name="function")(lambda: [together.wait(), print("terminal"), together.wait()] and None)
 app.command("evaluate", "1 / 0", cron={RARE!r})
+app.command("export", cron={RARE!r})
+code = "child = multiprocessing.Process(target=print, args=['forked']); child.start(); child.join()"
+app.command("evaluate", code, name="child", cron={RARE!r})
 codes = iter([75, 0])
 app.command("evaluate", "sys.exit(next(jobs.codes))", name="busy", cron={RARE!r})
 app.command("evaluate", "sys.exit(2)", name="again", every="1000d", retry={{"max_attempts": 2, "initial": "1s"}})
@@ -67,6 +101,7 @@ def write_project(lab: Lab, jobs: str) -> None:
     lab.env.pop("DJANGO_SETTINGS_MODULE", None)
     lab.write("settings.py", SETTINGS)
     lab.write("orders/management/commands/evaluate.py", COMMAND)
+    lab.write("orders/management/commands/export.py", EXPORT)
     lab.write("orders/jobs.py", f"from campanile.django import app\n{jobs}")
 
 
@@ -126,6 +161,36 @@ def test_concurrent_jobs_keep_their_output_apart(lab: Lab) -> None:
     assert "terminal\n" in (lab.folder / "worker.log").read_text()
 
 
+def test_a_forked_child_prints_to_the_output_of_the_worker(lab: Lab) -> None:
+    assert run(lab, "child")[0]["state"] == "succeeded"
+    assert "forked\n" in (lab.folder / "worker.log").read_text()
+
+
+def test_the_file_of_an_argument_is_opened_by_the_run(lab: Lab) -> None:
+    assert not (lab.folder / "report.csv").exists()
+    assert run(lab, "export")[0]["state"] == "succeeded"
+    assert (lab.folder / "report.csv").read_text() == "new"
+
+
+def test_a_dry_run_neither_changes_nor_needs_the_files_of_arguments(lab: Lab) -> None:
+    lines = [
+        "",
+        "--output report.csv",
+        "--touch report.csv",
+        "part report.csv",
+        "--input later",
+        "@later",
+        "--level low",
+    ]
+    jobs = [f"app.command('export', *{line.split()}, name='e{at}', cron={RARE!r})" for at, line in enumerate(lines)]
+    with Lab() as other:
+        other.env = dict(lab.env)
+        write_project(other, "\n".join(jobs))
+        report = other.write("report.csv", "old")
+        other.run(*manage("apply", "--dry-run"), timeout=LIMIT)
+        assert report.read_text() == "old"
+
+
 def test_a_command_has_the_cron_preset_and_the_time_zone_of_django(lab: Lab) -> None:
     command, other, function = (request(lab, "GET", f"schedules/default/{it}") for it in ("exit", "a", "function"))
     assert [it["specs"][0]["time_zone"] for it in (command, other, function)] == [
@@ -144,6 +209,10 @@ def test_a_command_has_the_cron_preset_and_the_time_zone_of_django(lab: Lab) -> 
         ("run", ["'evalute'"], "CommandError: cannot schedule `manage.py evalute`: there is no such command; write 'e"),
         ("work", ["'evaluate'"], "the following arguments are required: code; see `manage.py help evaluate`"),
         ("apply", ["'evaluate', 1, '--dyas=3'"], "unrecognized arguments: --dyas=3"),
+        ("apply", ["'export', '--days=x'"], "invalid int value: 'x'"),
+        ("apply", ["'export', '--days=2'"], "invalid choice"),
+        ("apply", ["'export', '--input=a', '--touch=b'"], "not allowed with argument --input"),
+        ("apply", ["'export', 'part'"], "the following arguments are required: file"),
         ("apply", ["'evaluate', '--help'"], "remove --help"),
         ("apply", ["'evaluate', 1, '--settings=other'"], "move --settings and --pythonpath to the worker"),
         ("apply", ["'evaluate 1'"], "pass each word separately"),

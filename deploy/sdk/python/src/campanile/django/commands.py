@@ -15,8 +15,10 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management import BaseCommand, CommandError, call_command, get_commands, load_command_class
 
 from ..application import Campanile
+from ..fork import ExitInChild
 from ..job import Job, Retry
 from ..schedule import full_name
+from .arguments import parse_without_effects
 from .streams import streams_captured
 
 logger = logging.getLogger("campanile")
@@ -90,7 +92,7 @@ class CommandLine:
 
     def __call__(self, job: Job) -> None:
         try:
-            with streams_captured(job) as streams:
+            with streams_captured(job) as streams, ExitInChild():
                 # The streams are passed too, so that `self.stdout` also works in threads of the command.
                 call_command(self.command, *self.arguments, **streams)
         except CommandError as error:
@@ -110,7 +112,7 @@ class CommandLine:
         source = commands[self.command]
         command = source if isinstance(source, BaseCommand) else load_command_class(source, self.command)
         try:
-            options = command.create_parser("manage.py", self.command).parse_args(list(self.arguments))
+            options = parse_without_effects(command.create_parser("manage.py", self.command), self.arguments)
         except CommandError as error:
             raise self._invalid(f"{str(error).removeprefix('Error: ')}; see `manage.py help {self.command}`") from None
         except SystemExit:

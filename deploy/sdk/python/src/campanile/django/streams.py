@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import io
+import os
 import sys
 import threading
 from collections.abc import Iterator, Mapping
@@ -46,8 +47,34 @@ class _Switch:
         self._original = original
 
     def __getattr__(self, attribute: str) -> Any:
+        return getattr(self._current(), attribute)
+
+    # Python looks up the special methods on the class, without `__getattr__`.
+
+    def __enter__(self) -> TextIO:
+        return self._current().__enter__()
+
+    def __exit__(self, *_: object) -> None:
+        """Leaves the stream open, because later jobs write to that of the worker."""
+        self._current().flush()
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._current())
+
+    def __next__(self) -> str:
+        return next(self._current())
+
+    def __repr__(self) -> str:
+        return repr(self._current())
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type[Any]:
+        """Makes `isinstance(sys.stdout, io.TextIOWrapper)` true."""
+        return self._current().__class__
+
+    def _current(self) -> TextIO:
         streams = _captured.get()
-        return getattr(streams[self._name] if streams else self._original, attribute)
+        return streams[self._name] if streams else self._original
 
 
 class _Sink(io.BytesIO):
@@ -61,6 +88,8 @@ class _Sink(io.BytesIO):
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
 
     def write(self, data: Any) -> int:
+        if self._output.is_inherited():
+            return os.write(self._descriptor, data)
         self._output.write(self._decoder.decode(bytes(data)))
         return len(data)
 
