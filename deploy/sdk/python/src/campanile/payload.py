@@ -8,7 +8,7 @@ from datetime import date, time
 from decimal import Decimal
 from uuid import UUID
 
-from .pydantic_models import dump_model
+from .pydantic_models import dump_model, is_pydantic_dataclass
 
 
 def encode_object(value: object) -> object:
@@ -19,7 +19,7 @@ def encode_object(value: object) -> object:
         return value.isoformat()
     if not isinstance(value, type):
         # The package does not depend on Pydantic, so it recognizes a model by this method.
-        if callable(getattr(value, "model_dump", None)):
+        if callable(getattr(value, "model_dump", None)) or is_pydantic_dataclass(value):
             return dump_model(value)
         if dataclasses.is_dataclass(value):
             return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
