@@ -1,12 +1,11 @@
 """The fields that the settings give to the schedules of entries."""
 
+import re
 from datetime import timedelta
 from typing import Any
 
 import pytest
 from in_process import RARE, Create, beat, create_fixture, ended, next_message, schedules, trigger  # noqa: F401
-
-from campanile import ApiError
 
 ENTRIES = {name: {"task": "add", "schedule": RARE, "args": [1, 2]} for name in ("backup", "other")}
 POLICY = {
@@ -62,17 +61,21 @@ def test_an_entry_has_its_policies_after_each_start_until_they_are_removed(creat
         ("skip", "is not a dictionary"),
     ],
 )
-def test_a_field_that_an_entry_cannot_have_ends_the_start(create: Create, policy: Any, error: str) -> None:
+def test_a_field_that_an_entry_cannot_have_ends_the_start(
+    create: Create, policy: Any, error: str, caplog: pytest.LogCaptureFixture
+) -> None:
     app = create(beat_schedule=ENTRIES, campanile_entry_policies={"backup": policy})
-    with pytest.raises(ValueError, match=f"the entry 'backup' in campanile_entry_policies {error}"), beat(app):
+    with pytest.raises(SystemExit), beat(app):
         pass
+    assert re.search(f"the entry 'backup' in campanile_entry_policies {error}", caplog.text)
     assert schedules(app) == {}
 
 
-def test_a_value_that_the_cluster_rejects_ends_the_start(create: Create) -> None:
+def test_a_value_that_the_cluster_rejects_ends_the_start(create: Create, caplog: pytest.LogCaptureFixture) -> None:
     app = create(beat_schedule=ENTRIES, campanile_entry_policies={"backup": {"overlap": "skp"}})
-    with pytest.raises(ApiError, match="backup/overlap"), beat(app):
+    with pytest.raises(SystemExit), beat(app):
         pass
+    assert "backup/overlap" in caplog.text
 
 
 def test_beat_warns_of_a_name_without_an_entry(create: Create, caplog: pytest.LogCaptureFixture) -> None:

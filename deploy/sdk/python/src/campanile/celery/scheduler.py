@@ -7,7 +7,7 @@ import math
 import sys
 from collections.abc import Mapping
 from concurrent.futures import Future, wait
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from celery import beat
 
@@ -19,6 +19,7 @@ from .delivery import Delivery
 from .entries import ScheduleNames, Timing, message_of, report_invalid, schedule_fields
 from .policies import EntryPolicies, with_policy
 from .poller import Poller
+from .remedies import FILES_REMEDY, describe_rejection
 from .sender import publication
 from .settings import DATABASE, RETRY, application_of, declare_timers
 from .sources import log_sources, warn_of_unread_sources
@@ -53,6 +54,7 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
     _database: Database | None = None
     _ended: Future[None] | None = None
     _has_logged_sources = False
+    _has_failed = False
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         self._unread: dict[str, tuple[Mapping[str, Any], str]] = {}
@@ -76,24 +78,22 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
         """Starts at the first call, after the receivers of `beat_init` have added their entries.
 
         Raises:
-            ApiError: the cluster rejected a schedule or the token.
-            ValueError: `campanile_entry_policies` is invalid.
+            SystemExit: a setting is invalid, or the cluster rejected a schedule or the token. The reason is logged.
         """
         if not self._application:
             warn_of_unread_sources(self.app, type(self))
-            self._policies = EntryPolicies(self.app)
-            self._application = application_of(self.app)
-            self._delivery = Delivery(self, self._application.client)
-        if not self._ended:
             try:
-                self._start(self._application)
-            except UnavailableError as error:
-                logger.warning("waiting for the cluster: %s", error)
-            return STARTING_TICK
-        self._log_sources()
-        if self._ended.done():
-            self._ended.result()
-        return TICK
+                self._policies = EntryPolicies(self.app)
+                self._application = application_of(self.app)
+            except ValueError as error:
+                self._fail(str(error))
+            except OSError as error:
+                self._fail(f"{error}; {FILES_REMEDY}")
+            self._delivery = Delivery(self, self._application.client)
+        try:
+            return self._tick(self._application)
+        except ApiError as error:
+            self._fail(describe_rejection(error, self._application))
 
     def apply_async(self, *args: Any, **kwargs: Any) -> Any:
         """Is that of Celery, and keeps the result or the error, which `apply_entry` drops."""
@@ -117,6 +117,27 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
         if self._database:
             self._database.stop()
         super().close()
+        # Celery takes the exit of `tick` for a shutdown, after which it calls this method and exits with 0.
+        if self._has_failed:
+            raise SystemExit(1)
+
+    def _tick(self, application: Campanile) -> float:
+        if not self._ended:
+            try:
+                self._start(application)
+            except UnavailableError as error:
+                logger.warning("waiting for the cluster: %s", error)
+            return STARTING_TICK
+        self._log_sources()
+        if self._ended.done():
+            self._ended.result()
+        return TICK
+
+    def _fail(self, reason: str) -> NoReturn:
+        """Ends beat with one line. For any other exception, Celery would print two tracebacks."""
+        logger.critical("beat cannot run: %s", "; ".join(reason.splitlines()))
+        self._has_failed = True
+        raise SystemExit(1)
 
     def _start(self, application: Campanile) -> None:
         """Starts the application, unless the database has not responded yet."""
