@@ -83,6 +83,7 @@ type settleRequest struct {
 // handle runs the job of a lease that was requested at the time sent, and reports its result. The end of working limits
 // only the retries of the confirmation and of the report.
 func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
+	l.TimeZone = cmp.Or(l.TimeZone, "UTC")
 	l.timer = newLeaseTimer(l, w.ttl, sent, w.clock.now())
 	ctx := context.WithoutCancel(working)
 	held, lose := context.WithCancelCause(ctx)

@@ -79,6 +79,12 @@ type Job struct {
 	Schedule string `json:"schedule"`
 	// ScheduledAt is the scheduled time. It is the same in each attempt.
 	ScheduledAt time.Time `json:"scheduled_at"`
+	// LastSuccess is the latest ScheduledAt of the schedule's successful firings, or the zero time if there is none. It is
+	// the same in each attempt. An incremental job processes the span from there to its own ScheduledAt. In a backfill, it
+	// can be the later time.
+	LastSuccess time.Time `json:"last_success"`
+	// TimeZone is the IANA time zone of the schedule, such as "Europe/Berlin" or "UTC", for [time.LoadLocation].
+	TimeZone string `json:"time_zone"`
 	// Attempt is the number of the attempt, starting at 1.
 	Attempt int `json:"attempt"`
 	// FencingToken grows with each attempt of a schedule. A system that remembers the highest token can reject a worker

@@ -197,3 +197,33 @@ func TestAutomaticTTLAsksForAShortLeaseAndWaitsLong(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestAJobIsToldItsLastSuccessAndTimeZone(t *testing.T) {
+	t.Parallel()
+	for fields, want := range map[string]string{
+		``: "0001-01-01 UTC",
+		`, "last_success": "2025-12-31T00:00:00Z", "time_zone": "Asia/Tokyo"`: "2025-12-31 Asia/Tokyo",
+	} {
+		var isLeased atomic.Bool
+		var got atomic.Value
+		handler := func(_ context.Context, job *Job) error {
+			got.Store(job.LastSuccess.Format(time.DateOnly) + " " + job.TimeZone)
+			return nil
+		}
+		app := appWithNode(t, 1, handler, nil)
+		app.Client.Endpoints[0] = serve(t, func(w http.ResponseWriter, r *http.Request) {
+			if !strings.HasSuffix(r.URL.Path, "/lease") {
+				http.Error(w, `{"code": "not_found"}`, http.StatusNotFound)
+			} else if isLeased.Swap(true) {
+				fmt.Fprint(w, "[]")
+			} else {
+				fmt.Fprintf(w, `[{"lease": "lse_1", "schedule": "team/job", "deadline": "9999-01-01T00:00:00Z"%s}]`, fields)
+			}
+		})
+		work(t, app)
+		Eventually(t, "the job runs", func() bool { return got.Load() != nil })
+		if got.Load() != want {
+			t.Errorf("%v, not %v", got.Load(), want)
+		}
+	}
+}

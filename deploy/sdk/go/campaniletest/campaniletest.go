@@ -39,16 +39,19 @@ type Cluster struct {
 	// timers has the timers of each task by their keys, and schedules the definitions. Both use namespace/name.
 	timers    map[string]map[string]campanile.Timer
 	schedules map[string]map[string]json.RawMessage
+	// lastSuccesses has the scheduled time of the last successful run of each declared job and task.
+	lastSuccesses map[string]time.Time
 }
 
 // New connects an application to a new cluster in memory, until the test ends.
 func New(t testing.TB, app *campanile.App) *Cluster {
 	c := &Cluster{
-		t:         t,
-		app:       app,
-		now:       time.Now().UTC().Truncate(time.Millisecond),
-		timers:    map[string]map[string]campanile.Timer{},
-		schedules: map[string]map[string]json.RawMessage{},
+		t:             t,
+		app:           app,
+		now:           time.Now().UTC().Truncate(time.Millisecond),
+		timers:        map[string]map[string]campanile.Timer{},
+		schedules:     map[string]map[string]json.RawMessage{},
+		lastSuccesses: map[string]time.Time{},
 	}
 	before := app.Client
 	t.Cleanup(func() { app.Client = before })
@@ -105,7 +108,13 @@ func (c *Cluster) RunJob(name string, payload any) campanile.Result {
 	if !strings.Contains(name, "/") {
 		name = cmp.Or(c.app.Namespace, "default") + "/" + name
 	}
-	return c.app.Call(context.Background(), c.newJob(name, c.encode(payload)))
+	result := c.app.Call(context.Background(), c.newJob(name, c.encode(payload)))
+	if result.Outcome == "succeeded" {
+		c.mutex.Lock()
+		defer c.mutex.Unlock()
+		c.lastSuccesses[name] = result.Job.ScheduledAt
+	}
+	return result
 }
 
 // takeDue removes the first timer that is due at the end, and moves the clock to its time, or else to the end.
@@ -147,6 +156,8 @@ func (c *Cluster) newJob(name string, payload json.RawMessage) *campanile.Job {
 		Firing:       fmt.Sprintf("frg_%032d", c.firings),
 		Schedule:     name,
 		ScheduledAt:  c.now,
+		LastSuccess:  c.lastSuccesses[name],
+		TimeZone:     c.timeZone(schedule),
 		Attempt:      1,
 		FencingToken: uint64(c.firings),
 		Kind:         "manual",
@@ -161,6 +172,28 @@ func (c *Cluster) newJob(name string, payload json.RawMessage) *campanile.Job {
 		_, job.Handler, _ = strings.Cut(name, "/")
 	}
 	return job
+}
+
+// timeZone returns the first zone other than UTC, as a node does.
+func (c *Cluster) timeZone(schedule campanile.Schedule) string {
+	type spec struct {
+		TimeZone string `json:"time_zone"`
+	}
+	var extra struct {
+		Specs  []spec
+		Period spec
+	}
+	// Only a node checks definitions, so a field of another type counts as absent.
+	_ = json.Unmarshal(c.encode(schedule.Extra), &extra)
+	if extra.Specs == nil {
+		extra.Specs = []spec{{schedule.TimeZone}}
+	}
+	for _, spec := range append(extra.Specs, extra.Period) {
+		if spec.TimeZone != "" && spec.TimeZone != "UTC" {
+			return spec.TimeZone
+		}
+	}
+	return "UTC"
 }
 
 func (c *Cluster) declared(name string) (campanile.Schedule, bool) {

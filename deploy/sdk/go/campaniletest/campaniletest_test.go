@@ -104,3 +104,36 @@ func TestScheduleCannotFollowFromAnotherNamespaceOrWithOwnSettings(t *testing.T)
 		}
 	}
 }
+
+func TestAJobIsToldItsTimeZoneAndTheLastRunThatSucceededExceptForTimers(t *testing.T) {
+	app := &campanile.App{Name: "shop"}
+	handler := campanile.WithPayload(func(_ context.Context, _ *campanile.Job, fails bool) error {
+		if fails {
+			return errors.New("asked to fail")
+		}
+		return nil
+	})
+	task := app.Task("export", campanile.TaskOptions{}, handler)
+	app.Handle(campanile.Schedule{Name: "nightly", Cron: "@daily", TimeZone: "Asia/Tokyo"}, handler)
+	specs := []map[string]string{{"every": "1h"}, {"cron": "@daily", "time_zone": "Asia/Tokyo"}}
+	app.Handle(campanile.Schedule{Name: "specs", Extra: map[string]any{"specs": specs}}, handler)
+	cluster := campaniletest.New(t, app)
+	start := cluster.Now()
+	if job := cluster.Run(task, false).Job; !job.LastSuccess.IsZero() || job.TimeZone != "UTC" {
+		t.Error(job.LastSuccess, job.TimeZone)
+	}
+	if _, err := task.Later(context.Background(), time.Minute, campanile.TimerOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	cluster.Advance(time.Hour)
+	for i, want := range []time.Time{start, start, cluster.Now()} {
+		if got := cluster.Run(task, i == 0).Job.LastSuccess; !got.Equal(want) {
+			t.Errorf("run %d got %v, not %v", i, got, want)
+		}
+	}
+	for _, name := range []string{"nightly", "specs"} {
+		if job := cluster.RunJob(name, nil).Job; !job.LastSuccess.IsZero() || job.TimeZone != "Asia/Tokyo" {
+			t.Error(name, job.LastSuccess, job.TimeZone)
+		}
+	}
+}

@@ -250,3 +250,20 @@ def test_the_program_of_the_documentation_runs_until_sigterm(page: Path, node: N
     finally:
         limit.cancel()
         process.kill()
+
+
+def test_a_run_gets_the_scheduled_time_of_the_last_run_that_succeeded(node: Node) -> None:
+    app = Campanile("incremental", [node.url], namespace="incremental")
+    jobs: list[Job] = []
+
+    @app.job(cron="* * * * * *", time_zone="Asia/Tokyo", overlap="queue_all")
+    def export(job: Job) -> None:
+        jobs.append(job)
+        if len(jobs) == 2:
+            raise Failed("no database")
+
+    with running(app):
+        wait_until(lambda: len(jobs) >= 3)
+    first = jobs[0].scheduled_at
+    assert [job.last_success for job in jobs[:3]] == [None, first, first]
+    assert jobs[0].time_zone == "Asia/Tokyo"

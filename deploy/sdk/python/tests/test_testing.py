@@ -75,3 +75,20 @@ def test_a_lifespan_can_start_twice_and_its_loop_runs_the_functions() -> None:
     with InMemory(app) as cluster:
         run_in_loop(test(cluster))
         run_in_loop(test(cluster))
+
+
+def test_a_job_is_told_its_time_zone_and_the_last_run_that_succeeded_except_for_timers() -> None:
+    app = Campanile("shop", ["http://127.0.0.1:1"])
+    divide = app.task(name="divide")(lambda job: 1 / job.payload)
+    with InMemory(app) as cluster:
+        start = cluster.now
+        first = cluster.run(divide, 1).job
+        assert (first.last_success, first.time_zone) == (None, "UTC")
+        divide.later("1m", payload=1)
+        cluster.advance("1h")
+        assert [cluster.run(divide, by).job.last_success for by in (0, 1, 1)] == [start, start, cluster.now]
+        for _ in range(2):
+            app.schedules.put("c8", divide, cron="0 3 * * *", time_zone="Asia/Tokyo", payload=1)
+            job = cluster.run("c8").job
+            assert (job.last_success, job.time_zone) == (None, "Asia/Tokyo")
+            app.schedules.delete("c8")

@@ -53,6 +53,21 @@ def test_a_job_is_told_its_period(fake_node: StartNode) -> None:
     assert node.bodies("settle")[0]["output"] == "2025-12-31 2026-01-01\n"
 
 
+@pytest.mark.parametrize(
+    ("fields", "output"),
+    [
+        ({}, "None UTC\n"),
+        ({"last_success": "2025-12-31T00:00:00Z", "time_zone": "Asia/Tokyo"}, "2025-12-31 00:00:00+00:00 Asia/Tokyo\n"),
+    ],
+)
+def test_a_job_is_told_its_last_success_and_time_zone(
+    fake_node: StartNode, fields: dict[str, str], output: str
+) -> None:
+    node = fake_node(lease=[(200, [{**LEASED, **fields}]), (200, [])])
+    run_once(lambda job: f"{job.last_success} {job.time_zone}", node)
+    assert node.bodies("settle")[0]["output"] == output
+
+
 def raise_exit(job: Job) -> None:
     raise SystemExit(3)
 

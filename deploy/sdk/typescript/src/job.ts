@@ -92,6 +92,13 @@ export class Job<Payload = unknown> {
   /** The day, or another period, that it runs for if its schedule has `after`. */
   readonly period: { readonly from: Date; readonly until: Date } | undefined;
   readonly scheduledAt: Date;
+  /**
+   * The latest `scheduledAt` of the schedule's successful runs, if there is one. It is the same in each attempt. An
+   * incremental job processes the span from there to its own `scheduledAt`. In a backfill, it can be the later time.
+   */
+  readonly lastSuccess: Date | undefined;
+  /** The IANA time zone of the schedule, such as `Europe/Berlin` or `UTC`, for the option `timeZone` of `Intl`. */
+  readonly timeZone: string;
   /** Number of the attempt. The first is 1. */
   readonly attempt: number;
   /** The id of the run. It is the same in each attempt: use it as the key of actions that must not be repeated. */
@@ -121,6 +128,8 @@ export class Job<Payload = unknown> {
     const period = leased.period;
     this.period = period ? { from: new Date(period.from), until: new Date(period.until) } : undefined;
     this.scheduledAt = new Date(leased.scheduled_at);
+    this.lastSuccess = leased.last_success ? new Date(leased.last_success) : undefined;
+    this.timeZone = leased.time_zone ?? "UTC";
     this.attempt = leased.attempt;
     this.idempotencyKey = leased.firing;
     this.fencingToken = leased.fencing_token;

@@ -29,6 +29,10 @@ export interface LeasedFiring {
   readonly timer?: string | null;
   /** The period of a schedule with `after`. */
   readonly period?: { readonly from: string; readonly until: string } | null;
+  /** The scheduled time of the schedule's last success. Absent if there is none. */
+  readonly last_success?: string | null;
+  /** The IANA time zone of the schedule. Absent for UTC. */
+  readonly time_zone?: string | null;
   /** True if the job continues while no node extends the lease. */
   readonly may_outlive_lease?: boolean;
   /** The last checkpoint that an earlier attempt of the firing has stored. */

@@ -56,6 +56,8 @@ export class TestMode {
   readonly #timers = new Map<string, TestTimer>();
   /** The schedules that `app.schedules` has stored, by `namespace/name`. */
   readonly #schedules = new Map<string, Definition>();
+  /** The scheduled time of the last successful run of each schedule, by `namespace/name`. */
+  readonly #lastSuccesses = new Map<string, string>();
   #now: number;
   #runs = 0;
 
@@ -121,16 +123,18 @@ export class TestMode {
     };
     const leased = { ...this.#lease(declared, payload, timer), ...structuredClone(saved) };
     const { outcome, error } = await execute(this.#registry.call, leased, new LazyAbort(), output, QUIET, store);
+    if (outcome === "succeeded" && timer === undefined) this.#lastSuccesses.set(name, leased.scheduled_at);
     return { name, timer, outcome: outcome as TestResult["outcome"], error, output: output.text(), ...saved };
   }
 
   #lease(declared: Definition, payload: unknown, timer: string | undefined): LeasedFiring {
     this.#runs += 1;
+    const schedule = `${declared.namespace}/${declared.name}`;
     const [now, end] = [this.now.toISOString(), new Date(this.#now + 3_600_000).toISOString()];
     return {
       lease: `lse_test_${this.#runs}`,
       firing: `frg_test_${this.#runs}`,
-      schedule: `${declared.namespace}/${declared.name}`,
+      schedule,
       uid: "sch_test",
       revision: 1,
       queue: declared.target.queue.name,
@@ -149,6 +153,8 @@ export class TestMode {
       payload: JSON.parse(JSON.stringify(payload ?? declared.payload ?? null)),
       handler: declared.target.queue.handler ?? null,
       timer: timer ?? null,
+      last_success: this.#lastSuccesses.get(schedule) ?? null,
+      time_zone: timeZoneOf(declared) ?? null,
     };
   }
 
@@ -160,7 +166,10 @@ export class TestMode {
     const name = decodeURIComponent(/^\/v1\/schedules\/([^/]+\/[^/]+)$/.exec(route)?.[1] ?? "");
     if (name && method === "PUT") return this.#put(name, body, options?.headers?.["if-none-match"] === "*");
     if (name && method === "GET") return this.#get(name);
-    if (name && method === "DELETE" && !this.#registry.definitions.has(name)) return this.#schedules.delete(name);
+    if (name && method === "DELETE" && !this.#registry.definitions.has(name)) {
+      this.#lastSuccesses.delete(name);
+      return this.#schedules.delete(name);
+    }
     const [, task, search] = /^\/v1\/schedules\/([^/]+\/[^/]+)\/timers(?:\?(.*))?$/.exec(path) ?? [];
     if (!task) throw new TypeError("the test mode lacks this call; mock the method of app.schedules, or use a node");
     if (method === "POST") return this.#change(task, JSON.parse(String(body)));
@@ -245,4 +254,10 @@ function checkTiming(schedule: Definition): void {
   ) {
     throw refuse("a schedule needs exactly one of cron, every, at and specs");
   }
+}
+
+/** Returns the first zone other than UTC, as a node does. */
+function timeZoneOf({ specs, period }: Definition): string | undefined {
+  const all = [specs, period].flat() as ({ time_zone?: string } | undefined)[];
+  return all.map((spec) => spec?.time_zone).find((zone) => zone && zone !== "UTC");
 }

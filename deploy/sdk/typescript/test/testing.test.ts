@@ -117,3 +117,24 @@ test("a generator and a schedule that cannot follow its task are refused", LIMIT
   await assert.rejects(app.schedules.put("other/ada", report, follower), /namespace of the task/);
   await assert.rejects(app.schedules.put("ada", report, { ...follower, more: { queue_limit: 3 } }), /own queue_limit/);
 });
+
+test("a job is told its time zone, and the last run that succeeded except for timers", LIMIT, async () => {
+  const app = new Campanile("shop");
+  const task = app.task<boolean>("export", {}, (job) => {
+    job.log(job.lastSuccess?.getTime(), job.timeZone);
+    if (job.payload) throw new Error("asked to fail");
+  });
+  const mode = new TestMode(app, { now: new Date(0) });
+  const told = async (name: string, fails = false) => (await mode.run(name, fails)).output.split("\n")[0];
+  assert.equal(await told("export"), "undefined UTC");
+  await task.later("1m", { payload: false });
+  await mode.advance("1h");
+  assert.equal(await told("export", true), "0 UTC");
+  assert.equal(await told("export"), "0 UTC");
+  assert.equal(await told("export"), "3600000 UTC");
+  for (let round = 0; round < 2; round += 1) {
+    await app.schedules.put("c8", task, { cron: "0 3 * * *", timeZone: "Asia/Tokyo" });
+    assert.equal(await told("c8"), "undefined Asia/Tokyo");
+    await app.schedules.delete("c8");
+  }
+});

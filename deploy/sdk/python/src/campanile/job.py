@@ -85,6 +85,13 @@ class Job:
     """The last value that this attempt or an earlier one of the run gave to `save_checkpoint`, or `None`."""
     inherits_trace: bool = False
     """True if `traceparent` is that of the request that set the timer or trigger."""
+    last_success: datetime | None = None
+    """The latest `scheduled_at` of the schedule's successful runs, or `None`. It is the same in each attempt.
+
+    An incremental job processes the span from there to its own `scheduled_at`. In a backfill, it can be the later time.
+    """
+    time_zone: str = "UTC"
+    """The IANA time zone of the schedule, for `job.scheduled_at.astimezone(ZoneInfo(job.time_zone))`."""
     _lease: Lease | None = field(default=None, init=False, repr=False, compare=False)
 
     def log(self, text: object) -> None:
@@ -121,6 +128,7 @@ class Job:
 def read_job(leased: Mapping[str, Any]) -> Job:
     """Creates the job of a lease that a node has granted."""
     period = leased.get("period")
+    last_success = leased.get("last_success")
     return Job(
         payload=leased.get("payload"),
         schedule=leased["schedule"],
@@ -136,4 +144,6 @@ def read_job(leased: Mapping[str, Any]) -> Job:
         period=(parse_time(period["from"]), parse_time(period["until"])) if period else None,
         checkpoint=leased.get("checkpoint"),
         inherits_trace=bool(leased.get("inherits_trace")),
+        last_success=parse_time(last_success) if last_success else None,
+        time_zone=leased.get("time_zone") or "UTC",
     )

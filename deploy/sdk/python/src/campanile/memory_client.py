@@ -28,6 +28,8 @@ class MemoryClient(Client):
         self.now = now
         self._created: dict[str, dict[str, Any]] = {}
         self.schedules = ChainMap(self._created, declared)
+        self.last_successes: dict[str, datetime] = {}
+        """The scheduled time of the last successful run of each schedule."""
         self._timers: dict[tuple[str, str], Timer] = {}
         self._lock = threading.RLock()
 
@@ -96,6 +98,7 @@ class MemoryClient(Client):
             self._created[name] = body
         elif call.method == "DELETE":
             self._created.pop(name, None)
+            self.last_successes.pop(name, None)
         return self._schedule_json(name) if name in self.schedules else None
 
     def _schedule_json(self, name: str) -> dict[str, Any]:

@@ -133,8 +133,19 @@ class InMemory:
             labels=schedule["labels"],
             timer=timer,
             checkpoint=None if checkpoint is None else as_checkpoint(checkpoint),
+            last_success=self._client.last_successes.get(name),
+            time_zone=_time_zone(schedule),
         )
         function = self._app._functions[schedule["target"]["queue"].get("handler", name)]
         with logs_captured(self._app.capture_logs):
             outcome = JobRun(function, job, event_loop, self._app._hooks).run()
+        if outcome.name == "succeeded" and not timer:
+            self._client.last_successes[name] = job.scheduled_at
         return Result(job, outcome.name, job.output.text(), outcome.error)
+
+
+def _time_zone(schedule: Mapping[str, Any]) -> str:
+    """Returns the first zone other than UTC, as a node does."""
+    specs = [*schedule["specs"], schedule.get("period") or {}]
+    zones = (spec.get("time_zone") for spec in specs)
+    return next((zone for zone in zones if zone and zone != "UTC"), "UTC")
