@@ -31,7 +31,7 @@ fi
 # Both halves mostly wait.
 exec 3< <("${pytest[@]}" tests/adapters/test_{celery,celery_polling,celery_timers,django_celery_beat}.py "$@" 2>&1)
 in_process=$! status=0
-"${pytest[@]}" tests/adapters/test_{django,django_commands,pydantic,sentry,web_frameworks}.py "$@" || status=$?
+"${pytest[@]}" tests/adapters/test_{celery_start,django,django_commands,pydantic,sentry,web_frameworks}.py "$@" || status=$?
 cat <&3
 wait "$in_process" || status=$?
 exit "$status"
