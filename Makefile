@@ -188,7 +188,7 @@ test-dashboard-long:
 
 test-recipes: optimized
 	@.ci/setup python3 jq
-	$(call timed,recipes of the manual,python3 -B cluster-tests/manual/test_recipes.py; python3 -B cluster-tests/manual/test_pipeline.py)
+	$(call timed,recipes of the manual,for test in recipes pipeline alert_signature; do python3 -B cluster-tests/manual/test_$$test.py || exit; done)
 
 # With CI=true, a missing language is an error.
 sdks: export CAMPANILE_RUST_DRIVER ?= $(BUILT)/optimized/examples/driver

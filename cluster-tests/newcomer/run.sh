@@ -242,7 +242,7 @@ exits 0 campanile restore backups/*.campanile --verify-only
 exits 0 campanile health --wait 60s
 # These nodes do not use TLS, so they have no certificate that expires.
 grep -oh 'campanile_[a-z_]*' "$here/../../deploy/monitoring/alerts.yaml" \
-    | grep -vx campanile_certificate_expiry_timestamp_seconds > names
+    | grep -v ^campanile_certificate_ > names
 for node in 1 2 3; do
     curl -sf -H "Authorization: Bearer $(< admin.token)" "http://127.0.0.1:$((port + node))/metrics" > output
     while read -r name; do grep -q "^$name[ {]" output || fail "node $node does not have $name"; done < names

@@ -18,7 +18,8 @@ tests:
       - {series: 'campanile_disk_hanging{instance="node1"}', values: 0x2000}
       - {series: 'campanile_log_sync_seconds_bucket{instance="node1", le="0.01"}', values: 0+60x2000}
       - {series: 'campanile_log_sync_seconds_bucket{instance="node1", le="+Inf"}', values: 0+60x2000}
-      - {series: 'campanile_certificate_expiry_timestamp_seconds{instance="node1", certificate="peer"}', values: 60000000x2000}
+      - {series: 'campanile_certificate_expiry_timestamp_seconds{instance="node1", certificate="peer"}', values: 1200000x2000}
+      - {series: 'campanile_certificate_renewal_timestamp_seconds{instance="node1", certificate="peer"}', values: 1000000x2000}
       - {series: 'campanile_lateness_commit_seconds_bucket{instance="node1", le="0.1"}', values: 0+600x2000}
       - {series: 'campanile_lateness_commit_seconds_bucket{instance="node1", le="+Inf"}', values: 0+600x2000}
       - {series: 'campanile_schedule_health{instance="node1", namespace="shop", schedule="sync", state="held"}', values: 1x2000}
@@ -48,6 +49,7 @@ tests:
       - {series: 'campanile_disk_guard{instance="node1"}', values: 1x2000}
       - {series: 'campanile_disk_hanging{instance="node1"}', values: 1x2000}
       - {series: 'campanile_certificate_expiry_timestamp_seconds{instance="node1", certificate="peer"}', values: 1200000x2000}
+      - {series: 'campanile_certificate_renewal_timestamp_seconds{instance="node1", certificate="peer"}', values: 0x2000}
       - {series: 'campanile_lateness_commit_seconds_bucket{instance="node1", le="0.1"}', values: 0x2000}
       - {series: 'campanile_lateness_commit_seconds_bucket{instance="node1", le="10"}', values: 0+60x2000}
       - {series: 'campanile_lateness_commit_seconds_bucket{instance="node1", le="+Inf"}', values: 0+60x2000}

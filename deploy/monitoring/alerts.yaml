@@ -210,7 +210,9 @@ groups:
             Repair the time synchronization (NTP) of that machine.
 
       - alert: CampanileCertificateExpires
-        expr: min by (instance, certificate) (campanile_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+        expr: >-
+          min by (instance, certificate) (campanile_certificate_expiry_timestamp_seconds) - time()
+          and min by (instance, certificate) (campanile_certificate_renewal_timestamp_seconds) < time()
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -56,7 +56,7 @@ use campanile_process::args::{ConfigCheckArgs, ServeArgs};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::connection::suggest;
+use crate::connection::{date_zone, suggest};
 use crate::input::args::{self, DemoArgs, RemoteArgs};
 use crate::input::time_args;
 use crate::terminal::error::{self, CliError, ExitStatus};
@@ -239,7 +239,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>, io: &mut Io<'_>) -> CliResu
     let args: Vec<OsString> = args.into_iter().collect();
     let (command, matches) = match parse(&args, io) {
         Ok(parsed) => parsed,
-        Err(error) => return CliResult::Exit(usage(&with_help(error, &args), io)),
+        Err(exit) => return CliResult::Exit(exit),
     };
     if args::is_wide(&matches) {
         (io.wide, io.columns) = (true, None);
@@ -261,22 +261,36 @@ pub fn run(args: impl IntoIterator<Item = OsString>, io: &mut Io<'_>) -> CliResu
     CliResult::Exit(error::finish(done, io))
 }
 
-/// Returns the command, and the arguments of its innermost subcommand.
-fn parse(args: &[OsString], io: &mut Io<'_>) -> Result<(Command, ArgMatches), clap::Error> {
-    time_args::set_clock(io.now, &io.zone);
-    let read = || {
-        let matches = Cli::command().try_get_matches_from(args)?;
-        Cli::from_arg_matches(&matches).map(|cli| (cli, matches))
+/// Returns the command, and the arguments of its innermost subcommand. Prints help and errors.
+fn parse(args: &[OsString], io: &mut Io<'_>) -> Result<(Command, ArgMatches), ExitStatus> {
+    let read = |io: &mut Io<'_>| {
+        let parsed = Cli::command().try_get_matches_from(args).and_then(|mut matches| {
+            let cli = Cli::from_arg_matches(&matches)?;
+            while let Some((_, inner)) = matches.remove_subcommand() {
+                matches = inner;
+            }
+            Ok((cli, matches))
+        });
+        parsed.map_err(|error| usage(&with_help(error, args), io))
     };
-    let (mut cli, mut matches) = read()?;
-    if cli.utc && io.zone != local_time::UTC {
-        // The times were read in the local time zone, so read them again.
+    time_args::set_clock(io.now, &io.zone);
+    let (mut cli, mut matches) = read(io)?;
+    // The times were read in the time zone of the terminal. If the arguments name another one, read them again.
+    if cli.utc {
         io.zone = local_time::UTC.to_owned();
         time_args::set_clock(io.now, &io.zone);
-        (cli, matches) = read()?;
-    }
-    while let Some((_, inner)) = matches.remove_subcommand() {
-        matches = inner;
+        (cli, matches) = read(io)?;
+    } else if time_args::has_read_date() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let found = runtime.map_err(CliError::from).and_then(|it| it.block_on(date_zone::find(&matches)));
+        // An unknown zone is left to the command, which has the better error.
+        let is_known = |zone: &String| local_time::wall_clock(io.now, zone).is_some();
+        if let Some(zone) =
+            found.map(|zone| zone.filter(is_known)).map_err(|failure| error::finish(Err(failure), io))?
+        {
+            time_args::set_date_zone(zone);
+            (cli, matches) = read(io)?;
+        }
     }
     Ok((cli.command, matches))
 }

@@ -1,6 +1,7 @@
 //! Creates the client for a cluster, and sends the requests that several commands share.
 
 pub(crate) mod context;
+pub(crate) mod date_zone;
 pub(crate) mod renewal;
 pub(crate) mod response;
 pub(crate) mod suggest;

@@ -9,6 +9,7 @@
 
 pub mod oidc;
 pub mod secret_cipher;
+pub mod token_uses;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use tokio::time::Instant;
 use url::form_urlencoded;
 
 use self::oidc::Oidc;
+use self::token_uses::TokenValue;
 use crate::clock::Clock;
 use crate::config::Secret;
 
@@ -49,11 +51,13 @@ pub struct Principal {
     pub access: Arc<Access>,
     /// A short session token for the same user, if the request's own token is too long for a cookie.
     pub session: Option<String>,
+    /// For a token of the cluster, which of its texts the request has.
+    pub token_value: Option<TokenValue>,
 }
 
 impl Principal {
     pub const fn new(name: String, access: Arc<Access>) -> Self {
-        Self { name, access, session: None }
+        Self { name, access, session: None, token_value: None }
     }
 
     /// Returns the user of all requests to a node without a token.
@@ -184,7 +188,10 @@ fn find_token(options: &AuthOptions, given: TokenHash) -> Option<Result<Principa
     Some(match (token.expires_at.filter(|at| *at <= now), replaced.filter(|until| *until <= now)) {
         (Some(at), _) => Err(AuthError::Expired { name, at: Rfc3339(at) }),
         (None, Some(until)) => Err(AuthError::Replaced { name, until: Rfc3339(until) }),
-        (None, None) => Ok(Principal::new(name, Arc::new(token.access.clone()))),
+        (None, None) => Ok(Principal {
+            token_value: Some(if replaced.is_some() { TokenValue::Previous } else { TokenValue::Current }),
+            ..Principal::new(name, Arc::new(token.access.clone()))
+        }),
     })
 }
 

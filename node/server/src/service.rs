@@ -79,6 +79,7 @@ use self::output::Outputs;
 use self::replica::Replica;
 use crate::alerting::Notifier;
 use crate::auth::secret_cipher::SecretCipher;
+use crate::auth::token_uses::TokenUses;
 use crate::clock::Now;
 use crate::cluster::handle::ClusterHandle;
 use crate::cluster::worker_directory::WorkerDirectory;
@@ -164,6 +165,7 @@ pub struct Service {
     notifier: Option<Arc<Notifier>>,
     disk: DiskGuard,
     secret_cipher: SecretCipher,
+    token_uses: TokenUses,
 }
 
 impl Service {
@@ -225,6 +227,7 @@ impl Service {
             notifier,
             disk,
             secret_cipher,
+            token_uses: TokenUses::default(),
         }
     }
 

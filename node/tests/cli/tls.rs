@@ -186,6 +186,21 @@ fn create(dir: &Path) -> String {
 }
 
 #[test]
+fn nodes_can_have_other_ports() {
+    let dir = tempfile::tempdir().unwrap();
+    output(dir.path(), &["init", "n1:8700", "n1:8710", "[::1]:8720"]);
+    let config = read(&dir.path().join("n1_8710/campanile.toml"));
+    for line in ["0.0.0.0:8710", "https://n1:8710", "0.0.0.0:8711", r#"["n1:8701", "n1:8711", "[::1]:8721"]"#]
+    {
+        assert!(config.contains(line), "{line} is not in {config}");
+    }
+    assert!(
+        read(&dir.path().join("client.env")).contains("https://n1:8700,https://n1:8710,https://[::1]:8720")
+    );
+    assert_eq!(run(dir.path(), &["init", "--dir", "other", "n1:8700", "n1:8701"]).code, Some(2));
+}
+
+#[test]
 fn each_node_gets_all_its_files_and_a_valid_configuration() {
     let dir = tempfile::tempdir().unwrap();
     let steps = create(dir.path());

@@ -204,3 +204,16 @@ fn a_worker_accepts_both_forms_of_a_leased_command() {
         }
     }
 }
+
+#[test]
+fn output_is_appended_to_the_files_of_a_service() {
+    let folder = tempfile::tempdir().unwrap();
+    let [both, only] = ["both", "only"].map(|name| folder.path().join(name).display().to_string());
+    std::fs::write(&both, "old\n").unwrap();
+    let job = "ExecStart=sh -c 'echo out; echo err >&2'";
+    check(&[
+        (&format!("StandardOutput=append:{both}\n{job}"), "", ""),
+        (&format!("StandardOutput=append:{only}\nStandardError=journal\n{job}"), "err\n", ""),
+    ]);
+    assert_eq!([both, only].map(|path| std::fs::read_to_string(path).unwrap()), ["old\nout\nerr\n", "out\n"]);
+}

@@ -91,7 +91,12 @@ const LINES: &[(u64, &str)] = &[
     (
         2,
         "put a/z fixed-delay=(1s|5s) queue=p[ overlap=<overlap>]\nclock <soon>\ntick\ntake p\nclock <soon>\n\n\
-        settle <last-attempt> (ok ended=<earlier>|refused\nclock <soon>\n\nrerun <dead-letter> by-cluster)",
+        settle <last-attempt> ok ended=<earlier>",
+    ),
+    (
+        1,
+        "put a/z fixed-delay=(1s|5s) queue=p[ overlap=<overlap>]\nclock <soon>\ntick\ntake p\nclock <soon>\n\n\
+        settle <last-attempt> refused\nclock <soon>\n\nrerun <dead-letter> by-cluster",
     ),
     (
         2,

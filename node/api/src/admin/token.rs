@@ -71,6 +71,12 @@ pub struct Token {
     pub previous_until: Option<Rfc3339>,
     /// When it expires. `null` if it does not.
     pub expires_at: Option<Rfc3339>,
+    /// When it was last used. `null` if no node remembers a use; they all forget it if they stop together.
+    #[serde(default)]
+    pub last_used_at: Option<Rfc3339>,
+    /// When the text that the last rotation has replaced was last used, in the same way.
+    #[serde(default)]
+    pub previous_used_at: Option<Rfc3339>,
     /// The text to send as bearer token. Only the responses to a creation and to a rotation contain it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
@@ -113,6 +119,8 @@ impl Token {
             rotated_at: Rfc3339(token.rotated_at),
             previous_until: until.map(Rfc3339),
             expires_at: token.expires_at.map(Rfc3339),
+            last_used_at: None,
+            previous_used_at: None,
             token: None,
         }
     }

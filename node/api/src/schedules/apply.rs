@@ -317,6 +317,17 @@ fn read_former_names(json: Json<'_>, name: &ScheduleName) -> Vec<ScheduleName> {
     }
     let read = |former: &String| {
         let hint = "a name without its namespace";
+        if let Some((other, _)) = former.split_once('/').filter(|(other, _)| *other != name.namespace()) {
+            let detail = format!(
+                "{former:?} is in the namespace {other}, and a schedule cannot move to another namespace"
+            );
+            fields.add_error(
+                "formerly",
+                detail,
+                "remove the name, apply the file, and delete the old schedule",
+            );
+            return None;
+        }
         ScheduleName::new(name.namespace(), former)
             .map_err(|bad| fields.add_error("formerly", format!("{former:?} {}", bad.why), hint))
             .ok()

@@ -218,7 +218,8 @@ pub(crate) fn check_url(given: &str) -> Result<(), String> {
     }
     if !url.username().is_empty() || url.password().is_some() {
         return Err(
-            "the URL contains a user name or password: store it as a secret, and write {\"secret\": \"NAME\"}"
+            "the URL contains a user name or password: remove them, and send the header Authorization from a secret, with \
+             `secret_headers` or --secret-header Authorization=NAME"
                 .into(),
         );
     }

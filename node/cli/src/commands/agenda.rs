@@ -61,7 +61,7 @@ pub(super) struct AgendaArgs {
     /// Older form of --from
     #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true, hide = true)]
     after: Option<Timestamp>,
-    /// End of the time range (exclusive). HH:MM means its first occurrence after the start
+    /// End of the time range (exclusive). HH:MM means its first occurrence after the start. A date includes its day
     #[arg(long, value_name = "TIME", value_parser = TimeText::parse, allow_hyphen_values = true)]
     #[arg(conflicts_with = "length")]
     until: Option<TimeText>,
@@ -121,7 +121,7 @@ impl AgendaArgs {
     fn range(&self, now: Timestamp) -> Result<Range<Timestamp>, CliError> {
         let from = self.after.unwrap_or(now);
         let until =
-            self.until.as_ref().map_or(from + self.length, |until| until.next_from(from.next_millis()));
+            self.until.as_ref().map_or(from + self.length, |until| until.end_from(from.next_millis()));
         if until <= from || until > from + MAX_LENGTH {
             let hint = "it must be after the start, by at most 366d";
             return Err(CliError::usage("--until is out of range", hint));

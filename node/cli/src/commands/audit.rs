@@ -42,8 +42,8 @@ pub(super) struct AuditListArgs {
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
     #[arg(alias = "since")]
     from: Option<Timestamp>,
-    /// Only changes before this time
-    #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+    /// Only changes before this time. A date includes its day
+    #[arg(long, value_name = "TIME", value_parser = time_args::past_exclusive_end, allow_hyphen_values = true)]
     until: Option<Timestamp>,
     /// Maximum number of results
     #[arg(long, value_name = "N", default_value_t = 100)]

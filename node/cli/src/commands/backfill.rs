@@ -36,7 +36,7 @@ pub(super) struct CreateBackfillArgs {
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
     #[arg(hide = true, conflicts_with = "from")]
     after: Option<Timestamp>,
-    /// End of the range (inclusive). HH:MM means its most recent occurrence [default: the last scheduled time that has
+    /// End of the range (inclusive). A date includes its day, and HH:MM means its most recent occurrence [default: the last scheduled time that has
     /// been handled]
     #[arg(long, value_name = "TIME", value_parser = TimeText::parse, allow_hyphen_values = true)]
     until: Option<TimeText>,
@@ -146,8 +146,7 @@ pub(super) async fn create(
     format: Format,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
-    time_args::warn_of_omitted_day(args.until.as_ref(), io);
-    let mut body = body_of(&args);
+    let mut body = body_of(&args, io.now);
     body["dry_run"] = true.into();
     let counts = client.send(&ApiRequest::post(PATH, body.clone())).await?.body;
     if args.dry_run {
@@ -170,9 +169,9 @@ pub(super) async fn create(
     if args.wait { check_result(&read_as(&backfill)?, io) } else { Ok(()) }
 }
 
-fn body_of(args: &CreateBackfillArgs) -> Value {
+fn body_of(args: &CreateBackfillArgs, now: Timestamp) -> Value {
     let after = time_args::exclusive_start(args.from, args.after);
-    let until = args.until.as_ref().map(TimeText::last);
+    let until = args.until.as_ref().and_then(|until| until.past_end(now));
     without_nulls(json!({
         "schedule": args.name.as_str(), "after": after.map(timestamp_text), "until": until.map(timestamp_text),
         "refire": args.refire.then_some(true), "overlap": args.overlap, "pace": args.pace.map(|it| it.to_string()),

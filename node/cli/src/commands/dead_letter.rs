@@ -108,8 +108,8 @@ pub(super) struct DeadLetterFilterArgs {
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
     #[arg(hide = true, conflicts_with = "from")]
     after: Option<Timestamp>,
-    /// Only dead letters that ended before this time. HH:MM means its most recent occurrence
-    #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+    /// Only dead letters that ended before this time. HH:MM means its most recent occurrence. A date includes its day
+    #[arg(long, value_name = "TIME", value_parser = time_args::past_exclusive_end, allow_hyphen_values = true)]
     #[arg(alias = "before")]
     until: Option<Timestamp>,
     /// Only the failures of this open incident. With `rerun`, it implies --failing

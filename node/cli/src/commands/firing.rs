@@ -96,8 +96,8 @@ pub(super) enum FiringCommand {
         #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
         #[arg(hide = true, conflicts_with = "from")]
         after: Option<Timestamp>,
-        /// Only firings scheduled before this time. HH:MM means its most recent occurrence
-        #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+        /// Only firings scheduled before this time. HH:MM means its most recent occurrence. A date includes its day
+        #[arg(long, value_name = "TIME", value_parser = time_args::past_exclusive_end, allow_hyphen_values = true)]
         #[arg(alias = "before")]
         until: Option<Timestamp>,
         /// Maximum number of results
@@ -141,8 +141,8 @@ pub(super) struct CancelArgs {
     /// Only firings in this state (repeatable) [default: queued and waiting]
     #[arg(long, value_name = "STATE", value_parser = UNFINISHED)]
     state: Vec<String>,
-    /// Only firings scheduled before this time, such as -1h
-    #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+    /// Only firings scheduled before this time, such as -1h. A date includes its day
+    #[arg(long, value_name = "TIME", value_parser = time_args::past_exclusive_end, allow_hyphen_values = true)]
     #[arg(alias = "before")]
     until: Option<Timestamp>,
     /// List the matching firings without cancelling them

@@ -27,20 +27,19 @@ use crate::terminal::io::Io;
 const ENDPOINT: &str = "CAMPANILE_ENDPOINT=";
 
 const API_PORT: u16 = 7700;
-/// The port for the other nodes.
-const PEER_PORT: u16 = 7701;
 const CONFIG_FILE: &str = "campanile.toml";
 
 /// Arguments of `campanile init`.
 #[derive(Debug, Args)]
 pub(super) struct InitArgs {
-    /// Host names or IP addresses at which other nodes and users reach the nodes
-    #[arg(value_name = "HOST", value_parser = host, required_unless_present = "add")]
-    hosts: Vec<String>,
+    /// Host names or IP addresses at which other nodes and users reach the nodes. With HOST:PORT, the API has that port
+    /// instead of 7700, and the other nodes connect to the next one
+    #[arg(value_name = "HOST", value_parser = Host::parse, required_unless_present = "add")]
+    hosts: Vec<Host>,
     /// Generate the files of one more node in an existing --dir, to grow the cluster or to replace a node
-    #[arg(long, value_name = "HOST", value_parser = host)]
+    #[arg(long, value_name = "HOST", value_parser = Host::parse)]
     #[arg(conflicts_with_all = ["hosts", "cluster", "install_dir", "data_dir"])]
-    add: Option<String>,
+    add: Option<Host>,
     /// Directory to write the files to
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
@@ -64,12 +63,15 @@ pub(super) fn run(args: &InitArgs, io: &mut Io<'_>) -> Result<(), CliError> {
 
 fn create(args: &InitArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     let InitArgs { hosts, dir, .. } = args;
-    if hosts.iter().collect::<BTreeSet<_>>().len() < hosts.len() {
-        return Err(CliError::usage("a host is listed twice", "list each node once"));
+    let ports = hosts.iter().flat_map(|host| [host.address(host.api_port), host.peer_address()]);
+    if ports.collect::<BTreeSet<_>>().len() < 2 * hosts.len() {
+        let hint =
+            "list each node once; nodes with one address need two ports each, as in HOST:7700 HOST:7710";
+        return Err(CliError::usage("a host is listed twice", hint));
     }
     if dir.join("ca-key.pem").exists() {
         // Lets scripts repeat the command.
-        if hosts.iter().all(|host| dir.join(host).join(CONFIG_FILE).exists()) {
+        if hosts.iter().all(|host| dir.join(host.folder()).join(CONFIG_FILE).exists()) {
             io.message(&format!(
                 "{} already has the files of these nodes; nothing was changed",
                 dir.display()
@@ -82,7 +84,7 @@ fn create(args: &InitArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     }
     let settings = ClusterSettings {
         name: args.cluster.clone(),
-        peers: hosts.iter().map(|host| peer_address(host)).collect(),
+        peers: hosts.iter().map(Host::peer_address).collect(),
         install_dir: args.install_dir.display().to_string(),
         data_dir: args.data_dir.display().to_string(),
     };
@@ -99,6 +101,11 @@ fn create(args: &InitArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     for host in hosts {
         write_node(dir, host, &settings, io)?;
     }
+    if hosts.iter().map(|host| &host.name).collect::<BTreeSet<_>>().len() < hosts.len() {
+        io.warn(
+            "nodes that share a machine fail together, and each needs its own data_dir and campanile.toml",
+        );
+    }
     if hosts.len().is_multiple_of(2) {
         let count = hosts.len();
         io.warn(&format!("{count} nodes survive no more failures than {} do; use an odd number", count - 1));
@@ -107,24 +114,24 @@ fn create(args: &InitArgs, io: &mut Io<'_>) -> Result<(), CliError> {
 }
 
 /// Adds the files of a node, with the CA and the secrets of the others.
-fn add(host: &str, dir: &Path, io: &mut Io<'_>) -> Result<(), CliError> {
+fn add(host: &Host, dir: &Path, io: &mut Io<'_>) -> Result<(), CliError> {
     let Some(mut settings) = ClusterSettings::read(dir) else {
         let detail = format!("{} contains no directory with a {} of a node", dir.display(), CONFIG_FILE);
         let hint = "use the --dir of `campanile init`; if it is lost, copy /etc/campanile of a node into it";
         return Err(CliError::usage(detail, hint));
     };
-    let address = peer_address(host);
+    let address = host.peer_address();
     let is_new = !settings.peers.contains(&address);
     if is_new {
         settings.peers.push(address.clone());
     }
     write_node(dir, host, &settings, io)?;
     add_endpoint(dir, host)?;
-    print_next_steps(dir, &[host.to_owned()], &settings, io)?;
+    print_next_steps(dir, std::slice::from_ref(host), &settings, io)?;
     io.message(&format!(
         "{} has only the initial settings: before you start the node, copy what you have changed on the others, such as \
          [smtp], [[notify]], [egress] or a new secrets.key; `campanile cluster status` reports settings that differ",
-        dir.join(host).join(CONFIG_FILE).display()
+        dir.join(host.folder()).join(CONFIG_FILE).display()
     ));
     if is_new {
         io.message(&format!(
@@ -136,11 +143,12 @@ fn add(host: &str, dir: &Path, io: &mut Io<'_>) -> Result<(), CliError> {
 }
 
 /// Writes the directory of a node.
-fn write_node(dir: &Path, host: &str, settings: &ClusterSettings, io: &Io<'_>) -> Result<(), CliError> {
+fn write_node(dir: &Path, host: &Host, settings: &ClusterSettings, io: &Io<'_>) -> Result<(), CliError> {
     let authority = read_authority(dir)?;
-    let (names, validity) = (with_localhost(vec![host.to_owned()]), Validity { now: io.now, days: DAYS });
-    let pair = authority.issue(host, names, Usage::Node, validity).map_err(|error| cert::failed(&error))?;
-    let files = NewFiles::create(dir.join(host), false)?;
+    let (names, validity) = (with_localhost(vec![host.name.clone()]), Validity { now: io.now, days: DAYS });
+    let pair =
+        authority.issue(&host.name, names, Usage::Node, validity).map_err(|error| cert::failed(&error))?;
+    let files = NewFiles::create(dir.join(host.folder()), false)?;
     files.write_pair("node", &pair)?;
     for (name, readers) in
         [("ca.pem", Readers::Everyone), ("admin.token", Readers::Owner), ("secrets.key", Readers::Owner)]
@@ -151,9 +159,9 @@ fn write_node(dir: &Path, host: &str, settings: &ClusterSettings, io: &Io<'_>) -
 }
 
 /// Returns the environment variables with which the command line uses the cluster.
-fn client_environment(dir: &Path, hosts: &[String]) -> Result<String, CliError> {
+fn client_environment(dir: &Path, hosts: &[Host]) -> Result<String, CliError> {
     let dir = std::path::absolute(dir)?;
-    let endpoints: Vec<String> = hosts.iter().map(|host| api_url(host)).collect();
+    let endpoints: Vec<String> = hosts.iter().map(Host::api_url).collect();
     Ok(format!(
         "{ENDPOINT}{}\nCAMPANILE_CA_FILE={}\nCAMPANILE_TOKEN_FILE={}\n",
         endpoints.join(","),
@@ -163,8 +171,8 @@ fn client_environment(dir: &Path, hosts: &[String]) -> Result<String, CliError> 
 }
 
 /// Adds the URL of a node to `client.env`, unless the file does not exist or already has it.
-fn add_endpoint(dir: &Path, host: &str) -> Result<(), CliError> {
-    let (url, Ok(text)) = (api_url(host), text_file::read_lossy(&dir.join("client.env"))) else {
+fn add_endpoint(dir: &Path, host: &Host) -> Result<(), CliError> {
+    let (url, Ok(text)) = (host.api_url(), text_file::read_lossy(&dir.join("client.env"))) else {
         return Ok(());
     };
     let lines = text.lines().map(|line| match line.strip_prefix(ENDPOINT) {
@@ -177,19 +185,22 @@ fn add_endpoint(dir: &Path, host: &str) -> Result<(), CliError> {
 /// Prints commands that can be copied: they install the files, and start the nodes.
 fn print_next_steps(
     dir: &Path,
-    hosts: &[String],
+    hosts: &[Host],
     settings: &ClusterSettings,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
-    let (dir, install_dir, hosts) = (dir.display(), &settings.install_dir, hosts.join(" "));
+    // The name of a folder can have a port, which ssh must not get.
+    let machine = if hosts.iter().all(|host| host.api_port == API_PORT) { "$node" } else { "${node%_*}" };
+    let hosts = hosts.iter().map(Host::folder).collect::<Vec<_>>().join(" ");
+    let (dir, install_dir) = (dir.display(), &settings.install_dir);
     writeln!(
         io.out,
         "created the files of {hosts} in {dir}\n\n\
          Install the package on each machine. Then copy the files and start the nodes:\n\n  \
          cd {dir}\n  \
          for node in {hosts}; do\n    \
-         scp -r $node $node:campanile-files\n    \
-         ssh -t $node 'sudo install -g campanile -m 0640 campanile-files/* {install_dir}/ &&\n      \
+         scp -r $node {machine}:campanile-files\n    \
+         ssh -t {machine} 'sudo install -g campanile -m 0640 campanile-files/* {install_dir}/ &&\n      \
          rm -r campanile-files && sudo systemctl enable --now campanile'\n  \
          done\n  \
          set -a; . ./client.env; set +a\n  \
@@ -213,14 +224,6 @@ fn read(path: &Path) -> Result<String, CliError> {
     text_file::read_lossy(path)
         .map(|text| text.to_string())
         .map_err(|error| CliError::usage(format!("cannot read {}: {error}", path.display()), ""))
-}
-
-/// Parses the name or address of one node.
-fn host(text: &str) -> Result<String, String> {
-    match text.starts_with('*') {
-        true => Err("is the name of several machines; give the name of one node".to_owned()),
-        false => cert::host(text),
-    }
 }
 
 fn cluster_name(text: &str) -> Result<String, String> {
@@ -265,7 +268,7 @@ impl ClusterSettings {
     }
 
     /// Returns the configuration file of the node at `host`.
-    fn to_toml(&self, host: &str) -> String {
+    fn to_toml(&self, host: &Host) -> String {
         let Self { name, peers, install_dir, data_dir } = self;
         let installed = |name: &str| quoted(&format!("{install_dir}/{name}"));
         let peers: Vec<String> = peers.iter().map(|peer| quoted(peer)).collect();
@@ -304,11 +307,11 @@ impl ClusterSettings {
              # Key that encrypts the secrets of the cluster on disk. It is the same on all nodes.\n\
              key_file = {secrets}\n",
             data_dir = quoted(data_dir),
-            api_listen = quoted(&format!("{}:{API_PORT}", listen_host(host))),
-            api_url = quoted(&api_url(host)),
+            api_listen = quoted(&format!("{}:{}", listen_host(&host.name), host.api_port)),
+            api_url = quoted(&host.api_url()),
             token = installed("admin.token"),
-            peer_listen = quoted(&format!("{}:{PEER_PORT}", listen_host(host))),
-            peer = quoted(&peer_address(host)),
+            peer_listen = quoted(&format!("{}:{}", listen_host(&host.name), host.peer_port())),
+            peer = quoted(&host.peer_address()),
             name = quoted(name),
             peers = peers.join(", "),
             cert = installed("node.pem"),
@@ -319,14 +322,50 @@ impl ClusterSettings {
     }
 }
 
-/// Returns the URL under which clients reach a node.
-fn api_url(host: &str) -> String {
-    format!("https://{}:{API_PORT}", in_address(host))
+/// Where a node can be reached.
+#[derive(Debug, Clone)]
+struct Host {
+    name: String,
+    api_port: u16,
 }
 
-/// Returns the address under which the other nodes reach a node.
-fn peer_address(host: &str) -> String {
-    format!("{}:{PEER_PORT}", in_address(host))
+impl Host {
+    /// Parses `HOST`, `HOST:PORT` or `[IPV6]:PORT`.
+    fn parse(text: &str) -> Result<Self, String> {
+        if text.starts_with('*') {
+            return Err("is the name of several machines; give the name of one node".to_owned());
+        }
+        let Some((name, port)) = text.rsplit_once(':').filter(|_| text.parse::<IpAddr>().is_err()) else {
+            return Ok(Self { name: cert::host(text)?, api_port: API_PORT });
+        };
+        let port = port.parse().ok().filter(|port| (1..u16::MAX).contains(port));
+        let api_port =
+            port.ok_or("write a host name or an IP address, or HOST:PORT with a port from 1 to 65534")?;
+        Ok(Self { name: cert::host(name.trim_matches(['[', ']']))?, api_port })
+    }
+
+    const fn peer_port(&self) -> u16 {
+        self.api_port + 1
+    }
+
+    fn address(&self, port: u16) -> String {
+        format!("{}:{port}", in_address(&self.name))
+    }
+
+    /// Returns the URL under which clients reach it.
+    fn api_url(&self) -> String {
+        format!("https://{}", self.address(self.api_port))
+    }
+
+    /// Returns the address under which the other nodes reach it.
+    fn peer_address(&self) -> String {
+        self.address(self.peer_port())
+    }
+
+    /// Returns the name of the folder with its files.
+    fn folder(&self) -> String {
+        if self.api_port == API_PORT { self.name.clone() } else { format!("{}_{}", self.name, self.api_port) }
+    }
 }
 
 /// Returns a host as a part of an address: IPv6 needs brackets.

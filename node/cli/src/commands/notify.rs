@@ -29,7 +29,7 @@ pub(super) enum NotifyCommand {
     #[command(visible_alias = "list")]
     Ls,
     /// Set notification channels of a namespace or the cluster; those that you leave out stay, and `none` removes one
-    Put(NotifyPutArgs),
+    Put(Box<NotifyPutArgs>),
     /// Remove the notification channels that `put` has set
     #[command(visible_alias = "delete")]
     Rm {
@@ -41,7 +41,7 @@ pub(super) enum NotifyCommand {
 
 /// Arguments of `campanile notify put`.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("to").required(true).multiple(true).args(["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "on", "after_failures", "file"]))]
+#[command(group = ArgGroup::new("to").required(true).multiple(true).args(["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "webhook_signing_secret", "webhook_secret_header", "on", "after_failures", "file"]))]
 pub(super) struct NotifyPutArgs {
     /// Namespace whose channels to change [default: the channels of the whole cluster]
     #[arg(short, long, value_parser = args::segment)]
@@ -61,6 +61,12 @@ pub(super) struct NotifyPutArgs {
     /// Secret with a URL that receives each alert as JSON
     #[arg(long, value_name = "SECRET", value_parser = args::segment, conflicts_with = "webhook")]
     webhook_secret: Option<String>,
+    /// Secret with which the requests to the webhook are signed
+    #[arg(long, value_name = "SECRET", value_parser = args::segment)]
+    webhook_signing_secret: Option<String>,
+    /// Header of those requests that gets the value of a secret (repeatable); the secret `none` removes it
+    #[arg(long, value_name = "NAME=SECRET", value_parser = args::pair)]
+    webhook_secret_header: Vec<(String, String)>,
     /// Events to alert on; at first these are failed,recovered,missing
     #[arg(long, value_name = "EVENTS", value_delimiter = ',')]
     on: Option<Vec<String>>,
@@ -75,7 +81,7 @@ pub(super) struct NotifyPutArgs {
     replace: bool,
     /// YAML or JSON file with the fields of `notify`, which replace all channels; `-` reads standard input
     #[arg(short, long, value_name = "FILE")]
-    #[arg(conflicts_with_all = ["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "on", "after_failures"])]
+    #[arg(conflicts_with_all = ["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "webhook_signing_secret", "webhook_secret_header", "on", "after_failures"])]
     file: Option<PathBuf>,
 }
 
@@ -154,7 +160,17 @@ async fn put(client: &Client, args: &NotifyPutArgs, format: Format, io: &mut Io<
     })
     .await?;
     let name = whose(namespace);
-    let fields = ["on", "email", "slack", "pagerduty", "webhook", "secrets", "after_failures"];
+    let fields = [
+        "on",
+        "email",
+        "slack",
+        "pagerduty",
+        "webhook",
+        "webhook_secret_ref",
+        "webhook_secret_headers",
+        "secrets",
+        "after_failures",
+    ];
     changes::print_replaced(io, &name, &before, &after, &fields);
     print_typed(io, format, &after, &name, |io, now| {
         Ok(writeln!(io.out, "notification channels of {name}: {}", channels(&now))?)
@@ -171,6 +187,7 @@ fn added(args: &NotifyPutArgs, mut notify: Notify) -> Value {
             notify.email.push(address.clone());
         }
     }
+    let (old_url, old_secret) = (notify.webhook.clone(), notify.secrets.get("webhook").cloned());
     for (channel, address, new_address, new_secret) in [
         ("slack", &mut notify.slack, &None, &args.slack_secret),
         ("pagerduty", &mut notify.pagerduty, &None, &args.pagerduty_secret),
@@ -182,6 +199,17 @@ fn added(args: &NotifyPutArgs, mut notify: Notify) -> Value {
             notify.secrets.extend(given(new_secret).map(|secret| (channel.to_owned(), secret)));
         }
     }
+    // The credentials of one receiver must not go to the next.
+    if (&notify.webhook, notify.secrets.get("webhook")) != (&old_url, old_secret.as_ref()) {
+        (notify.webhook_secret_ref, notify.webhook_secret_headers) = Default::default();
+    }
+    if args.webhook_signing_secret.is_some() {
+        notify.webhook_secret_ref = given(&args.webhook_signing_secret);
+    }
+    for (header, secret) in &args.webhook_secret_header {
+        notify.webhook_secret_headers.insert(header.to_ascii_lowercase(), secret.clone());
+    }
+    notify.webhook_secret_headers.retain(|_, secret| secret != NONE);
     notify.on = args.on.clone().or(notify.on);
     notify.after_failures = args.after_failures.or(notify.after_failures);
     json!(notify)

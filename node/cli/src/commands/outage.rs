@@ -29,8 +29,8 @@ pub(super) enum OutageCommand {
         #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
         #[arg(hide = true, conflicts_with = "from")]
         after: Option<Timestamp>,
-        /// Only outages that ended before this time. HH:MM means its most recent occurrence
-        #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
+        /// Only outages that ended before this time. HH:MM means its most recent occurrence. A date includes its day
+        #[arg(long, value_name = "TIME", value_parser = time_args::past_exclusive_end, allow_hyphen_values = true)]
         #[arg(alias = "before")]
         until: Option<Timestamp>,
         /// Maximum number of results

@@ -56,8 +56,8 @@ pub(super) enum TimerCommand {
         #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
         #[arg(hide = true, conflicts_with = "from")]
         after: Option<Timestamp>,
-        /// Only timers that are due before this time. HH:MM means its next occurrence
-        #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
+        /// Only timers that are due before this time. HH:MM means its next occurrence. A date includes its day
+        #[arg(long, value_name = "TIME", value_parser = time_args::exclusive_end, allow_hyphen_values = true)]
         #[arg(alias = "before")]
         until: Option<Timestamp>,
         /// Maximum number of results

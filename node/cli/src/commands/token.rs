@@ -108,10 +108,16 @@ static TOKENS: TableSpec<Token> = TableSpec {
         Column::new("CREATED {zone}", |token: &Token| shown(&token.created_at)).minor(3),
         Column::new("ROTATED {zone}", |token: &Token| shown(&token.rotated_at)).minor(2),
         Column::new("EXPIRES {zone}", |token: &Token| optional(token.expires_at.as_ref())),
+        Column::new("LAST USED {zone}", last_use),
         Column::new("CREATED BY", |token: &Token| shown(&token.created_by)).minor(1),
     ],
     name: |token| shown(&token.name),
 };
+
+fn last_use(token: &Token) -> String {
+    let previous = token.previous_used_at.map(|at| format!(" (old value: {at})")).unwrap_or_default();
+    format!("{}{previous}", optional(token.last_used_at.as_ref()))
+}
 
 pub(super) async fn run(args: RemoteArgs<TokenCommand>, io: &mut Io<'_>) -> Result<(), CliError> {
     let client = connect(&args.connect)?;

@@ -46,7 +46,7 @@ pub(super) struct VerifyArgs {
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
     #[arg(hide = true, conflicts_with = "from")]
     after: Option<Timestamp>,
-    /// Check only runs scheduled up to and including this time. If it is later than the last row of FILE, the rows
+    /// Check only runs scheduled up to and including this time or day. If it is later than the last row of FILE, the rows
     /// missing at the end are reported [default: now, or the end of FILE]
     #[arg(long, value_name = "TIME", value_parser = TimeText::parse, allow_hyphen_values = true)]
     until: Option<TimeText>,
@@ -93,10 +93,9 @@ fn schedule(violation: &VerifyFailure) -> String {
 }
 
 pub(super) async fn run(args: VerifyArgs, io: &mut Io<'_>) -> Result<(), CliError> {
-    time_args::warn_of_omitted_day(args.until.as_ref(), io);
     let format = args.output.format;
     if let Some(file) = &args.file {
-        let report = verify_file(file, build_request(&args), io)?;
+        let report = verify_file(file, build_request(&args, io.now), io)?;
         print_one(io, format, &json!(report), word(Some(&report)), |io, _| {
             match !io.wide && is_all_well(&report) {
                 true => print_summary(io, &report, 1),
@@ -225,11 +224,15 @@ fn exit_status(reports: &[Option<VerifyReport>], waited: bool) -> Result<(), Cli
     Ok(())
 }
 
-fn build_request(args: &VerifyArgs) -> VerifyRequest {
+fn build_request(args: &VerifyArgs, now: Timestamp) -> VerifyRequest {
     let namespaces = args.namespace.as_deref().into_iter().map(Into::into).collect();
     let after = time_args::exclusive_start(args.from, args.after);
-    let scope =
-        Scope { namespaces, after, until: args.until.as_ref().map(TimeText::last), ..Scope::default() };
+    let scope = Scope {
+        namespaces,
+        after,
+        until: args.until.as_ref().and_then(|until| until.past_end(now)),
+        ..Scope::default()
+    };
     VerifyRequest { scope, heads: args.heads.clone() }
 }
 
@@ -277,7 +280,7 @@ async fn verify_node(client: &Client, args: &VerifyArgs, at: &str, io: &mut Io<'
     let call = ApiRequest::get("/v1/verify")
         .query_if("namespace", args.namespace.as_ref())
         .query_if("after", time_args::exclusive_start(args.from, args.after).map(timestamp_text))
-        .query_if("until", args.until.as_ref().map(|until| timestamp_text(until.last())))
+        .query_if("until", args.until.as_ref().and_then(|until| until.past_end(io.now)).map(timestamp_text))
         .query_if("head", (!heads.is_empty()).then_some(heads))
         .query_if("wait", args.wait.then(|| args.connect.timeout.min(MAX_WAIT)))
         .attempt_timeout(Duration::from(args.connect.timeout) + WAIT_MARGIN);

@@ -31,7 +31,7 @@ pub(crate) async fn add_to(failure: CliError, matches: &ArgMatches) -> CliError 
 }
 
 /// Returns the connection flags, if the command has them.
-fn connection_flags(matches: &ArgMatches) -> Option<Connect> {
+pub(super) fn connection_flags(matches: &ArgMatches) -> Option<Connect> {
     matches.try_contains_id("endpoints").ok().filter(|is_remote| *is_remote)?;
     Connect::from_arg_matches(matches).ok()
 }
@@ -59,7 +59,9 @@ fn source_of_endpoints(matches: &ArgMatches) -> Option<String> {
 /// one of them, because a later schedule could then change what a script deletes.
 async fn add_similar(failure: CliError, matches: &ArgMatches) -> CliError {
     let CliError::Api(error) = &failure else { return failure };
-    let Some(missing) = missing_schedule(error, matches) else { return failure };
+    let Some(missing) = named_schedule(matches).filter(|_| has_code(error, Code::NotFound)) else {
+        return failure;
+    };
     match similar(&missing, matches).await.filter(|names| !names.is_empty()) {
         Some(names) => CliError::Input {
             exit: ExitStatus::NotFound,
@@ -70,8 +72,8 @@ async fn add_similar(failure: CliError, matches: &ArgMatches) -> CliError {
     }
 }
 
-/// Returns the schedule in the arguments, if something was not found.
-fn missing_schedule(error: &Error, matches: &ArgMatches) -> Option<ScheduleName> {
+/// Returns the schedule in the arguments.
+pub(super) fn named_schedule(matches: &ArgMatches) -> Option<ScheduleName> {
     let name = |id: &str| match matches.try_get_one::<ScheduleName>(id) {
         Ok(name) => name.cloned(),
         Err(_) if CAN_BE_SCHEDULES.contains(&id) => {
@@ -79,7 +81,7 @@ fn missing_schedule(error: &Error, matches: &ArgMatches) -> Option<ScheduleName>
         }
         Err(_) => None,
     };
-    matches.ids().find_map(|id| name(id.as_str())).filter(|_| has_code(error, Code::NotFound))
+    matches.ids().find_map(|id| name(id.as_str()))
 }
 
 async fn similar(missing: &ScheduleName, matches: &ArgMatches) -> Option<Vec<String>> {

@@ -29,7 +29,10 @@ use super::spanned::Unreadable;
 use super::{CommandTarget, Import, ImportOptions, ImportedSchedule, Severity};
 use files::{Units, split};
 use name::Name;
-use unit::{NOWHERE, Unit};
+use unit::{NOWHERE, Setting, Unit, list_has};
+
+/// Maximum number of settings that the error of a timer names.
+const MAX_OBSTACLES: usize = 20;
 
 /// Converts each timer in the output of `systemctl cat`, as a unit of the system.
 pub fn read(text: &[u8], options: &ImportOptions) -> Result<Import, Unreadable> {
@@ -46,8 +49,9 @@ pub(crate) fn convert(units: &Units, options: &ImportOptions) -> Import {
         return import;
     }
     for timer in timers {
-        let mut job = Job { units, options, queue, used: &mut used, notes: Import::default() };
-        match job.convert(&timer) {
+        let mut job =
+            Job { units, options, queue, used: &mut used, notes: Import::default(), obstacles: Vec::new() };
+        match job.convert_or_list_obstacles(&timer) {
             Ok(Some((service, definition))) => {
                 import.diagnostics.append(&mut job.notes.diagnostics);
                 let wanted = segment_from(Name::parse(&timer).stem).unwrap_or_else(|| "timer".to_owned());
@@ -96,17 +100,47 @@ struct Job<'a> {
     used: &'a mut BTreeSet<usize>,
     /// What is reported if the timer is carried over.
     notes: Import,
+    /// The errors of the settings that keep it from being carried over.
+    obstacles: Vec<String>,
 }
 
 impl Job<'_> {
+    /// Converts a timer. After an error in a setting, it tries again without that one, so that the error names them all.
+    fn convert_or_list_obstacles(
+        &mut self,
+        name: &str,
+    ) -> Result<Option<(String, ScheduleDefinition)>, String> {
+        loop {
+            match self.convert(name) {
+                result @ Ok(_) if self.obstacles.is_empty() => return result,
+                Err(why) if self.obstacles.is_empty() => self.obstacles.push(why),
+                // An error of a whole unit can be due to a setting that was left out.
+                Err(why)
+                    if Setting::is_error(&why)
+                        && !self.obstacles.contains(&why)
+                        && self.obstacles.len() < MAX_OBSTACLES =>
+                {
+                    self.obstacles.push(why)
+                }
+                _ => return Err(self.obstacles.join(". Also ")),
+            }
+        }
+    }
+
+    /// Returns a unit without its known obstacles, or `None` if it is masked.
+    fn assemble(&mut self, name: &str) -> Result<Option<Unit>, String> {
+        let mut unit = self.units.assemble(name, self.used)?;
+        let is_obstacle = |one: &Setting| self.obstacles.iter().any(|why| why.starts_with(&one.place()));
+        unit.iter_mut().for_each(|unit| unit.settings.retain(|one| !is_obstacle(one)));
+        Ok(unit)
+    }
+
     /// Returns the name of the service and the schedule, or `None` if the timer is masked.
     fn convert(&mut self, name: &str) -> Result<Option<(String, ScheduleDefinition)>, String> {
-        let Some(mut timer) = self.units.assemble(name, self.used)? else { return Ok(None) };
+        let Some(mut timer) = self.assemble(name)? else { return Ok(None) };
         let wanted = service_of(&mut timer);
         let service = wanted.and_then(|wanted| {
-            self.units
-                .assemble(&wanted, self.used)?
-                .ok_or_else(|| format!("{wanted} is masked, and never runs"))
+            self.assemble(&wanted)?.ok_or_else(|| format!("{wanted} is masked, and never runs"))
         });
         if Name::parse(name).is_template() {
             return Err(format!("{name} is a template; name an instance with --instance"));
@@ -172,10 +206,29 @@ impl Job<'_> {
         let [intervals, delays] = ["OnUnitActiveSec", "OnUnitInactiveSec"].map(|key| timer.all("Timer", key));
         // A fixed delay must be the only spec.
         let is_delay = specs.is_empty() && intervals.is_empty() && delays.len() == 1;
+        // systemd counts an interval from the last run, so something else must start the first.
+        let has_start = !events.is_empty()
+            || timer.settings.iter().any(|one| list_has("OnBootSec OnStartupSec OnActiveSec", &one.key));
+        let accuracy = timer.last("Timer", "AccuracySec").and_then(|one| syntax::span(&one.value).ok());
+        let accuracy = accuracy.unwrap_or(Span::from_secs(60));
         for interval in [intervals, delays].concat() {
             let every = syntax::span(&timer.resolve(&interval)?).map_err(|why| interval.error(&why))?;
             if every < Span::from_secs(1) {
                 return Err(interval.error("an interval must be finite, and at least a second"));
+            }
+            if !has_start {
+                let detail = "starts nothing in systemd before the service has run once; the schedule does not wait for that";
+                interval.note(detail, "if the job has never run, pause the schedule", &mut self.notes);
+            }
+            if every < accuracy {
+                let detail = format!(
+                    "is below AccuracySec, so systemd waits up to {accuracy} longer than the schedule will"
+                );
+                interval.note(
+                    &detail,
+                    "if the job must not run more often, raise the value",
+                    &mut self.notes,
+                );
             }
             if is_delay && every <= Span::from_secs(400 * 86_400) {
                 return Ok(vec![Spec::fixed_delay(every)]);

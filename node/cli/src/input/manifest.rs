@@ -227,12 +227,12 @@ pub(crate) fn file_name(path: &Path) -> String {
     if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
 }
 
+/// A document, or why it is invalid.
+pub(crate) type ReadDocument = Result<Document, String>;
+
 /// Reads the documents of a text, or lists of them. `file` names it in messages. A document that cannot be read is the end
 /// of a sentence that says why.
-pub(crate) fn read_documents(
-    file: &str,
-    text: &str,
-) -> Result<Vec<(Position, Result<Document, String>)>, YamlError> {
+pub(crate) fn read_documents(file: &str, text: &str) -> Result<Vec<(Position, ReadDocument)>, YamlError> {
     let values = parse(text)?.into_iter().filter(|value| !value.is_null()).enumerate();
     let bodies = values.flat_map(|(number, value)| unfold(value).map(move |(at, body)| ((number, at), body)));
     let read = |(index, (position, body)): (usize, (Position, Value))| {

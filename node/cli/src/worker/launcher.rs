@@ -112,7 +112,7 @@ impl Launch {
         Ok(launch)
     }
 
-    /// Runs a function that reads the files of a schedule.
+    /// Runs a function that opens the files of a schedule.
     fn read<T: Send>(&self, read: impl FnOnce() -> Result<T, String> + Send) -> Result<T, String> {
         match self.identity.as_ref().filter(|_| !self.has_worker_rights) {
             None => read(),
@@ -126,7 +126,9 @@ impl Launch {
     fn variables(&self) -> Result<BTreeMap<String, String>, String> {
         let mut variables = self.command.env.clone();
         if !self.command.env_file.is_empty() {
-            variables.extend(self.read(|| env_file::read_all(&self.command.env_file))?);
+            let dialect =
+                if self.command.systemd { env_file::Dialect::Systemd } else { env_file::Dialect::Dotenv };
+            variables.extend(self.read(|| env_file::read_all(&self.command.env_file, dialect))?);
         }
         Ok(variables)
     }

@@ -289,27 +289,21 @@ fn follow_ups(jobs: &[(&str, &str, &str)]) -> (Vec<String>, Vec<String>) {
 const DISABLED: &str = "\"disabled\": true,";
 
 #[test]
-fn dependent_jobs_start_together_after_their_parent() {
-    let (notes, jobs) =
-        follow_ups(&[("a", "", ""), ("b", "a", ""), ("off", "a", DISABLED), ("c", "a", ""), ("d", "b", "")]);
-    assert_eq!(jobs, ["a 1 b,off,c -", "b 0 d -", "off 0 - -", "c 0 - -", "d 0 - -"]);
-    assert!(!notes.iter().any(|note| note.contains("one after the other")), "{notes:#?}");
-}
-
-#[test]
-fn dependent_jobs_beyond_the_limit_of_follow_ups_run_one_after_the_other() {
-    let first: Vec<String> = (1..=15).map(|n| format!("j{n}")).collect();
-    let mut jobs = vec![("a", "", ""), ("d", "b", "")];
-    jobs.extend(first.iter().map(|name| (name.as_str(), "a", "")));
-    jobs.extend([("b", "a", ""), ("off", "a", DISABLED), ("c", "a", "")]);
-    let (notes, jobs) = follow_ups(&jobs);
-    assert_eq!(jobs[0], format!("a 1 {},b -", first.join(",")));
-    // After b and its own dependent job, c runs in any case.
-    assert_eq!(jobs[1], "d 0 c c");
-    assert_eq!(jobs[16..], ["j15 0 - -", "b 0 d c", "off 0 - -", "c 0 - -"]);
+fn dependent_jobs_run_one_after_the_other_in_the_order_of_their_parent() {
+    let order = "\"dependent_jobs\": [\"z\", \"off\", \"m\"],";
+    let (notes, jobs) = follow_ups(&[
+        ("a", "p", ""),
+        ("d", "z", ""),
+        ("m", "p", ""),
+        ("off", "p", DISABLED),
+        ("p", "", order),
+        ("z", "p", ""),
+    ]);
+    // After z and its own dependent job, m runs in any case.
+    assert_eq!(jobs, ["a 0 - -", "d 0 m m", "m 0 a a", "off 0 - -", "p 1 z -", "z 0 d m"]);
     for expected in [
-        "1 Info \"a\" can start at most 16 dependent jobs together, so these run one after the other: b, c",
-        "19 Warning \"off\" is disabled, so it does not follow \"a\"",
+        "5 Info as in Dkron, the dependent jobs of \"p\" run one after the other: z, m, a",
+        "4 Warning \"off\" is disabled, so it does not follow \"p\"",
     ] {
         assert!(notes.iter().any(|note| note == expected), "{notes:#?}");
     }

@@ -134,6 +134,19 @@ fn each_setting_of_a_service_is_imported_or_reported() {
             "StandardOutput=append:/log\nStandardOutput=journal\n[Unit]\nRequires=network-online.target",
             "ExecStart=x",
         ),
+        run(
+            "StandardOutput=append:/log/%i\nStandardError=inherit",
+            "StandardOutput=append:/log/b\nExecStart=x",
+        ),
+        run(
+            "StandardOutput=append:/a\nStandardError=syslog",
+            "StandardOutput=append:/a\nStandardError=journal\nExecStart=x",
+        ),
+        run("StandardError=append:/a", "StandardError=append:/a\nExecStart=x"),
+        run(
+            "[Unit]\nRequires=network.target docker.service",
+            "ExecStartPre=/bin/sh -c \"systemctl is-active --quiet docker.service || systemctl start docker.service\"\nExecStart=x",
+        ),
         refused("DynamicUser=yes", "replace it with User="),
         refused("ExecStartPre=x %H", "`%H` is not known"),
         refused("ExecStartPre=bin/x", "absolute path"),
@@ -156,6 +169,35 @@ fn each_setting_of_a_service_is_imported_or_reported() {
         refused("[Unit]\nConditionPathIsEncrypted=/a", "a worker cannot test it"),
     ];
     check_table(&table, |service| import("OnCalendar=daily", &format!("ExecStart=x\n{service}")));
+}
+
+#[test]
+fn one_import_names_all_obstacles_of_a_timer() {
+    let obstacles = [
+        "Restart=on-failure",
+        "StartLimitBurst=3",
+        "StandardOutput=file:/a",
+        "Type=forking",
+        "DynamicUser=yes",
+    ];
+    let import =
+        import("OnCalendar=daily\nPersistent=maybe", &format!("ExecStart=x\n{}", obstacles.join("\n")));
+    assert_eq!((import.schedules.len(), import.error_count()), (0, 1));
+    let detail = &import.diagnostics[0].detail;
+    assert!(obstacles.iter().chain(&["Persistent=maybe"]).all(|one| detail.contains(one)), "{detail}");
+}
+
+#[test]
+fn an_interval_that_systemd_would_not_keep_gets_a_note() {
+    for (timer, expected) in [
+        ("OnUnitInactiveSec=1h", [true, false]),
+        ("OnBootSec=1\nOnUnitInactiveSec=5s", [false, true]),
+        ("OnBootSec=1\nOnUnitActiveSec=5s\nAccuracySec=1s", [false, false]),
+    ] {
+        let notes = import(timer, "ExecStart=x").diagnostics;
+        let has = |text| notes.iter().any(|note| note.detail.contains(text));
+        assert_eq!([has("has run once"), has("below AccuracySec")], expected, "{timer}");
+    }
 }
 
 #[test]

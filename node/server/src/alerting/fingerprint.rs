@@ -1,6 +1,6 @@
 //! Reduces an error line to its template, as log template miners such as Drain do: **a number, or a word that looks
-//! generated, is a parameter, unless it says where or how something has failed.** That keeps hosts, the ports of servers
-//! and status codes. A name with a digit, such as `db1`, stays too, because two pages for one cause do less harm than one
+//! generated, is a parameter, unless it says where or how something has failed.** That keeps hosts, the ports of servers,
+//! error codes and the classes of exceptions. The number or the date in the name of a file is a parameter. A name with a digit, such as `db1`, stays too, because two pages for one cause do less harm than one
 //! page for two.
 
 use std::net::IpAddr;
@@ -12,12 +12,27 @@ use regex::{Captures, Regex};
 /// Stands for one parameter, or for several in a row.
 const BLANK: &str = "#";
 /// The words that come before a host, a code, an id, the address of a client, and the name of a job.
-const HOST_LABELS: [&str; 4] = ["host", "hostname", "server", "node"];
-const CODE_LABELS: [&str; 10] =
-    ["port", "status", "code", "error", "errno", "sqlstate", "exit", "signal", "returned", "rc"];
+const HOST_LABELS: [&str; 6] = ["host", "hostname", "server", "node", "connect to", "connection to"];
+const CODE_LABELS: [&str; 12] = [
+    "port",
+    "status",
+    "code",
+    "errcode",
+    "errorcode",
+    "error",
+    "errno",
+    "sqlstate",
+    "exit",
+    "signal",
+    "returned",
+    "rc",
+];
 const ID_LABELS: [&str; 8] = ["req", "request", "trace", "ref", "customer", "user", "account", "order"];
 const CLIENT_LABELS: [&str; 4] = ["by", "from", "client", "laddr"];
 const JOB_LABELS: [&str; 5] = ["job", "task", "schedule", "error", "fatal"];
+/// The endings that make a name with a dot a file, and not a host.
+const FILE_TYPES: &str = "avro bak bz2 csv dat db docx dump gz html jpeg jpg json jsonl log mp4 parquet pdf png sql tar tgz tmp tsv \
+    txt xls xlsx xml xz yaml zip zst";
 /// Operating systems give the ports from this one on to clients.
 const FIRST_EPHEMERAL_PORT: u16 = 32_768;
 
@@ -45,7 +60,10 @@ pub(super) fn of(line: &str, job: &ScheduleName) -> String {
         let is_labelled = |labels: &[&str]| labels.contains(&&*label);
         let (name, port) =
             word.rsplit_once(':').filter(|_| word.parse::<IpAddr>().is_err()).unwrap_or((word, ""));
-        let is_host = is_host(gap, name) || is_labelled(&HOST_LABELS);
+        let is_file =
+            name.rsplit_once('.').is_some_and(|(_, last)| FILE_TYPES.split(' ').any(|it| it == last))
+                && !gap.ends_with("://");
+        let is_host = !is_file && is_host(gap, name) || is_labelled(&HOST_LABELS);
         if is_host {
             is_client = is_labelled(&CLIENT_LABELS) || found.get(3).is_some();
         }
@@ -55,21 +73,26 @@ pub(super) fn of(line: &str, job: &ScheduleName) -> String {
         let is_status = gap != "["
             && !gap.contains("  ")
             && word.parse().is_ok_and(|number| (400..600).contains(&number));
-        let is_code =
-            is_labelled(&CODE_LABELS) && word.len() <= 5 || is_after_host && word.parse::<u16>().is_ok();
+        // Python prints the code of an exception as the first element of a tuple.
+        let has_code_label = is_labelled(&CODE_LABELS) || label.ends_with("error") && gap.ends_with('(');
+        let is_code = has_code_label && word.len() <= 6 || is_after_host && word.parse::<u16>().is_ok();
         let is_own_name =
             [job.namespace(), job.name()].contains(&word.rsplit_once('.').map_or(word, |(stem, _)| stem));
         is_prefix &= !gap.contains(' ') || label == BLANK;
         let shown = match word {
             _ if is_own_name && (is_prefix || is_labelled(&JOB_LABELS) || label == BLANK) => BLANK.to_owned(),
             _ if is_host && is_ephemeral(port) => name.to_owned(),
-            _ if is_labelled(&ID_LABELS) && is_hex(word) => BLANK.to_owned(),
+            // In `cannot fetch user: 404`, the colon ends the clause.
+            _ if is_labelled(&ID_LABELS) && is_hex(word) && !(is_status && gap == ": ") => BLANK.to_owned(),
             _ if is_host || is_status || is_code && !is_ephemeral(word) => word.to_owned(),
             _ if label == "id" || CALENDAR.is_match(word) => BLANK.to_owned(),
-            _ => without_parameters(word, label == "tmp" && gap.starts_with('/')),
+            _ => without_parameters(word, is_file, label == "tmp" && gap.starts_with('/')),
         };
         is_after_host = is_host;
-        label = shown.rsplit(['_', '-', '.', ':', ',']).next().unwrap_or_default().to_lowercase();
+        label = match (&*label, word) {
+            ("connect" | "connection", "to") => format!("{label} to"),
+            _ => shown.rsplit(['_', '-', '.', ':', ',']).next().unwrap_or_default().to_lowercase(),
+        };
         format!("{gap}{shown}")
     });
     BLANKS.replace_all(&template, BLANK).into_owned()
@@ -84,13 +107,14 @@ fn is_host(gap: &str, name: &str) -> bool {
 }
 
 /// Blanks the parts of a word from the first that varies, except for plain words such as the `orders` of `20270104_orders`.
-fn without_parameters(word: &str, is_temporary: bool) -> String {
+fn without_parameters(word: &str, is_file: bool, is_temporary: bool) -> String {
     let is_short_hex = word.starts_with("0x") && word.len() <= 10;
     let mut varies = word.starts_with(|first: char| first.is_ascii_digit()) && !is_short_hex;
     let blank = |part: &Captures<'_>| {
         let part = &part[0];
         let is_plain = part.chars().all(|it| it.is_ascii_lowercase()) && !is_hex(part);
         let is_random = is_temporary && (part.starts_with("tmp") || part.len() >= 6 && !is_plain);
+        varies |= is_file && part.starts_with(|first: char| first.is_ascii_digit());
         varies |= is_random || !is_short_hex && is_generated(part);
         if varies && (is_random || !is_plain) { BLANK } else { part }.to_owned()
     };
@@ -108,9 +132,10 @@ fn is_generated(part: &str) -> bool {
         syllables.iter().filter(|it| !it.iter().any(|letter| b"aeiouy".contains(letter))).count();
     // Host names such as `prd01db02` are short, and have one case.
     let is_long = part.len() >= if part == part.to_lowercase() { 14 } else { 8 };
+    let is_class = part.ends_with("Error") || part.ends_with("Exception");
     part.bytes().filter(u8::is_ascii_digit).count() >= 7
         || part.len() >= 7 && is_hex(part)
-        || is_long && syllables.len() >= 4 && without_vowel >= 2
+        || is_long && !is_class && syllables.len() >= 4 && without_vowel >= 2
 }
 
 fn is_hex(part: &str) -> bool {
@@ -183,11 +208,27 @@ mod tests {
         ["open /tmp/export-8t2Vkg/a.csv", "open /tmp/export-PfxAqb/a.csv"],
         ["declined, see req_NNgiuRfWww3pRg", "declined, see req_x8LqTTa0ZwmmK2"],
         ["throttled (Request ID: abQoxe)", "throttled (Request ID: 7Hhe0a)"],
+        ["cannot write invoice_1234567.pdf: disk full", "cannot write invoice_17.pdf: disk full"],
+        ["report-20270105.csv is empty", "report-20270106.csv is empty"],
+        ["gzip: /backup/db1-2027-01-05.sql.gz: truncated", "gzip: /backup/db1-2027-02-11.sql.gz: truncated"],
         ["Root=1-67891233-abcdef012345678912345678", "Root=1-5759e988-bd862e3fe1be46a994272793"],
     ];
 
     /// Each line has a cause of its own.
     const DIFFERENT: &[&str] = &[
+        "Error writing file (Errcode: 28)",
+        "Error writing file (Errcode: 30)",
+        "pymysql.err.OperationalError: (1045, 'fail')",
+        "pymysql.err.OperationalError: (2003, 'fail')",
+        "payment failed with error code 100234",
+        "payment failed with error code 200871",
+        "nc: connect to pg 5432 failed",
+        "nc: connect to pg 5433 failed",
+        "failed to fetch user: 404",
+        "failed to fetch user: 500",
+        "com.shop.HttpDnsLookupError: failed",
+        "com.shop.HttpTlsVerifyError: failed",
+        "gzip: /backup/db2-2027-01-05.sql.gz: truncated",
         "HTTP status 502",
         "HTTP status 503",
         "got <Response [502]>",

@@ -59,8 +59,8 @@ pub struct WebhookResponse {
     pub status: u16,
     /// The value of `Retry-After`, if it is text.
     pub retry_after: Option<String>,
-    /// For a redirect, the error that names its target.
-    pub redirect: Option<String>,
+    /// The error for a status whose remedy is in a header: the target of a redirect, or the allowed methods.
+    pub advice: Option<String>,
     /// The body. An error means that it is incomplete, and is the last item.
     pub body: BoxStream<'static, Result<Bytes, String>>,
 }
@@ -97,7 +97,8 @@ pub async fn post_json(
         is_repeatable: true,
     };
     let mut response = transport.send(outgoing).await.map_err(|error| error.why)?;
-    if let Some(redirect) = response.redirect {
+    // The method of these requests cannot be changed.
+    if let Some(redirect) = response.advice.filter(|_| response.status != 405) {
         return Ok((response.status, response.retry_after, redirect));
     }
     let start = match response.body.next().await {
@@ -110,7 +111,7 @@ pub async fn post_json(
 impl WebhookResponse {
     /// Creates a response with a complete body.
     pub fn from_bytes(status: u16, retry_after: Option<String>, body: Bytes) -> Self {
-        Self { status, retry_after, redirect: None, body: stream::iter([Ok(body)]).boxed() }
+        Self { status, retry_after, advice: None, body: stream::iter([Ok(body)]).boxed() }
     }
 }
 

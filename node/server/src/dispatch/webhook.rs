@@ -132,7 +132,7 @@ impl WebhookSender {
         let status = response.status;
         let verdict =
             response_verdict::result_for_response(status, response.retry_after.as_deref(), clock.now());
-        let redirect = response.redirect.as_deref().map(|text| mask.text(text));
+        let advice = response.advice.as_deref().map(|text| mask.text(text));
         // Only the status decides. An incomplete body does not change the result.
         let (body, error) = output::read(&mut response.body, mask).await;
         let lease = LeaseId { firing: request.firing.id, attempt: request.lease.attempt };
@@ -140,7 +140,7 @@ impl WebhookSender {
         let report = AttemptReport {
             status: Some(status),
             output: output.into(),
-            ..AttemptReport::new(verdict, sent_at, &redirect.unwrap_or(error))
+            ..AttemptReport::new(verdict, sent_at, &advice.unwrap_or(error))
         };
         SendResult { report, host: RequestResult::Responded }
     }

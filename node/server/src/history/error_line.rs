@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use campanile_api::firing::Attempt;
+use campanile_api::released_texts::CommandEnd;
 use regex::Regex;
 
 use crate::history::text::{printable, shortened};
@@ -23,7 +24,10 @@ static NO_ERRORS: LazyLock<Regex> =
 /// Returns the line for a firing with this reason and this last attempt.
 pub(super) fn pick(reason: Option<&str>, last: Option<&Attempt>) -> Option<String> {
     let (line, error) = parts(reason, last, MAX_CHARS)?;
-    Some(error.map_or_else(|| line.clone(), |error| format!("{line} ({error})")))
+    Some(match error {
+        Some(error) => format!("{line} ({})", with_likely_cause(error)),
+        None => with_likely_cause(line),
+    })
 }
 
 /// Returns the line, and the error of the attempt if that says something else. Each has at most `max_chars` characters.
@@ -50,6 +54,14 @@ pub(crate) fn parts(
             Some((line, Some(error)))
         }
         (error, line) => Some((error.or(line)?, None)),
+    }
+}
+
+/// Adds the usual cause of SIGKILL, which leaves nothing in the output. A shell or a container reports it as 128 + 9.
+fn with_likely_cause(error: String) -> String {
+    match [CommandEnd::Exit(137), CommandEnd::Signal(9)].iter().any(|end| end.to_string() == error) {
+        true => format!("{error}, which often means that it ran out of memory"),
+        false => error,
     }
 }
 
@@ -111,6 +123,8 @@ mod tests {
         ] {
             assert_eq!(line(None, Some("exit code 2"), output), expected);
         }
+        let killed = "exit code 137, which often means that it ran out of memory";
+        assert_eq!(line(None, Some("exit code 137"), "Killed"), format!("Killed ({killed})"));
         assert_eq!(line(None, Some("KeyError: 'id'"), "Traceback\nKeyError: 'id'"), "KeyError: 'id'");
     }
 

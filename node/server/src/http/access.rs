@@ -240,7 +240,9 @@ pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Opt
 pub(crate) async fn principal(app: &App, headers: &HeaderMap) -> Result<Principal, Problem> {
     match &app.authenticator {
         None => Ok(Principal::anonymous()),
-        Some(authenticator) => authenticator(headers.clone()).await,
+        Some(authenticator) => {
+            authenticator(headers.clone()).await.inspect(|user| app.service.record_token_use(user))
+        }
     }
 }
 

@@ -31,6 +31,7 @@ use crate::service::write::Caller;
 pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
     let PageParams { limit, page_token } = params.page()?;
     let consistency = params.finish_read()?;
+    app.service.collect_reports().await;
     read_state(&app, consistency, move |service, machine| {
         service.tokens(machine, limit, page_token.as_deref())
     })
@@ -51,6 +52,7 @@ pub(crate) async fn get(
     Path(name): Path<String>,
     consistency: Consistency,
 ) -> ApiResult {
+    app.service.collect_reports().await;
     let machine = app.service.replica.read(consistency).await?;
     ok(&app.service.token(&machine, &name).ok_or_else(|| no_such_token(&name))?)
 }

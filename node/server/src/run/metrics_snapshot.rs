@@ -196,18 +196,27 @@ struct ByCertificate {
     certificate: &'static str,
 }
 
-/// Registers when the certificates of this node expire. Without TLS, there is no series.
+/// Registers when the certificates of this node expire, and when their renewal is overdue. Without TLS, there is no series.
 fn register_certificates(status: &handle::ClusterStatus, to: &mut Registry) {
-    let family = Family::<ByCertificate, Gauge<f64, AtomicU64>>::default();
+    let mut register = |name: &str, help: &str, times: [Option<_>; 2]| {
+        let family = Family::<ByCertificate, Gauge<f64, AtomicU64>>::default();
+        for (certificate, at) in ["peer", "api"].into_iter().zip(times) {
+            if let Some(at) = at {
+                family.get_or_create(&ByCertificate { certificate }).set(epoch_seconds(at));
+            }
+        }
+        to.register_with_unit(name, help, Unit::Seconds, family);
+    };
     let own = status.nodes.iter().find(|node| node.id == status.node.0);
     let peer = own.and_then(|node| node.certificate_expires_at).map(|at| at.0);
-    for (certificate, expires_at) in [("peer", peer), ("api", status.api_certificate_expires_at)] {
-        if let Some(at) = expires_at {
-            family.get_or_create(&ByCertificate { certificate }).set(epoch_seconds(at));
-        }
-    }
     let help = "When a certificate of this node expires, as time since the Unix epoch";
-    to.register_with_unit("certificate_expiry_timestamp", help, Unit::Seconds, family);
+    register("certificate_expiry_timestamp", help, [peer, status.api_certificate_expires_at]);
+    let help = "When the renewal of a certificate of this node is overdue, as time since the Unix epoch";
+    register(
+        "certificate_renewal_timestamp",
+        help,
+        [status.renew_certificate_by, status.renew_api_certificate_by],
+    );
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -256,6 +265,7 @@ mod tests {
             node: NodeId(2),
             nodes: vec![Node { id: 2, certificate_expires_at: Some(Rfc3339(at)), ..Node::default() }],
             api_certificate_expires_at: Some(at + Span::from_secs(60)),
+            renew_certificate_by: Some(at - Span::from_secs(60)),
             ..handle::ClusterStatus::default()
         };
         let mut now = metrics::registry();
@@ -264,6 +274,7 @@ mod tests {
         for line in [
             "campanile_certificate_expiry_timestamp_seconds{certificate=\"peer\"} 1800000000.0",
             "campanile_certificate_expiry_timestamp_seconds{certificate=\"api\"} 1800000060.0",
+            "campanile_certificate_renewal_timestamp_seconds{certificate=\"peer\"} 1799999940.0",
         ] {
             assert!(page.lines().any(|found| found == line), "{line} is not in\n{page}");
         }

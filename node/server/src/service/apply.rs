@@ -105,6 +105,7 @@ impl Service {
                 *definition = Arc::new(followed);
                 warnings.push(warning);
             }
+            warnings.extend(one_offs::keep_count(name, definition));
             let mark = has_limited_author(&machine, namespaces, name, definition);
             if mark.0 {
                 Arc::make_mut(definition).has_limited_author = mark;

@@ -75,6 +75,7 @@ impl Service {
         NodeReport {
             version: Some(env!("CARGO_PKG_VERSION").into()),
             free_disk: self.disk.own_free(),
+            token_uses: self.token_uses.all(),
             secret_keys,
             leader: status.leader.map(|leader| leader.0),
             lead: (status.leader == Some(status.node))

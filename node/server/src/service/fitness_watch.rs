@@ -8,7 +8,6 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::Service;
-use crate::cluster::peer::node_report;
 use crate::fitness::{Cause, Difference, Fitness, NodeFitness};
 
 /// Time between two checks of this node.
@@ -43,7 +42,7 @@ impl Service {
     async fn ask_other_nodes(&self) {
         let mut logged: Vec<Difference> = Vec::new();
         loop {
-            node_report::collect(&*self.cluster).await;
+            self.collect_reports().await;
             let fitness = self.cluster.fitness();
             let differences = fitness.differences();
             for difference in differences.iter().filter(|difference| !logged.contains(difference)) {

@@ -1,5 +1,7 @@
 //! Recognizes the definition of a one-off schedule that has run and has deleted itself. Creating it again would run the same time again.
 
+use std::sync::Arc;
+
 use campanile_api::problem::Problem;
 use campanile_api::schedule::Warning;
 use campanile_core::machine::Machine;
@@ -15,6 +17,23 @@ pub(super) fn last_time(definition: &Definition) -> Option<Timestamp> {
         return None;
     }
     definition.single_times().max().filter(|_| definition.single_times().count() == definition.specs.len())
+}
+
+/// Keeps a schedule of a set that would delete itself after `max_firings`. Only the schedule knows its count, so the next
+/// apply would start it over.
+pub(super) fn keep_count(name: &ScheduleName, definition: &mut Arc<Definition>) -> Option<Warning> {
+    let policy = &definition.policy;
+    let is_at_risk = policy.after_completion == AfterCompletion::Delete
+        && definition.max_firings.is_some()
+        && last_time(definition).is_none();
+    is_at_risk.then(|| {
+        Arc::make_mut(&mut Arc::make_mut(definition).policy).after_completion = AfterCompletion::Keep;
+        let message = format!(
+            "{name} is kept after its last run, because the next apply would otherwise run it again; to delete it, remove it \
+             from its file and prune"
+        );
+        warning("no_effect", "/after_completion", message)
+    })
 }
 
 /// Returns the warning for a definition that is not stored, because its last time is over.

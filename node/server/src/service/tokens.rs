@@ -20,12 +20,25 @@ use campanile_raft::runtime;
 use super::Service;
 use super::schedules::unexpected;
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
-use crate::auth::token_hash;
+use crate::auth::{Principal, token_hash};
+use crate::cluster::peer::node_report;
 
 /// The start of each token of the cluster. Scanners for secrets in source code can recognize it.
 const PREFIX: &str = "cmp_";
 
 impl Service {
+    pub(crate) fn record_token_use(&self, user: &Principal) {
+        if let Some(value) = user.token_value {
+            self.token_uses.record(&user.name, value, self.now().max(self.cluster.state().clock()));
+        }
+    }
+
+    /// Asks the other nodes for their reports, and keeps the uses of tokens that they know.
+    pub(crate) async fn collect_reports(&self) {
+        let reports = node_report::collect(&*self.cluster).await.into_iter().filter_map(|(_, report)| report);
+        self.token_uses.merge(reports.flat_map(|report| report.token_uses), &self.cluster.state());
+    }
+
     /// Returns a page of tokens, without their texts.
     pub fn tokens(
         &self,
@@ -38,14 +51,14 @@ impl Service {
             (after.as_deref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         let now = self.now().max(machine.clock());
         let tokens = machine.tokens().range::<_, str>(remaining);
-        let tokens = tokens.map(|(name, token)| Token::of(name, token, now));
+        let tokens = tokens.map(|(name, token)| self.token_uses.add_to(Token::of(name, token, now)));
         Ok(Page::by_name(limit, tokens, |token| &token.name))
     }
 
     /// Returns a token without its text.
     pub fn token(&self, machine: &Machine, name: &str) -> Option<Token> {
         let now = self.now().max(machine.clock());
-        machine.token(name).map(|token| Token::of(name, token, now))
+        machine.token(name).map(|token| self.token_uses.add_to(Token::of(name, token, now)))
     }
 
     /// Creates a token, and returns it with its text.

@@ -35,7 +35,7 @@ async fn a_custom_transport_sends_each_attempt_and_its_responses_are_used() {
     let responses = vec![
         Err(TransportError::new(RequestFailure::NotConnected, "connection refused")),
         Ok(WebhookResponse::from_bytes(503, Some("0".into()), Bytes::from_static(b"later"))),
-        Ok(WebhookResponse { status: 200, retry_after: None, redirect: None, body: broken }),
+        Ok(WebhookResponse { status: 200, retry_after: None, advice: None, body: broken }),
     ];
     let transport =
         Arc::new(ScriptedTransport { responses: Mutex::new(responses), requests: Mutex::default() });

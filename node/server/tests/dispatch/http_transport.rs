@@ -61,6 +61,25 @@ fn tls_receiver(ca: &TestCa) -> u16 {
 }
 
 #[tokio::test]
+async fn a_405_names_the_allowed_methods() {
+    let (port, _) =
+        receiver("HTTP/1.1 405 No\r\nallow: GET, HEAD\r\ncontent-length: 0\r\n\r\n", |socket| socket);
+    let egress = EgressPolicy::new(EgressRules::allow_private(), Arc::new(Vec::new));
+    let (transport, _) = HttpTransport::new(Arc::new(egress)).unwrap();
+    let (url, headers) = (format!("http://127.0.0.1:{port}/").parse().unwrap(), HeaderMap::new());
+    let request = OutgoingRequest {
+        method: Method::POST,
+        url,
+        headers,
+        body: "".into(),
+        timeout: LONG,
+        is_repeatable: true,
+    };
+    let advice = transport.send(request).await.unwrap().advice;
+    assert_eq!(advice.as_deref(), Some("the URL allows only GET, HEAD; set the webhook's method (--method)"));
+}
+
+#[tokio::test]
 async fn https_trusts_the_ca_file_and_no_other_ca() {
     let (dir, ca) = (tempfile::tempdir().unwrap(), TestCa::new("trusted"));
     ca.write_files(dir.path());

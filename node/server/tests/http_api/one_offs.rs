@@ -53,3 +53,22 @@ async fn a_failed_one_off_is_deleted_with_its_dead_letter() {
         assert_eq!(api.get(SCHEDULE).await.status, 404, "by filter: {by_filter}");
     }
 }
+
+#[tokio::test]
+async fn a_job_that_has_used_its_max_firings_does_not_run_again_at_the_next_apply() {
+    let api = Api::leader();
+    let set = json!({"schedules": [{
+        "name": "once", "specs": [{"every": "1m"}], "max_firings": 1, "after_completion": "delete",
+        "target": {"queue": {"name": "batch"}},
+    }]});
+    for runs in [1, 0] {
+        let applied = api.post("/v1/apply", &set).await;
+        assert!(applied.text.contains("is kept after its last run"), "{}", applied.text);
+        api.next_minute();
+        let leases = lease_all(&api).await;
+        assert_eq!(leases.len(), runs);
+        for lease in &leases {
+            settle(&api, lease, "succeeded").await;
+        }
+    }
+}

@@ -89,3 +89,14 @@ async fn a_rename_takes_no_other_job() {
     let renamed = api.post("/v1/apply", &set("revenue", &["sales"], "shop")).await;
     assert_eq!(renamed.body["renamed"], json!({"default/revenue": "default/sales"}));
 }
+
+#[tokio::test]
+async fn a_schedule_cannot_be_renamed_into_another_namespace() {
+    let set = json!({"schedules": [{"name": "a", "formerly": ["shop/a"], "specs": [], "target": {"queue": {"name": "q"}}}]});
+    let refused = Api::leader().post("/v1/apply", &set).await;
+    assert!(
+        refused.status == 422 && refused.text.contains("cannot move to another namespace"),
+        "{}",
+        refused.text
+    );
+}

@@ -210,3 +210,19 @@ async fn a_node_without_a_token_needs_no_session() {
     assert_eq!((response.status.as_u16(), &response.body["principal"]), (200, &json!("anonymous")));
     assert_eq!(response.header("set-cookie"), "");
 }
+
+#[tokio::test]
+async fn a_token_shows_when_each_of_its_texts_was_last_used() {
+    let api = node();
+    let uses = async || {
+        let token = api.send_as(ADMIN, "GET", "/v1/tokens/ci", &Value::Null).await.body;
+        ["last_used_at", "previous_used_at"].map(|field| token[field].is_string())
+    };
+    let old = create(&api, &json!({})).await;
+    assert_eq!(uses().await, [false, false]);
+    let rotated = api.send_as(ADMIN, "POST", "/v1/tokens/ci/rotate", &json!({"keep_previous": "1h"})).await;
+    assert_eq!(whoami(&api, &text_of(&rotated)).await.status, 200);
+    assert_eq!(uses().await, [true, false]);
+    assert_eq!(whoami(&api, &old).await.status, 200);
+    assert_eq!(uses().await, [true, true]);
+}

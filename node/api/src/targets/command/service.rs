@@ -47,6 +47,10 @@ pub struct Service {
     pub directory: Option<String>,
     /// `Group=`: a name or a number.
     pub group: Option<String>,
+    /// `StandardOutput=append:`: the file that gets the output, in place of the firing.
+    pub output_file: Option<String>,
+    /// `StandardError=`.
+    pub errors: Errors,
     /// `UMask=`.
     pub umask: Option<u32>,
     /// `KillMode=process`: other processes continue after the end.
@@ -57,6 +61,18 @@ pub struct Service {
     pub stop_limit: Option<Span>,
     /// `RuntimeMaxSec=`. Zero means no limit.
     pub run_limit: Option<Span>,
+}
+
+/// Where the standard error of a service goes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Errors {
+    /// Where its standard output goes.
+    #[default]
+    WithOutput,
+    /// To the output of the firing (`journal`).
+    Journal,
+    /// To the end of this file.
+    File(String),
 }
 
 /// The steps of a service, in their order.
@@ -185,6 +201,9 @@ impl Service {
                 let group = Some(resolve(value, specifiers)?).filter(|group| super::is_account_name(group));
                 self.group = Some(group.ok_or("it is not the name of a group")?);
             }
+            ("StandardOutput", _) => self.output_file = Some(appended_file(value, specifiers)?),
+            ("StandardError", "journal") => self.errors = Errors::Journal,
+            ("StandardError", _) => self.errors = Errors::File(appended_file(value, specifiers)?),
             ("UMask", _) => {
                 let mask = u32::from_str_radix(value, 8).ok().filter(|mask| *mask <= 0o777);
                 self.umask = Some(mask.ok_or("it is not a mask such as 0027")?);
@@ -250,6 +269,13 @@ impl Service {
     }
 }
 
+/// Parses `append:PATH`.
+fn appended_file(value: &str, specifiers: Specifiers<'_>) -> Result<String, String> {
+    let path =
+        resolve(value.strip_prefix("append:").ok_or("write `append:` and the path of a file")?, specifiers)?;
+    check_path(&path).map(|()| path)
+}
+
 /// Parses a list of absolute paths.
 fn paths(mut value: &str, specifiers: Specifiers<'_>) -> Result<Vec<String>, String> {
     let mut all = Vec::new();
@@ -266,11 +292,19 @@ impl fmt::Display for Service {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let span = |limit: Span| if limit == Span::ZERO { "infinity".to_owned() } else { limit.to_string() };
         let list = |words: Vec<String>| Some(words.join(" ")).filter(|text| !text.is_empty());
+        let append = |path: &String| format!("append:{}", path.replace('%', "%%"));
+        let errors = match &self.errors {
+            Errors::WithOutput => None,
+            Errors::Journal => Some("journal".to_owned()),
+            Errors::File(path) => Some(append(path)),
+        };
         let settings = [
             ("RequiresMountsFor", list(self.mounts.iter().map(|path| syntax::quote(path)).collect())),
             ("Type", self.is_oneshot.then(|| "oneshot".to_owned())),
             ("Group", self.group.clone()),
             ("WorkingDirectory", self.directory.as_ref().map(|directory| directory.replace('%', "%%"))),
+            ("StandardOutput", self.output_file.as_ref().map(append)),
+            ("StandardError", errors),
             ("UMask", self.umask.map(|mask| format!("{mask:04o}"))),
             ("KillMode", self.keeps_processes.then(|| "process".to_owned())),
             ("TimeoutStartSec", self.start_limit.map(span)),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use campanile_api::command::service::Service;
+use campanile_api::command::service::{Errors, Service};
 use campanile_api::command::{Command, DEFAULT_QUEUE};
 use campanile_api::interval::shortest_interval;
 use campanile_api::spec::Spec;
@@ -92,5 +92,8 @@ fn uses_rights_of_worker(command: &Command) -> bool {
     let service = command.systemd.then(|| Service::parse(&command.run).ok()).flatten().unwrap_or_default();
     let has_other_group = service.group.is_some() && service.group != command.user;
     let is_privileged = service.lines.iter().any(|(_, line)| line.is_privileged);
-    command.user.is_none() || !command.env_file.is_empty() || has_other_group || is_privileged
+    let has_files = !command.env_file.is_empty()
+        || service.output_file.is_some()
+        || matches!(service.errors, Errors::File(_));
+    command.user.is_none() || has_files || has_other_group || is_privileged
 }

@@ -17,7 +17,7 @@ use crate::input::args::{name, span};
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format::shown;
 use crate::terminal::io::Io;
-use crate::terminal::local_time::{DAY, UTC, wall_clock};
+use crate::terminal::local_time::{DAY, wall_clock};
 use crate::terminal::ordered;
 use crate::terminal::print::{Format, print_one, print_warnings};
 
@@ -34,7 +34,7 @@ const TARGETS: [&str; 7] = ["command", "words", "url", "secret_url", "queue", "p
     override_usage = "campanile schedule create <NAME> <--cron|--every|--at|--fixed-delay|--manual|--after> \
     <--command|--url|--queue|--ping|--backup-to|-- CMD...> [OPTIONS]"
 )]
-#[command(after_help = HELP, mut_arg("tz", |arg| arg.default_value(UTC)), mut_arg("anchor", |arg| arg.requires("every")))]
+#[command(after_help = HELP)]
 #[command(group = ArgGroup::new("when").required(true).multiple(true).args(TIMES))]
 #[command(group = ArgGroup::new("where").required(true).multiple(true).args(TARGETS))]
 pub(crate) struct CreateArgs {
@@ -58,6 +58,7 @@ pub(super) async fn run(
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
     let draft = NewSchedule { name: args.name.clone(), definition: flags::definition(&args.flags, io)? };
+    flags::warn_of_drift(&args.flags, args.name.as_str(), io);
     if args.print {
         return print(io, format, &draft);
     }
@@ -151,7 +152,11 @@ mod tests {
 
     /// Returns the definition that `create` prints for these flags, or the error.
     fn definition(flags: &[&str]) -> Result<Value, String> {
-        let start = ["campanile", "schedule", "create", "a", "--every", "1h", "--print", "-o", "json"];
+        print(&[&["--every", "1h"], flags].concat())
+    }
+
+    fn print(flags: &[&str]) -> Result<Value, String> {
+        let start = ["campanile", "schedule", "create", "a", "--print", "-o", "json"];
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let mut io = Io {
             out: &mut out,
@@ -232,6 +237,38 @@ mod tests {
         }
         let none = definition(&["--queue", "q", "--catch-up", "none"]).unwrap();
         assert_eq!(none["catch_up"], json!({"mode": "none"}));
+    }
+
+    #[test]
+    fn a_time_zone_applies_to_weekends_and_dates() {
+        let flags = "--queue q --tz Asia/Tokyo --exclude-weekends --start-at 2027-02-01 --end-at 2027-02-03";
+        let given = definition(&flags.split_whitespace().collect::<Vec<_>>()).unwrap();
+        assert_eq!(given["exclude"][0]["time_zone"], "Asia/Tokyo");
+        assert_eq!(
+            [&given["start_at"], &given["end_at"]],
+            ["2027-01-31T15:00:00Z", "2027-02-03T14:59:59.999Z"]
+        );
+        assert!(
+            definition(&["--queue", "q", "--tz", "Asia/Tokyo"])
+                .unwrap_err()
+                .contains("--every 2d --anchor 09:00")
+        );
+    }
+
+    #[test]
+    fn an_anchored_interval_of_days_with_a_time_zone_keeps_its_hour() {
+        let given = print(&[
+            "--every",
+            "2d",
+            "--anchor",
+            "2027-03-24 09:00",
+            "--tz",
+            "Europe/Berlin",
+            "--queue",
+            "q",
+        ]);
+        let rule = json!({"rrule": "FREQ=DAILY;INTERVAL=2", "start": "2027-03-24T09:00:00", "time_zone": "Europe/Berlin"});
+        assert_eq!(given.unwrap()["specs"], json!([rule]));
     }
 
     #[test]

@@ -26,7 +26,7 @@ use tokio::process::Command;
 use super::apply;
 use super::create::print_stored;
 use super::flags::{
-    DefinitionFlags, change, check_timeout, warn_of_kept_codes, warn_of_replaced_webhook,
+    DefinitionFlags, change, check_timeout, warn_of_drift, warn_of_kept_codes, warn_of_replaced_webhook,
     warn_of_unused_retry,
 };
 use crate::commands::changes;
@@ -157,6 +157,7 @@ async fn edit_with_flags(
     let is_same = ["revision", "paused"].iter().all(|field| stored[field] == schedule[field]);
     print_stored(io, format, &stored, if is_same { "unchanged" } else { "updated" }, &args.name)?;
     warn_of_unused_retry(&args.flags, args.name.as_str(), &stored, io);
+    warn_of_drift(&args.flags, args.name.as_str(), io);
     warn_of_kept_codes(&args.flags, args.name.as_str(), &stored, io);
     warn_of_replaced_webhook(&args.flags, args.name.as_str(), schedule, io);
     Ok(())

@@ -10,30 +10,33 @@ use campanile_api::payload::Payload;
 use campanile_api::policy::{AnyCode, RetryOnCodes};
 use campanile_api::schedule::Warning;
 use campanile_api::size::ByteSize;
-use campanile_api::spec::Spec;
+use campanile_api::spec::{RuleFields, Spec};
+use campanile_api::time::Rfc3339;
 use campanile_api::webhook::Webhook;
 use campanile_core::model::definition::Overlap;
 use campanile_core::primitives::time::{Span, Timestamp};
+use campanile_core::recurrence::cron::local_text;
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 
 use crate::input::args::{pair, segment, span};
 use crate::input::files::payload;
-use crate::input::time_args::timestamp;
+use crate::input::time_args::{TimeText, inclusive_end, timestamp};
 use crate::terminal::error::CliError;
 use crate::terminal::io::Io;
+use crate::terminal::local_time::{DAY, wall_clock};
 use crate::terminal::print::print_warnings;
 use crate::terminal::shell::quote;
 
 /// Flags that set the fields of a schedule. The default value means that no flag was given.
 #[derive(Debug, Default, PartialEq, Args)]
-#[command(group = ArgGroup::new("patterns").multiple(true).args(["cron", "period"]))]
 pub(super) struct DefinitionFlags {
     /// Cron expression with five fields, or six with seconds first (repeatable)
     #[arg(long, value_name = "EXPRESSION")]
     cron: Vec<String>,
-    /// IANA time zone of the cron expression, such as Europe/Berlin
-    #[arg(long, alias = "timezone", value_name = "ZONE", requires = "patterns")]
+    /// IANA time zone of the cron expression, the weekends and the dates, such as Europe/Berlin. With --every in whole days
+    /// and --anchor, the job keeps its local time of day [default for a new schedule: UTC]
+    #[arg(long, alias = "timezone", value_name = "ZONE")]
     tz: Option<String>,
     /// Run at this interval, such as 15m, aligned to --anchor or the Unix epoch (repeatable)
     #[arg(long, value_name = "DURATION", value_parser = span)]
@@ -46,13 +49,13 @@ pub(super) struct DefinitionFlags {
     fixed_delay: Option<Span>,
     /// Count the intervals from this time, also backwards unless you add --start-at;
     /// `--at now --every 7d --anchor now` runs now, and then every week
-    #[arg(long, value_name = "TIME", value_parser = timestamp)]
-    anchor: Option<Timestamp>,
+    #[arg(long, value_name = "TIME", value_parser = TimeText::parse)]
+    anchor: Option<TimeText>,
     /// Do not run before this time
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     start_at: Option<Timestamp>,
-    /// Do not run after this time
-    #[arg(long, value_name = "TIME", value_parser = timestamp)]
+    /// Do not run after this time. A date includes its day
+    #[arg(long, value_name = "TIME", value_parser = inclusive_end)]
     end_at: Option<Timestamp>,
     /// Run only when triggered: by hand, by a timer, or as a follow-up of another schedule
     #[arg(long, conflicts_with_all = ["cron", "every", "at"])]
@@ -101,6 +104,22 @@ pub(super) struct DefinitionFlags {
 impl DefinitionFlags {
     pub(super) fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Returns true if all intervals are whole days, and no cron expression needs the time zone.
+    fn counts_days(&self) -> bool {
+        let is_days =
+            |every: &Span| *every > Span::ZERO && every.as_millis().is_multiple_of(DAY.unsigned_abs());
+        self.cron.is_empty() && !self.every.is_empty() && self.every.iter().all(is_days)
+    }
+
+    /// Returns the local date and time from which days are counted, if the intervals are to keep their time of day.
+    fn local_anchor(&self) -> Option<String> {
+        let zone = self.tz.as_deref().filter(|_| self.counts_days())?;
+        let at = self.anchor.as_ref()?.next_in(Some(zone));
+        // The node reports an unknown zone.
+        let text = local_text(at, zone).unwrap_or_else(|| Rfc3339(at).to_string());
+        Some(text.chars().take("2027-01-01T09:00:00".len()).collect())
     }
 }
 
@@ -305,13 +324,22 @@ fn span_or(word: &str, text: &str) -> Result<String, String> {
 pub(super) fn definition(args: &DefinitionFlags, io: &mut Io<'_>) -> Result<ScheduleDefinition, CliError> {
     change::check_new_target(&args.target)?;
     let payload = args.payload.as_deref().map(|text| payload(io, text)).transpose()?;
-    let fields = change::new_definition(args).map_err(std::io::Error::from)?;
+    let fields = change::new_definition(args)?;
     Ok(ScheduleDefinition { payload: payload.map(Payload::from).unwrap_or_default(), ..fields })
 }
 
 fn specs(args: &DefinitionFlags, zone: &str) -> Vec<Spec> {
     let crons = args.cron.iter().map(|expression| Spec::cron(expression, zone));
-    let everies = args.every.iter().map(|every| Spec::every(*every));
+    let everies = args.every.iter().map(|every| match args.local_anchor() {
+        None => Spec::every(*every),
+        Some(start) => Spec::Rule(RuleFields {
+            rrule: format!("FREQ=DAILY;INTERVAL={}", every.as_millis() / DAY.unsigned_abs()),
+            start,
+            time_zone: Some(zone.to_owned()),
+            dst_gap: None,
+            dst_overlap: None,
+        }),
+    });
     crons
         .chain(everies)
         .chain(args.at.iter().map(|at| Spec::at(*at)))
@@ -346,6 +374,24 @@ pub(super) fn check_timeout(
         return Ok(());
     }
     Err(CliError::usage(detail, hint))
+}
+
+/// Warns if an interval of whole days will not keep the time of day of its anchor on the user's clock.
+pub(super) fn warn_of_drift(args: &DefinitionFlags, name: &str, io: &mut Io<'_>) {
+    let Some(anchor) = args.anchor.as_ref().filter(|_| args.counts_days() && args.tz.is_none()) else {
+        return;
+    };
+    let (first, zone) = (anchor.next_in(None), &io.zone);
+    let offset = |weeks: u64| {
+        let at = first + Span::from_secs(weeks * 7 * 86_400);
+        wall_clock(at, zone).map(|wall| wall - at.as_millis())
+    };
+    if (1..=52).any(|weeks| offset(weeks) != offset(0)) {
+        io.warn(&format!(
+            "{name}: a day of an interval has 24 hours, so the job's local time shifts when the clocks change for daylight \
+             saving; add --tz {zone} to keep it"
+        ));
+    }
 }
 
 /// Warns if the stored schedule rules out `--retry`.

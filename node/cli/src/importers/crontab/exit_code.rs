@@ -3,8 +3,8 @@
 
 use super::shell::{self, Command, Operator};
 
-/// Programs that answer a question with their exit code. 1 means no.
-const TESTS: [&str; 14] = [
+/// Programs that answer a question with their exit code, of which only 1 means no.
+const TESTS: [&str; 13] = [
     "test",
     "[",
     "[[",
@@ -12,7 +12,6 @@ const TESTS: [&str; 14] = [
     "pgrep",
     "pkill",
     "pidof",
-    "mountpoint",
     "on_ac_power",
     "grep",
     "egrep",
@@ -23,8 +22,15 @@ const TESTS: [&str; 14] = [
 
 /// Opens the group around a test.
 const GROUP: &str = "{ ";
-/// Closes the group around a condition, and ends the line if that is false.
-const OR_EXIT: &str = " || exit 0; }";
+/// Each closes the group around a condition, and ends the line unless that is true. Only the codes that mean no become
+/// a success, so that a broken condition fails.
+const OR_EXIT: &str = " || exit $(($? == 1 ? 0 : $?)); }";
+/// mountpoint says no with 32 since util-linux 2.37, and with 1 before.
+const OR_EXIT_UNMOUNTED: &str = " || exit $(($? == 1 || $? == 32 ? 0 : $?)); }";
+/// `systemctl is-active` says no with 3, or with 4 for a unit that is not installed. Its 1 is an error.
+const OR_EXIT_INACTIVE: &str = " || exit $(($? == 3 || $? == 4 ? 0 : $?)); }";
+/// `command -v` has no errors, and its code for no depends on the shell.
+const OR_EXIT_MISSING: &str = " || exit 0; }";
 /// Closes the group around the last test of a line, and accepts only its exit code 1.
 const OR_NO: &str = " || [ $? -eq 1 ]; }";
 /// Makes flock succeed if its lock is taken.
@@ -56,7 +62,7 @@ pub(super) fn adapt(line: &str) -> Adapted {
     };
     let chain =
         &before[before.iter().rposition(|it| end(it).operator != Operator::And).map_or(0, |at| at + 1)..];
-    if is_test(line, last) {
+    if closer_of_test(line, last).is_some() {
         let program = name(words(line, end(last))[0]);
         let detail = format!("exit code 1 of `{program}` counts as a success: it only means no");
         // `success_codes` apply to the whole line, and would also excuse an earlier command, such as a failed `cd`.
@@ -79,13 +85,13 @@ pub(super) fn adapt(line: &str) -> Adapted {
             "if another program holds the lock of flock, the line ends with exit code 1, which is a failure";
         adapted.notes.push((detail.into(), ""));
     }
-    let guards: Vec<&[Command]> = chain.iter().copied().filter(|it| is_test(line, it)).collect();
+    let guards: Vec<_> = chain.iter().filter_map(|it| Some((*it, closer_of_test(line, it)?))).collect();
     // From the right, so that the positions stay valid.
-    for guard in guards.iter().rev() {
-        enclose(&mut adapted.run, guard, OR_EXIT);
+    for (guard, closer) in guards.iter().rev() {
+        enclose(&mut adapted.run, guard, closer);
     }
     if !guards.is_empty() {
-        let detail = "its condition gets `|| exit 0`, so that the run succeeds if the condition is false";
+        let detail = "its condition gets `|| exit …`, so that the run succeeds if it is false, and fails if it is broken";
         adapted.notes.push((detail.into(), "remove that if a false condition should alert you"));
     }
     adapted
@@ -93,7 +99,7 @@ pub(super) fn adapt(line: &str) -> Adapted {
 
 /// Returns a text that is equal for a line and for each form in which a release has adapted it. It cannot be run.
 pub(crate) fn without_adaptations(line: &str) -> String {
-    [GROUP, OR_EXIT, OR_NO, CONFLICT_CODE]
+    [GROUP, OR_EXIT, OR_EXIT_UNMOUNTED, OR_EXIT_INACTIVE, OR_EXIT_MISSING, OR_NO, CONFLICT_CODE]
         .into_iter()
         .fold(line.to_owned(), |line, added| line.replace(added, ""))
 }
@@ -125,13 +131,16 @@ fn name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-fn is_test(line: &str, pipeline: &[Command]) -> bool {
+/// If a pipeline is a test, returns the text that follows it as a condition.
+fn closer_of_test(line: &str, pipeline: &[Command]) -> Option<&'static str> {
     let words = words(line, end(pipeline));
     match (name(words[0]), &words[1..]) {
-        _ if &line[pipeline[0].words[0].clone()] == "!" => true,
-        ("command", ["-v", ..]) => true,
-        ("systemctl", arguments) => arguments.iter().any(|word| ["is-active", "is-enabled"].contains(word)),
-        (program, _) => TESTS.contains(&program),
+        _ if &line[pipeline[0].words[0].clone()] == "!" => Some(OR_EXIT),
+        ("command", ["-v", ..]) => Some(OR_EXIT_MISSING),
+        ("mountpoint", _) => Some(OR_EXIT_UNMOUNTED),
+        ("systemctl", arguments) if arguments.contains(&"is-active") => Some(OR_EXIT_INACTIVE),
+        ("systemctl", arguments) => arguments.contains(&"is-enabled").then_some(OR_EXIT),
+        (program, _) => TESTS.contains(&program).then_some(OR_EXIT),
     }
 }
 
@@ -172,16 +181,22 @@ mod tests {
         for (line, expected) in [
             (
                 "test ! -d /run/systemd/system && renew",
-                "{ test ! -d /run/systemd/system || exit 0; } && renew",
+                "{ test ! -d /run/systemd/system || exit $(($? == 1 ? 0 : $?)); } && renew",
             ),
-            ("cd /a && [ -f b ] && c > d 2>&1", "cd /a && { [ -f b ] || exit 0; } && c > d 2>&1"),
-            ("ps ax | grep -q a && b | c", "{ ps ax | grep -q a || exit 0; } && b | c"),
-            ("[ -x a ] && if [ -d b ]; then c; fi", "{ [ -x a ] || exit 0; } && if [ -d b ]; then c; fi"),
+            (
+                "cd /a && [ -f b ] && c > d 2>&1",
+                "cd /a && { [ -f b ] || exit $(($? == 1 ? 0 : $?)); } && c > d 2>&1",
+            ),
+            ("ps ax | grep -q a && b | c", "{ ps ax | grep -q a || exit $(($? == 1 ? 0 : $?)); } && b | c"),
+            (
+                "[ -x a ] && if [ -d b ]; then c; fi",
+                "{ [ -x a ] || exit $(($? == 1 ? 0 : $?)); } && if [ -d b ]; then c; fi",
+            ),
             ("a && grep WARN log # why", "a && { grep WARN log || [ $? -eq 1 ]; } # why"),
             ("nice /usr/bin/flock -xn /l job -E", "nice /usr/bin/flock -E 0 -xn /l job -E"),
             (
                 "test -x a && flock -w 5 /l -c 'a; b'",
-                "{ test -x a || exit 0; } && flock -E 0 -w 5 /l -c 'a; b'",
+                "{ test -x a || exit $(($? == 1 ? 0 : $?)); } && flock -E 0 -w 5 /l -c 'a; b'",
             ),
         ] {
             let adapted = adapt(line);
@@ -190,6 +205,49 @@ mod tests {
                 adapted.notes.iter().all(|(note, _)| note.contains("exit")) && !adapted.notes.is_empty(),
                 "{line}"
             );
+        }
+    }
+
+    /// Returns what a line prints, whether it has an error message, and whether it succeeds.
+    fn run(line: &str) -> (String, bool, bool) {
+        let output = std::process::Command::new("/bin/sh").arg("-c").arg(line).output().expect("a shell");
+        (
+            String::from_utf8_lossy(&output.stdout).into_owned(),
+            !output.stderr.is_empty(),
+            output.status.success(),
+        )
+    }
+
+    /// Cron reports a problem by mailing what a line prints to standard error. So the adapted line must do the same work
+    /// as the original, and fail exactly if that has such a message.
+    #[test]
+    fn an_adapted_line_does_the_same_work_and_no_error_is_a_success() {
+        let conditions = [
+            "test -d /",
+            "[ -d /dev/null/a ]",
+            "[ 1 -eq one ]",
+            "[ a == a ]",
+            "[[ -d / && -d /dev ]]",
+            "! test -d /",
+            "echo a | grep -q a",
+            "grep -q a /dev/null",
+            "grep -q a /dev/null/a",
+            "command -v sh >/dev/null",
+            "command -v no-such-program >/dev/null",
+            "/dev/null/pgrep a",
+            "/dev/null/mountpoint -q /",
+            "/dev/null/systemctl is-active a",
+            "cd /dev/null/a",
+        ];
+        for first in conditions {
+            for second in conditions {
+                for job in ["echo work", "echo work && ls /dev/null/a"] {
+                    let line = format!("{first} && {second} && {job}");
+                    let ((work, has_error, _), adapted) = (run(&line), adapt(&line).run);
+                    assert_eq!(run(&adapted), (work, has_error, !has_error), "{adapted}");
+                    assert_eq!(without_adaptations(&adapted), line);
+                }
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! Links the schedules of dependent jobs.
 //!
-//! A Dkron job starts all its dependent jobs when it succeeds, and so does the list in `on_success`. Jobs that do not fit
-//! into that list continue its last entry. They run one after the other, whether they succeed or not:
+//! When a Dkron job succeeds, its dependent jobs run one after the other, in the order of `dependent_jobs`, whether they
+//! succeed or not. Each runs its own dependent jobs first:
 //!
 //! ```text
 //! a ── b ── d         a ──success──▶ b ──success──▶ d ──any──▶ c
@@ -11,7 +11,6 @@
 use std::collections::BTreeMap;
 
 use campanile_api::action::Action;
-use campanile_core::model::definition::MAX_ACTIONS;
 
 use crate::importers::spanned::SpannedValue;
 use crate::importers::{Import, Severity, SourceLocation};
@@ -59,8 +58,10 @@ pub(super) fn link(jobs: &[ConvertedJob<'_>], import: &mut Import) {
         }
     }
     while let Some((index, next)) = pending.pop() {
-        let mut parallel = children.remove(&index).unwrap_or_default();
-        let mut chain = parallel.split_off(parallel.len().min(MAX_ACTIONS).saturating_sub(1));
+        let mut chain = children.remove(&index).unwrap_or_default();
+        // The export lists jobs by name. Those that their parent does not list come last.
+        let listed: BTreeMap<_, _> = jobs[index].dependents.iter().map(SpannedValue::text).zip(0..).collect();
+        chain.sort_by_key(|child| listed.get(&Some(jobs[*child].name)).copied().unwrap_or(usize::MAX));
         if chain.len() > 1 || next.is_some() {
             // A paused schedule would end the chain.
             let is_paused = |index: &usize| import.schedules[jobs[*index].schedule].draft.definition.paused;
@@ -75,14 +76,9 @@ pub(super) fn link(jobs: &[ConvertedJob<'_>], import: &mut Import) {
             let name = import.schedules[jobs[job].schedule].draft.name.name();
             Action { schedule: Some(name.to_owned()), ..Action::default() }
         };
-        let started = parallel.iter().copied().chain(chain.first().copied().or(next));
-        let mut all: Vec<Action> = started.map(follow_up).collect();
-        let on_success =
-            if all.len() > 1 { Some(Action { all: Some(all), ..Action::default() }) } else { all.pop() };
-        let on_failure = next.map(follow_up);
+        let (on_success, on_failure) = (chain.first().copied().or(next).map(follow_up), next.map(follow_up));
         let definition = &mut import.schedules[jobs[index].schedule].draft.definition;
         (definition.on_success, definition.on_failure) = (on_success, on_failure);
-        pending.extend(parallel.into_iter().map(|child| (child, None)));
         for (n, child) in chain.iter().enumerate() {
             pending.push((*child, chain.get(n + 1).copied().or(next)));
         }
@@ -110,10 +106,10 @@ fn leave_out(
 fn report_order(parent: &ConvertedJob<'_>, chain: &[usize], jobs: &[ConvertedJob<'_>], import: &mut Import) {
     let names: Vec<&str> = chain.iter().map(|index| jobs[*index].name).collect();
     let detail = format!(
-        "{:?} can start at most {MAX_ACTIONS} dependent jobs together, so these run one after the other: {}",
+        "as in Dkron, the dependent jobs of {:?} run one after the other: {}",
         parent.name,
         names.join(", ")
     );
     let location = SourceLocation { line: import.schedules[parent.schedule].line, column: None };
-    import.report(location, Severity::Info, detail, "Dkron starts them at the same time");
+    import.report(location, Severity::Info, detail, "");
 }

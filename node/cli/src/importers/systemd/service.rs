@@ -93,7 +93,9 @@ fn service(timer: &mut Unit, unit: &mut Unit, notes: &mut Import) -> Result<Serv
         setting.note("is tested before each run, and not once when the timer starts", "", notes);
     }
     let of_timer = service.conditions.len();
+    require_services(unit, &mut service, notes)?;
     let mut settings = unit.take("Unit", decides);
+    settings.extend(redirections(unit));
     settings.extend(unit.take("Service", |key| list_has(LISTS, key)));
     settings.extend(SINGLE.into_iter().filter_map(|key| unit.last("Service", key)));
     for setting in settings {
@@ -108,6 +110,51 @@ fn service(timer: &mut Unit, unit: &mut Unit, notes: &mut Import) -> Result<Serv
     }
     service.check().map_err(|why| format!("{}: {why}", unit.name))?;
     Ok(service)
+}
+
+/// Replaces each `Requires=` of other services by a first line that starts them. It asks first, because only root can
+/// start a service, even one that is running.
+fn require_services(unit: &mut Unit, service: &mut Service, notes: &mut Import) -> Result<(), String> {
+    let is_service = |name: &&str| {
+        (name.ends_with(".service") || name.ends_with(".socket"))
+            && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.@".contains(letter))
+    };
+    // The services of a user need a session, which a command does not have.
+    if unit.owner.is_some() {
+        return Ok(());
+    }
+    for mut setting in unit.all("Unit", "Requires") {
+        let names = unit.resolve(&setting)?;
+        let (services, others): (Vec<&str>, Vec<&str>) = names.split_whitespace().partition(is_service);
+        for name in services {
+            let line = format!("/bin/sh -c 'systemctl is-active --quiet {name} || systemctl start {name}'");
+            service.set("ExecStartPre", &line, &|letter| unit.specifier(letter))?;
+            let detail =
+                format!("becomes a line that fails unless {name} is running, or the job's user can start it");
+            setting.note(&detail, "", notes);
+        }
+        setting.value = others.join(" ").replace('%', "%%");
+        unit.settings.extend(Some(setting).filter(|rest| !rest.value.is_empty()));
+    }
+    Ok(())
+}
+
+/// Removes and returns the settings that a worker needs to append output to a file. Any other value stays in the unit.
+fn redirections(unit: &mut Unit) -> Vec<Setting> {
+    let [output, mut error] = ["StandardOutput", "StandardError"].map(|key| unit.last("Service", key));
+    let is_file = |one: &Setting| one.value.starts_with("append:");
+    let is_log = |one: &Setting| list_has("null journal syslog kmsg", one.value.trim_end_matches("+console"));
+    // Errors follow the output, unless they have a setting of their own.
+    let has_file = output.as_ref().is_some_and(is_file);
+    error
+        .iter_mut()
+        .filter(|one| has_file && is_log(one))
+        .for_each(|one| "journal".clone_into(&mut one.value));
+    let (taken, left) =
+        output.into_iter().chain(error).partition(|one| is_file(one) || has_file && is_log(one));
+    unit.settings.extend::<Vec<_>>(left);
+    taken
 }
 
 /// Returns the variables of `Environment=`. Like systemd, it continues after a mistake.

@@ -134,7 +134,18 @@ impl Unit {
 impl Setting {
     /// Returns why a timer with this setting is not carried over.
     pub(super) fn error(&self, why: &str) -> String {
-        format!("{}:{}: {}={}: {why}", self.file, self.line, self.key, self.value)
+        format!("{}{}: {why}", self.place(), self.value)
+    }
+
+    /// Returns the text with which its errors begin.
+    pub(super) fn place(&self) -> String {
+        format!("{}:{}: {}=", self.file, self.line, self.key)
+    }
+
+    /// Returns true for the error of a setting, which has a key and `=` after the file and the line.
+    pub(super) fn is_error(text: &str) -> bool {
+        let key = text.split_once(": ").and_then(|(_, rest)| rest.split_once('='));
+        key.is_some_and(|(key, _)| !key.contains(' '))
     }
 
     pub(super) fn note(&self, detail: &str, hint: &str, import: &mut Import) {

@@ -32,7 +32,10 @@ const REMEDIES: [(&str, &str); 6] = [
         "a worker has no credentials of systemd; use EnvironmentFile= or a secret",
     ),
     ("SupplementaryGroups", "a command has only the groups of its user; add the user to them"),
-    ("StandardInput StandardOutput StandardError", "a worker does not redirect; use a shell in ExecStart="),
+    (
+        "StandardInput StandardOutput StandardError",
+        "a worker does not redirect, except with `append:`; use a shell in ExecStart=",
+    ),
 ];
 
 /// Reports the settings that are left out, or fails for the first that must not be.
@@ -40,7 +43,7 @@ pub(super) fn report(unit: &Unit, import: &mut Import) -> Result<(), String> {
     let mut by_file: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (index, setting) in unit.settings.iter().enumerate() {
         let key = setting.key.as_str();
-        let is_replaced = list_has("StandardInput StandardOutput StandardError ExitType", key)
+        let is_replaced = list_has("StandardInput ExitType", key)
             && unit.settings[index + 1..]
                 .iter()
                 .any(|later| (&later.section, &*later.key) == (&setting.section, key));

@@ -1,4 +1,4 @@
-//! Reads files with variables as systemd 252 reads `EnvironmentFile=` (systemd.exec(5)). Nothing in them is expanded or
+//! Reads files with variables. The syntax is that of `EnvironmentFile=` in systemd 252 (systemd.exec(5)). Nothing in them is
 //! executed.
 
 use std::collections::BTreeMap;
@@ -11,8 +11,19 @@ use super::{log_to_output, wildcard};
 /// Maximum size of a file, in bytes. The system limits the environment of a process to about that.
 const MAX_SIZE: usize = 2 << 20;
 
+/// Whose rules a file follows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Dialect {
+    Systemd,
+    /// Like an application's `.env`, it can also have `export`, a byte order mark, and `${NAME}` for a name that it has
+    /// defined. Any other `$` stays, because it can be part of a password.
+    Dotenv,
+}
+
+type Variables = BTreeMap<String, String>;
+
 /// Returns the variables of all files. Later ones override earlier ones.
-pub(super) fn read_all(patterns: &[String]) -> Result<BTreeMap<String, String>, String> {
+pub(super) fn read_all(patterns: &[String], dialect: Dialect) -> Result<Variables, String> {
     let mut variables = BTreeMap::new();
     for given in patterns {
         let (pattern, is_optional) = given.strip_prefix('-').map_or((&**given, false), |rest| (rest, true));
@@ -23,7 +34,7 @@ pub(super) fn read_all(patterns: &[String]) -> Result<BTreeMap<String, String>, 
             ));
         }
         for path in paths {
-            match read(&path) {
+            match read(&path, dialect) {
                 Ok(found) => variables.extend(found),
                 Err(error) if is_optional && error.kind() != io::ErrorKind::PermissionDenied => {
                     log_to_output(&format!("env_file {} is ignored: {error}", path.display()));
@@ -35,20 +46,31 @@ pub(super) fn read_all(patterns: &[String]) -> Result<BTreeMap<String, String>, 
     Ok(variables)
 }
 
-fn read(path: &Path) -> io::Result<Vec<(String, String)>> {
+fn read(path: &Path, dialect: Dialect) -> io::Result<Variables> {
     let mut content = Vec::new();
     File::open(path)?.take(MAX_SIZE as u64 + 1).read_to_end(&mut content)?;
+    let too_large = || io::Error::other("it is larger than 2 MiB");
     if content.len() > MAX_SIZE {
-        return Err(io::Error::other("it is larger than 2 MiB"));
+        return Err(too_large());
     }
+    let is_dotenv = dialect == Dialect::Dotenv;
+    let content = content.strip_prefix("\u{feff}".as_bytes()).filter(|_| is_dotenv).unwrap_or(&content);
     let not_text = || io::Error::other("it is not UTF-8 text; convert it");
     if content.contains(&0) {
         return Err(not_text());
     }
-    let (mut rest, mut variables, mut has_warned) = (content.as_slice(), Vec::new(), false);
-    let mut has_noted_comment = false;
-    while let Some((from_name, name, value)) = take_assignment(&mut rest) {
+    let (mut rest, mut variables, mut has_warned) = (content, Variables::new(), false);
+    let (mut has_noted_comment, mut size, none) = (false, 0, Variables::new());
+    while let Some((from_name, name, value)) =
+        take_assignment(&mut rest, if is_dotenv { &variables } else { &none })
+    {
+        // References can multiply the size.
+        size += value.len();
+        if size > MAX_SIZE {
+            return Err(too_large());
+        }
         let name = str::from_utf8(name).map_err(|_| not_text())?;
+        let name = name.strip_prefix("export ").filter(|_| is_dotenv).map_or(name, str::trim_start);
         let value = String::from_utf8(value).map_err(|_| not_text())?;
         let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         // Messages have only the line number, because the line can contain a secret.
@@ -65,11 +87,11 @@ fn read(path: &Path) -> io::Result<Vec<(String, String)>> {
                     line()
                 ));
             }
-            variables.push((name.to_owned(), value));
+            variables.insert(name.to_owned(), value);
         } else if !std::mem::replace(&mut has_warned, true) {
             let line = line();
             log_to_output(&format!(
-                "{}:{line}: lines without a valid name before `=` are ignored; remove `export` or a byte order mark",
+                "{}:{line}: lines without a valid name before `=` are ignored; a name has only letters, digits and `_`",
                 path.display()
             ));
         }
@@ -97,7 +119,7 @@ fn take(text: &mut &[u8]) -> Option<u8> {
 }
 
 /// Removes the next assignment from a text. Returns the length of the text from its start on, its name and its value.
-fn take_assignment<'a>(text: &mut &'a [u8]) -> Option<(usize, &'a [u8], Vec<u8>)> {
+fn take_assignment<'a>(text: &mut &'a [u8], known: &Variables) -> Option<(usize, &'a [u8], Vec<u8>)> {
     loop {
         let start = *text;
         match take(text)? {
@@ -115,7 +137,7 @@ fn take_assignment<'a>(text: &mut &'a [u8]) -> Option<(usize, &'a [u8], Vec<u8>)
                 if start[end] == b'=' {
                     let length =
                         start[..end].iter().rposition(|byte| !is_blank(*byte)).map_or(0, |last| last + 1);
-                    return Some((start.len(), &start[..length], take_value(text)));
+                    return Some((start.len(), &start[..length], take_value(text, known)));
                 }
             }
         }
@@ -123,12 +145,12 @@ fn take_assignment<'a>(text: &mut &'a [u8]) -> Option<(usize, &'a [u8], Vec<u8>)
 }
 
 /// Removes a value from a text: any number of parts in quotes, and then a part in which quotes have no meaning.
-fn take_value(text: &mut &[u8]) -> Vec<u8> {
+fn take_value(text: &mut &[u8], known: &Variables) -> Vec<u8> {
     // The first `kept` bytes are not blanks at the end.
     let (mut value, mut kept, mut is_plain) = (Vec::new(), 0, false);
     while let Some(byte) = take(text).filter(|byte| !is_line_end(*byte)) {
         match byte {
-            b'\'' | b'"' if !is_plain => take_quoted(text, byte, &mut value),
+            b'\'' | b'"' if !is_plain => take_quoted(text, byte, known, &mut value),
             _ if is_blank(byte) => {
                 value.extend(is_plain.then_some(byte));
                 continue;
@@ -138,7 +160,7 @@ fn take_value(text: &mut &[u8]) -> Vec<u8> {
                 is_plain = true;
             }
             _ => {
-                value.push(byte);
+                push_expanded(byte, text, known, &mut value);
                 is_plain = true;
             }
         }
@@ -148,16 +170,71 @@ fn take_value(text: &mut &[u8]) -> Vec<u8> {
     value
 }
 
-fn take_quoted(text: &mut &[u8], quote: u8, value: &mut Vec<u8>) {
+fn take_quoted(text: &mut &[u8], quote: u8, known: &Variables, value: &mut Vec<u8>) {
     while let Some(byte) = take(text).filter(|byte| *byte != quote) {
-        if (quote, byte) != (b'"', b'\\') {
-            value.push(byte);
-            continue;
+        match (quote, byte) {
+            (b'\'', _) => value.push(byte),
+            (_, b'\\') => match take(text) {
+                None | Some(b'\n') => {}
+                Some(special @ (b'"' | b'\\' | b'`' | b'$')) => value.push(special),
+                Some(other) => value.extend([byte, other]),
+            },
+            _ => push_expanded(byte, text, known, value),
         }
-        match take(text) {
-            None | Some(b'\n') => {}
-            Some(special @ (b'"' | b'\\' | b'`' | b'$')) => value.push(special),
-            Some(other) => value.extend([byte, other]),
+    }
+}
+
+/// Adds a byte to a value, or the text of a known variable if the byte begins `${NAME}`. It then removes the rest of that.
+fn push_expanded(byte: u8, text: &mut &[u8], known: &Variables, value: &mut Vec<u8>) {
+    let reference = || {
+        let rest = text.strip_prefix(b"{").filter(|_| byte == b'$' && value.len() <= MAX_SIZE)?;
+        let (name, rest) =
+            rest.split_at(rest.iter().position(|it| !it.is_ascii_alphanumeric() && *it != b'_')?);
+        Some((known.get(str::from_utf8(name).ok()?)?, rest.strip_prefix(b"}")?.len()))
+    };
+    match reference() {
+        Some((found, left)) => {
+            value.extend(found.bytes());
+            *text = &text[text.len() - left..];
         }
+        None => value.push(byte),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn last_value(text: &str, dialect: Dialect) -> io::Result<Option<String>> {
+        let file = tempfile::NamedTempFile::new()?;
+        std::fs::write(&file, text)?;
+        Ok(read(file.path(), dialect)?.remove("Z"))
+    }
+
+    #[test]
+    fn only_a_name_that_the_file_has_defined_is_expanded() {
+        for (value, expected) in [
+            ("${A}/x", "/a b/x"),
+            ("\"${A} ${A}\"", "/a b /a b"),
+            ("'${A}'", "${A}"),
+            ("\\${A}", "${A}"),
+            ("\"\\${A}\"", "${A}"),
+            ("$A${B}${PATH}${A:-x}${A$", "$A${B}${PATH}${A:-x}${A$"),
+            ("${Z}1", "01"),
+        ] {
+            let text = format!("\u{feff}export A='/a b'\r\nZ=0\nZ={value}\nB=later\n");
+            assert_eq!(
+                last_value(&text, Dialect::Dotenv).expect("a file").as_deref(),
+                Some(expected),
+                "{value}"
+            );
+        }
+        assert_eq!(last_value("A=a\nZ=${A}", Dialect::Systemd).expect("a file").as_deref(), Some("${A}"));
+    }
+
+    #[test]
+    fn references_cannot_exhaust_the_memory() {
+        let text = format!("Z=z\n{}", format!("Z={}\n", "${Z}".repeat(1_000)).repeat(9));
+        assert!(last_value(&text, Dialect::Dotenv).is_err_and(|error| error.to_string().contains("2 MiB")));
     }
 }

@@ -1,11 +1,12 @@
 //! Runs the lines of a service in the order of systemd, and decides its result (systemd.service(5)).
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 
-use campanile_api::command::service::{End, Line, Service, Step};
+use campanile_api::command::service::{End, Errors, Line, Service, Step};
 use campanile_core::primitives::time::Span;
 use campanile_process::signals::Signals;
 use rustix::fs::{Mode, RawMode};
@@ -166,7 +167,11 @@ impl Run<'_> {
         }
         variables.extend(self.launch.variables()?);
         let reaper = Reaper::new().map_err(|error| error.to_string())?;
-        let spawn = || self.spawn(line, &variables);
+        let files = {
+            let service = &self.service;
+            self.launch.read(|| output_files(service))?
+        };
+        let spawn = || self.spawn(line, &variables, files);
         let spawned = match self.launch.identity.as_ref().filter(|_| !line.is_privileged) {
             Some(identity) => identity.act(spawn)?,
             None => spawn(),
@@ -174,7 +179,12 @@ impl Run<'_> {
         Ok(spawned.map(|pid| Tree::new(pid, reaper)))
     }
 
-    fn spawn(&self, line: &Line, variables: &BTreeMap<String, String>) -> Result<i32, u8> {
+    fn spawn(
+        &self,
+        line: &Line,
+        variables: &BTreeMap<String, String>,
+        files: [Option<File>; 2],
+    ) -> Result<i32, u8> {
         let fail = |code: u8, why: String| {
             log_to_output(&why);
             code
@@ -198,6 +208,8 @@ impl Run<'_> {
         if self.launch.command.stdin.is_empty() {
             command.stdin(Stdio::null());
         }
+        let [output, errors] = files.map(|file| file.map_or_else(Stdio::inherit, Stdio::from));
+        command.stdout(output).stderr(errors);
         // A process group of its own keeps `kill 0` in the program away from this process.
         let child = command.env_clear().envs(variables).process_group(0).spawn();
         let child = child
@@ -249,6 +261,23 @@ impl Run<'_> {
             tree.kill(None).await;
         }
     }
+}
+
+/// Opens the files for standard output and standard error. `None` is the output of the firing.
+fn output_files(service: &Service) -> Result<[Option<File>; 2], String> {
+    let errors = match &service.errors {
+        Errors::WithOutput => service.output_file.as_ref(),
+        Errors::Journal => None,
+        Errors::File(path) => Some(path),
+    };
+    let open = |path: &String| {
+        File::options()
+            .append(true)
+            .create(true)
+            .open(path)
+            .map_err(|error| format!("cannot append to {path}: {error}"))
+    };
+    Ok([service.output_file.as_ref().map(open).transpose()?, errors.map(open).transpose()?])
 }
 
 async fn within<T>(limit: Option<Span>, work: impl Future<Output = T>) -> Option<T> {

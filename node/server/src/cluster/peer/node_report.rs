@@ -7,12 +7,15 @@
 //! ```
 //! See `peer::request` for the frames. A release ignores the fields that it does not know.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use campanile_api::cluster::ClusterProblem;
 use campanile_core::primitives::id::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{FrameType, forward_frame, request};
+use crate::auth::token_uses::LastUse;
 use crate::cluster::handle::ClusterHandle;
 use crate::fitness::{SharedSettings, Statement, Unfit, Verdict};
 
@@ -41,6 +44,9 @@ pub(crate) struct NodeReport {
     /// The release that it runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) version: Option<String>,
+    /// When tokens were last used, as far as it knows.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) token_uses: BTreeMap<String, LastUse>,
 }
 
 /// The verdict of a node about itself, and its settings.

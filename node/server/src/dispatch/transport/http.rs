@@ -245,9 +245,23 @@ where
     WebhookResponse {
         status: head.status.as_u16(),
         retry_after: retry_after.map(str::to_owned),
-        redirect: describe_redirect(head.status, &head.headers),
+        advice: describe_redirect(head.status, &head.headers).or_else(|| describe_methods(&head)),
         body: chunks.boxed(),
     }
+}
+
+/// Returns the error for a 405, whose body rarely says what to do.
+fn describe_methods(head: &hyper::http::response::Parts) -> Option<String> {
+    const MAX_SHOWN: usize = 60;
+    (head.status == hyper::StatusCode::METHOD_NOT_ALLOWED).then(|| {
+        let allowed = head.headers.get(hyper::header::ALLOW).and_then(|value| value.to_str().ok());
+        match allowed.filter(|methods| (1..=MAX_SHOWN).contains(&methods.len())) {
+            Some(methods) => format!("the URL allows only {methods}; set the webhook's method (--method)"),
+            None => {
+                "the URL needs another method, such as GET; set the webhook's method (--method)".to_owned()
+            }
+        }
+    })
 }
 
 /// Converts an error of the client. For a denied host, the reason is only that of the egress policy.

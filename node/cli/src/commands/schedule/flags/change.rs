@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{DefinitionFlags, TargetArgs, command_line, exclusions, follow_ups, period, specs};
+use crate::connection::date_zone::zone_of;
 use crate::connection::response::list_in;
 use crate::connection::without_nulls;
 use crate::terminal::error::CliError;
@@ -27,14 +28,15 @@ const BACKUP: &str = "backup";
 const TIMED: &[&str] = &[COMMAND, WEBHOOK, BACKUP];
 
 /// Returns a new definition with the values of all flags except `--payload`.
-pub(super) fn new_definition(flags: &DefinitionFlags) -> serde_json::Result<ScheduleDefinition> {
+pub(super) fn new_definition(flags: &DefinitionFlags) -> Result<ScheduleDefinition, CliError> {
     let mut definition = json!({ "specs": [], "target": { QUEUE: { "name": DEFAULT_QUEUE } } });
     set_fields(flags, kind_of(&flags.target).unwrap_or(QUEUE), &mut definition);
+    check_times(flags, &definition)?;
     // The type requires a window. An empty one is not sent.
     if definition["catch_up"].is_object() {
         definition["catch_up"]["window"] = "".into();
     }
-    ScheduleDefinition::deserialize(&without_nulls(definition))
+    Ok(ScheduleDefinition::deserialize(&without_nulls(definition)).map_err(std::io::Error::from)?)
 }
 
 /// Fails if a flag does not apply to the kind of target that the others ask for.
@@ -62,16 +64,7 @@ pub(crate) fn apply(
     if flags.policy.retry.is_some() && flags.policy.retry_on.is_none() && !has_chosen_retries {
         definition["retry_on"] = "any".into();
     }
-    if flags.tz.is_some() && zone_of(&definition).is_none() && !flags.exclude_weekends {
-        let hint = "add --cron; intervals and single times have no time zone";
-        return Err(CliError::usage("--tz needs a schedule with a cron expression", hint));
-    }
-    if flags.anchor.is_some() && list_in(&definition, "specs").iter().all(|spec| spec["every"].is_null()) {
-        return Err(CliError::usage(
-            "--anchor needs a schedule with an interval",
-            "add --every, or use --start-at",
-        ));
-    }
+    check_times(flags, &definition)?;
     // A job that moves to workers has no exit codes yet, and gets those of `schedule create`. The node would choose
     // `any`, because the definition has `retry`.
     if definition["retry_on"].is_null()
@@ -82,6 +75,26 @@ pub(crate) fn apply(
         definition["retry_on"] = usual_codes;
     }
     Ok(definition)
+}
+
+/// Fails if --tz or --anchor has had no effect on a definition.
+fn check_times(flags: &DefinitionFlags, definition: &Value) -> Result<(), CliError> {
+    if flags.tz.is_some() && zone_of(definition).is_none() && !flags.exclude_weekends {
+        let hint = "add --cron; other intervals and single times have no time zone. For every second day at 09:00, write \
+            --every 2d --anchor 09:00 with --tz";
+        return Err(CliError::usage(
+            "--tz needs a schedule with a cron expression, or with an anchored interval of days",
+            hint,
+        ));
+    }
+    let has_interval = list_in(definition, "specs").iter().any(|spec| spec["every"].is_string());
+    if flags.anchor.is_some() && !has_interval && flags.local_anchor().is_none() {
+        return Err(CliError::usage(
+            "--anchor needs a schedule with an interval",
+            "add --every, or use --start-at",
+        ));
+    }
+    Ok(())
 }
 
 /// Returns true if the flags ask for a kind of target to which `--attempt-timeout` applies.
@@ -119,7 +132,10 @@ fn set_times(flags: &DefinitionFlags, definition: &mut Value) {
     for spec in
         definition["specs"].as_array_mut().into_iter().flatten().filter(|spec| spec["every"].is_string())
     {
-        replace_fields(spec, json!({ "anchor": flags.anchor.map(Rfc3339) }));
+        replace_fields(
+            spec,
+            json!({ "anchor": flags.anchor.as_ref().map(|anchor| Rfc3339(anchor.next_in(None))) }),
+        );
     }
     let old_period = std::slice::from_ref(&definition["period"]);
     let period = period(flags, zone).map(|spec| with_old_options(json!(spec), old_period));
@@ -147,12 +163,6 @@ fn with_old_options(spec: Value, old: &[Value]) -> Value {
         Some(kept)
     });
     kept.unwrap_or_else(|| given_fields(spec))
-}
-
-/// Returns the time zone of the first spec that has one, or else that of the period.
-fn zone_of(definition: &Value) -> Option<&str> {
-    let mut specs = list_in(definition, "specs").iter().chain([&definition["period"]]);
-    specs.find_map(|spec| spec["time_zone"].as_str())
 }
 
 /// Sets the time zone of all specs, and of the exclusions that had the zone of the schedule.
