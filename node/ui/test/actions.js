@@ -154,6 +154,33 @@ test("a backfill shows its number of runs first, and can be cancelled", LIMIT, a
   });
 });
 
+test("a completed backfill is cancelled while its runs wait", LIMIT, async () => {
+  const schedule = await create("tests/queued-backfill", { specs: [{ cron: "0 0 1 1 *" }], target: { queue: { name: "backfilled" } }, overlap: "allow" });
+  const { id } = await cluster.api("POST", "/v1/backfills", { schedule, after: "2020-06-01T00:00:00Z", until: "2022-06-01T00:00:00Z", max_in_flight: 5 });
+  await withPage({ path: "backfills?schedule=tests%2Fqueued-backfill" }, async (page) => {
+    await find(page, "row", /Completed.* 2 unfinished/).waitFor();
+    await press(page, "Cancel");
+    await dialog(page).getByText("those that have not started are cancelled").waitFor();
+    await confirm(page, "Cancel backfill");
+    await find(page, "button", "Cancel", { exact: true }).waitFor({ state: "detached" });
+    assert.equal((await cluster.get(`/v1/backfills/${id}`)).in_flight, 0);
+  });
+});
+
+test("a cancelled re-run gives its dead letter back", LIMIT, async () => {
+  const { id } = await trigger(await create("tests/undo", failing()));
+  await firing(id, "failed");
+  await create("tests/undo", hanging());
+  const rerun = await cluster.api("POST", `/v1/firings/${id}/rerun`, {});
+  await withPage({ path: `firings/${rerun.id}` }, async (page) => {
+    await press(page, "Cancel");
+    await dialog(page).getByText("that dead letter returns").waitFor();
+    await confirm(page, "Cancel the firing");
+  });
+  assert.equal((await cluster.get("/v1/dead_letters?schedule=tests/undo")).items.length, 1);
+  await cluster.api("DELETE", "/v1/schedules/tests/undo");
+});
+
 test("a failed run runs again", LIMIT, async () => {
   const { id } = await trigger(await create("tests/rerun", failing()));
   await firing(id, "failed");

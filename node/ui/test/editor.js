@@ -315,6 +315,50 @@ test("missed runs are chosen and reset, and an edit keeps exit codes and events"
   });
 });
 
+test("the signature and the headers of an alert webhook stay until it is removed", LIMIT, async () => {
+  for (const name of ["signed.key", "signed.token"])
+    await cluster.api("PUT", `/v1/secrets/${name}`, { secret: "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw" });
+  const secrets = { webhook_secret_ref: "signed.key", webhook_secret_headers: { authorization: "signed.token" } };
+  const notify = { webhook: `${receiver.url}/ok`, slack: `${receiver.url}/slack`, ...secrets };
+  await cluster.api("PUT", "/v1/schedules/signed/job", { specs: [], target: { command: { run: "true" } }, notify });
+  await cluster.api("PUT", "/v1/recipients/signed", notify);
+  await withPage({ path: "schedules/signed/job" }, async (page) => {
+    const check = async (open, load) => {
+      const save = async (url, change) => {
+        await open();
+        for (const text of ["", url]) await field(page, "Webhook URL (alerts as JSON)").fill(text);
+        await change?.();
+        await confirm(page, "Save");
+        const { webhook, webhook_secret_ref, webhook_secret_headers } = await load();
+        return JSON.parse(
+          JSON.stringify({ webhook: webhook ?? undefined, webhook_secret_ref, webhook_secret_headers }),
+        );
+      };
+      const webhook = `${receiver.url}/new`;
+      assert.deepEqual(await save(webhook), { webhook, ...secrets });
+      const { webhook_secret_headers: headers } = await save(webhook, async () => {
+        await press(page, "Add alert header");
+        await field(page, "Alert header 2: name").fill("x-key");
+        await press(dialog(page), "Save");
+        await dialog(page).getByText("Choose the secret that").waitFor();
+        await field(page, "Alert header 2: source").selectOption("Secret signed.key");
+      });
+      assert.deepEqual(headers, { ...secrets.webhook_secret_headers, "x-key": "signed.key" });
+      assert.deepEqual(await save(""), {});
+    };
+    await check(
+      () => press(page, "Edit"),
+      async () => (await cluster.get("/v1/schedules/signed/job")).notify,
+    );
+    await page.goto("/#/settings/recipients");
+    await check(
+      () => press(page, "Actions for signed").then(() => find(page, "menuitem", "Edit").click()),
+      async () => (await cluster.get("/v1/recipients")).items.find(({ namespace }) => namespace === "signed"),
+    );
+  });
+  await cluster.api("DELETE", "/v1/recipients/signed");
+});
+
 const POLICY_FIELDS = ["overlap", "catch_up", "delivery", "retry", "retry_on", "target"];
 /** The page of a schedule is still open when a test deletes it. */
 const DELETED = /404/;
@@ -471,6 +515,9 @@ test("the form has every field of the API, and is accessible with all of them", 
     await field(page, "Name").waitFor();
     await page.locator("details").evaluateAll((all) => all.map((one) => one.toggleAttribute("open", true)));
     await field(page, "Custom channels").check();
+    await field(page, "Webhook URL (alerts as JSON)").fill("h");
+    await unfold(page, "Signature and headers");
+    await press(page, "Add alert header");
     for (const name of ["exclusion", "variable", "follow-up on success", "follow-up on failure"])
       await press(page, `Add ${name}`);
     assert.deepEqual(await violations(page), []);

@@ -22,6 +22,19 @@ test("a running job with a fixed delay has more runs, and a deleted one has no b
   });
 });
 
+test("the last result counts from its end, and the audit log names the changed fields", LIMIT, async () => {
+  const path = "/v1/schedules/facts/past";
+  await cluster.api("PUT", path, { specs: [], target: { command: { run: "true" } } });
+  await cluster.api("PATCH", path, { description: "Old times", labels: { team: "facts" } });
+  await cluster.api("POST", `${path}/trigger`, { scheduled_at: new Date(Date.now() - 5 * 3_600_000).toISOString() });
+  await waitFor("the result", async () => (await cluster.get(path)).status.last);
+  await withPage({ path: "schedules?namespace=facts" }, async (page) => {
+    await find(page, "cell", /^Succeeded (now|\d+ s ago)$/).waitFor();
+    await page.goto("/#/audit?schedule=facts/past");
+    await page.getByText("revision 2: description, labels").waitFor();
+  });
+});
+
 test("a verification of nothing is not green, and its result ends with its range", LIMIT, () =>
   withPage({ path: "verify?namespace=nowhere" }, async (page) => {
     await press(page, "Verify");

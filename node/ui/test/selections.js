@@ -81,12 +81,13 @@ test("a missed run that cannot start is named, and does not stop the others", LI
     to: time,
     ended_at: time,
     count: 1,
+    made_up: 0,
     reason: "too_late",
   });
   const items = [missed("gaps/deleted", at), missed("gaps/changed", at.replace("01T", "02T")), missed("gaps/kept", at)];
   await withPage({ path: "settings", allowed: /404/ }, async (page) => {
     await page.route("**/v1/missed?*", (route) =>
-      route.fulfill({ json: { items, missed: 3, intended: 0, complete: true } }),
+      route.fulfill({ json: { items, missed: 3, made_up: 0, intended: 0, complete: true } }),
     );
     await page.goto("/#/missed");
     await page.getByLabel("Select all").check();

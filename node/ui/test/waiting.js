@@ -64,17 +64,58 @@ test("a run that no worker took is missed, and can be run again", LIMIT, async (
   await cluster.api("PUT", "/v1/schedules/lost/dump", { specs, target, catch_up: catchUp });
   await waitFor("the missed run", async () => (await cluster.get("/v1/missed?namespace=lost")).missed === 1, 90_000);
   await withPage({ path: "schedules?namespace=lost" }, async (page) => {
+    await page.evaluate(() => {
+      const [start, stop, intervals] = [setInterval, clearInterval, new Map()];
+      globalThis.pollsFast = () => [...intervals.values()].includes(3_000);
+      globalThis.setInterval = (action, ms) => {
+        const id = start(action, ms);
+        intervals.set(id, ms);
+        return id;
+      };
+      globalThis.clearInterval = (id) => intervals.delete(id) + stop(id);
+    });
+    const pollsFast = () => page.evaluate(() => globalThis.pollsFast());
     await find(page, "link", "1 missed").click();
     await page.getByText("The run waited too long for a worker").waitFor();
     await page.getByLabel("Select all").check();
     await press(page, "Run selected");
     await confirm(page, "Start 1 run");
     await page.getByText("A re-run is waiting to start.").waitFor();
+    await waitFor("fast polling", pollsFast);
     await cluster.api("POST", "/v1/queues/dead-host/lease", { worker: "back", ttl: "10m", wait: "10s" });
     await page.getByText("Nothing was missed").waitFor();
+    await waitFor("the end of fast polling", async () => !(await pollsFast()));
     await cluster.api("DELETE", "/v1/queues/dead-host/workers/back");
   });
   await cluster.api("DELETE", "/v1/schedules/lost/dump");
+});
+
+test("skipped times of a job for every worker are triggered, each once", LIMIT, async (context) => {
+  const path = "/v1/schedules/fleet/clean";
+  const target = { command: { run: "true", queue: "fleet", deliver: "every_worker" } };
+  const missed = () => cluster.get("/v1/missed?namespace=fleet");
+  await cluster.api("PUT", path, { specs: [{ every: "1s" }], target });
+  await waitFor("two times without a worker", async () => (await missed()).missed >= 2, 60_000);
+  await cluster.api("POST", `${path}/pause`, {});
+  const workers = ["fleet-1", "fleet-2"].map((name) => cluster.startWorker(name, "--queue", "fleet", "--ephemeral"));
+  context.after(() => workers.map((worker) => worker.kill()));
+  const firings = async () => (await cluster.get(`${path}/firings?limit=1000`)).items;
+  await waitFor("both workers", async () => {
+    const { scheduled_at: at } = await trigger("fleet/clean").catch(() => ({}));
+    return (await firings()).filter((firing) => firing.scheduled_at === at).length === 2;
+  });
+  const { missed: count, items } = await missed();
+  const runs = async () =>
+    (await firings()).filter((it) => !it.skipped && Date.parse(it.scheduled_at) <= Date.parse(items[0].to));
+  await withPage({ path: "missed?namespace=fleet" }, async (page) => {
+    await page.getByLabel("Select all").check();
+    await press(page, "Run selected");
+    await confirm(page, `Start ${count} runs`);
+    await waitFor("the runs", async () => (await runs()).every(({ state }) => state === "succeeded"));
+    assert.equal((await runs()).length, 2 * count);
+    await page.getByText("Nothing was missed").waitFor();
+  });
+  await cluster.api("DELETE", path);
 });
 
 test("a schedule shows its queue, its running firing and the attempts that it really gets", LIMIT, async () => {
@@ -110,7 +151,7 @@ test("a queue without a worker offers a token and a command, and that command ru
   await create("tests/unserved", "a-new-queue");
   const firing = await trigger("tests/unserved");
   await withPage({ path: "workers" }, async (page) => {
-    const notice = page.getByText("Queue a-new-queue has no worker. 1 firing is waiting.");
+    const notice = page.getByText("No worker takes the firings of queue a-new-queue. 1 firing is waiting.");
     await notice.waitFor();
     await press(page, "Add a worker for a-new-queue");
     await dialog(page)

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { waitFor } from "./cluster.js";
 import { inspect } from "./inspect.js";
-import { cluster, find, press, withPage } from "./session.js";
+import { cluster, confirm, find, press, withPage } from "./session.js";
 
 const LIMIT = { timeout: 180_000 };
 
@@ -31,7 +31,7 @@ test("a worker is paused and resumed in each of its queues, and the audit log sh
     await waitFor("the pause in both queues", async () => (await pausedQueues("repair-1")).length === 2);
 
     const { id } = await trigger("repair/job", "repair-a");
-    await find(page, "row", /^repair-a No worker in service/).waitFor();
+    await find(page, "row", /^repair-a No worker/).waitFor();
     await find(page, "button", "Resume worker repair-1").waitFor();
     await inspect(page, "paused-worker");
 
@@ -67,6 +67,38 @@ test("a team pauses its own worker, and a reader cannot", LIMIT, async () => {
     await find(page, "row", /^depot-1 .*Paused by depot-operator/).waitFor();
     await press(page, "Resume depot-1 in depot");
     await find(page, "row", /^depot-1 .*Ready/).waitFor();
+  });
+});
+
+test("a team sees the open queue that it uses, and is not offered the pause of a shared worker", LIMIT, async () => {
+  await cluster.api("PUT", "/v1/schedules/yard/job", { specs: [], target: { command: { run: "true" } } });
+  await cluster.api("PUT", "/v1/queues/yard-and-dock", { namespaces: ["yard", "dock"] });
+  await lease("yard-and-dock", "shared-1");
+  const { token } = await cluster.api("POST", "/v1/tokens", { name: "yard", scopes: ["write"], namespaces: ["yard"] });
+  await waitFor("the token to reach the node", () => cluster.get("/v1/whoami", { token }));
+  await withPage({ path: "workers", token }, async (page) => {
+    await find(page, "row", /^default Open All .* –$/).waitFor();
+    await find(page, "row", /^shared-1 /).waitFor();
+    assert.equal(await page.getByText("worker-berlin").count(), 0);
+    assert.equal(await page.getByRole("button", { name: /^(Pause|Resume|Forget|Actions for) / }).count(), 0);
+  });
+});
+
+test("a permanent worker that has signed off is shown as stopped, and can be forgotten", LIMIT, async () => {
+  await cluster.api("PUT", "/v1/queues/leavers", {});
+  // The leader records a permanent worker only at its next poll of the nodes.
+  const signOff = async () => {
+    await cluster.api("POST", "/v1/queues/leavers/lease?permanent=true", { worker: "leaver", wait: "2s" });
+    await cluster.api("DELETE", "/v1/queues/leavers/workers/leaver");
+    return (await entriesOf("leaver"))[0]?.state === "stopped";
+  };
+  await waitFor("the worker to be stopped", signOff, 60_000);
+  await withPage({ path: "workers" }, async (page) => {
+    const row = find(page, "row", /^leaver /);
+    await row.getByText("Stopped").waitFor();
+    await press(row, "Forget leaver in leavers");
+    await confirm(page, "Forget");
+    await row.waitFor({ state: "detached" });
   });
 });
 

@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import { capitalize } from "../format";
 import { type FieldProps, Group, Items } from "./fields";
-import { Flaw, MISSING, useForm } from "./form";
+import { Flaw, MISSING, useForm, useUnfold } from "./form";
 import { SecretSelect } from "./secret";
 
 interface Pair {
@@ -18,17 +18,23 @@ interface PairsProps extends FieldProps {
   unit: string;
   /** The place of the pairs whose values are secrets, if there can be some. */
   secretsAt?: string;
+  /** Whether `at` has the names of secrets instead of texts. */
+  onlySecrets?: boolean;
 }
+
+const NO_SECRET = new Flaw("incomplete", "Choose the secret that contains the value.");
 
 const isBlank = ({ name, value, secret }: Pair) => !name && !value && !secret;
 
-export function Pairs({ unit, secretsAt, ...group }: PairsProps) {
+export function Pairs({ unit, onlySecrets, ...group }: PairsProps) {
+  const [textsAt, secretsAt] = onlySecrets ? [undefined, group.at] : [group.at, group.secretsAt];
   const { get, set } = useForm();
   const stored = (at: string | undefined) => Object.entries((at && get<Record<string, string>>(at)) || {});
   const [pairs, setPairs] = useState<Pair[]>(() => [
-    ...stored(group.at).map(([name, value]) => ({ name, value, secret: "" })),
+    ...stored(textsAt).map(([name, value]) => ({ name, value, secret: "" })),
     ...stored(secretsAt).map(([name, secret]) => ({ name, value: "", secret })),
   ]);
+  useUnfold(Boolean(onlySecrets) && pairs.length > 0);
   const change = (changed: Pair[]) => {
     const store = (at: string, some: Pair[]) =>
       set(
@@ -38,12 +44,13 @@ export function Pairs({ unit, secretsAt, ...group }: PairsProps) {
     const texts = changed.filter((pair) => !isBlank(pair) && !pair.secret);
     const secrets = changed.filter((pair) => pair.secret);
     setPairs(changed);
-    store(group.at, texts);
+    if (textsAt) store(textsAt, texts);
     if (secretsAt) store(secretsAt, secrets);
   };
   const names = pairs.map(({ name }) => name);
   const twice = names.find((name, place) => name && names.indexOf(name) < place);
-  const missing = group.required && pairs.every(isBlank) ? MISSING : undefined;
+  const lacksSecret = onlySecrets && pairs.some(({ name, secret }) => name && !secret);
+  const missing = lacksSecret ? NO_SECRET : group.required && pairs.every(isBlank) ? MISSING : undefined;
   return (
     <Group
       {...group}
@@ -68,11 +75,11 @@ export function Pairs({ unit, secretsAt, ...group }: PairsProps) {
                 <SecretSelect
                   aria-label={`${title}: source`}
                   value={pair.secret}
-                  none="Text"
+                  none={onlySecrets ? "Choose a secret" : "Text"}
                   onChange={(secret) => edit({ secret })}
                 />
               )}
-              {!pair.secret && (
+              {textsAt && !pair.secret && (
                 // An `input` would drop the line breaks of a value.
                 <textarea
                   aria-label={`${title}: value`}

@@ -3,10 +3,12 @@
 import { useState } from "preact/hooks";
 import { type Api, send } from "../api/client";
 import { Button } from "../ui/controls";
-import { CHANNELS, DEFAULT_EVENTS, EVENTS } from "../ui/recipients";
+import { CHANNELS, DEFAULT_EVENTS, EVENTS, hasWebhook, tidyChannels } from "../ui/recipients";
 import { StatusText } from "../ui/status";
-import { Checks, Integer, Words } from "./fields";
-import { TextOrSecret } from "./secret";
+import { Checks, Integer, More, Words } from "./fields";
+import { useForm } from "./form";
+import { Pairs } from "./pairs";
+import { SecretPicker, TextOrSecret } from "./secret";
 
 const LABELS = {
   slack: "Slack webhook URL",
@@ -27,6 +29,12 @@ export function RecipientFields({ at, events = EVENTS }: { at: string; events?: 
           label={LABELS[channel]}
         />
       ))}
+      {hasWebhook(useForm().get(at)) && (
+        <More title="Signature and headers of the alert webhook">
+          <SecretPicker at={`${at}/webhook_secret_ref`} label="Signing secret for alerts" />
+          <Pairs at={`${at}/webhook_secret_headers`} onlySecrets label="Alert headers" unit="alert header" />
+        </More>
+      )}
       <Checks at={`${at}/on`} label="Send an alert if" options={events} initial={DEFAULT_EVENTS} />
       <Integer at={`${at}/after_failures`} label="Failures in a row before an alert" placeholder="1" />
     </>
@@ -38,7 +46,8 @@ export function TestMessage({ request }: { request: Partial<Api["NotifyTestReque
   const [results, setResults] = useState<Api["NotifyTestResult"][]>();
   const test = async () => {
     setResults(undefined);
-    setResults((await send<Api["NotifyTestResponse"]>("POST", "/v1/notify/test", { body: request })).items);
+    const body = { ...request, notify: request.notify && tidyChannels(request.notify) };
+    setResults((await send<Api["NotifyTestResponse"]>("POST", "/v1/notify/test", { body })).items);
   };
   return (
     <div class="test-message">

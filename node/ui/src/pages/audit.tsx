@@ -112,7 +112,7 @@ function Changes({ of: entry }: { of: Entry }) {
   return (
     <>
       {entry.changes.slice(0, SHOWN).map((row) => (
-        <Change key={row.position} row={row} names={entry.schedules ?? {}} />
+        <Change key={row.position} row={row} names={entry.schedules ?? {}} fields={entry.fields ?? {}} />
       ))}
       {rest > 0 && <small>and {plural(rest, "more change")}</small>}
     </>

@@ -33,8 +33,8 @@ export function BackfillsPage() {
   const list = useLoad(`${state} ${schedule}`, (signal) => get<Api["Page_Backfill"]>("/v1/backfills", { state, schedule, limit: 200 }, signal), 1_500);
 
   const cancel = async (backfill: Backfill) => {
-    const { fired } = await send<Backfill>("DELETE", `/v1/backfills/${backfill.id}`);
-    toast(`Backfill of ${backfill.schedule} cancelled after ${plural(fired, "firing")}`);
+    await send("DELETE", `/v1/backfills/${backfill.id}`);
+    toast(`Backfill of ${backfill.schedule} cancelled`);
     await list.reload();
   };
   return (
@@ -82,7 +82,7 @@ export function BackfillsPage() {
                     <span class="results">
                       <span>{count(succeeded)} succeeded</span>
                       {failed > 0 && <span class="failed">{count(failed)} failed</span>}
-                      {active > 0 && <span class="running">{count(active)} running</span>}
+                      {active > 0 && <span class="running">{count(active)} unfinished</span>}
                     </span>
                   ),
                 },
@@ -90,7 +90,7 @@ export function BackfillsPage() {
                 {
                   title: "",
                   cell: (backfill) =>
-                    backfill.state === "running" && (
+                    (backfill.state === "running" || (backfill.state === "completed" && backfill.in_flight > 0)) && (
                       <Button needs="operate" onClick={() => setCancelled(backfill)}>
                         Cancel
                       </Button>
@@ -109,7 +109,7 @@ export function BackfillsPage() {
       {cancelled && (
         <Confirm title="Cancel the backfill?" confirm="Cancel backfill" danger action={() => cancel(cancelled)} onClose={() => setCancelled(undefined)}>
           <p>
-            The backfill creates no more firings of <strong>{cancelled.schedule}</strong>. It has {plural(cancelled.in_flight, "unfinished firing")}, and these still run, also if they are only queued. You can cancel each on its own page.
+            The backfill starts no more runs of <strong>{cancelled.schedule}</strong>. It has {plural(cancelled.in_flight, "unfinished firing")}: those that have not started are cancelled, and the others continue.
           </p>
         </Confirm>
       )}

@@ -205,7 +205,7 @@ export function FiringPage({ id }: { id: string }) {
           }}
         >
           <p>The firing ends immediately. If its worker or webhook reports a result later, that result is rejected.</p>
-          {data?.kind === "rerun" && <p>The failure that it repeats does not return to the dead letters.</p>}
+          {data?.kind === "rerun" && <p>If it has replaced a dead letter, that dead letter returns.</p>}
         </Confirm>
       )}
     </Page>

@@ -1,8 +1,7 @@
 /** Scheduled times that did not run: why, and what can be done. */
 
-import { useState } from "preact/hooks";
-import { type Api, ApiError, get, send } from "../api/client";
-import { loadOpenPauses } from "../api/open-pauses";
+import { useEffect, useState } from "preact/hooks";
+import { type Api, ApiError, get, getPages, send } from "../api/client";
 import { Confirm } from "../form/form";
 import { clock, count, dateTime, day, duration, plural, zoneLabel } from "../format";
 import { useLoad } from "../load";
@@ -52,8 +51,8 @@ const VIEWS: Record<string, string> = {
 };
 
 type Missed = Api["MissedRun"];
-interface Found {
-  items: Missed[];
+type MissedRuns = Api["MissedRuns"];
+interface Found extends MissedRuns {
   isComplete: boolean;
   outages: Api["Outage"][];
 }
@@ -67,7 +66,7 @@ const EXPORTED: Record<string, (item: Missed) => string | number | null | undefi
 };
 
 const keyOf = ({ id }: Missed) => id;
-const total = (items: Missed[]) => items.reduce((sum, { count }) => sum + count, 0);
+const total = (items: { count: number }[]) => items.reduce((sum, { count }) => sum + count, 0);
 const stillMissed = (items: Missed[]) => items.reduce((sum, { count, made_up }) => sum + count - made_up, 0);
 
 async function load(signal: AbortSignal): Promise<Found> {
@@ -75,11 +74,11 @@ async function load(signal: AbortSignal): Promise<Found> {
   const time = timeQuery("24h");
   const none = () => ({ items: [] });
   const [found, outages] = await Promise.all([
-    get<Api["MissedRuns"]>("/v1/missed", { ...time, schedule, namespace }, signal),
+    get<MissedRuns>("/v1/missed", { ...time, schedule, namespace }, signal),
     get<Api["Page_Outage"]>("/v1/outages", { after: time.after }, signal).catch(none),
   ]);
-  const isComplete = found.complete && total(found.items) === found.missed + found.intended;
-  return { items: found.items, isComplete, outages: outages.items };
+  const isComplete = found.complete && total(found.items) === found.missed + found.intended && total(found.pauses ?? []) === (found.paused ?? 0);
+  return { ...found, isComplete, outages: outages.items };
 }
 
 const outageOf = ({ reason, from, to }: Missed, outages: Api["Outage"][]) =>
@@ -88,26 +87,29 @@ const outageOf = ({ reason, from, to }: Missed, outages: Api["Outage"][]) =>
 export function MissedPage() {
   const view = params.value.get("show") ?? "";
   const key = params.value.toString().replace(/&?show=\w+/, "");
-  // A requested run stays in the list until it has started.
-  const [hasRequested, setRequested] = useState(false);
-  const list = useLoad(key, load, hasRequested ? 3_000 : 30_000);
-  const { data: pauses } = useLoad(key, (signal) => loadOpenPauses({ ...scheduleQuery(), ...timeQuery("24h") }, signal), 30_000);
-  const showsPauses = view === "intended" && pauses !== undefined && (pauses.total > 0 || !pauses.isComplete);
+  /** The items that the user has run, and how many of their runs are left when all requested ones have started. */
+  const [requested, setRequested] = useState<{ ids: ReadonlySet<string>; left: number }>();
+  const list = useLoad(key, load, requested ? 3_000 : 30_000);
+  const { items: all = [], missed = 0, made_up: madeUp = 0, intended = 0 } = list.data ?? {};
+  const pauses = list.data?.pauses ?? [];
+  useEffect(() => {
+    if (requested && stillMissed(all.filter(({ id }) => requested.ids.has(id))) <= requested.left) setRequested(undefined);
+  }, [all, requested]);
+  const showsPauses = view === "intended" && pauses.length > 0;
   const [selected, setSelected] = useState<ReadonlySet<string>>(new Set());
   const [isRunning, setRunning] = useState(false);
 
-  const all = list.data?.items ?? [];
-  const done = all.filter((item) => item.made_up === item.count);
-  const isDone = new Set(done);
-  const open = all.filter((item) => !isDone.has(item));
-  const intended = open.filter((item) => item.intended);
-  const views = { "": open.filter((item) => !item.intended), intended, done };
+  const lost = all.filter((item) => !item.intended);
+  const views = { "": lost.filter((item) => item.made_up < item.count), intended: all.filter((item) => item.intended), done: lost.filter((item) => item.made_up > 0) };
   const items = views[view as keyof typeof views] ?? [];
   const chosen = items.filter((item) => selected.has(item.id));
 
   const groups = groupBy(items, ({ schedule, reason }) => `${schedule} ${reason}`).map((items) => {
     const { schedule, reason, to } = items[0]!;
     const outage = items.map((item) => outageOf(item, list.data!.outages)).find(Boolean);
+    const left = stillMissed(items);
+    const started = total(items) - left;
+    const isDone = view === "done" || left === 0;
     const hint = (
       <>
         {outage && (
@@ -115,10 +117,11 @@ export function MissedPage() {
             The cluster had <a href={href(["cluster"])}>no working leader for {duration(outage.length_ms)}</a> on {dateTime(outage.from)}.{" "}
           </>
         )}
-        {view === "done" ? "Started since" : items.every((item) => item.rerun) ? "A re-run is waiting to start." : ADVICE[reason]}
+        {!isDone && view === "intended" && started > 0 && `${count(started)} started since. `}
+        {isDone ? "Started since" : items.every((item) => item.rerun) ? "A re-run is waiting to start." : ADVICE[reason]}
       </>
     );
-    return { schedule, title: REASONS[reason] ?? reason, hint, status: view === "done" ? ("ok" as const) : ("missed" as const), items, count: view === "done" ? total(items) : stillMissed(items), latest: to };
+    return { schedule, title: REASONS[reason] ?? reason, hint, status: isDone ? ("ok" as const) : ("missed" as const), items, count: { done: started, intended: total(items) }[view] ?? left, latest: to };
   });
   return (
     <Page title="Missed" actions={<Export name="missed" load={async () => ({ items, next_page_token: list.data?.isComplete ? null : "more" })} columns={EXPORTED} />}>
@@ -128,9 +131,9 @@ export function MissedPage() {
           label="Show"
           value={view}
           choices={[
-            { value: "", label: "Missed", count: stillMissed(views[""]), status: "missed" },
-            { value: "intended", label: "Skipped on purpose", count: total(intended) + (pauses?.total ?? 0) },
-            { value: "done", label: "Backfilled", count: total(done) },
+            { value: "", label: "Missed", count: missed - madeUp, status: "missed" },
+            { value: "intended", label: "Skipped on purpose", count: intended + (list.data?.paused ?? 0) },
+            { value: "done", label: "Backfilled", count: madeUp },
           ]}
           onChange={(show) => setParams({ show })}
         />
@@ -139,7 +142,7 @@ export function MissedPage() {
         </div>
       </div>
       <p class="muted">{VIEWS[view]}</p>
-      {showsPauses && <OpenPausesCard {...pauses} />}
+      {showsPauses && <OpenPausesCard items={pauses} />}
       <Card>
         <Show of={list}>
           {({ isComplete }) => (
@@ -174,9 +177,10 @@ export function MissedPage() {
           all={all}
           chosen={chosen}
           onClose={() => setRunning(false)}
-          onDone={() => {
+          onDone={(runs) => {
+            const earlier = all.filter((item) => requested?.ids.has(item.id) && !chosen.includes(item));
+            setRequested({ ids: new Set([...earlier, ...chosen].map(keyOf)), left: Math.min(requested?.left ?? 0, stillMissed(earlier)) + stillMissed(chosen) - runs });
             setSelected(new Set());
-            setRequested(true);
             return list.reload();
           }}
         />
@@ -200,43 +204,62 @@ function Times({ item: { id, from, to, count: times, fired, ended_at } }: { item
   );
 }
 
-/** A backfill or a re-run, with the number of its runs, or why it has none. */
+/** A backfill, a trigger or a re-run, with the number of its runs, or why it has none. */
 interface Step {
   schedule: string;
   runs: number;
   refusal?: string;
-  start: () => Promise<unknown>;
+  start?: () => Promise<unknown>;
+}
+
+/** The most scheduled times that one request returns. */
+const MAX_TRIGGERS = 1_000;
+
+/** Returns a trigger for each time of a range that has not fired, because a job for every worker cannot be backfilled. */
+async function loadTriggers({ schedule, after, until }: { schedule: string; after: string; until: string }, signal: AbortSignal): Promise<Step[]> {
+  const path = `/v1/schedules/${schedule}`;
+  const next = await get<Api["UpcomingRuns"]>(`${path}/next`, { after, count: MAX_TRIGGERS }, signal);
+  const times = next.items.map(({ scheduled_at: at }) => at).filter((at) => Date.parse(at) <= Date.parse(until));
+  const firings = await getPages<Api["Firing"]>(`${path}/firings`, { after, before: new Date(Date.parse(until) + 1).toISOString() }, signal, 10);
+  if (times.length === MAX_TRIGGERS || firings.next_page_token) return [{ schedule, runs: 0, refusal: "too many runs for a job on every worker; use campanile schedule trigger" }];
+  const fired = new Set(firings.items.filter(({ skipped }) => !skipped).map(({ scheduled_at: at }) => at));
+  return times.filter((at) => !fired.has(at)).map((at) => ({ schedule, runs: 1, start: () => send("POST", `${path}/trigger`, { body: { scheduled_at: at, overlap: "queue_all" } }) }));
 }
 
 /** Consecutive skipped times of a schedule become one backfill, and each firing gets a re-run. */
 async function loadSteps(all: Missed[], chosen: Missed[], signal: AbortSignal): Promise<Step[]> {
   const ranges = groupBy(all, ({ schedule }) => schedule).flatMap((own) => selectedRanges(own.sort((one, other) => Date.parse(one.to) - Date.parse(other.to)), (item) => !item.fired && chosen.includes(item)));
-  const backfills = ranges.map(async (range): Promise<Step> => {
-    const body = { schedule: range[0]!.schedule, after: new Date(Date.parse(range[0]!.from) - 1).toISOString(), until: range.at(-1)!.to };
-    const step = { schedule: body.schedule, start: () => send("POST", "/v1/backfills", { body }) };
-    try {
+  const backfills = ranges.map(async (range): Promise<Step[]> => {
+    const { schedule } = range[0]!;
+    const body = { schedule, after: new Date(Date.parse(range[0]!.from) - 1).toISOString(), until: range.at(-1)!.to };
+    const backfill = async () => {
       const { would_fire: runs } = await send<Api["BackfillDryRun"]>("POST", "/v1/backfills", { body: { ...body, dry_run: true }, signal });
-      return { ...step, runs, refusal: runs > 0 ? undefined : "these times have run, or the schedule no longer has them" };
+      return [{ schedule, runs, start: () => send("POST", "/v1/backfills", { body }) }];
+    };
+    try {
+      const { target } = await get<Api["Schedule"]>(`/v1/schedules/${schedule}`, {}, signal);
+      const steps = await ((target.command ?? target.queue)?.deliver === "every_worker" ? loadTriggers(body, signal) : backfill());
+      return steps.some((step: Step) => step.runs > 0 || step.refusal) ? steps : [{ schedule, runs: 0, refusal: "these times have run, or the schedule no longer has them" }];
     } catch (error) {
       if (!(error instanceof ApiError) || error.isTemporary) throw error;
-      return { ...step, runs: 0, refusal: error.errors[0]?.detail ?? error.message };
+      return [{ schedule, runs: 0, refusal: error.errors[0]?.detail ?? error.message }];
     }
   });
   const rerun = async (id: string) => (await requestRerun(id, { overlap: "queue_all" })) ?? Promise.reject(new Error("it is already running again"));
-  const firings = chosen.filter(({ fired, rerun }) => fired && !rerun).toReversed();
-  return [...(await Promise.all(backfills)), ...firings.map(({ id, schedule }) => ({ schedule, runs: 1, start: () => rerun(id) }))];
+  const firings = chosen.filter(({ fired, rerun, made_up }) => fired && !rerun && !made_up).toReversed();
+  return [...(await Promise.all(backfills)).flat(), ...firings.map(({ id, schedule }) => ({ schedule, runs: 1, start: () => rerun(id) }))];
 }
 
 const runsOf = (steps: Step[]) => steps.reduce((sum, { runs }) => sum + runs, 0);
 
 /** Counts the runs first, and leaves out the schedules that cannot run. */
-function RunDialog({ all, chosen, onClose, onDone }: { all: Missed[]; chosen: Missed[]; onClose: () => void; onDone: () => Promise<void> }) {
+function RunDialog({ all, chosen, onClose, onDone }: { all: Missed[]; chosen: Missed[]; onClose: () => void; onDone: (runs: number) => Promise<void> }) {
   const steps = useLoad("", (signal) => loadSteps(all, chosen, signal));
   const start = async () => {
     if (!steps.data) throw new Error("Nothing was started, because the runs are not counted yet.");
-    const done = await tryEach(steps.data.filter(({ runs }) => runs > 0), ({ schedule }) => schedule, ({ start }) => start(), 1);
-    toast(`Started ${plural(runsOf(done), "run")}`, "info", href([chosen.every(({ fired }) => fired) ? "firings" : "backfills"]));
-    await onDone();
+    const done = await tryEach(steps.data.filter(({ runs }) => runs > 0), ({ schedule }) => schedule, ({ start }) => start!(), 1);
+    toast(`Started ${plural(runsOf(done), "run")}`, "info", href([done.some(({ runs }) => runs > 1) ? "backfills" : "firings"]));
+    await onDone(runsOf(done));
   };
   return (
     <Confirm title="Backfill missed runs" confirm={steps.data ? `Start ${plural(runsOf(steps.data), "run")}` : "Counting …"} action={start} onClose={onClose}>

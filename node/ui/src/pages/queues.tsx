@@ -22,15 +22,15 @@ type Queue = Api["Queue"];
 type Worker = Api["Worker"];
 
 const namespacesText = ({ namespaces }: Queue | Worker) => namespaces?.join(", ") || "All";
-const isAway = ({ state }: Worker) => state === "away";
+const isGone = ({ state }: Worker) => state === "away" || state === "stopped";
 const titleOf = ({ queue, name }: Worker) => `${name} in ${queue}`;
 const workerPath = ({ queue, name }: Worker) => `/v1/queues/${queue}/workers/${encodeURIComponent(name)}`;
 
-/** Counts the workers that can take the firings of a queue. */
-const countWorkers = ({ name }: Queue, workers: Worker[] | undefined) =>
-  workers?.filter((worker) => worker.queue === name && !isAway(worker) && !worker.paused).length;
-const hasPausedWorker = (queue: string, workers: Worker[] | undefined) =>
-  workers?.some((worker) => worker.queue === queue && worker.paused);
+/** Counts the workers in service. A team does not see all workers of a queue that is open to every namespace. */
+function countWorkers({ name, namespaces }: Queue, workers: Worker[] | undefined): number | undefined {
+  if (isBound() && !namespaces?.length) return undefined;
+  return workers?.filter((worker) => worker.queue === name && !isGone(worker) && !worker.paused).length;
+}
 
 /** The most queues without a worker that have a notice. The table has all. */
 const NOTICES = 3;
@@ -49,12 +49,9 @@ export function QueuesPage() {
   );
   /** The queue for which the user adds a worker. */
   const [adding, setAdding] = useState<string>();
-  // A user of some namespaces does not see all workers.
-  const unserved = (isBound() ? [] : (queues.data?.items ?? [])).filter(
-    (queue) => queue.depth > 0 && !queue.paused && countWorkers(queue, workers.data?.items) === 0,
-  );
+  const withoutWorker = queues.data?.items.filter(({ state }) => state === "no_worker") ?? [];
   const remedy = (queue: string) => {
-    const paused = workers.data?.items.find((worker) => worker.queue === queue && worker.paused);
+    const paused = workers.data?.items.find((worker) => worker.queue === queue && worker.paused && worker.may_manage);
     if (!paused) return <Button onClick={() => setAdding(queue)}>Add a worker for {queue}</Button>;
     const resume = async () => {
       await send("POST", `${workerPath(paused)}/resume`);
@@ -73,12 +70,10 @@ export function QueuesPage() {
   );
   return (
     <Page title="Workers and queues">
-      {unserved.slice(0, NOTICES).map(({ name, depth }) => (
+      {withoutWorker.slice(0, NOTICES).map(({ name, depth }) => (
         <Notice key={name} icon="warning" status="failed" action={remedy(name)}>
-          <strong>
-            Queue {name} has no worker{hasPausedWorker(name, workers.data?.items) && " in service"}.
-          </strong>{" "}
-          {plural(depth, "firing is", "firings are")} waiting.
+          <strong>No worker takes the firings of queue {name}.</strong> {plural(depth, "firing is", "firings are")}{" "}
+          waiting.
         </Notice>
       ))}
       <Card title="Workers" actions={add}>
@@ -93,16 +88,13 @@ export function QueuesPage() {
   );
 }
 
-/** Returns what keeps a queue from working, if there is something. */
-function stateOf(queue: Queue, workers: Worker[] | undefined): [Status, string] {
-  const { name, paused, depth, next_available_at: next } = queue;
-  if (paused) return ["paused", "Paused"];
-  if (countWorkers(queue, workers) === 0)
-    return [depth > 0 ? "failed" : "planned", hasPausedWorker(name, workers) ? "No worker in service" : "No worker"];
-  if (queue.throttled) return ["late", "Throttled"];
-  if (depth > 0 && !next) return ["late", "Limit reached"];
-  return ["ok", "Ready"];
-}
+const QUEUE_STATES: Record<string, [Status, string]> = {
+  paused: ["paused", "Paused"],
+  no_worker: ["failed", "No worker"],
+  throttled: ["late", "Throttled"],
+  limited: ["late", "Limit reached"],
+  open: ["ok", "Open"],
+};
 
 function rateText({ rate, burst }: Queue): string {
   if (!rate) return "No limit";
@@ -161,8 +153,8 @@ function Queues({ list, workers }: { list: ReturnType<typeof useLoad<Api["Page_Q
               },
               {
                 title: "State",
-                cell: (queue) => {
-                  const [status, label] = stateOf(queue, workers);
+                cell: ({ state }) => {
+                  const [status, label] = QUEUE_STATES[state ?? ""] ?? ["waiting", state];
                   return <StatusText status={status}>{label}</StatusText>;
                 },
               },
@@ -269,7 +261,7 @@ function Workers({
             class: "buttons",
             cell: (worker) => (
               <>
-                {isAway(worker) && (
+                {worker.may_manage && isGone(worker) && (
                   <Button needs="operate" label={`Forget ${titleOf(worker)}`} onClick={() => setForgotten(worker)}>
                     Forget
                   </Button>
@@ -293,7 +285,7 @@ function Workers({
           onClose={() => setForgotten(undefined)}
         >
           <p>
-            It is no longer reported as away, and schedules that run on every worker no longer expect it. It appears
+            It is no longer listed or reported, and schedules that run on every worker no longer expect it. It appears
             again when it asks for work.
           </p>
         </Confirm>
@@ -324,8 +316,9 @@ function Running({ worker, all }: { worker: Worker; all: Api["Firing"][] }) {
   );
 }
 
-/** Pauses a worker in one queue, or resumes it. */
+/** Pauses a worker in one queue, or resumes it. Hidden if the worker also serves namespaces that the user lacks. */
 export function PauseButton({ worker, reload }: { worker: Worker; reload: () => Promise<void> }) {
+  if (!worker.may_manage) return null;
   const verb = worker.paused ? "Resume" : "Pause";
   const change = async () => {
     await send("POST", `${workerPath(worker)}/${verb.toLowerCase()}`);
@@ -343,12 +336,14 @@ const WORKER_STATES: Record<string, Status> = {
   ready: "ok",
   busy: "running",
   paused: "paused",
+  stopped: "cancelled",
   away: "failed",
   failing: "failed",
 };
 
-function WorkerState({ state, paused, failing }: Worker) {
-  const shown = failing && !paused && state !== "away" ? "failing" : state;
+function WorkerState(worker: Worker) {
+  const { state, paused, failing } = worker;
+  const shown = failing && !paused && !isGone(worker) ? "failing" : state;
   return (
     <>
       <StatusText status={WORKER_STATES[shown] ?? "waiting"}>{capitalize(shown)}</StatusText>

@@ -136,7 +136,7 @@ function Summary({ schedule, runs }: { schedule: Schedule; runs: Api["UpcomingRu
         >{`${LABELS[lastStatus]}${failures > 1 ? ` ×${count(failures)}` : ""}`}</StatusText>
       </a>{" "}
       <span class="muted">
-        <Ago at={last.scheduled_at} />
+        <Ago at={last.ended_at ?? last.scheduled_at} />
       </span>
     </>
   );

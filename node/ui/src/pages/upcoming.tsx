@@ -2,7 +2,19 @@
 
 import { type Api, get } from "../api/client";
 import { namesIn } from "../form/pickers";
-import { choicesOf, clock, count, day, duration, fromInput, moment, plural, toInput, zoneLabel } from "../format";
+import {
+  choicesOf,
+  clock,
+  count,
+  day,
+  duration,
+  fromInput,
+  moment,
+  plural,
+  spoken,
+  toInput,
+  zoneLabel,
+} from "../format";
 import { useLoad } from "../load";
 import { params, scheduleHref, setParams } from "../router";
 import { now } from "../state";
@@ -103,7 +115,7 @@ export function UpcomingPage() {
   );
 }
 
-function Work({ schedule, at, count: times, after, hold, usual_ms: usual }: Api["UpcomingWork"]) {
+function Work({ schedule, at, count: times, after, fixed_delay: delay, hold, usual_ms: usual }: Api["UpcomingWork"]) {
   // Whether a schedule runs after others depends on their results, so the node predicts no outcome for it.
   const subject = times > 1 ? "several" : after.length > 0 ? "rule" : "time";
   return (
@@ -123,6 +135,7 @@ function Work({ schedule, at, count: times, after, hold, usual_ms: usual }: Api[
             First of {count(times)} runs, on {day(at)}
           </div>
         )}
+        {delay && <div>At the earliest, and again {spoken(delay)} after each run has ended</div>}
         <HoldNote hold={hold} subject={subject} />
       </div>
       <span class="usual">{usual != null && `usually ${duration(usual)}`}</span>

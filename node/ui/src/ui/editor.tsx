@@ -19,6 +19,7 @@ import { Boundary } from "./boundary";
 import { Button, Choices, CopyButton } from "./controls";
 import { Ago, Show } from "./layout";
 import { Dialog } from "./overlays";
+import { tidyChannels } from "./recipients";
 import { toast } from "./toasts";
 import "../styles/editor.css";
 
@@ -82,7 +83,9 @@ function Editor({ stored, onClose }: { stored: Base; onClose: () => void }) {
   /** Fields keep what was typed, so they are created again when the whole draft is replaced. */
   const [starts, setStarts] = useState(0);
   const isNew = base.etag === null;
-  const edited = tidyPolicies(form.value, base.draft);
+  const edited = { ...tidyPolicies(form.value, base.draft) };
+  // The JSON view shows every field, so nothing is dropped there.
+  if (view === "form" && edited.notify) edited.notify = tidyChannels(edited.notify);
   const { name, ...definition } = edited;
   const patch = withWholeRules(patchOf(base.draft, edited, ["payload"]), edited);
   const isChanged = Object.keys(patch).length > 0;

@@ -27,6 +27,13 @@ export function recipientsOf(notify: Api["Notify"]): string[] {
   return [...(notify.email ?? []), ...channels];
 }
 
+/** Drops the signing secret and the headers of a webhook that was removed. A form keeps them while the user retypes the URL. */
+export function tidyChannels<T extends Partial<Api["Notify"]>>(notify: T): T {
+  return hasWebhook(notify) ? notify : { ...notify, webhook_secret_ref: undefined, webhook_secret_headers: undefined };
+}
+
+export const hasWebhook = (notify?: Partial<Api["Notify"]>) => Boolean(notify?.webhook || notify?.secrets?.webhook);
+
 /** `if it fails 3 times in a row, or it recovers`. */
 export function occasionsOf({ on, after_failures: failures }: Api["Notify"]): string {
   const text = (event: string) =>

@@ -9,6 +9,8 @@ import { selectionOf } from "../../ui/maintenance";
 type Row = Api["LedgerRow"];
 type Sentence = [verb: string, object?: ComponentChildren, detail?: ComponentChildren];
 type Names = Record<string, string>;
+/** The fields that a request has changed, by the uid of their schedule. */
+type Fields = Record<string, string[]>;
 
 /** Links the schedule with this uid. */
 function schedule(uid: string, names: Names): ComponentChildren {
@@ -26,8 +28,8 @@ const RECORDED_ACTIONS: Record<string, string> = {
   forget_worker: "Forgot worker",
 };
 
-const SENTENCES: { [Type in Row["type"]]?: (row: Extract<Row, { type: Type }>, names: Names) => Sentence } = {
-  defined: ({ uid, revision, schedule: name }, names) => [revision === 1 ? "Created" : "Changed", schedule(uid, { [uid]: name, ...names }), revision > 1 && `revision ${revision}`],
+const SENTENCES: { [Type in Row["type"]]?: (row: Extract<Row, { type: Type }>, names: Names, fields: Fields) => Sentence } = {
+  defined: ({ uid, revision, schedule: name }, names, fields) => [revision === 1 ? "Created" : "Changed", schedule(uid, { [uid]: name, ...names }), revision > 1 && [`revision ${revision}`, fields[uid]?.join(", ")].filter(Boolean).join(": ")],
   deleted: ({ uid }, names) => ["Deleted", names[uid] ?? `a schedule (uid ${uid})`],
   paused: ({ uid, note, until: end }, names) => ["Paused", schedule(uid, names), [until(end), note].filter(Boolean).join(": ")],
   resumed: ({ uid }, names) => ["Resumed", schedule(uid, names)],
@@ -106,9 +108,9 @@ export const OPERATIONS: Record<string, string> = {
 
 export const operationText = (name: string) => OPERATIONS[name] ?? name.charAt(0).toUpperCase() + name.slice(1).replaceAll("_", " ");
 
-export function Change({ row, names }: { row: Row; names: Names }) {
-  const describe = SENTENCES[row.type] as ((row: Row, names: Names) => Sentence) | undefined;
-  const [verb, object, detail] = describe?.(row, names) ?? [operationText(row.type)];
+export function Change({ row, names, fields }: { row: Row; names: Names; fields: Fields }) {
+  const describe = SENTENCES[row.type] as ((row: Row, names: Names, fields: Fields) => Sentence) | undefined;
+  const [verb, object, detail] = describe?.(row, names, fields) ?? [operationText(row.type)];
   return (
     <span class="audit-change">
       {verb} {object} {detail && <span class="muted">· {detail}</span>}

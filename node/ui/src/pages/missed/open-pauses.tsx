@@ -1,15 +1,15 @@
 /** The schedules that are still paused, with the times that they have not run. */
 
-import type { OpenPauses } from "../../api/open-pauses";
+import type { Api } from "../../api/client";
 import { count, dateTime, zoneLabel } from "../../format";
 import { scheduleHref } from "../../router";
 import { ScheduleName } from "../../ui/firing-table";
 import { Card } from "../../ui/layout";
 import { Table } from "../../ui/table";
 
-const time = (at: string | undefined) => (at ? `${dateTime(at)} ${zoneLabel(at)}` : "–");
+const time = (at: string) => `${dateTime(at)} ${zoneLabel(at)}`;
 
-export function OpenPausesCard({ items, isComplete }: OpenPauses) {
+export function OpenPausesCard({ items }: { items: Api["PausedTimes"][] }) {
   return (
     <Card title="Still paused">
       <Table
@@ -25,15 +25,12 @@ export function OpenPausesCard({ items, isComplete }: OpenPauses) {
               </a>
             ),
           },
-          { title: "Skipped runs", class: "number", cell: (pause) => `${count(pause.count)}${pause.last ? "" : "+"}` },
-          { title: "First", cell: ({ first }) => time(first) },
-          { title: "Last", cell: ({ last }) => time(last) },
+          { title: "Skipped runs", class: "number", cell: (pause) => count(pause.count) },
+          { title: "First", cell: ({ from }) => time(from) },
+          { title: "Last", cell: ({ to }) => time(to) },
         ]}
       />
-      <p class="output-note muted">
-        To backfill these runs, resume the schedule and then select them on this page.
-        {!isComplete && " Not all runs are counted. Select a schedule or a shorter time range."}
-      </p>
+      <p class="output-note muted">To backfill these runs, resume the schedule and then select them on this page.</p>
     </Card>
   );
 }

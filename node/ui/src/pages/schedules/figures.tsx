@@ -1,7 +1,6 @@
 /** One line about the last 24 hours of all schedules. */
 
 import { type Api, get } from "../../api/client";
-import { loadOpenPauses } from "../../api/open-pauses";
 import { count, duration, plural } from "../../format";
 import { useLoad } from "../../load";
 import { href } from "../../router";
@@ -17,14 +16,8 @@ export function Figures({ overview, namespace }: { overview: Api["Overview"] | u
       isReady ? get<Api["Stats"]>("/v1/stats", { namespace, consistency: "stale" }, signal) : undefined,
     30_000,
   );
-  const paused = overview?.schedules.paused;
-  const { data: pauses } = useLoad(
-    `pauses ${namespace} ${paused}`,
-    async (signal) => (paused ? loadOpenPauses({ namespace, after: dayAgo() }, signal) : undefined),
-    30_000,
-  );
   const { data: unstarted } = useLoad(
-    `missed ${namespace} ${stats !== undefined}`,
+    `missed ${namespace} ${stats !== undefined} ${overview?.schedules.paused}`,
     async (signal) => {
       const query = { namespace, after: dayAgo(), count_only: true, consistency: "stale" };
       return stats && get<Api["MissedRuns"]>("/v1/missed", query, signal);
@@ -33,8 +26,7 @@ export function Figures({ overview, namespace }: { overview: Api["Overview"] | u
   );
   if (!stats) return null;
   const { fired } = stats.totals;
-  const intended = (unstarted?.intended ?? 0) + (pauses?.total ?? 0);
-  const isPartial = pauses?.isComplete === false;
+  const intended = (unstarted?.intended ?? 0) + (unstarted?.paused ?? 0);
   return (
     <p class="figures">
       <a href={href(["firings"], { namespace, range: "24h" })}>
@@ -46,10 +38,10 @@ export function Figures({ overview, namespace }: { overview: Api["Overview"] | u
           {!unstarted.complete && "+"} missed
         </a>
       )}
-      {(intended > 0 || isPartial) && (
+      {intended > 0 && (
         <a href={href(["missed"], { namespace, show: "intended" })}>
           {count(intended)}
-          {isPartial && "+"} skipped on purpose
+          {!unstarted?.complete && "+"} skipped on purpose
         </a>
       )}
       {stats.start_delay && (

@@ -260,7 +260,7 @@ function Last({ schedule }: { schedule: Schedule }) {
   if (active && result !== "failed") return <Lines status="running">{active}</Lines>;
   const text = last.state === "timed_out" ? "Timed out" : LABELS[result];
   return (
-    <Lines status={result === "ok" ? undefined : result} second={<Age at={last.scheduled_at} />}>
+    <Lines status={result === "ok" ? undefined : result} second={<Age at={last.ended_at ?? last.scheduled_at} />}>
       <a href={firingHref(last.firing)}>
         {text}
         {result === "failed" && failures > 1 && ` ×${count(failures)}`}

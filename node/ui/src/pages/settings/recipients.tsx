@@ -6,7 +6,7 @@ import { NamespacePicker } from "../../form/pickers";
 import { RecipientFields, TestMessage } from "../../form/recipients";
 import { capitalize } from "../../format";
 import { isBound, user } from "../../state";
-import { occasionsOf, recipientsOf } from "../../ui/recipients";
+import { occasionsOf, recipientsOf, tidyChannels } from "../../ui/recipients";
 import { toast } from "../../ui/toasts";
 import { type EditProps, Resources } from "./resources";
 
@@ -67,7 +67,7 @@ export function Recipients() {
 
 function Dialog({ item, loadStored, onSaved, onClose }: EditProps<Item>) {
   const save = async ({ namespace, etag, ...body }: Partial<Item>) => {
-    await send("PUT", pathOf(namespace), { body, headers: ifUnchanged(etag) }).catch((error) => {
+    await send("PUT", pathOf(namespace), { body: tidyChannels(body), headers: ifUnchanged(etag) }).catch((error) => {
       const isTaken = !item && error instanceof ApiError && error.code === "already_exists";
       throw isTaken ? invalid("/namespace", "it already has notification channels", "edit them instead") : error;
     });
