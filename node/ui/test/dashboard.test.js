@@ -18,5 +18,6 @@ import "./input.js";
 import "./selections.js";
 import "./facts.js";
 import "./random-forms.js";
+import "./agreement.js";
 import "./permissions.js";
 import "./failures.js";

@@ -6,25 +6,17 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { Cluster, waitFor } from "./cluster.js";
+import { randomNumbers, SEED } from "./random.js";
 import { dialog, find, press, withPage } from "./session.js";
 import { timeKeys, typeTime } from "./typing.js";
 
-const SEED = Number(process.env.SEED ?? 1);
 const ROUNDS = process.env.LONG ? 12 : 1;
 const JOB = { specs: [{ cron: "0 3 1 1 *" }], target: { queue: { name: "jobs" } } };
 /** What a text means if it is no value. Nothing that is stored equals it. */
 const NO_VALUE = Symbol("no value");
 
 let cluster;
-let state = SEED;
-/** Returns a number below `end`, by xorshift. */
-function random(end) {
-  state ^= state << 13;
-  state ^= state >>> 17;
-  state ^= state << 5;
-  return (state >>> 0) % end;
-}
-const pick = (items) => items[random(items.length)];
+const { random, pick } = randomNumbers(SEED);
 
 // A kind of field has samples, and says what a text means. `normal` gives a stored value the same form.
 const text = (...samples) => ({ samples, meaning: (shown) => shown });
