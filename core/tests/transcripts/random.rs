@@ -87,6 +87,23 @@ fn the_check_of_a_period_that_an_edit_has_dropped_opens_no_period() {
 }
 
 #[test]
+fn a_run_that_was_not_sent_still_counts_as_waiting() {
+    let script = "settings grace=10s; clock 12:00:00; put a/y at=12:00:21.002 queue=q in-queue; clock 12:00:22.002; tick; take q; \
+        settle a/y scheduled_at=12:00:21.002 not-sent; put a/y every=2s catch-up=latest in-queue; clock 12:00:26.002; tick; \
+        clock 12:00:33.008; tick";
+    (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
+}
+
+/// A release without the grace merges runs at once.
+#[test]
+#[should_panic = "a failover could have replaced"]
+fn a_merge_within_the_grace_is_found() {
+    let script = "start-at-version 7; settings grace=10s; clock 12:00:00; put a/y every=2s queue=q catch-up=latest in-queue; \
+        clock 12:00:02; tick; clock 12:00:04; tick";
+    (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
+}
+
+#[test]
 fn the_runs_behind_one_that_has_caught_up_get_the_whole_grace() {
     let script = "clock 12:00:00; put b/y every=2s overlap=auto catch-up=latest in-queue; clock 12:00:16.001; tick; \
         clock 12:02:36.006; tick; work-until 12:02:56.006";

@@ -111,10 +111,10 @@ fn the_agenda_of_files_needs_no_cluster() {
     let times: Vec<Vec<&str>> = ran.out.lines().skip(1).map(|line| cells(line)[..2].to_vec()).collect();
     assert_eq!(times, [["2026-12-24 06:00", "default/a"], ["2026-12-25 06:00", "default/a"]]);
 
-    let wrong = cli_reading(&["agenda", "--from", "-"], "name: a\nspecs: [{cron: 0 24 * * *}]\n");
+    let wrong = cli_reading(&["agenda", "--from", "-"], &files.replace("0 6 *", "0 24 *"));
     assert_eq!((wrong.exit, wrong.out.as_str()), (ExitStatus::Failed, ""));
     assert!(
-        wrong.err.starts_with("default/a (standard input, schedule 1):\nerror: at /specs/0/cron"),
+        wrong.err.starts_with("error: at standard input, schedule 1 (default/a) /specs/0/cron"),
         "{}",
         wrong.err
     );

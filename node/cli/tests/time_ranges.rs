@@ -3,7 +3,7 @@
 use campanile_cli::ExitStatus;
 use serde_json::json;
 
-use crate::cli_support::{CommandOutput, Node, cli, problem};
+use crate::cli_support::{CommandOutput, Node, cli, json_response, problem};
 
 const START: &str = "2026-11-01T00:00:00Z";
 const JUST_BEFORE: &str = "2026-10-31T23:59:59.999Z";
@@ -84,17 +84,27 @@ fn the_agenda_reads_from_as_a_time_or_as_the_files_of_older_releases() {
 }
 
 #[test]
-fn an_inclusive_end_without_a_time_says_how_to_include_its_day() {
-    let node = Node::start(|_| problem(403, "forbidden", "no"));
-    for command in ["schedule backfill a", "verify --only"] {
-        let messages = |until: &str| {
-            run(&format!("{command} --from {START} --until {until} --endpoint {}", node.url())).err
-        };
-        assert!(messages("2026-11-02").contains("use --until '2026-11-02 23:59:59'"), "{command}");
-        assert!(messages("today").contains("use --until now"), "{command}");
-        for until in [END, "2026-11-02T00:00", "00:00", "-1d", "now"] {
-            assert!(!messages(until).contains("left out"), "{command} {until}");
+fn a_date_as_the_end_includes_its_day_in_the_zone_of_the_schedule() {
+    let node = Node::start(|request| match request.path.as_str() {
+        "/v1/schedules/default/a" => {
+            json_response(200, json!({"specs": [{"cron": "@daily", "time_zone": "Asia/Tokyo"}]}))
         }
-        assert!(sent(&format!("{command} --from {START} --until 2026-11-02")).contains(END));
+        _ => problem(403, "forbidden", "no"),
+    });
+    for (command, until, expected) in [
+        ("schedule backfill a", "2026-11-02", "2026-11-02T14:59:59.999Z"),
+        ("schedule backfill a", "2026-11-02T00:00", END),
+        ("firing ls --schedule a", "2026-11-02", "2026-11-02T15:00:00Z"),
+        ("firing ls", "2026-11-02", "2026-11-03T00:00:00Z"),
+        ("verify --only", "2026-11-02", "2026-11-02T23:59:59.999Z"),
+    ] {
+        run(&format!("{command} --from {START} --until {until} --endpoint {}", node.url()));
+        let request = node.requests().pop().unwrap();
+        let sent = format!("{} {}", request.query.replace("%3A", ":"), request.text);
+        assert!(sent.contains(expected), "{command} {until}: {sent}");
     }
+    assert!(
+        !sent(&format!("schedule backfill a --from {START} --until today")).contains("until"),
+        "it is not over"
+    );
 }

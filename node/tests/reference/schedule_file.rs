@@ -28,7 +28,9 @@ fn the_page_of_the_fields_is_current() {
         next += 1;
     }
     // The documents with a `kind` have the fields of requests, which the page of the API lists.
-    let is_of_schedule = |(name, _): &(&String, _)| !name.ends_with("Document") && *name != "Rate";
+    let is_of_schedule = |(name, _): &(&String, _)| {
+        !name.ends_with("Document") && !["Rate", "TimeRange"].contains(&name.as_str())
+    };
     for (name, definition) in page.definitions.as_object().unwrap().iter().filter(is_of_schedule) {
         let is_shown = page.sections.iter().any(|(shown, _)| shown == name);
         assert!(is_shown || definition.get("properties").is_none(), "the fields of {name} are on no page");

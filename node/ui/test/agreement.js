@@ -235,7 +235,15 @@ async function checkApi(world) {
     if (status.state === "paused") continue;
     // The run of a fixed delay that a freeze holds is overdue or waiting, so it has no time to announce.
     if (job.delay && world.isFrozen(job) && !(at > world.now)) continue;
-    assert.equal(iso(Date.parse(status.next[0])), iso(at), `the next run of ${job.name}`);
+    const shown = Date.parse(status.next[0]);
+    if (!job.delay && shown <= world.now) {
+      // The oldest time that waits for the end of a freeze stays the next one.
+      assert.ok(world.isFrozen(job) && job.times.includes(shown), `${job.name} is overdue since ${iso(shown)}`);
+      job.isOverdue = true;
+    } else {
+      assert.equal(iso(shown), iso(at), `the next run of ${job.name}`);
+      job.isOverdue = false;
+    }
     next.set(job, at);
   }
   return { missed, next };
@@ -268,7 +276,7 @@ async function checkCommandLine(world, { missed, next, announced, end }) {
   for (const job of world.jobs) {
     const [, state, shown] = schedules.find(([name]) => name === job.name);
     if (world.isPaused(job)) assert.deepEqual([state.split(",")[0], shown], ["paused", "-"], job.name);
-    if (next.has(job)) {
+    if (next.has(job) && !job.isOverdue) {
       const [, hours = 0, minutes = 0] = shown.match(/^in(?: (\d+) h)?(?: (\d+) min)?/) ?? [];
       const error = Date.now() + (hours * 60 + Number(minutes)) * MINUTE - next.get(job);
       assert.ok(Math.abs(error) < 2 * MINUTE, `${job.name} runs at ${clockOf(next.get(job))}, and not ${shown}`);

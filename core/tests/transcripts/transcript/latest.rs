@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use campanile_core::model::attempt::AttemptResult;
 use campanile_core::model::definition::CatchUpMode;
 use campanile_core::model::event::{BY_CATCH_UP, Event};
 use campanile_core::model::firing::{Firing, FiringId, FiringKind, Phase};
@@ -40,6 +41,14 @@ impl Latest {
                             && entry.before.firing(*id).is_none()
                     };
                     self.unserved.retain(|id| id != firing && !is_made_up(id));
+                }
+                // Nothing has run, so the firing waits for its first attempt again.
+                Event::AttemptEnded { firing, attempt, report: Some(report), .. }
+                    if attempt.0 == 1
+                        && report.result == AttemptResult::NotSent
+                        && entry.after.firing(*firing).is_some() =>
+                {
+                    self.unserved.insert(*firing);
                 }
                 Event::Cancelled { firing, by } if &**by == BY_CATCH_UP => {
                     let window =

@@ -615,6 +615,12 @@ impl Reader<'_> {
             self.first_without_path.get_or_insert(self.line);
         }
         let is_posix = |shell: &String| POSIX_SHELLS.contains(&shell.rsplit('/').next().unwrap_or_default());
+        if self.env.get("SHELL").is_none_or(|shell| shell.ends_with("/sh"))
+            && exit_code::has_test_of_bash(run)
+        {
+            let detail = "its condition needs bash, so it fails where /bin/sh is dash, as it does in cron";
+            self.report(Severity::Info, None, detail, "write SHELL=/bin/bash above the line");
+        }
         let mut command = Command::new(run);
         if self.env.get("SHELL").is_none_or(is_posix) {
             let adapted = exit_code::adapt(run);

@@ -268,6 +268,8 @@ impl Search {
         let is_requested = kind.is_rerun() || matches!(kind, FiringKind::Backfill(_) | FiringKind::Manual);
         if self.started.remove(&id) && is_requested {
             self.late_starts.entry(key.clone()).or_insert(at);
+            // A skip is for no worker in particular, so a run on any of them makes up for it.
+            self.late_starts.entry((id.uid, None, id.scheduled_at)).or_insert(at);
         }
         match (kind, self.ends.remove(&id)) {
             (FiringKind::Rerun | FiringKind::Restart(_) | FiringKind::Backfill(_), None) => {

@@ -82,7 +82,7 @@ async fn the_text_of_a_token_is_only_in_the_response_to_its_creation() {
     let listed = api.send_as(ADMIN, "GET", "/v1/tokens", &Value::Null).await.body;
     let expected = json!({"name": "ci", "scopes": ["write"], "namespaces": ["a"],
         "created_at": "2026-12-01T00:00:00Z", "created_by": "admin", "rotated_at": "2026-12-01T00:00:00Z",
-        "previous_until": null, "expires_at": "2027-03-01T00:00:00Z"});
+        "previous_until": null, "expires_at": "2027-03-01T00:00:00Z", "last_used_at": "2026-12-01T00:00:00Z", "previous_used_at": null});
     assert_eq!(listed["items"], json!([expected]));
 }
 

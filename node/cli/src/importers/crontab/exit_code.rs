@@ -97,6 +97,15 @@ pub(super) fn adapt(line: &str) -> Adapted {
     adapted
 }
 
+/// Returns true if a line has a test that bash knows, and a plain POSIX shell such as dash does not.
+pub(super) fn has_test_of_bash(line: &str) -> bool {
+    shell::commands(line).unwrap_or_default().iter().any(|command| match words(line, command)[..] {
+        ["[" | "test", ref arguments @ ..] => arguments.contains(&"=="),
+        [first, ..] => first == "[[" || first.starts_with("(("),
+        [] => false,
+    })
+}
+
 /// Returns a text that is equal for a line and for each form in which a release has adapted it. It cannot be run.
 pub(crate) fn without_adaptations(line: &str) -> String {
     [GROUP, OR_EXIT, OR_EXIT_UNMOUNTED, OR_EXIT_INACTIVE, OR_EXIT_MISSING, OR_NO, CONFLICT_CODE]
@@ -135,7 +144,7 @@ fn name(path: &str) -> &str {
 fn closer_of_test(line: &str, pipeline: &[Command]) -> Option<&'static str> {
     let words = words(line, end(pipeline));
     match (name(words[0]), &words[1..]) {
-        _ if &line[pipeline[0].words[0].clone()] == "!" => Some(OR_EXIT),
+        _ if &line[pipeline[0].words[0].clone()] == "!" || words[0].starts_with("((") => Some(OR_EXIT),
         ("command", ["-v", ..]) => Some(OR_EXIT_MISSING),
         ("mountpoint", _) => Some(OR_EXIT_UNMOUNTED),
         ("systemctl", arguments) if arguments.contains(&"is-active") => Some(OR_EXIT_INACTIVE),
@@ -249,6 +258,13 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn the_tests_of_bash_are_recognized() {
+        let lines = ["a && [[ -d b ]] && c", "(( 1 / 2 )) && a", "[ a == b ] && c", "[ a = b ] && echo =="];
+        assert_eq!(lines.map(has_test_of_bash), [true, true, true, false]);
+        assert_eq!(adapt(lines[1]).run, "{ (( 1 / 2 )) || exit $(($? == 1 ? 0 : $?)); } && a");
     }
 
     #[test]
