@@ -619,7 +619,7 @@ impl Reader<'_> {
             && exit_code::has_test_of_bash(run)
         {
             let detail = "its condition needs bash, so it fails where /bin/sh is dash, as it does in cron";
-            self.report(Severity::Info, None, detail, "write SHELL=/bin/bash above the line");
+            self.report(Severity::Info, None, detail.into(), "write SHELL=/bin/bash above the line");
         }
         let mut command = Command::new(run);
         if self.env.get("SHELL").is_none_or(is_posix) {

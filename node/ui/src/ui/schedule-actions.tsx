@@ -164,12 +164,11 @@ function Rename({ schedule, onClose }: ActionProps) {
     const schedules = [{ ...items[0]?.definition, namespace, name, formerly: [former] }];
     const apply = (dry_run: boolean) =>
       send<Api["ApplyResponse"]>("POST", "/v1/apply", { body: { schedules, dry_run } });
-    const { renamed, warnings } = await apply(true).catch((error: ApiError) => {
+    const { renamed } = await apply(true).catch((error: ApiError) => {
       throw error.errors[0] ? invalid("/name", error.errors[0].detail) : error;
     });
     // The request would otherwise replace the schedule that has this name.
-    const refusal = warnings.find(({ code }) => code === "not_renamed");
-    if (!renamed) throw invalid("/name", refusal?.message ?? "this name is in use");
+    if (!renamed) throw invalid("/name", "a schedule with this name exists already");
     await apply(false);
     toast(`Renamed ${nameOf(schedule)} to ${namespace}/${name}`);
     if (path.peek() === `/schedules/${nameOf(schedule)}`) go(["schedules", namespace, name]);

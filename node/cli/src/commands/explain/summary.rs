@@ -45,7 +45,8 @@ fn delay(step: &LatencyStep, firing: &Firing) -> Option<String> {
         "decided" => matches!(firing.kind.as_str(), "scheduled" | "catch_up"),
         to => to == "attempt_started" && step.attempt == Some(1),
     };
-    let cause = step.cause.as_ref().filter(|_| is_before_start && step.ms >= NOTABLY_LATE_MS)?;
+    let has_start = !firing.attempts.is_empty() || matches!(firing.state.as_str(), "queued" | "waiting");
+    let cause = step.cause.as_ref().filter(|_| has_start && is_before_start && step.ms >= NOTABLY_LATE_MS)?;
     Some(format!("Its start was delayed by {}: {cause}.", milliseconds(step.ms)))
 }
 
