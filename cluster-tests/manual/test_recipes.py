@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from itertools import pairwise
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 from reader import Reader, wait_for, write_program
 
@@ -20,7 +21,7 @@ PARALLEL_RECIPES = 4
 STAND_INS = """
     backup-db build-report clean-cache close-books crontab docker export-data fetch-quotes import-orders migrate-db
     poll-orders publish-offer renew-tokens run-payroll send-digest send-invoices send-plan send-reminder send-tips sudo
-    sync-inventory update-index upload-report vacuum-db
+    sync-inventory sync-rows update-index upload-report vacuum-db water-plants
 """
 CHECKS = {}
 
@@ -350,6 +351,26 @@ def a_trigger_replaces_the_payload(reader):
     reader.run(0)
     reader.run_now("export")
     equal(reader.calls(), ["export-data --days 30", "export-data --days 7"])
+
+
+@recipe("every second day")
+def an_interval_of_days_keeps_its_local_hour(reader):
+    reader.run(0)
+    runs = [run.astimezone(ZoneInfo("Europe/Berlin")) for run in next_runs(reader, "water", 200)]
+    equal({f"{run:%H:%M}" for run in runs}, {"09:00"})
+    equal({(later.date() - run.date()).days for run, later in pairwise(runs)}, {2})
+
+
+@recipe("an incremental job")
+def each_run_begins_where_the_last_success_has_ended(reader):
+    reader.run(0, {"--every 10m": "--manual"})
+    reader.run_now("changes")
+    reader.run_now("changes")
+    reader.fail("sync-rows")
+    reader.run_now("changes", exit_code=8)
+    reader.run_now("changes", exit_code=8)
+    starts, ends = zip(*(call.split()[2::2] for call in reader.calls()), strict=True)
+    equal(starts, ("1970-01-01T00:00:00Z", ends[0], ends[1], ends[1]))
 
 
 @recipe("with a callback")

@@ -86,6 +86,8 @@ fn differences(old: &Element, new: &Element, is_input: bool) -> Vec<String> {
         let [was, is] = [old, new].map(|element| element.keywords.get(keyword).unwrap_or(&Value::Null));
         let number = |value: &Value, missing| value.as_f64().unwrap_or(missing);
         let is_broken = match keyword {
+            // Every token that may operate or write may also read.
+            "x-scope" if is == "read" && (was == "operate" || was == "write") => false,
             _ if FIXED.contains(&keyword) => !was.is_null() && was != is,
             _ if UPPER_LIMITS.contains(&keyword) => is_input && number(is, f64::MAX) < number(was, f64::MAX),
             _ => is_input && number(is, f64::MIN) > number(was, f64::MIN),

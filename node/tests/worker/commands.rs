@@ -45,6 +45,7 @@ fn a_command_gets_its_payload_arguments_and_environment_but_no_credentials() {
             "CAMPANILE_RUN=0",
             "CAMPANILE_SCHEDULE=ns/name",
             "CAMPANILE_SCHEDULED_AT=2026-12-01T01:30:00Z",
+            "CAMPANILE_TIME_ZONE=UTC",
             "KEPT=yes",
             "TRACEPARENT=00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
         ]

@@ -20,7 +20,7 @@ fn printing(folder: &TempDir, paths: &[&str]) -> Value {
 }
 
 #[test]
-fn a_file_gives_the_values_that_systemd_reads() {
+fn a_file_has_the_syntax_of_systemd_with_that_of_dotenv() {
     let table: [(&[u8], &str); 14] = [
         (b"A=postgres://db/app?x=1&y=2\nB=pa$word`id`$(id)", "[postgres://db/app?x=1&y=2][pa$word`id`$(id)]"),
         (b"; note\n# A=1\n\n  B = a  b # c \t\n", "[given][a  b # c]"),
@@ -30,8 +30,8 @@ fn a_file_gives_the_values_that_systemd_reads() {
         (b"A=\"a\" 'b' c\"d\"\nB=it's", "[abc\"d\"][it's]"),
         (b"A=a\\\n  b\\ \nB=\"c\\\nd\"", "[a  b ][cd]"),
         (b"A=\nB=1\nB='open", "[][open]"),
-        (b"export A=1\nno assignment\nB=2", "[given][2]"),
-        (b"\xef\xbb\xbfA=1\nB=\xc3\xa9", "[given][\u{e9}]"),
+        (b"set A=1\nno assignment\nB=2", "[given][2]"),
+        (b"\xef\xbb\xbfexport A=1\nB=\xc3\xa9${A}", "[1][\u{e9}1]"),
         (b"# caf\xe9 \\\nA=1\nB=2", "[given][2]"),
         (b"", "[given][]"),
         (b"A=1\nB=caf\xe9", ""),
@@ -80,6 +80,15 @@ fn a_service_reads_its_files_again_for_each_line() {
     command["run"] = "ExecStartPre=sh -c 'echo A=made > made'\nExecStart=echo $A".into();
     (command["systemd"], command["working_dir"]) = (true.into(), folder.path().to_str().into());
     assert_eq!(run(&[], &[command])[0].output(), "made\n");
+}
+
+#[test]
+fn a_service_keeps_the_rules_of_systemd() {
+    let folder = TempDir::new().unwrap();
+    fs::write(folder.path().join("env"), "\u{feff}A=1\nexport A=2\nC=3\nB=${C}").unwrap();
+    let mut command = printing(&folder, &["env"]);
+    (command["systemd"], command["run"]) = (true.into(), "ExecStart=echo ${A} ${B}".into());
+    assert_eq!(own_output(&run(&[], &[command])[0]), "given ${C}\n");
 }
 
 #[test]

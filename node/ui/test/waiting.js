@@ -111,9 +111,10 @@ test("skipped times of a job for every worker are triggered, each once", LIMIT, 
     await page.getByLabel("Select all").check();
     await press(page, "Run selected");
     await confirm(page, `Start ${count} runs`);
-    await waitFor("the runs", async () => (await runs()).every(({ state }) => state === "succeeded"));
-    assert.equal((await runs()).length, 2 * count);
+    const succeeded = async () => (await runs()).filter(({ state }) => state === "succeeded").length;
+    await waitFor("the runs", async () => (await succeeded()) >= 2 * count);
     await page.getByText("Nothing was missed").waitFor();
+    assert.equal((await runs()).length, 2 * count);
   });
   await cluster.api("DELETE", path);
 });

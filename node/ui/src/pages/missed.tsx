@@ -223,7 +223,7 @@ async function loadTriggers({ schedule, after, until }: { schedule: string; afte
   const firings = await getPages<Api["Firing"]>(`${path}/firings`, { after, before: new Date(Date.parse(until) + 1).toISOString() }, signal, 10);
   if (times.length === MAX_TRIGGERS || firings.next_page_token) return [{ schedule, runs: 0, refusal: "too many runs for a job on every worker; use campanile schedule trigger" }];
   const fired = new Set(firings.items.filter(({ skipped }) => !skipped).map(({ scheduled_at: at }) => at));
-  return times.filter((at) => !fired.has(at)).map((at) => ({ schedule, runs: 1, start: () => send("POST", `${path}/trigger`, { body: { scheduled_at: at, overlap: "queue_all" } }) }));
+  return times.filter((at) => !fired.has(at)).map((at) => ({ schedule, runs: 1, start: () => send("POST", `${path}/trigger`, { body: { scheduled_at: at } }) }));
 }
 
 /** Consecutive skipped times of a schedule become one backfill, and each firing gets a re-run. */
