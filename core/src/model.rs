@@ -6,7 +6,6 @@
 
 pub mod attempt;
 pub mod backfill;
-pub mod dead_letter;
 pub mod decision;
 pub mod definition;
 pub mod describe;

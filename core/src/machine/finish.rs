@@ -10,12 +10,12 @@ use super::alerts::notice;
 use super::dropped::{self, Canceller};
 use super::{ApplyContext, lifecycle, release};
 use crate::model::attempt::{AttemptReport, AttemptResult, Holder, MAX_STORED_TEXT, lost_contact, tail};
-use crate::model::dead_letter::DeadLetterRecord;
 use crate::model::definition::{
     Action, AfterCompletion, CatchUp, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, Policy,
     RetryPolicy, SEND_WITHIN, ScheduleName, Target,
 };
 use crate::model::event::{AfterAttempt, Event};
+use crate::model::firing::dead_letter::DeadLetterRecord;
 use crate::model::firing::{
     Firing, FiringId, FiringKind, FiringResult, Followers, MAX_ERROR_BYTES, MayHaveRun, UpstreamResult,
 };

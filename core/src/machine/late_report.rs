@@ -17,9 +17,9 @@ use super::alerts::notice;
 use super::lock;
 use super::{ApplyContext, finish, lifecycle, phase};
 use crate::model::attempt::{AttemptReport, AttemptResult, tail};
-use crate::model::dead_letter::DeadLetterRecord;
 use crate::model::event::{Correction, Event};
 use crate::model::firing::Firing;
+use crate::model::firing::dead_letter::DeadLetterRecord;
 use crate::model::firing::{
     FiringId, FiringKind, FiringResult, MAX_ERROR_BYTES, MayHaveRun, Phase, UpstreamResult,
 };

@@ -15,9 +15,9 @@ use super::Machine;
 use crate::collections::fair_share::{Recent, StoredTenant};
 use crate::model::attempt::AttemptEnd;
 use crate::model::backfill::Backfill;
-use crate::model::dead_letter::DeadLetterRecord;
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::firing::Lock;
+use crate::model::firing::dead_letter::DeadLetterRecord;
 use crate::model::firing::{
     CommitPoint, Firing, FiringId, FiringKind, Followers, MayHaveRun, Phase, RunsFor, UpstreamResult,
 };

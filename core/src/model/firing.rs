@@ -3,14 +3,16 @@
 //! The id is derived from the schedule and the scheduled time. If two leaders propose the same firing, it
 //! exists once.
 
+pub mod dead_letter;
+
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use self::dead_letter::DeadLetterRecord;
 use super::attempt::{AttemptEnd, Lease};
-use super::dead_letter::DeadLetterRecord;
 use super::definition::{
     CatchUp, CatchUpMode, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, SEND_WITHIN, ScheduleName,
     Target,

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use crate::collections::fair_share::{Shares, TableQuota};
-use crate::model::dead_letter::DeadLetterRecord;
 use crate::model::firing::FiringId;
+use crate::model::firing::dead_letter::DeadLetterRecord;
 use crate::primitives::id::{RerunNumber, ScheduleUid};
 use crate::primitives::time::Timestamp;
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::MachineState;
 use super::join::NewNames;
-use crate::model::dead_letter::DeadLetterRecord;
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::firing::Firing;
+use crate::model::firing::dead_letter::DeadLetterRecord;
 use crate::model::follow_up::{FollowUp, FollowUpAction};
 use crate::model::schedule::Schedule;
 use crate::model::task::{Settings, Work, with_handler};

@@ -38,7 +38,6 @@ mod stalls;
 #[cfg(test)]
 mod tests;
 pub(crate) mod view;
-mod webhook_auth;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -64,9 +63,9 @@ use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 use url::{Host, Position, Url};
 
-pub use self::webhook_auth::WebhookAuth;
 use crate::auth::secret_cipher::SecretCipher;
 use crate::config::Config;
+pub use crate::dispatch::webhook_auth::WebhookAuth;
 use email::Mailer;
 
 pub(crate) use cluster_problems::ClusterProblemTask;

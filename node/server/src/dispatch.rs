@@ -31,6 +31,7 @@ mod renewal;
 pub mod response_verdict;
 pub mod transport;
 pub mod webhook;
+pub(crate) mod webhook_auth;
 
 use campanile_raft::runtime;
 use std::sync::Arc;

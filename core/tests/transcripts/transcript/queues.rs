@@ -9,11 +9,11 @@ use campanile_core::machine::command::{
     ResumeQueue, ResumeWorker, UpdateRoster, UpdateWorkers,
 };
 use campanile_core::model::attempt::Holder;
-use campanile_core::model::dead_letter::DeadLetterRecord;
 use campanile_core::model::definition::{
     Action, Backup, Command, DeliverTo, Ping, QueueTarget, ScheduleName, Target, Webhook, WorkerLabels,
     WorkerSelection,
 };
+use campanile_core::model::firing::dead_letter::DeadLetterRecord;
 use campanile_core::model::follow_up::FollowUpAction;
 use campanile_core::model::queue::{Namespaces, QueueOrder, QueueSettings, Rate};
 use campanile_core::model::secret::SecretText;

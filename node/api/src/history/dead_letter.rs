@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use campanile_core::model::dead_letter::DeadLetterRecord;
 use campanile_core::model::definition::{Overlap, ScheduleName};
 use campanile_core::model::firing::FiringResult;
+use campanile_core::model::firing::dead_letter::DeadLetterRecord;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -17,7 +17,7 @@ use campanile_api::problem::Problem;
 use campanile_api::time::Rfc3339;
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{DiscardDeadLetters, Operation};
-use campanile_core::model::dead_letter::DeadLetterRecord;
+use campanile_core::model::firing::dead_letter::DeadLetterRecord;
 use campanile_core::model::firing::{FiringId, FiringKind};
 use campanile_core::model::reply::Reply;
 use campanile_core::model::schedule::Schedule;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::definition::ScheduleName;
-use super::firing::{FiringId, FiringKind, FiringResult};
+use super::{FiringId, FiringKind, FiringResult};
+use crate::model::definition::ScheduleName;
 use crate::primitives::format::Since;
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::time::Timestamp;

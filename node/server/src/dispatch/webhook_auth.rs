@@ -12,7 +12,7 @@ use crate::auth::secret_cipher::SecretCipher;
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WebhookAuth {
     /// The id of the message that is sent with it.
-    pub(super) message: String,
+    pub(crate) message: String,
     /// Two for a while after a rotation.
     keys: Vec<Box<str>>,
     headers: Vec<(Box<str>, Box<str>)>,
@@ -20,7 +20,7 @@ pub struct WebhookAuth {
 
 impl WebhookAuth {
     /// Fails with the reason if this node cannot read a secret.
-    pub(super) fn read(
+    pub(crate) fn read(
         cipher: &SecretCipher,
         machine: &Machine,
         settings: &NotifySettings,
@@ -38,7 +38,7 @@ impl WebhookAuth {
     }
 
     /// Returns the values that a receiver's error must not repeat.
-    pub(super) fn secrets(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn secrets(&self) -> impl Iterator<Item = &str> {
         self.headers.iter().map(|(_, value)| &**value)
     }
 
