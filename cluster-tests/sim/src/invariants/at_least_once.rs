@@ -5,12 +5,17 @@
 
 use std::collections::BTreeSet;
 
+use campanile_core::machine::command::Operation;
 use campanile_core::model::attempt::{AttemptResult, Holder};
 use campanile_core::model::event::Event;
 use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::time::Span;
 
 use super::{Findings, Invariant, expects_ping};
 use crate::history::{CommittedEntry, FinalState};
+
+/// A run of a job that runs elsewhere counts for a scheduled time if it begins at most this long before it.
+const EARLY_BY: Span = Span::from_secs(30);
 
 /// The attempts of nodes, and those that reported success.
 #[derive(Debug, Default)]
@@ -19,6 +24,18 @@ pub(super) struct AtLeastOnce {
     accepted: Vec<(FiringId, u32)>,
     /// The successes of jobs that run elsewhere, with their outputs.
     pinged: Vec<(FiringId, Box<str>)>,
+    /// Those of them that a ping has reported, and that no other firing has counted for itself.
+    unclaimed: BTreeSet<FiringId>,
+}
+
+impl AtLeastOnce {
+    /// Returns true if another run of the job has succeeded that stands for this firing. Each does so only once.
+    fn claim_early_run(&mut self, id: FiringId) -> bool {
+        let is_near =
+            |run: &&FiringId| run.uid == id.uid && id.scheduled_at.since(run.scheduled_at) <= EARLY_BY;
+        let run = self.unclaimed.iter().find(is_near).copied();
+        run.is_some_and(|run| self.unclaimed.remove(&run))
+    }
 }
 
 impl Invariant for AtLeastOnce {
@@ -39,7 +56,13 @@ impl Invariant for AtLeastOnce {
                         .filter(|report| is_ours && report.result == AttemptResult::Succeeded)
                     {
                         Some(report) if expects_ping(step, *firing) => {
-                            self.pinged.push((*firing, report.output.clone()))
+                            let is_ping = matches!(step.command.body, Operation::RecordPing(_));
+                            if is_ping {
+                                self.unclaimed.insert(*firing);
+                            }
+                            if is_ping || !self.claim_early_run(*firing) {
+                                self.pinged.push((*firing, report.output.clone()))
+                            }
                         }
                         Some(_) => self.accepted.push((*firing, attempt.0)),
                         None => {}

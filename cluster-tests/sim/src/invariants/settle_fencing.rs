@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use campanile_core::machine::command::Operation;
-use campanile_core::model::attempt::{AttemptReport, AttemptResult};
+use campanile_core::model::attempt::AttemptReport;
 use campanile_core::model::event::{AfterAttempt, Event, EventRow};
 use campanile_core::model::firing::{FiringId, FiringResult};
 use campanile_core::model::reply::Reply;
@@ -129,7 +129,8 @@ fn pinged(step: &CommittedEntry<'_>, id: FiringId, report: &AttemptReport, at: T
     let (grace, firing) = (definition_of(step, id)?.target.ping()?.grace, step.before.firing(id)?);
     let since = firing.lease().map_or(firing.decided.at, |lease| lease.started_at);
     let over = (since + grace).min(firing.deadline());
-    (report.result == AttemptResult::Succeeded || at < over).then(|| {
+    // `at_least_once` checks that a success is that of an early run.
+    (at < over).then(|| {
         format!("{id:?} was ended as {:?} at {at:?} without a ping, and had until {over:?}", report.result)
     })
 }

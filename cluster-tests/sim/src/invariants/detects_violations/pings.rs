@@ -59,6 +59,13 @@ fn a_success_that_no_job_has_reported_and_an_end_within_the_grace_are_found() {
     let (entry, position) = builder.find(|event| matches!(event, Event::AttemptEnded { .. }));
     entry.rows[position].at = instant(64_999);
     builder.assert_found("only the current attempt can settle", "without a ping");
+
+    let mut builder = watched();
+    let (entry, position) = builder.find(|event| matches!(event, Event::AttemptEnded { .. }));
+    if let Event::AttemptEnded { report: Some(report), .. } = &mut entry.rows[position].event {
+        report.result = AttemptResult::Succeeded;
+    }
+    builder.assert_found("at least once", "which no job has reported");
 }
 
 #[test]
