@@ -279,7 +279,8 @@ describe("health", () => {
           await print(one, 7, "step 2\n");
           for (const tab of tabs[place]) await tab.getByText("step 2").waitFor();
           await settle(one, { outcome: "failed", error: "killed by signal 9", output: "out of memory\nstep 2\n" });
-          for (const tab of tabs[place]) await shows(tab, /^out of memory \(killed by signal 9, which often means that it ran out of memory\)$/);
+          for (const tab of tabs[place])
+            await shows(tab, /^out of memory \(killed by signal 9, which often means that it ran out of memory\)$/);
           await first.close();
         }
       },
