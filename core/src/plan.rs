@@ -157,7 +157,7 @@ impl Planner {
         let fresh_budget = if backlog.peek().is_some() { budget.div_ceil(2) } else { budget };
         let used = self.plan_all(state, fresh.filter(is_free), now, fresh_budget, tick);
         self.plan_all(state, backlog, now, budget.saturating_sub(used), tick);
-        // Of schedules with one key and the same times, `overlap: skip` lets only the first run. So they take turns.
+        // Of schedules with one key and the same times, `overlap: skip` lets only the first run. So they run round robin.
         let last_turn = |uid| {
             let schedule = state.schedule(uid).filter(|it| it.definition.concurrency_key.is_some())?;
             let takes_turns = schedule.definition.policy.overlap == Overlap::Skip;

@@ -50,7 +50,7 @@ pub struct Service {
     /// `StandardOutput=append:`: the file that gets the output, in place of the firing.
     pub output_file: Option<String>,
     /// `StandardError=`.
-    pub errors: Errors,
+    pub errors: ErrorOutput,
     /// `UMask=`.
     pub umask: Option<u32>,
     /// `KillMode=process`: other processes continue after the end.
@@ -65,7 +65,7 @@ pub struct Service {
 
 /// Where the standard error of a service goes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Errors {
+pub enum ErrorOutput {
     /// Where its standard output goes.
     #[default]
     WithOutput,
@@ -202,8 +202,8 @@ impl Service {
                 self.group = Some(group.ok_or("it is not the name of a group")?);
             }
             ("StandardOutput", _) => self.output_file = Some(appended_file(value, specifiers)?),
-            ("StandardError", "journal") => self.errors = Errors::Journal,
-            ("StandardError", _) => self.errors = Errors::File(appended_file(value, specifiers)?),
+            ("StandardError", "journal") => self.errors = ErrorOutput::Journal,
+            ("StandardError", _) => self.errors = ErrorOutput::File(appended_file(value, specifiers)?),
             ("UMask", _) => {
                 let mask = u32::from_str_radix(value, 8).ok().filter(|mask| *mask <= 0o777);
                 self.umask = Some(mask.ok_or("it is not a mask such as 0027")?);
@@ -294,9 +294,9 @@ impl fmt::Display for Service {
         let list = |words: Vec<String>| Some(words.join(" ")).filter(|text| !text.is_empty());
         let append = |path: &String| format!("append:{}", path.replace('%', "%%"));
         let errors = match &self.errors {
-            Errors::WithOutput => None,
-            Errors::Journal => Some("journal".to_owned()),
-            Errors::File(path) => Some(append(path)),
+            ErrorOutput::WithOutput => None,
+            ErrorOutput::Journal => Some("journal".to_owned()),
+            ErrorOutput::File(path) => Some(append(path)),
         };
         let settings = [
             ("RequiresMountsFor", list(self.mounts.iter().map(|path| syntax::quote(path)).collect())),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use campanile_api::command::service::{Errors, Service};
+use campanile_api::command::service::{ErrorOutput, Service};
 use campanile_api::command::{Command, DEFAULT_QUEUE};
 use campanile_api::interval::shortest_interval;
 use campanile_api::spec::Spec;
@@ -94,6 +94,6 @@ fn uses_rights_of_worker(command: &Command) -> bool {
     let is_privileged = service.lines.iter().any(|(_, line)| line.is_privileged);
     let has_files = !command.env_file.is_empty()
         || service.output_file.is_some()
-        || matches!(service.errors, Errors::File(_));
+        || matches!(service.errors, ErrorOutput::File(_));
     command.user.is_none() || has_files || has_other_group || is_privileged
 }

@@ -6,7 +6,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 
-use campanile_api::command::service::{End, Errors, Line, Service, Step};
+use campanile_api::command::service::{End, ErrorOutput, Line, Service, Step};
 use campanile_core::primitives::time::Span;
 use campanile_process::signals::Signals;
 use rustix::fs::{Mode, RawMode};
@@ -266,9 +266,9 @@ impl Run<'_> {
 /// Opens the files for standard output and standard error. `None` is the output of the firing.
 fn output_files(service: &Service) -> Result<[Option<File>; 2], String> {
     let errors = match &service.errors {
-        Errors::WithOutput => service.output_file.as_ref(),
-        Errors::Journal => None,
-        Errors::File(path) => Some(path),
+        ErrorOutput::WithOutput => service.output_file.as_ref(),
+        ErrorOutput::Journal => None,
+        ErrorOutput::File(path) => Some(path),
     };
     let open = |path: &String| {
         File::options()
