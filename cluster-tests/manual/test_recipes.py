@@ -20,8 +20,8 @@ PAGE = Path(__file__).parents[2] / "docs/recipes.md"
 PARALLEL_RECIPES = 4
 STAND_INS = """
     backup-db build-report clean-cache close-books crontab docker export-data fetch-quotes import-orders migrate-db
-    poll-orders publish-offer renew-tokens run-payroll send-digest send-invoices send-plan send-reminder send-tips sudo
-    sync-inventory sync-rows update-index upload-report vacuum-db water-plants
+    php poll-orders publish-offer renew-tokens run-payroll send-digest send-invoices send-plan send-reminder send-tips
+    sudo sync-inventory sync-rows update-index upload-report vacuum-db water-plants
 """
 CHECKS = {}
 
@@ -247,6 +247,30 @@ def a_hung_command_is_stopped_and_not_retried(reader):
     equal(len(attempts(reader, firing)), 1)
 
 
+@recipe("at a time of day")
+def a_deadline_or_a_second_schedule_stops_the_run(reader):
+    reader.hold("update-index")
+    reader.run(0, {"--cron '0 22 * * *' --tz Europe/Berlin": "--at +2s", "8h": "10s"})
+    reader.wait_for_call("update-index")
+    [firing] = reader.wait_for_firings("reindex", "timed_out")
+    [attempt] = attempts(reader, firing)
+    assert parse(attempt["settled_at"]) - parse(firing["scheduled_at"]) > timedelta(seconds=8), attempt
+    reader.shell("campanile schedule rm reindex --yes")
+
+    reader.run(0, {"--deadline 8h": ""})
+    equal(reader.get("schedule get reindex")["catch_up"]["mode"], "none")
+    # Without an endpoint, the command would go to the default port, where a developer's own node can be.
+    reader.run(1, {"firing cancel": f"firing cancel --endpoint {reader.node.url}"})
+    equal(next_texts(reader, "stop-reindex", 2, "2040-03-24"), ["2040-03-24 05:00", "2040-03-25 04:00"])
+    # The command also succeeds on a morning on which the job has already ended.
+    reader.run_now("stop-reindex")
+    reader.trigger("reindex")
+    wait_for("the second run", lambda: reader.calls() == ["update-index"] * 2)
+    reader.run_now("stop-reindex")
+    reader.wait_for_firings("reindex", "cancelled")
+    equal(reader.get("schedule get reindex")["status"]["health"]["state"], "healthy")
+
+
 @recipe("retry a failed job")
 def a_failure_gets_three_attempts(reader):
     reader.fail("upload-report")
@@ -308,6 +332,26 @@ def the_command_gets_its_directory_and_variables(reader):
     reader.run(0, {"/srv/shop": str(shop)})
     reader.run_now("export")
     equal(reader.shell("campanile logs export"), "export.py orders 1\n")
+
+
+@recipe("Laravel")
+def a_slow_task_does_not_delay_the_next_minute(reader):
+    reader.hold("php")
+    reader.run(0, {"/srv/shop": str(reader.home), "'* * * * *'": "'*/2 * * * * *'"})
+    wait_for("two runs at once", lambda: reader.calls().count("php artisan schedule:run") >= 2)
+    equal(reader.get("schedule get laravel")["catch_up"]["mode"], "none")
+    reader.release("php")
+    reader.run_now("prune")
+    assert "php artisan model:prune" in reader.calls(), reader.calls()
+
+
+@recipe("Rails")
+def the_runner_gets_its_job_and_its_environment(reader):
+    shop = reader.home / "shop"
+    write_program(shop / "bin/rails", '#!/bin/sh\necho "$RAILS_ENV $*"\n')
+    reader.run(0, {"/srv/shop": str(shop)})
+    reader.run_now("digest")
+    equal(reader.shell("campanile logs digest"), "production runner DigestJob.perform_now\n")
 
 
 @recipe("two different jobs")
@@ -453,6 +497,27 @@ def a_customer_overtakes_the_backlog_of_another(reader):
     assert reader.calls().index("export-data globex") <= 1, reader.calls()
 
 
+@recipe("personal data")
+def timers_and_dead_letters_go_but_the_ledger_keeps_the_payload(reader):
+    reader.fail("send-reminder")
+    reader.shell("campanile schedule create remind --manual --command send-reminder")
+    reader.shell("""campanile timer set remind order-41 --in 1s --payload '{"order": 41}'""")
+    [firing] = reader.wait_for_firings("remind", "failed")
+    equal([letter["payload"] for letter in reader.items("dead-letter ls")], [{"order": 41}])
+
+    for until, left in [("-30d", 1), ("+1m", 0)]:
+        reader.shell("campanile timer set remind order-42 --in 1d")
+        reader.run(0, {"-30d": until})
+        equal(reader.items("timer ls remind"), [])
+        equal(len(reader.items("dead-letter ls")), left)
+
+    reader.shell("campanile schedule rm remind")
+    equal(reader.get(f"firing get {firing['id']}")["payload"], {"order": 41})
+    ledger = reader.shell("campanile ledger export")
+    for kept in ["order-42", "output of send-reminder", "127.0.0.1"]:
+        assert kept in ledger, ledger
+
+
 @recipe("patch or reboot")
 def a_paused_worker_finishes_its_job_and_gets_no_other(reader):
     reader.start_worker("web-1", "campanile worker --queue web")
@@ -498,6 +563,17 @@ def an_environment_prunes_only_its_own_schedules(reader):
     (reader.home / "schedules.yaml").write_text(reader.block(0, {"name: report": "name: summary"}))
     reader.run(1, env={"ENVIRONMENT": "staging"})
     equal(queues(), {("production", "report"): "production", ("staging", "summary"): "staging"})
+
+
+@recipe("Terraform")
+def the_provisioner_prunes_only_its_own_schedules(reader):
+    [command] = re.findall(r'command = "(.*)"', reader.block(0))
+    reader.shell("campanile schedule create backup --manual --command backup-db")
+    for name in ["report", "summary"]:
+        create = f"campanile schedule create {name} --manual --label source=terraform --command build-report"
+        reader.shell(f"{create} --print > schedules.yaml")
+        reader.shell(command)
+        equal({schedule["name"] for schedule in reader.items("schedule ls")}, {"backup", name})
 
 
 @recipe("go back to cron")
