@@ -13,13 +13,13 @@
 SHELL       := bash -euo pipefail
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui check fix test test-all sdks adapters compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers growth sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
+.PHONY: help demo ui manual check fix test test-all sdks adapters compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers growth sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
 .PHONY: check-macos test-gate test-nightly test-short test-failover test-dashboard test-dashboard-long test-new-seeds test-computing test-long test-slow
 .PHONY: test-smoke test-docs test-recipes test-real-clock test-waiting test-portable test-binaries program optimized
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
-# .ci/setup installs cargo-deny and cargo-nextest into target/tools. The tests of power cuts need programs from sbin.
+# .ci/setup installs cargo-deny, cargo-nextest and mdBook into target/tools. The tests of power cuts need programs from sbin.
 export PATH := $(CURDIR)/target/tools/bin:$(PATH):/usr/sbin:/sbin:/usr/local/go/bin
 
 ifdef SEED_BASE
@@ -64,7 +64,18 @@ program: demo-setup ui
 UI := node/ui/dist/index.html
 HAS_NODE := command -v npm >/dev/null && node -e 'const [a, b] = process.versions.node.split("."); process.exit(+(a * 1000 + +b < 20019))'
 
-ui: $(UI)
+# It also embeds the manual, if mdBook is installed. `make manual` installs it.
+MANUAL := node/ui/dist/docs/index.html
+
+ui: $(UI) $(MANUAL)
+
+manual:
+	@.ci/setup python3 mdbook
+	@$(MAKE) $(MANUAL)
+
+$(MANUAL): deploy/build-manual.py CHANGELOG.md $(wildcard deploy/*/README.md deploy/sdk/*/README.md) \
+		$(shell find docs -type f ! -path 'docs/development/*')
+	@if command -v mdbook >/dev/null; then echo "Building the manual ..."; MDBOOK_LOG=warn deploy/build-manual.py $(@D); fi
 
 $(UI): $(shell find node/ui -maxdepth 1 -type f; find node/ui/src -type f ! -name schema.ts) node/tests/openapi.json
 	@if $(HAS_NODE); then \
@@ -328,7 +339,7 @@ demo-setup:
 	@.ci/setup cc node npm ps
 
 test-setup:
-	@.ci/setup cc node npm chromium python3 venv go ps xz ssh-keygen systemd-analyze mkfs.ext4 losetup cargo-nextest
+	@.ci/setup cc node npm chromium python3 venv go ps xz ssh-keygen systemd-analyze mkfs.ext4 losetup cargo-nextest mdbook
 
 tools:
 	@$(CARGO) fmt --version >/dev/null 2>&1 || rustup component add rustfmt

@@ -23,7 +23,10 @@ chmod 0755 "$root"
 install -D -m 0755 "$binary" "$root/usr/bin/campanile"
 install -D -m 0644 -t "$root/usr/lib/systemd/system" deploy/*.service
 install -D -m 0644 -t "$root/usr/share/campanile" deploy/monitoring/alerts.yaml deploy/monitoring/grafana-dashboard.json
-install -d "$root/etc/campanile"
+install -d "$root/etc/campanile" "$root/usr/share/doc/campanile"
+# The node serves the manual too, but it is needed most when the node is down.
+make manual >&2
+(umask 022 && cp --recursive --no-preserve=mode node/ui/dist/docs "$root/usr/share/doc/campanile/html")
 complete() {
   install -D -m 0644 /dev/stdin "$root/usr/share/$2" < <("$binary" completions "$1")
 }

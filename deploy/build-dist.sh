@@ -28,6 +28,8 @@ wheel_version=$("$python" -c 'import sys, packaging.version as v; print(v.Versio
 wheel=$work/wheel/campanile_scheduler-$wheel_version
 machine=$([[ $architecture == arm64 ]] && echo aarch64 || echo x86_64)
 install -D -m 0755 "$binary" "$wheel.data/scripts/campanile"
+mkdir -p "$wheel.data/data/share/doc/campanile"
+cp --recursive node/ui/dist/docs "$wheel.data/data/share/doc/campanile/html"
 deploy/build-licenses.py "$wheel.dist-info/licenses" || [[ ${CI:-} != true ]]
 printf '%s\n' "Metadata-Version: 2.4" "Name: campanile-scheduler" "Version: $wheel_version" \
   "Summary: The binary of Campanile, a highly available job scheduler" "License-Expression: Apache-2.0 OR MIT" \

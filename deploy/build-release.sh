@@ -3,7 +3,7 @@
 # two cores. Needs llvm-profdata and the tools of build-static.sh.
 #
 # The first build counts how often each branch runs in a short benchmark. The second build uses these counts to inline
-# frequent calls. See docs/development/performance.md.
+# frequent calls. See docs/performance.md.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

@@ -1,6 +1,6 @@
 """Measures how the CPU time of a node grows with what it stores: run.py [DIMENSION... | bursts]
 
-docs/development/performance.md has the method. Writes every figure to target/growth.json. Needs Linux.
+docs/performance.md has the method. Writes every figure to target/growth.json. Needs Linux.
 """
 
 import json

@@ -25,7 +25,8 @@ def test_program(way, install):
     """`install` returns the path of the program."""
     with Lab() as lab:
         lab.run_first_job(install(lab))
-        print(f"{way}: a job ran, and the dashboard is served")
+        assert "guides/workers.html" in lab.get("/docs/"), "the binary has no manual"
+        print(f"{way}: a job ran, and the dashboard and the manual are served")
 
 
 def from_archive(lab):
@@ -35,6 +36,7 @@ def from_archive(lab):
 
 def from_deb(lab):
     lab.run("dpkg-deb", "--extract", package("*.deb"), ".")
+    assert (lab.folder / "usr/share/doc/campanile/html/index.html").is_file()
     return lab.folder / "usr/bin/campanile"
 
 
@@ -45,9 +47,10 @@ def with_pipx(lab):
 
 
 def with_cargo(lab, *source):
-    # The profile without optimization, and one folder for both builds, save most of the time.
-    quickly = ["--profile=demo", "--target-dir", ROOT / "target/deploy-tools/cargo"]
-    lab.run("cargo", "install", "--locked", "--root=.", *source, *quickly)
+    # Less optimization, and one folder for both builds, save most of the time.
+    quickly = ["--config=profile.release.opt-level=0", "--target-dir", ROOT / "target/deploy-tools/cargo"]
+    with_mdbook = {"PATH": f"{ROOT}/target/tools/bin:{os.environ['PATH']}"}
+    lab.run("cargo", "install", "--locked", "--root=.", *source, *quickly, env=with_mdbook)
     return lab.folder / "bin/campanile"
 
 
