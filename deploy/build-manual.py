@@ -61,10 +61,10 @@ def with_book_links(page: str, included: list[str]) -> str:
     return CODE_OR_LINK.sub(rewrite, (ROOT / page).read_text())
 
 
-def extract_scripts(book: Path) -> None:
-    """Moves inline scripts into files, because the content security policy of a node allows no others."""
+def remove_inline_code(book: Path) -> None:
+    """Moves inline scripts and styles into files, because the content security policy of a node allows no others."""
     for page in book.rglob("*.html"):
-        html = page.read_text()
+        html = page.read_text().replace('style="clear: both"', 'class="clear"')
         for script in INLINE_SCRIPT.findall(html):
             name = f"inline-{hashlib.sha256(script.encode()).hexdigest()[:8]}.js"
             (page.parent / name).write_text(script)
@@ -87,7 +87,7 @@ def build(book: Path, work: Path) -> None:
     (work / "src/SUMMARY.md").write_text(summary)
     shutil.copytree(ROOT / "docs/book", work, dirs_exist_ok=True)
     subprocess.run(["mdbook", "build", "--dest-dir", book, work], check=True)
-    extract_scripts(book)
+    remove_inline_code(book)
 
 
 if __name__ == "__main__":
