@@ -153,3 +153,15 @@ fn times_are_read_and_printed_in_the_time_zone_of_the_terminal() {
     assert_eq!(wrong.exit, ExitStatus::Usage);
     assert!(wrong.err.contains("08:07, -1h, +30m"), "{}", wrong.err);
 }
+
+#[test]
+fn a_fixed_delay_whose_run_has_not_ended_is_listed_with_its_earliest_start() {
+    let node = Node::start(|request| {
+        let waiting = schedule("sync", "", &json!({"specs": [{"fixed_delay": "10m"}]}));
+        let items = if request.path == "/v1/schedules" { vec![waiting] } else { Vec::new() };
+        json_response(200, json!({ "items": items }))
+    });
+    let ran = cli_in_zone(&["agenda", "--endpoint", &node.url()], "Europe/Berlin");
+    let lines: Vec<Vec<&str>> = ran.out.lines().skip(1).map(|line| cells(line)[..2].to_vec()).collect();
+    assert_eq!(lines, [["2026-12-01 09:10", "ops/sync"]], "{}", ran.err);
+}

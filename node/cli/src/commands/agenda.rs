@@ -292,11 +292,13 @@ impl<'a> Agenda<'a> {
             ..window
         };
         let mut known = specs.to_vec();
-        if let [Spec::FixedDelay(..)] = *known {
+        if let [Spec::FixedDelay(delay, _)] = *known {
             self.with_delay += 1;
             let is_new = schedule["status"].is_null();
             let due = schedule["status"]["next"][0].as_str().and_then(parse_timestamp);
-            known = due.or(window.start_at.filter(|_| is_new)).map(Spec::At).into_iter().collect();
+            // The previous run has not ended. It can end now at the earliest.
+            let earliest = if is_new { window.start_at } else { Some((self.now + delay).max(from)) };
+            known = due.or(earliest).map(Spec::At).into_iter().collect();
         }
         let series = Occurrences::from_specs(&known, &exclude, window, &self.calendars, &mut self.texts)
             .map_err(|bad| CliError::failed(bad.to_string(), ""))?;
@@ -468,7 +470,7 @@ impl<'a> Agenda<'a> {
         if self.with_delay > 0 {
             let schedules = plural(self.with_delay as u64, "schedule");
             io.message(&format!(
-                "note: {schedules} with a fixed delay: a run is listed only when the one before it has ended"
+                "note: {schedules} with a fixed delay: only the next run is listed, with its earliest start"
             ));
         }
         Ok(())

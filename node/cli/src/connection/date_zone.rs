@@ -36,8 +36,23 @@ async fn of_stored(name: &ScheduleName, matches: &ArgMatches) -> Result<Option<S
     Ok(zone_of(&schedule).map(str::to_owned))
 }
 
-/// Returns the time zone of the first spec of a definition that has one, or else that of the period.
+/// Returns the time zone that the runs of a definition get, as `Definition::time_zone` does, or `None` if it names no zone.
 pub(crate) fn zone_of(definition: &serde_json::Value) -> Option<&str> {
-    let mut specs = list_in(definition, "specs").iter().chain([&definition["period"]]);
-    specs.find_map(|spec| spec["time_zone"].as_str())
+    let specs = list_in(definition, "specs").iter().chain([&definition["period"]]);
+    specs.filter_map(|spec| spec["time_zone"].as_str()).min_by_key(|zone| *zone == UTC)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::zone_of;
+
+    #[test]
+    fn a_spec_in_utc_does_not_hide_the_zone_of_a_later_one() {
+        let specs = ["UTC", "Asia/Tokyo", "Europe/Berlin"].map(|zone| json!({ "time_zone": zone }));
+        assert_eq!(zone_of(&json!({ "specs": specs })), Some("Asia/Tokyo"));
+        assert_eq!(zone_of(&json!({ "specs": specs[..1] })), Some("UTC"));
+        assert_eq!(zone_of(&json!({ "specs": [{ "every": "1h" }] })), None);
+    }
 }
