@@ -74,6 +74,15 @@ fn paths_can_have_wildcards_and_be_optional() {
 }
 
 #[test]
+fn a_reference_that_stays_is_pointed_out_unless_it_is_in_single_quotes() {
+    let folder = TempDir::new().unwrap();
+    fs::write(folder.path().join("env"), "A='${HOME}'\nB=${HOME}/out").unwrap();
+    let lease = &run(&[], &[printing(&folder, &["env"])])[0];
+    assert_eq!(own_output(lease), "[${HOME}][${HOME}/out]");
+    assert!(lease.output().contains("env:2: `~`") && !lease.output().contains("env:1"), "{lease:?}");
+}
+
+#[test]
 fn a_service_reads_its_files_again_for_each_line() {
     let folder = TempDir::new().unwrap();
     let mut command = printing(&folder, &["-made"]);

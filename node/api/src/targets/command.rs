@@ -31,8 +31,8 @@ pub struct Command {
     /// The command line.
     #[schema(min_length = 1, examples("pg_dump mydb > /backup/mydb.sql"))]
     pub run: String,
-    /// `true` runs the command line with `/bin/sh -c`. `false` splits it into a program and its arguments, with the
-    /// quotes of a shell but without variables, pipes and wildcards.
+    /// `true` runs the command line with the shell in `env.SHELL`, or else with `/bin/sh`. `false` splits it into a
+    /// program and its arguments, with the quotes of a shell but without variables, pipes and wildcards.
     #[serde(default = "yes")]
     #[schema(default = true)]
     pub shell: bool,
@@ -65,8 +65,8 @@ pub struct Command {
     /// worker was started.
     #[serde(default)]
     pub working_dir: Option<String>,
-    /// The time limit of one attempt. After it, the command is stopped, and retried if attempts are left. By default,
-    /// there is none.
+    /// The time limit of one attempt. After it, the command is stopped, and retried only with `at_least_once`. By
+    /// default, there is none.
     #[serde(default)]
     pub timeout: Option<DurationText>,
     /// The limit on the memory of all processes of an attempt together. Above it, the command is killed and fails. By
@@ -331,6 +331,12 @@ pub fn split_words(line: &str) -> Result<Vec<String>, &'static str> {
         Some(_) => Err("the command is empty"),
         None => Err("a quote is not closed, or the line ends with a backslash"),
     }
+}
+
+/// Returns true if the value of a variable has what its author probably expects a shell to expand.
+#[must_use]
+pub fn looks_unexpanded(value: &str) -> bool {
+    value.starts_with("~/") || ["${", "$PATH", "$HOME"].iter().any(|reference| value.contains(reference))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use campanile_core::recurrence::spec::{Exclusion, Spec};
 use campanile_core::state::MachineState;
 
 use super::times::{MAX_SEARCH_UNITS, without_exclusions};
+use crate::command::looks_unexpanded;
 use crate::schedule::Warning;
 
 /// How far ahead exclusions are checked: 365 days.
@@ -52,6 +53,7 @@ pub fn check_definition(
     found.extend(check_occurrences(definition, current, series, bare.as_ref(), now));
     found.extend(check_ping_phase(definition));
     found.extend(check_remote_retry(definition));
+    found.extend(check_variables(definition));
     found.extend(check_webhook_key(definition));
     let old_queue = check_old_queue(state, current, definition);
     found.extend(old_queue.or_else(|| check_old_target(state, current, definition)));
@@ -113,6 +115,15 @@ fn check_ping_phase(definition: &Definition) -> Option<Warning> {
          expect_success_within"
     );
     Some(warning("ping_phase", &format!("/specs/{index}/every"), message))
+}
+
+/// Warns about a variable that only a shell would expand, such as `PATH=$PATH:/opt/bin`. The message leaves out the value,
+/// because it can be a credential.
+fn check_variables(definition: &Definition) -> Option<Warning> {
+    let (name, _) = definition.target.command()?.env.iter().find(|(_, value)| looks_unexpanded(value))?;
+    let message =
+        format!("`$` and `~` in the value of {name} are not expanded; write out what they stand for");
+    Some(warning("not_expanded", &format!("/target/command/env/{name}"), message))
 }
 
 /// Warns if a timeout would stop only the client of a job that runs elsewhere, and a retry would then start a second

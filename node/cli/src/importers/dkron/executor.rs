@@ -46,7 +46,7 @@ pub(super) fn read(
         Some(("http", at)) => http(config, at, name, import),
         Some(("shell", _)) => Some(match &settings.target {
             CommandTarget::Queue(queue) => {
-                let target = worker_command(config, name, queue, import).into();
+                let target = worker_command(config, name, queue, import)?.into();
                 JobAction { target, payload: Payload::default() }
             }
             CommandTarget::Webhook(url) => shell(config, url, import),
@@ -192,26 +192,71 @@ fn limited(limit: Span, location: SourceLocation, import: &mut Import) -> Durati
     DurationText(limit.min(MAX_ATTEMPT_TIME))
 }
 
-/// Returns the command for the workers of `queue`.
-fn worker_command(mut config: ObjectReader<'_>, job: &str, queue: &str, import: &mut Import) -> Command {
+/// Returns the command for the workers of `queue`, or reports an error and returns `None`.
+fn worker_command(
+    mut config: ObjectReader<'_>,
+    job: &str,
+    queue: &str,
+    import: &mut Import,
+) -> Option<Command> {
     let mut setting = |name: &'static str| {
         let entry = config.get(name)?;
         Some((text_of(entry), entry.location)).filter(|(text, _)| !text.is_empty())
     };
-    let run = setting("command").map(|(text, _)| text).unwrap_or_default();
+    let shell = setting("shell").is_some_and(|(text, _)| TRUE.contains(&text.as_str()));
+    let run =
+        setting("command").map(|(text, at)| if shell { text } else { without_shell(&text, at, import) });
+    let directory = setting("cwd");
+    if let Some((relative, at)) = directory.as_ref().filter(|(text, _)| !text.starts_with('/')) {
+        let detail = format!("the cwd {relative:?} depends on where Dkron's agent was started");
+        import.report(*at, Severity::Error, detail, "write an absolute path");
+        return None;
+    }
     let mut command = Command {
-        shell: setting("shell").is_some_and(|(text, _)| TRUE.contains(&text.as_str())),
+        shell,
         stdin: setting("payload").and_then(|(text, at)| stdin(&text, at, import)).unwrap_or_default(),
         env: setting("env").map(|(text, at)| env(&text, at, import)).unwrap_or_default(),
         user: setting("su").map(|(text, at)| user(&text, at, import)),
-        working_dir: setting("cwd").and_then(|(text, at)| directory(text, at, import)),
+        working_dir: directory.map(|(text, _)| text),
         timeout: setting("timeout").and_then(|(text, at)| timeout(&text, at, import)),
         queue: queue.to_owned(),
-        ..Command::new(&run)
+        ..Command::new(&run.unwrap_or_default())
     };
     command.env.insert("ENV_JOB_NAME".to_owned(), job.to_owned());
     config.warn_unread(HINT_MACHINE, import);
-    command
+    Some(command)
+}
+
+/// Returns a command line that a worker splits into the same words as Dkron does. Dkron has no comments, and ignores everything
+/// from the first operator of a shell on. A worker would pass the rest as arguments, so `rm a && gzip b` would remove `b`.
+fn without_shell(line: &str, at: SourceLocation, import: &mut Import) -> String {
+    let mut run = String::new();
+    let mut quote = None;
+    let mut letters = line.char_indices();
+    while let Some((position, letter)) = letters.next() {
+        match (letter, quote) {
+            ('\\', None | Some('"')) => {
+                run.push(letter);
+                run.extend(letters.next().map(|(_, escaped)| escaped));
+                continue;
+            }
+            ('"' | '\'', None) => quote = Some(letter),
+            _ if quote == Some(letter) => quote = None,
+            ('#', None) => run.push('\\'),
+            (';' | '&' | '|' | '<' | '>', None) => {
+                let detail =
+                    format!("without `shell`, Dkron ignores {:?}, so it is left out", &line[position..]);
+                import.report(at, Severity::Warning, detail, "to run all of it, set \"shell\": \"true\"");
+                // The number in `2>` belongs to the operator.
+                let before_number = run.trim_end_matches(|digit: char| digit.is_ascii_digit());
+                let kept = if letter == '>' && before_number.ends_with(' ') { before_number } else { &run };
+                return kept.trim_end().to_owned();
+            }
+            _ => {}
+        }
+        run.push(letter);
+    }
+    run
 }
 
 /// Decodes the standard input.
@@ -249,15 +294,6 @@ fn user(text: &str, at: SourceLocation, import: &mut Import) -> String {
         import.report(at, Severity::Warning, detail, "the command has all groups of its user");
     }
     user.to_owned()
-}
-
-fn directory(text: String, at: SourceLocation, import: &mut Import) -> Option<String> {
-    if text.starts_with('/') {
-        return Some(text);
-    }
-    let detail = format!("the cwd {text:?} is not an absolute path, so it is not carried over");
-    import.report(at, Severity::Warning, detail, "set \"working_dir\" of the command");
-    None
 }
 
 fn timeout(text: &str, at: SourceLocation, import: &mut Import) -> Option<DurationText> {

@@ -83,6 +83,10 @@ fn max_memory(unit: &mut Unit, notes: &mut Import) -> Option<ByteSize> {
 fn service(timer: &mut Unit, unit: &mut Unit, notes: &mut Import) -> Result<Service, String> {
     let decides = |key: &str| Condition::split_key(key).is_some() || key == "RequiresMountsFor";
     let add = |service: &mut Service, unit: &Unit, setting: &Setting| {
+        // systemd tests the user of its own process. For a user's unit that is its owner, which the worker need not be.
+        if unit.owner.is_some() && matches!(Condition::split_key(&setting.key), Some((_, "User" | "Group"))) {
+            return Err(setting.error("a worker would test its own user; remove it, or use ExecCondition="));
+        }
         service
             .set(&setting.key, &setting.value, &|letter| unit.specifier(letter))
             .map_err(|why| setting.error(&why))

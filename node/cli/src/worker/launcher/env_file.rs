@@ -6,6 +6,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use campanile_api::command::looks_unexpanded;
+
 use super::{log_to_output, wildcard};
 
 /// Maximum size of a file, in bytes. The system limits the environment of a process to about that.
@@ -77,9 +79,16 @@ fn read(path: &Path, dialect: Dialect) -> io::Result<Variables> {
         let before = &content[..content.len() - from_name];
         let line = || before.split(|byte| *byte == b'\n').count();
         if is_plain && !name.starts_with(|first: char| first.is_ascii_digit()) {
-            if has_trailing_comment(&content[before.len()..content.len() - rest.len()], &value)
-                && !std::mem::replace(&mut has_noted_comment, true)
-            {
+            let assignment = &content[before.len()..content.len() - rest.len()];
+            if is_dotenv && looks_unexpanded(&value) && !assignment.contains(&b'\'') {
+                log_to_output(&format!(
+                    "{}:{}: `~` and variables that this file has not defined are not expanded; write out the value, or put \
+                     it in single quotes",
+                    path.display(),
+                    line()
+                ));
+            }
+            if has_trailing_comment(assignment, &value) && !std::mem::replace(&mut has_noted_comment, true) {
                 log_to_output(&format!(
                     "{}:{}: the text from `#` on is part of the value, as in systemd; move a comment to its own line, or \
                      put the value in quotes",

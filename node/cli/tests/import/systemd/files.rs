@@ -170,6 +170,8 @@ fn the_units_of_a_user_start_at_home_and_never_get_other_rights() {
     );
     let as_root = cli_reading(&["import", "systemd", "-"], &printed(of_user, "User=root"));
     assert!(as_root.err.contains("cannot change the user"), "{}", as_root.err);
+    let tested = cli_reading(&["import", "systemd", "-"], &printed(of_user, "[Unit]\nConditionUser=!root"));
+    assert!(tested.err.contains("a worker would test its own user"), "{}", tested.err);
 
     // In the units of the system, the specifiers are those of root, whatever `User=` says.
     let of_system = cli_reading(&["import", "systemd", "-"], &printed("/etc/systemd/system", "User=man"));

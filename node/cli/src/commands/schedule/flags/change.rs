@@ -2,6 +2,7 @@
 //! Whatever no flag names keeps its value.
 
 use campanile_api::command::DEFAULT_QUEUE;
+use campanile_api::command::service::Service;
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::edit;
 use campanile_api::merge_patch::merge;
@@ -257,6 +258,14 @@ fn target(flags: &TargetArgs, kind: &str, old: &Value) -> Value {
     }
     if flags.command.is_some() || !flags.words.is_empty() {
         fields = merge(fields, &json!({ "shell": flags.command.is_some(), "systemd": null }));
+    }
+    // The lines of a service can name a directory too, which would override the field.
+    if flags.working_dir.is_some()
+        && fields["systemd"] == true
+        && let Ok(service) = Service::parse(fields["run"].as_str().unwrap_or_default())
+        && service.directory.is_some()
+    {
+        fields["run"] = Service { directory: None, ..service }.to_string().into();
     }
     if flags.no_webhook_queue {
         fields = merge(fields, &json!({ "queue": null, "priority": null }));

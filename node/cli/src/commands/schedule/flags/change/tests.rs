@@ -266,3 +266,11 @@ fn a_flag_keeps_the_settings_around_its_value() {
     let files = edited(&mut parser, &command, "--env-file /b");
     assert_eq!(files["target"]["command"]["env_file"], json!(["/a", "/b"]));
 }
+
+#[test]
+fn a_new_directory_replaces_the_one_in_the_lines_of_a_service() {
+    let command = json!({"run": "WorkingDirectory=-/old\nExecStart=job", "systemd": true});
+    let before = stored(json!({"specs": [], "target": {"command": command}}));
+    let command = &edited(&mut parser(), &before, "--working-dir /new")["target"]["command"];
+    assert_eq!((&command["run"], &command["working_dir"]), (&json!("ExecStart=job"), &json!("/new")));
+}
