@@ -13,7 +13,7 @@
 SHELL       := bash -euo pipefail
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui manual check fix test test-all sdks adapters compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers growth sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
+.PHONY: help demo ui manual check fix test test-all sdks adapters spring compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers growth sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
 .PHONY: check-macos test-gate test-nightly test-short test-failover test-dashboard test-dashboard-long test-new-seeds test-computing test-long test-slow
 .PHONY: test-smoke test-docs test-recipes test-real-clock test-waiting test-portable test-binaries program optimized
 # Prerequisites run in their order. Cargo uses all cores by itself.
@@ -186,7 +186,7 @@ test-portable: test-setup ui
 test-docs:
 	$(call timed,examples in comments,$(CARGO) test --doc --locked --profile optimized --quiet)
 
-test-dashboard test-recipes sdks adapters screenshots: export CAMPANILE_BINARY ?= $(BUILT)/optimized/campanile
+test-dashboard test-recipes sdks adapters spring screenshots: export CAMPANILE_BINARY ?= $(BUILT)/optimized/campanile
 
 test-dashboard: test-setup optimized
 	$(call timed,dashboard,if $(HAS_BROWSER); \
@@ -210,12 +210,18 @@ adapters: optimized
 	@.ci/setup python3 venv node npm redis-server initdb
 	$(call timed,Celery,deploy/sdk/python/tests/adapters.sh)
 	$(call timed,NestJS,deploy/sdk/typescript/test/adapters.sh)
+	@$(MAKE) spring
+
+spring: optimized
+	@.ci/setup python3 venv javac mvn
+	$(call timed,Spring Boot,deploy/sdk/spring/test.sh)
 
 compat:
 	$(call timed,compatibility,cluster-tests/compat/run.sh)
 
 # BINARY names an existing static binary. Without it, one is built with the profile `dist`, which is slow.
 dist:
+	@.ci/setup javac mvn
 	deploy/build-dist.sh $(BINARY)
 
 test-deploy: ui
@@ -339,7 +345,7 @@ demo-setup:
 	@.ci/setup cc node npm ps
 
 test-setup:
-	@.ci/setup cc node npm chromium python3 venv go ps xz ssh-keygen systemd-analyze mkfs.ext4 losetup cargo-nextest mdbook
+	@.ci/setup cc node npm chromium python3 venv go javac mvn ps xz ssh-keygen systemd-analyze mkfs.ext4 losetup cargo-nextest mdbook
 
 tools:
 	@$(CARGO) fmt --version >/dev/null 2>&1 || rustup component add rustfmt

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds everything that people install into target/packages, for `make dist`: build-dist.sh [BINARY]
 #
-# Without BINARY, builds a static one first. Needs dpkg-deb, git, Python with venv, and npm. Publishes nothing.
+# Without BINARY, builds a static one first. Needs dpkg-deb, git, Python with venv, npm and Maven. Publishes nothing.
 # Without Cargo, the packages lack the licences of the dependencies. With CI=true, that is an error.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -46,6 +46,8 @@ printf '%s\n' "Wheel-Version: 1.0" "Root-Is-Purelib: false" \
 
 "$python" -m build --outdir "$out" deploy/sdk/python >&2
 (cd deploy/sdk/typescript && npm ci --loglevel=error && npm pack --loglevel=error --pack-destination "$out") >&2
+mvn --batch-mode --quiet --file deploy/sdk/spring -Dmaven.test.skip clean package >&2
+cp "deploy/sdk/spring/target/campanile-spring-boot-starter-$version.jar" "$out/"
 
 # The layout of a module proxy, for GOPROXY=file://…/go.
 module=$(sed -n 's/^module //p' deploy/sdk/go/go.mod)

@@ -32,6 +32,8 @@ jobs:
           expect() { grep -qF -- "$2" "$1" || { echo "error: set the version $version in $1"; exit 1; }; }
           expect deploy/sdk/python/pyproject.toml "version = \"$version\""
           expect deploy/sdk/typescript/package.json "\"version\": \"$version\""
+          expect deploy/sdk/spring/pom.xml "<version>$version</version>"
+          expect docs/guides/spring.md "<version>$version</version>"
           expect deploy/helm/campanile/Chart.yaml "version: $version"
           expect deploy/helm/campanile/Chart.yaml "appVersion: $version"
           if [[ $GITHUB_EVENT_NAME == push && $GITHUB_REF_NAME != "v$version" ]]; then
