@@ -225,6 +225,7 @@ dist:
 	deploy/build-dist.sh $(BINARY)
 
 test-deploy: ui
+	@.ci/setup javac mvn
 	$(call timed,deployment files,deploy/test.sh $(BINARY))
 
 test-publishing:

@@ -108,7 +108,7 @@ jobs:
           mv campanile-v*-linux-*.tar.gz campanile_*.deb campanile_scheduler-*.whl ../../release/
           # These are the same on every machine.
           if [[ $ARCHITECTURE == amd64 ]]; then
-            mv campanile_sdk-* campanile-*.tgz campanile-v*-go-proxy.tar.gz install.sh ../../release/
+            mv campanile_sdk-* campanile-*.tgz campanile-*.jar campanile-v*-go-proxy.tar.gz install.sh ../../release/
           fi
       - uses: actions/upload-artifact@v7
         with: {name: "part-${{ matrix.architecture }}", path: release}
