@@ -211,12 +211,28 @@ final class Attempt {
         }
     }
 
-    /** Repeats the report until a node takes it, because the cluster accepts a late result. */
     private void report(Result ended) throws InterruptedException {
-        Request bare = Request.of("POST", lease.path() + "/settle").withTimeout(REPORT_TIMEOUT);
-        Request request = bare.withJson(
-                        new Report(ended.outcome(), ended.error(), run.output().forReport()))
-                .withIdempotencyKey();
+        try {
+            try {
+                settle(new Report(ended.outcome(), ended.error(), run.output().forReport()));
+            } catch (RejectedException e) {
+                if (e.isLeaseLost()) {
+                    throw e;
+                }
+                // A firewall may dislike the text of the output.
+                settle(new Report(ended.outcome(), null, null));
+            }
+        } catch (RejectedException e) {
+            log.warn(lease + ": the result does not count: " + e.getMessage());
+        }
+    }
+
+    /** Repeats a report through an outage and the rotation of a token, because the cluster accepts a late result. */
+    private void settle(Report report) throws RejectedException, InterruptedException {
+        Request request = Request.of("POST", lease.path() + "/settle")
+                .withJson(report)
+                .withIdempotencyKey()
+                .withTimeout(REPORT_TIMEOUT);
         while (true) {
             try {
                 client.send(request, Settled.class, Duration.ofHours(1));
@@ -224,15 +240,8 @@ final class Attempt {
             } catch (UnavailableException e) {
                 log.warn(lease + ": the result is still not reported: " + e.getMessage());
             } catch (RejectedException e) {
-                if (e.isLeaseLost()) {
-                    log.warn(lease + ": the result does not count: " + e.getMessage());
-                    return;
-                }
-                // The token may be about to be replaced, or a proxy may dislike the text of the output.
-                log.debug(lease + ": the report was rejected", e);
-                if (!e.code().equals("unauthenticated")) {
-                    request = bare.withJson(new Report(ended.outcome(), null, null))
-                            .withIdempotencyKey();
+                if (!e.isUnauthenticated()) {
+                    throw e;
                 }
                 Thread.sleep(REPORT_TIMEOUT.toMillis());
             }

@@ -46,6 +46,10 @@ final class Client implements AutoCloseable {
         this.credentials = credentials;
         this.nodes = endpoints.stream().map(url -> new Node(url, http)).toList();
         this.preferred = new AtomicReference<>(nodes.get(0));
+    }
+
+    /** Begins to look for silent nodes, until {@link #close}. */
+    void start() {
         watchdog.start();
     }
 
@@ -127,7 +131,7 @@ final class Client implements AutoCloseable {
         try {
             return node.send(token.isEmpty() ? request : request.withHeader("Authorization", "Bearer " + token), type);
         } catch (RejectedException e) {
-            if (!e.code().equals("unauthenticated") || credentials.reloadToken().equals(token)) {
+            if (!e.isUnauthenticated() || credentials.reloadToken().equals(token)) {
                 throw e;
             }
             return sendWithToken(node, request, type);

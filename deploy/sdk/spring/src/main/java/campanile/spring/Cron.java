@@ -2,8 +2,12 @@ package campanile.spring;
 
 import static java.util.stream.Collectors.joining;
 
+import java.time.Instant;
 import java.time.LocalDateTime;
+import java.time.LocalTime;
+import java.time.ZoneId;
 import java.time.temporal.ChronoField;
+import java.time.zone.ZoneOffsetTransition;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
@@ -74,6 +78,26 @@ final class Cron {
         return translated;
     }
 
+    /**
+     * Fails if the expression has times near an unusual clock change, such as one by half an hour. Spring then skips or
+     * repeats runs depending on when it computes them, and can even stop the job permanently.
+     */
+    void checkClockChanges(ZoneId zone) {
+        List<Integer> hours = values(Field.HOUR, fields[Field.HOUR.position]);
+        ZoneOffsetTransition change = zone.getRules().nextTransition(Instant.now());
+        for (int count = 0; count < 2 && change != null; count++) {
+            int before = change.getDateTimeBefore().getHour();
+            int after = change.getDateTimeAfter().getHour();
+            boolean isNear = hours.stream()
+                    .anyMatch(hour -> hour >= Math.min(before, after) - 1 && hour <= Math.max(before, after));
+            if (isNear && !isUsual(change)) {
+                throw unsupported("Spring has no definite times for it when the clocks of " + zone
+                        + " change; choose other hours, or the zone UTC");
+            }
+            change = zone.getRules().nextTransition(change.getInstant());
+        }
+    }
+
     int runsPerMinute() {
         return values(Field.SECOND, fields[0]).size();
     }
@@ -128,6 +152,13 @@ final class Cron {
                 .filter(value -> matches(expression, SAMPLE.with(field.unit, value)))
                 .boxed()
                 .toList();
+    }
+
+    /** Returns true for a change by one hour, on the hour, that does not repeat the start of a day. */
+    private static boolean isUsual(ZoneOffsetTransition change) {
+        LocalTime after = change.getDateTimeAfter().toLocalTime();
+        boolean repeatsMidnight = change.isOverlap() && after.equals(LocalTime.MIDNIGHT);
+        return change.getDuration().abs().toMinutes() == 60 && after.getMinute() == 0 && !repeatsMidnight;
     }
 
     private static boolean matches(CronExpression expression, LocalDateTime time) {

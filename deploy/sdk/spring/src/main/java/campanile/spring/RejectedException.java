@@ -14,6 +14,10 @@ final class RejectedException extends Exception {
         return code;
     }
 
+    boolean isUnauthenticated() {
+        return code.equals("unauthenticated");
+    }
+
     boolean isLeaseLost() {
         return code.equals("lease_lost");
     }

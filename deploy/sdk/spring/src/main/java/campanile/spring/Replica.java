@@ -72,6 +72,7 @@ final class Replica {
      * a wrong token stops while the old replicas still work. A cluster that is down does not.
      */
     void start() throws InterruptedException {
+        client.start();
         // Spring's scheduler keeps an application without a web server alive, but only once it has got a task.
         claimer.setDaemon(false);
         claimer.start();

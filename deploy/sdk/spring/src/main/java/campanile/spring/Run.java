@@ -68,7 +68,7 @@ public final class Run {
     public Optional<String> payload() {
         return Optional.ofNullable(lease.payload())
                 .filter(json -> !json.isJsonNull())
-                .map(Json::write);
+                .map(Object::toString);
     }
 
     /** Returns the key of the timer that has caused the run. */

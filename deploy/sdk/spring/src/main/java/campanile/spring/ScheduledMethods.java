@@ -117,7 +117,10 @@ final class ScheduledMethods implements JobSource, SmartInitializingSingleton {
                 problems.add(task + ": this version of Spring hides its method; update the starter");
             }
             found.filter(runnable -> isForCluster(BeanMethod.of(runnable))).ifPresent(runnable -> {
-                List<Object> key = List.of(runnable.getTarget(), runnable.getMethod());
+                BeanMethod method = BeanMethod.of(runnable);
+                // The first check has not seen the annotations behind a proxy of an interface.
+                method.obstacle().ifPresent(obstacle -> problems.add(method + ": " + obstacle));
+                List<Object> key = List.of(System.identityHashCode(runnable.getTarget()), method);
                 methods.computeIfAbsent(key, absent -> new ClusterMethod(runnable, new ArrayList<>()))
                         .tasks()
                         .add(task);

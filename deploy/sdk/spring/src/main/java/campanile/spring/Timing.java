@@ -35,6 +35,7 @@ record Timing(JsonObject spec, int runsPerMinute, Duration initialDelay) {
 
     static Timing cron(String expression, ZoneId zone) {
         var cron = new Cron(expression);
+        cron.checkClockChanges(zone);
         // Spring needs both day fields to match, skips a time that the clocks skip, and runs a repeated one twice.
         var spec = Map.of(
                 "cron", cron.translate(),

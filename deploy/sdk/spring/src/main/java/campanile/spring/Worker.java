@@ -32,8 +32,8 @@ final class Worker {
     private static final long MAX_WAIT = 20_000;
     /** The least milliseconds between two requests without a result. A node responds immediately for a paused queue. */
     private static final long IDLE = 1_000;
-    /** Milliseconds in which a lease can still start after the worker has stopped asking. */
-    private static final long LAST_START = 1_000;
+    /** Milliseconds in which a leased method must start, or else its lease goes back. */
+    private static final long START_TIMEOUT = 1_000;
     /** Limits a scheduler that has no limit of its own, such as one with virtual threads. */
     private static final int MAX_ATTEMPTS = 1_000;
     /** Offers to repeat a request that has waited, which shows that the worker is still alive and has a free thread. */
@@ -55,6 +55,8 @@ final class Worker {
 
     private final Semaphore permits = new Semaphore(MAX_ATTEMPTS);
     private volatile String rejection;
+    /** Grows whenever it passes, or a local method that runs all the time would starve those of the cluster. */
+    private long startTimeout = START_TIMEOUT;
 
     Worker(Client client, Application application, String name, Executor scheduler, List<Job> jobs) {
         this.client = client;
@@ -80,7 +82,7 @@ final class Worker {
         poller.interrupt();
         poller.join();
         for (Attempt attempt : attempts.keySet()) {
-            attempt.awaitStart(LAST_START);
+            attempt.awaitStart(START_TIMEOUT);
             attempt.withdraw();
         }
     }
@@ -141,17 +143,12 @@ final class Worker {
 
     /** Asks for one run and starts it. Returns true if the next request should follow immediately. */
     private boolean poll() throws RejectedException, InterruptedException {
-        Duration age = Duration.ofMillis(LeaseClock.now() - createdAt);
-        List<String> selectors = jobs.values().stream()
-                .filter(job -> job.initialDelay().compareTo(age) <= 0)
-                .map(Job::selector)
-                .toList();
-        if (selectors.isEmpty()) {
+        if (selectorsAt(LeaseClock.now()).isEmpty()) {
             return false;
         }
         awaitFreeThread();
         long sentAt = LeaseClock.now();
-        Optional<Response<Lease[]>> response = send(leaseRequest(selectors, waitAt(age)));
+        Optional<Response<Lease[]>> response = send(leaseRequest(selectorsAt(sentAt), waitAt(sentAt)));
         rejection = null;
         for (Lease lease : response.map(Response::body).orElse(new Lease[0])) {
             if (session.accept(lease)) {
@@ -163,9 +160,6 @@ final class Worker {
     }
 
     private void awaitFreeThread() throws InterruptedException {
-        for (Attempt attempt : attempts.keySet()) {
-            attempt.awaitStart(Long.MAX_VALUE);
-        }
         permits.acquire();
         permits.release();
         var hasRun = new CountDownLatch(1);
@@ -173,10 +167,22 @@ final class Worker {
         hasRun.await();
     }
 
-    /** Ends the wait when the initial delay of a further method does, and shows the end of a rejection immediately. */
-    private long waitAt(Duration age) {
+    /** Returns the methods whose initial delay is over. */
+    private List<String> selectorsAt(long now) {
         return jobs.values().stream()
-                .map(job -> job.initialDelay().minus(age).toMillis())
+                .filter(job -> delayLeft(job, now) <= 0)
+                .map(Job::selector)
+                .toList();
+    }
+
+    private long delayLeft(Job job, long now) {
+        return job.initialDelay().toMillis() - (now - createdAt);
+    }
+
+    /** Ends the wait when the initial delay of a further method does, and shows the end of a rejection immediately. */
+    private long waitAt(long now) {
+        return jobs.values().stream()
+                .map(job -> delayLeft(job, now))
                 .filter(left -> left > 0)
                 .reduce(rejection == null ? MAX_WAIT : 0, Math::min);
     }
@@ -212,7 +218,7 @@ final class Worker {
         }
     }
 
-    private void launch(Lease lease, long sentAt) {
+    private void launch(Lease lease, long sentAt) throws InterruptedException {
         Job job = lease.isNotification() ? null : jobs.get(lease.selector());
         if (job == null) {
             new Background("refusal", () -> refuse(lease)).start();
@@ -224,6 +230,13 @@ final class Worker {
         permits.acquireUninterruptibly();
         attempts.put(attempt, supervisor);
         supervisor.start();
+        // A local method can have taken the thread since the request, and another replica may be free.
+        if (attempt.awaitStart(startTimeout)) {
+            startTimeout = Math.max(startTimeout / 2, START_TIMEOUT);
+        } else {
+            attempt.withdraw();
+            startTimeout *= 2;
+        }
     }
 
     private void supervise(Attempt attempt, Lease lease) throws InterruptedException {

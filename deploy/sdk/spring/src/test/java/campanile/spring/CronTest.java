@@ -37,6 +37,16 @@ class CronTest {
     }
 
     @ParameterizedTest
+    @CsvSource({"Atlantic/Azores", "Pacific/Chatham", "Australia/Lord_Howe"})
+    void onlyTheHoursOfAnUnusualClockChangeAreRefused(ZoneId zone) {
+        assertThat(Timing.cron("0 0 6 * * *", zone).spec().get("time_zone").getAsString())
+                .isEqualTo(zone.getId());
+        assertThatIllegalArgumentException()
+                .isThrownBy(() -> Timing.cron("@hourly", zone))
+                .withMessageContaining("choose other hours");
+    }
+
+    @ParameterizedTest
     @CsvSource({
         "Europe/Berlin, Europe/Berlin",
         "GMT+8, Etc/GMT-8",

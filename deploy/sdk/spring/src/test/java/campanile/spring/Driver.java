@@ -83,6 +83,7 @@ public final class Driver {
     private Driver() {
         var properties = Binder.get(new StandardEnvironment()).bindOrCreate("campanile", CampanileProperties.class);
         client = new Client(properties.endpoint(), new Credentials(properties));
+        client.start();
     }
 
     public static void main(String[] arguments) {
