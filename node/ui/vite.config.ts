@@ -1,22 +1,9 @@
-import { readFileSync, writeFileSync } from "node:fs";
-import { gzipSync } from "node:zlib";
 import preact from "@preact/preset-vite";
-import { defineConfig, type Plugin } from "vite";
-
-/** Compresses each file here, so that a node never has to. */
-const gzip: Plugin = {
-  name: "gzip",
-  apply: "build",
-  writeBundle({ dir }, bundle) {
-    for (const name of Object.keys(bundle)) {
-      writeFileSync(`${dir}/${name}.gz`, gzipSync(readFileSync(`${dir}/${name}`), { level: 9 }));
-    }
-  },
-};
+import { defineConfig } from "vite";
 
 // A node embeds the three files of `dist`. Their names do not change, and the node sends an entity tag with each.
 export default defineConfig({
-  plugins: [preact(), gzip],
+  plugins: [preact()],
   base: "./",
   build: {
     target: "es2023",

@@ -17,7 +17,6 @@ mod body;
 mod browser;
 mod calendars;
 mod cluster;
-mod dashboard;
 mod dead_letters;
 mod extract;
 mod firings;
@@ -47,6 +46,7 @@ mod secrets;
 mod serve;
 mod session;
 mod sign_in;
+mod static_files;
 mod timers;
 mod tokens;
 mod verify;
@@ -157,9 +157,12 @@ pub fn router(app: App) -> Router {
         .route("/ping/{uuid}", ping.clone())
         .route("/ping/{uuid}/", ping.clone())
         .route("/ping/{uuid}/{signal}", ping)
-        .route("/", get(dashboard::page))
-        .route("/app.js", get(dashboard::script))
-        .route("/app.css", get(dashboard::styles))
+        .route("/", get(static_files::serve))
+        .route("/app.js", get(static_files::serve))
+        .route("/app.css", get(static_files::serve))
+        .route("/docs", get(static_files::redirect_to_manual))
+        .route("/docs/", get(static_files::serve))
+        .route("/docs/{*path}", get(static_files::serve))
         .method_not_allowed_fallback(not_found::method_not_allowed)
         .with_state(app.clone());
     open.layer(from_fn_with_state(app, middleware::run_public)).merge(handlers)

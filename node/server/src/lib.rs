@@ -22,7 +22,7 @@
 //! | [`alerting`] | groups problems into incidents, and sends alerts |
 //! | [`leader`] | the tasks that run only on the leader, such as the ticker |
 //! | [`service`] | turns requests into commands and reads |
-//! | [`http`] | serves the API and the dashboard |
+//! | [`http`] | serves the API, the dashboard and the manual |
 //! | [`run`] | starts a node, and connects all parts |
 //!
 //! All changes go through proposals to `campanile_raft`. Only the outputs of jobs are stored by this crate itself, in

@@ -19,6 +19,7 @@ import { SettingsPage } from "./pages/settings";
 import { SignInPage } from "./pages/sign-in";
 import { UpcomingPage } from "./pages/upcoming";
 import { VerifyPage } from "./pages/verify";
+import { manualHref } from "./manual";
 import { href, parts, path } from "./router";
 import { canOpen, currentSection, sections } from "./sections";
 import { can, cluster, now, theme, user, zone } from "./state";
@@ -112,6 +113,9 @@ export function App() {
           {cluster.value && <ClusterBadge />}
           <a class="pill clock" href={href(["settings"])} title={`Signed in as ${user.value.principal}. Time zone and theme`}>
             <strong>{clock(now.value, true)}</strong> {zone.value === "utc" ? "UTC" : zoneLabel(now.value)}
+          </a>
+          <a class="button quiet icon-only" href={manualHref.value} target="_blank" rel="noopener" aria-label="Manual" title="This page in the manual">
+            <Icon name="help" />
           </a>
           <ThemeButton />
         </div>

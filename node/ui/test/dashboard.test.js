@@ -17,6 +17,7 @@ import "./safeguards.js";
 import "./input.js";
 import "./selections.js";
 import "./facts.js";
+import "./manual.js";
 import "./random-forms.js";
 import "./agreement.js";
 import "./permissions.js";

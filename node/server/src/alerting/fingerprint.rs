@@ -69,6 +69,7 @@ pub(super) fn of(line: &str, job: &ScheduleName) -> String {
         }
         let is_ephemeral =
             |port: &str| is_client && port.parse().is_ok_and(|it: u16| it >= FIRST_EPHEMERAL_PORT);
+        // A number from 400 to 599 is probably an HTTP status, which says how something has failed.
         // A process id can be in brackets, or in a padded column.
         let is_status = gap != "["
             && !gap.contains("  ")

@@ -1,5 +1,5 @@
 //! Authenticates and authorizes requests: the scope that each operation needs, and the namespaces that it concerns.
-//! Only the health checks, ping URLs, the files of the dashboard and the sign-in work without a user.
+//! Only the health checks, ping URLs, the dashboard, the manual and the sign-in work without a user.
 //!
 //! Operations of the area [`Area::Filtered`] check the namespaces themselves. All others are checked here, before the
 //! body of the request is read.

@@ -18,8 +18,9 @@ use campanile_api::problem::{Code, Problem};
 
 use super::App;
 
-/// The paths that other websites can request. Links to the dashboard work, and the other two reveal nothing.
-const PUBLIC: [&str; 3] = ["/", "/livez", "/readyz"];
+/// The paths that other websites can request, besides the pages of the manual. Links to the dashboard and the manual work, and
+/// the other two reveal nothing.
+const PUBLIC: [&str; 4] = ["/", "/docs", "/livez", "/readyz"];
 
 /// The security headers of every response. One that a handler has already set is not replaced.
 const SECURITY_HEADERS: [(HeaderName, HeaderValue); 8] = [
@@ -59,7 +60,8 @@ fn check_host(request: &Request) -> Result<(), Problem> {
 }
 
 fn check_page(request: &Request) -> Result<(), Problem> {
-    if PUBLIC.contains(&request.uri().path()) || is_own_page(request) {
+    let path = request.uri().path();
+    if PUBLIC.contains(&path) || path.starts_with("/docs/") || is_own_page(request) {
         return Ok(());
     }
     Err(Problem::new(

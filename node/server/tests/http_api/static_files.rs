@@ -1,4 +1,4 @@
-//! Tests how a node serves the dashboard. Without `make ui`, there is only the page that says how to build it.
+//! Tests how a node serves the dashboard and the manual. Without `make ui`, there are only the pages that say how to build them.
 
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Request};
@@ -64,5 +64,23 @@ async fn the_dashboard_is_compressed_for_browsers_that_accept_it() {
         assert_eq!(compressed_headers["content-encoding"], "gzip", "{path}");
         assert!(compressed.starts_with(&[0x1f, 0x8b]) && compressed.len() < plain.len(), "{path}");
         assert_ne!(headers["etag"], compressed_headers["etag"], "{path}");
+    }
+}
+
+#[tokio::test]
+async fn the_manual_is_served_also_to_a_link_from_another_website() {
+    let api = Api::leader();
+    let link = [("sec-fetch-site", "cross-site")];
+    assert_eq!(api.send("GET", "/docs", &link, "").await.header("location"), "docs/");
+    let page = api.send("GET", "/docs/guides/workers.html", &link, "").await;
+    if page.status != 200 {
+        assert!(page.text.contains("docs/guides/workers.md"), "{}", page.text);
+        return assert!(std::env::var_os("CI").is_none(), "the manual is not built: run `make manual`");
+    }
+    assert_eq!(page.header("content-type"), "text/html; charset=utf-8");
+    assert_eq!(page.header("content-security-policy"), api.get("/").await.header("content-security-policy"));
+    assert!(api.get("/docs/").await.text.contains("guides/workers.html"));
+    for missing in ["/docs/nothing", "/docs/../app.js", "/docs/%2e%2e/app.js", "/docs/guides/"] {
+        assert_eq!(api.get(missing).await.status, 404, "{missing}");
     }
 }

@@ -159,6 +159,7 @@ export function SchedulesPage() {
     .map((value) => ({
       value,
       status: value === "unhealthy" ? ("failed" as const) : undefined,
+      // Only the cluster's own delays count, such as an outage, and not the wait for a worker.
       label: value === "late" ? "Delayed" : capitalize(value),
       count: countOf(value),
     }));

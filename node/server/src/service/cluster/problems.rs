@@ -86,7 +86,7 @@ pub(in crate::service) fn ledger_mismatches(
         let remedy = match mismatch.is_own_confirmed {
             true => format!("a quorum confirms node {own}, so node {other} stops, and is rebuilt at its next start"),
             false => "either can be the wrong one until a third node decides, so keep all nodes running and delete no \
-                      data; see docs/reference/recovery.md".into(),
+                      data; see /docs/reference/recovery.html#the-ledgers-of-two-nodes-differ on any node".into(),
         };
         let summary = format!("the ledgers of nodes {own} and {other} differ at log entry {}", mismatch.index);
         ClusterProblem::of_cluster(ClusterProblem::LEDGER_MISMATCH, summary).with_detail(&remedy)
@@ -104,7 +104,8 @@ fn state_mismatch(status: &ClusterStatus) -> Option<String> {
     sides.sort_by_key(Vec::len);
     let [fewer, more] = sides.map(|nodes| nodes.join(" and "));
     Some(format!(
-        "the state of {fewer} differs from that of {more} at log entry {index}: see docs/reference/recovery.md"
+        "the state of {fewer} differs from that of {more} at log entry {index}: \
+         see /docs/reference/recovery.html#the-states-of-two-nodes-differ on any node"
     ))
 }
 
