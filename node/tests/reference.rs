@@ -2,12 +2,13 @@
 //! when a field, a flag or a variable is on no page. `DOCS_UPDATE=1 cargo test --test node_tests reference::`
 //! writes them again.
 
+mod codes;
 mod command_line;
 mod schedule_file;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use campanile_testkit::ports::free_port;
 use serde_json::Value;
@@ -22,14 +23,21 @@ fn check(name: &str, title: &str, introduction: &str, body: &str) {
     check_file(name, &format!("# {title}\n\n{notice}\n\n{introduction}\n\n{}\n", body.trim()));
 }
 
+fn path_of(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference").join(name)
+}
+
+fn read_file(name: &str) -> String {
+    std::fs::read_to_string(path_of(name)).unwrap_or_default()
+}
+
 #[track_caller]
 fn check_file(name: &str, content: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference").join(name);
     if std::env::var_os("DOCS_UPDATE").is_some() {
-        std::fs::write(&path, content).unwrap();
+        std::fs::write(path_of(name), content).unwrap();
     }
     assert!(
-        std::fs::read_to_string(&path).unwrap_or_default() == content,
+        read_file(name) == content,
         "docs/reference/{name} is not current; run DOCS_UPDATE=1 cargo test --test node_tests reference::"
     );
 }

@@ -142,6 +142,15 @@ fn a_document_with_a_broken_reference_is_found() {
 }
 
 #[test]
+fn a_link_of_the_product_to_a_missing_section_of_the_manual_is_found() {
+    for path in ["node/cli/src/a.rs", "node/ui/src/a.ts"] {
+        let checked = |text| doc_links::findings(&tree(&[(path, text), ("docs/page.md", "## A part")])).len();
+        assert_eq!(checked("see /docs/page.html#a-part, or /docs/page.html or /docs/"), 0);
+        assert_eq!(checked("see /docs/page.html#part, or /docs/other.html"), 2);
+    }
+}
+
+#[test]
 fn an_import_cycle_of_three_modules_is_found_and_one_of_two_is_not() {
     let chain = |last: &str| {
         let last = format!("//! C.\nuse crate::{last};\n#[cfg(test)]\nmod tests {{ use crate::a::A; }}\n");

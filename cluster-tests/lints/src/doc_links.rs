@@ -1,7 +1,8 @@
 //! Checks that files, headings, directories and tests that the documentation mentions exist.
 //!
 //! The check reads links and code spans in Markdown. A code span counts if it is a path into one of the crates with a
-//! file extension or a slash at the end. `file.rs::name` requires a test with that name in the file.
+//! file extension or a slash at the end. `file.rs::name` requires a test with that name in the file. It also reads the addresses
+//! of the manual in Rust and TypeScript, with which the help, errors and the dashboard link to a section.
 
 use crate::tree::Tree;
 
@@ -23,7 +24,20 @@ pub(crate) fn findings(tree: &Tree) -> Vec<String> {
         let lost = links.chain(spans).filter(|pointer| !leads_somewhere(tree, pointer));
         findings.extend(lost.map(|pointer| format!("{}: {pointer} does not exist", file.path)));
     }
+    let scripts = tree.texts.iter().filter(|file| file.path.ends_with(".ts"));
+    for file in tree.rust.iter().chain(scripts).filter(|file| file.path.starts_with("node/")) {
+        let lost = served_pages(&file.text).filter(|pointer| !leads_somewhere(tree, pointer));
+        findings.extend(lost.map(|pointer| format!("{}: {pointer} does not exist", file.path)));
+    }
     findings
+}
+
+/// Returns the source of each page whose address on a node is in the text, with its anchor.
+fn served_pages(text: &str) -> impl Iterator<Item = String> {
+    let ends_address = |letter: char| !letter.is_ascii_alphanumeric() && !"/.#-_".contains(letter);
+    let addresses = text.split("/docs/").skip(1).filter_map(move |rest| rest.split(ends_address).next());
+    let pages = addresses.filter(|address| address.contains(".html") && *address != "index.html");
+    pages.map(|address| format!("docs/{}", address.replace(".html", ".md")))
 }
 
 fn leads_somewhere(tree: &Tree, pointer: &str) -> bool {

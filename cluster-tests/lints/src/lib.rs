@@ -78,12 +78,31 @@ fn modules_have_no_large_import_cycles() {
     assert_clean(&module_cycles::findings(&this_tree()));
 }
 
+/// A manual grows with every feature unless something says when to leave a topic out.
+#[test]
+fn the_manual_can_be_read_in_an_evening() {
+    let tree = this_tree();
+    let words = |text: &str| text.split_whitespace().count();
+    let (to_read, _) = tree.text("docs/README.md").unwrap().split_once("## Frameworks").unwrap();
+    let links = to_read.lines().filter_map(|line| line.strip_suffix(')')?.split_once("]("));
+    let pages: Vec<usize> =
+        links.map(|(_, page)| words(tree.text(&format!("docs/{page}")).unwrap())).collect();
+    assert!(pages.len() == 16 && pages.iter().sum::<usize>() <= 27_000, "cut a topic: {pages:?}");
+
+    let is_of_manual = |path: &str| {
+        path.starts_with("docs/") && path.ends_with(".md") && !path.starts_with("docs/development/")
+    };
+    let all: usize =
+        tree.texts.iter().filter(|file| is_of_manual(&file.path)).map(|file| words(&file.text)).sum();
+    assert!(all <= 90_000, "cut a topic: the manual has {all} words");
+}
+
 /// Otherwise `--version` could not tell a build from an earlier release.
 #[test]
 fn the_version_is_that_of_the_next_release() {
     let tree = this_tree();
     let start = concat!("| ", env!("CARGO_PKG_VERSION"), " |");
-    let lines = tree.text("docs/compatibility.md").unwrap().lines();
+    let lines = tree.text("docs/development/release.md").unwrap().lines();
     // The first table has the releases.
     let releases = lines.skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|'));
     let rows: Vec<&str> = releases.filter(|row| row.starts_with(start)).collect();

@@ -8,7 +8,7 @@ use crate::tokenizer::Source;
 /// Directories with generated or downloaded files.
 const NOT_OURS: [&str; 4] = ["target", ".git", "node_modules", "campanile-data"];
 /// Extensions of text files, in addition to Rust.
-const TEXTS: [&str; 10] = ["toml", "md", "txt", "yaml", "yml", "sh", "service", "tsv", "html", "json"];
+const TEXTS: [&str; 11] = ["toml", "md", "txt", "yaml", "yml", "sh", "service", "tsv", "html", "json", "ts"];
 /// Text files without an extension.
 const NAMED: [&str; 5] = ["Makefile", "Dockerfile", "run", "LICENSE-APACHE", "LICENSE-MIT"];
 

@@ -206,7 +206,7 @@ fn the_manual_shows_the_table_of_holds() {
         let health = if effects.excuses { "`held`" } else { "by its results" };
         format!("| {times} | {timers} | {retries} | {deadlines} | {health} |")
     };
-    let page = include_str!("../../../docs/reference/holds.md");
+    let page = include_str!("../../../docs/reference/schedules.md");
     let shown = page
         .lines()
         .skip_while(|line| !line.starts_with("| Hold |"))

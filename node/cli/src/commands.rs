@@ -54,7 +54,7 @@ use std::process::ExitCode;
 use campanile_core::model::maintenance::MaintenanceKind;
 use campanile_process::args::{ConfigCheckArgs, ServeArgs};
 use clap::error::ErrorKind;
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::connection::{date_zone, suggest};
 use crate::input::args::{self, DemoArgs, RemoteArgs};
@@ -69,7 +69,8 @@ use crate::worker::{self, WorkerArgs};
 #[command(
     name = "campanile",
     version,
-    about = "A highly available cron: each run is replicated to a quorum before it starts"
+    about = "Campanile is cron that survives the loss of a machine",
+    arg = Arg::new("help-all").long("help-all").action(ArgAction::Help).help("List all commands")
 )]
 struct Cli {
     /// Read and print times in UTC instead of the local time zone. A TIME can be 08:07, -1h, +30m, now, tomorrow,
@@ -300,8 +301,7 @@ fn parse(args: &[OsString], io: &mut Io<'_>) -> Result<(Command, ArgMatches), Ex
 fn with_help(error: clap::Error, args: &[OsString]) -> clap::Error {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            let is_short = args.iter().any(|arg| arg == "-h");
-            help::add_to(Cli::command(), is_short).try_get_matches_from(args).err().unwrap_or(error)
+            help::add_to(Cli::command(), args).try_get_matches_from(args).err().unwrap_or(error)
         }
         ErrorKind::InvalidSubcommand => guess::add_hint(error, args),
         _ => error,

@@ -10,6 +10,8 @@ fn a_guessed_command_gets_the_command_that_does_it_and_no_similar_word() {
         (["retry", "invoices"].as_slice(), "`campanile firing rerun NAME`"),
         (&["ls"], "`campanile schedule ls`"),
         (&["--utc", "show", "invoices"], "`campanile schedule get NAME`"),
+        (&["job", "ls"], "`campanile schedule ls`"),
+        (&["run", "ls"], "`campanile firing ls`"),
         (&["nodes"], "`campanile cluster status`"),
     ] {
         let ran = cli(words);

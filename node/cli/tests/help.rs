@@ -37,8 +37,25 @@ fn each_help_fits_80_columns_and_loses_no_word() {
 }
 
 #[test]
-fn the_first_help_has_each_command_in_one_short_group_and_one_line() {
+fn the_first_help_has_a_dozen_commands_and_says_how_to_list_the_others() {
     let help = cli(&["--help"]).out;
+    let (commands, _) = help.split_once("`campanile --help-all`").unwrap();
+    assert_eq!(commands.lines().filter(|line| line.starts_with("  ")).count(), 12, "{help}");
+    assert!(help.contains("Examples:") && help.contains("manual"), "{help}");
+    assert_eq!((cli(&[]).err, cli(&["help"]).out), (help.clone(), help));
+}
+
+#[test]
+fn the_help_of_each_command_names_its_section_of_the_manual() {
+    for command in campanile_cli::command().get_subcommands().filter(|it| !it.is_hide_set()) {
+        let help = cli(&[command.get_name(), "--help"]).out;
+        assert!(help.contains("on any node: /docs/"), "{help}");
+    }
+}
+
+#[test]
+fn the_full_help_has_each_command_in_one_short_group_and_one_line() {
+    let help = cli(&["--help-all"]).out;
     let groups: Vec<&str> =
         help.split("\n\n").skip(2).take_while(|group| !group.starts_with("Global")).collect();
     assert!(groups.iter().all(|group| group.lines().count() <= 10), "{help}");
@@ -51,8 +68,6 @@ fn the_first_help_has_each_command_in_one_short_group_and_one_line() {
     listed.sort_unstable();
     all.sort_unstable();
     assert_eq!(listed, all);
-    assert!(help.contains("Examples:") && help.contains("manual"), "{help}");
-    assert_eq!((cli(&[]).err, cli(&["help"]).out), (help.clone(), help));
 }
 
 #[test]

@@ -344,7 +344,7 @@ fn a_variable_that_only_a_shell_would_expand_gets_a_warning() {
     for (path, has_warning) in [("$PATH:/opt/bin", true), ("~/bin", true), ("/opt/$bin", false)] {
         let file =
             format!("{{name: a, specs: [], target: {{command: {{run: job, env: {{PATH: '{path}'}}}}}}}}");
-        let ran = crate::cli_support::cli_reading(&["schedule", "check", "-", "-o", "json"], &file);
+        let ran = cli_reading(&["schedule", "check", "-", "-o", "json"], &file);
         assert_eq!(ran.out.contains("not_expanded"), has_warning, "{}{}", ran.out, ran.err);
     }
 }

@@ -11,7 +11,7 @@ use crate::cli_support::{cli, cli_reading};
 #[test]
 fn every_list_is_accepted_by_a_real_node() {
     let node = RealNode::start();
-    let help = cli(&["--help"]).out;
+    let help = cli(&["--help-all"]).out;
     let commands = help.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     // Contexts are not on a node, and a list of timers needs a schedule.
     let has_list = |command: &&str| {

@@ -63,7 +63,12 @@ impl<'a> Page<'a> {
         fields.retain(|(_, schema)| schema["readOnly"] != true);
         fields.sort_by_key(|(field, _)| (!is_required(field), *field));
         for (field, schema) in fields {
-            let types = self.types(schema, format!("{path}.{field}").trim_start_matches('.')).join(" or ");
+            let mut types = self.types(schema, format!("{path}.{field}").trim_start_matches('.'));
+            if field == "period" {
+                // It has the type of a spec, but a node accepts only those that repeat by the clock.
+                types.retain(|link| !link.starts_with("[at]") && !link.starts_with("[fixed_delay]"));
+            }
+            let types = types.join(" or ");
             let default = match &schema["default"] {
                 _ if is_required(field) => "required".to_owned(),
                 Value::Null => String::new(),
@@ -134,7 +139,9 @@ fn heading(name: &str, path: &str) -> String {
         "Schedule" => "Top level".to_owned(),
         "Secret" => "Secret reference".to_owned(),
         "Action" => "`on_failure` and `on_success`".to_owned(),
-        "CronFields" | "EveryFields" | "AtFields" | "RuleFields" => format!("`specs` with `{}`", label(name)),
+        "CronFields" | "EveryFields" | "AtFields" | "RuleFields" | "FixedDelayFields" => {
+            format!("`specs` with `{}`", label(name))
+        }
         _ if path.ends_with("[]") => format!("`{}` with `{}`", path.trim_end_matches("[]"), label(name)),
         _ => format!("`{path}`"),
     }
@@ -144,6 +151,7 @@ fn heading(name: &str, path: &str) -> String {
 fn label(name: &str) -> String {
     match name {
         "RuleFields" => "rrule".to_owned(),
+        "FixedDelayFields" => "fixed_delay".to_owned(),
         "CatchUpFields" => "catch-up".to_owned(),
         _ => {
             name.replace("Fields", "").replace("Excluded", "").replace("QueueTarget", "queue").to_lowercase()

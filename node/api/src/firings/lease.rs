@@ -136,7 +136,8 @@ pub struct LeasedFiring {
     pub scheduled_at: Rfc3339,
     /// 0 for the first run of a scheduled time. Each requested rerun adds one.
     pub run: u32,
-    /// Why the firing was created: `scheduled`, `catch_up`, `manual`, `backfill`, `rerun`, `follow_up` or `timer`.
+    /// Why the firing was created: `scheduled`, `catch_up`, `manual`, `backfill`, `rerun`, `timer`, `follow_up` or
+    /// `notification`.
     pub kind: String,
     /// The firing whose end caused this one.
     #[serde(default)]
@@ -156,7 +157,7 @@ pub struct LeasedFiring {
     #[serde(default)]
     pub traceparent: String,
     /// True if `traceparent` is that of the request that has set the timer or triggered the firing. Otherwise it is made
-    /// from the ids of the firing and the attempt, is not sampled, and is not the parent of any span.
+    /// from the ids of the firing and the attempt, and is not the parent of any span.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub inherits_trace: bool,
     /// The last checkpoint that an earlier attempt has stored with a heartbeat. Left out if there is none.

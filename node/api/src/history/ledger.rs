@@ -394,7 +394,7 @@ facts! {
         /// The user who discarded the dead letter.
         by: String = by.to_string(),
     }
-    /// The cluster had no leader for more than a second.
+    /// The cluster had no leader for more than a second, or its leader could not start any job.
     Outage { from, to } => {
         /// When the cluster lost its leader, as far as the next leader knows.
         from: Rfc3339 = Rfc3339(*from),

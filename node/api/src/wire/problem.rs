@@ -4,70 +4,90 @@
 //! response.
 
 use serde::{Deserialize, Serialize};
-use strum::IntoStaticStr;
+use strum::{EnumMessage, IntoStaticStr, VariantArray};
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
 /// The code of a problem. It does not change between versions. Each code has one HTTP status.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema, IntoStaticStr)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Hash,
+    Serialize,
+    Deserialize,
+    ToSchema,
+    EnumMessage,
+    IntoStaticStr,
+    VariantArray,
+)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Code {
-    /// The body is not valid JSON, or a header or query parameter is not valid.
+    /// The request is malformed. Correct the JSON, the header or the query parameter that `detail` names.
     BadRequest,
-    /// The body is JSON, but at least one field is not valid.
+    /// Validation failed. Correct the fields that `errors` lists.
     InvalidSchedule,
-    /// The body has an unknown field.
+    /// Check the spelling of the field. The API never ignores a field that it does not know.
     UnknownField,
-    /// The request has no valid bearer token.
+    /// Send the header `Authorization: Bearer …` with a valid token. `detail` says if your token has expired or was
+    /// replaced, or if the node serves only another user.
     Unauthenticated,
-    /// The user lacks the scope or the namespace, or the request comes from the page of another website.
+    /// Permission is denied. Use a token with the scope or the namespace that `detail` names. You also get this error from
+    /// a page of another website, and from a node without a token if the request is not addressed to `localhost`.
     Forbidden,
-    /// The resource or path does not exist.
+    /// The object or the path does not exist. Check the name.
     NotFound,
-    /// The path does not support this method.
+    /// The path does not support this HTTP method.
     MethodNotAllowed,
-    /// The resource already exists.
+    /// The object exists. To replace it, send a `PUT` without `If-None-Match`.
     AlreadyExists,
-    /// Another firing is active, and the overlap policy does not allow a second one.
+    /// Another firing of the schedule is active. Wait for it to end, or trigger with `"overlap": "allow"`.
     Overlap,
-    /// The resource cannot be deleted, since a schedule uses it.
+    /// A schedule still uses this calendar or secret.
     InUse,
-    /// The request conflicts with the current state. `detail` says why.
+    /// The change is not possible in the current state, and `detail` says why.
     Conflict,
-    /// The resource was changed after the version in `If-Match`.
+    /// Another user has changed the object since you read it. Read it again, and then repeat your change.
     VersionConflict,
-    /// The idempotency key was already used for a different request.
+    /// This `Idempotency-Key` was already used for a different request. Use a new key.
     IdempotencyMismatch,
-    /// The lease has ended. Another worker can have the firing now.
+    /// The worker no longer holds the lease. Stop the job, because another worker may be running the firing.
     LeaseLost,
-    /// Retention has deleted ledger rows after the requested position.
+    /// Retention has deleted this position of the ledger. Start again at the position in `detail`.
     WatchExpired,
-    /// The body is too large.
+    /// The body exceeds its size limit, or a batch has too many timers. Send less data, or split the request.
     PayloadTooLarge,
-    /// The header `Content-Type` is missing, or the operation does not support its media type.
+    /// Send the `Content-Type` that `detail` names.
     UnsupportedMediaType,
-    /// This node is not the leader, and the request has `forward=false`.
+    /// Send the request to the address in `leader`. This error occurs only with `?forward=false`.
     NotLeader,
-    /// A limit is reached, such as the number of active requests.
+    /// A rate limit or a quota is reached, and `detail` names it. Wait for the time in `Retry-After`, and then retry. If
+    /// the response has `"lasting": true`, a retry would hit the same limit, so do what `detail` says instead.
     RateLimited,
-    /// An internal error. The node continues to run.
+    /// This is a bug. Please report it together with the log of the node.
     Internal,
-    /// The cluster has no quorum.
+    /// The cluster has no quorum. `missing_nodes` lists the nodes that cannot be reached.
     NoQuorum,
-    /// The node is starting or stopping.
+    /// The node is starting, shutting down or not ready for another reason. Use another node, or wait.
     NotReady,
-    /// There was no response in time. The request may have succeeded.
+    /// The request may or may not have succeeded. Retry it with the same `Idempotency-Key`.
     UnknownOutcome,
-    /// The disks of the cluster are almost full. Requests that delete, pause or cancel still work.
+    /// The disks of the nodes are almost full, so free some space. Deletions still work.
     InsufficientStorage,
-    /// The request uses something that not all nodes support. Upgrade all nodes first.
+    /// The request needs a newer format version than the cluster writes. Upgrade all nodes first.
     UpgradeRequired,
-    /// The timers of the namespace or the cluster have reached their size limit.
+    /// A limit for timers is reached, and nothing was changed. Cancel timers, wait until some have fired, or raise the
+    /// limit that `detail` names.
     TooManyTimers,
 }
 
 impl Code {
+    /// All codes.
+    pub const ALL: &[Self] = Self::VARIANTS;
+
     /// Returns the HTTP status of the code.
     #[must_use]
     pub const fn status(self) -> u16 {
@@ -102,6 +122,28 @@ impl Code {
     #[must_use]
     pub fn as_str(self) -> &'static str {
         self.into()
+    }
+
+    /// Returns what the code means, and what to do about it.
+    #[must_use]
+    pub fn description(self) -> &'static str {
+        self.get_documentation().unwrap_or_default()
+    }
+
+    /// Returns the address on a node of the manual's section about the error, if the remedy takes more than a sentence.
+    #[must_use]
+    pub const fn manual(self) -> Option<&'static str> {
+        match self {
+            Self::Unauthenticated => Some("/docs/operations/security.html#give-each-user-a-token"),
+            Self::TooManyTimers => Some("/docs/reference/timers.html#limits-and-memory"),
+            Self::UpgradeRequired => Some("/docs/operations/upgrade.html"),
+            Self::PayloadTooLarge => Some("/docs/reference/http-conventions.html#formats"),
+            Self::RateLimited => Some("/docs/reference/quotas.html"),
+            Self::NoQuorum => Some("/docs/operations/troubleshooting.html#no-jobs-run"),
+            Self::NotReady => Some("/docs/operations/monitoring.html#why-a-node-is-not-ready"),
+            Self::InsufficientStorage => Some("/docs/operations/troubleshooting.html#the-disk-is-full"),
+            _ => None,
+        }
     }
 
     /// Returns the title. It is the same for all problems with this code.

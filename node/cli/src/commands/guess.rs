@@ -8,7 +8,8 @@ use clap::error::{ContextKind, ContextValue};
 
 /// Words that are not commands, and the hint for them.
 const GUESSES: &[(&[&str], &str)] = &[
-    (&["ls", "list", "jobs", "schedules"], "to list schedules, run `campanile schedule ls`"),
+    (&["ls", "list", "schedules"], "to list schedules, run `campanile schedule ls`"),
+    (&["job", "jobs"], "a job is a `schedule`: `campanile schedule ls` lists them"),
     (&["show", "get", "describe"], "to show a schedule, run `campanile schedule get NAME`"),
     (&["create", "add", "new"], "to create a schedule, see `campanile schedule create -h`"),
     (&["edit", "update"], "to change a schedule, run `campanile schedule edit NAME`"),
@@ -16,9 +17,13 @@ const GUESSES: &[(&[&str], &str)] = &[
     (&["rm", "delete", "remove"], "to delete a schedule, run `campanile schedule rm NAME`"),
     (&["pause", "suspend", "disable"], "to pause a schedule, run `campanile schedule pause NAME`"),
     (&["resume", "enable"], "to resume a schedule, run `campanile schedule resume NAME`"),
-    (&["run", "trigger"], "to run a schedule now, run `campanile schedule trigger NAME`"),
+    (
+        &["run", "runs"],
+        "a run is a `firing`: `campanile firing ls` lists them, and `campanile schedule trigger NAME` starts one",
+    ),
+    (&["trigger"], "to run a schedule now, run `campanile schedule trigger NAME`"),
     (&["retry", "rerun"], "to retry the latest run of a schedule, run `campanile firing rerun NAME`"),
-    (&["runs", "history", "ps"], "to list runs, run `campanile firing ls`"),
+    (&["history", "ps"], "to list runs, run `campanile firing ls`"),
     (&["cancel", "kill"], "to cancel a run, run `campanile firing cancel ID`"),
     (&["nodes", "node", "members"], "to list the nodes, run `campanile cluster status`"),
     (&["workers"], "to list workers, run `campanile worker ls`"),

@@ -1,5 +1,7 @@
 //! The help: commands in groups by task, examples, global options in one place, and lines that fit the terminal.
 
+use std::ffi::OsString;
+
 use clap::builder::StyledStr;
 use clap::builder::styling::Style;
 use clap::{Arg, Args, Command};
@@ -7,7 +9,7 @@ use clap::{Arg, Args, Command};
 use crate::input::args::{Connect, Output};
 use crate::terminal::wrap::{indentation, width, wrap, wrap_command};
 
-/// The commands in `campanile --help`, by task.
+/// All commands, by task.
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Get started", &["demo", "serve", "worker", "import"]),
     ("Define jobs", &["schedule", "timer", "calendar", "secret", "notify"]),
@@ -19,6 +21,47 @@ const GROUPS: [(&str, &[&str]); 7] = [
         &["init", "config", "cert", "cluster", "health", "backup", "restore", "verify", "ledger"],
     ),
     ("Other", &["completions"]),
+];
+
+/// The commands of the first week. `campanile --help` shows only these.
+const COMMON: [&str; 12] = [
+    "demo", "serve", "worker", "import", "schedule", "secret", "notify", "status", "firing", "logs",
+    "explain", "init",
+];
+
+/// The sections of the manual, and the commands that each explains.
+const SECTIONS: &[(&str, &[&str])] = &[
+    ("/docs/getting-started.html", &["demo", "serve"]),
+    ("/docs/guides/workers.html", &["worker"]),
+    ("/docs/guides/migrate.html", &["import"]),
+    ("/docs/guides/manage-schedules.html", &["schedule"]),
+    ("/docs/reference/timers.html", &["timer"]),
+    ("/docs/reference/schedules.html#share-a-holiday-calendar", &["calendar"]),
+    ("/docs/guides/workers.html#where-to-put-a-password-or-an-api-key", &["secret"]),
+    ("/docs/guides/health.html#set-up-alerts", &["notify"]),
+    ("/docs/guides/health.html#check-the-health-of-your-jobs", &["status"]),
+    ("/docs/reference/alerts.html#incidents", &["incident"]),
+    ("/docs/guides/manage-schedules.html#see-what-runs-when", &["agenda"]),
+    ("/docs/guides/investigate-a-run.html", &["firing", "explain", "outage"]),
+    ("/docs/guides/investigate-a-run.html#read-the-logs-of-a-run", &["logs"]),
+    ("/docs/guides/manage-schedules.html#turn-off-all-jobs-for-a-maintenance-window", &["freeze"]),
+    ("/docs/guides/manage-schedules.html#mute-alerts-with-a-silence", &["silence"]),
+    ("/docs/guides/workers.html#limit-a-queue", &["queue"]),
+    ("/docs/reference/delivery.html#dead-letters", &["dead-letter"]),
+    ("/docs/guides/investigate-a-run.html#run-a-range-of-past-times", &["backfill"]),
+    ("/docs/operations/sign-in.html", &["login", "logout", "whoami", "context"]),
+    ("/docs/operations/security.html#give-each-user-a-token", &["token"]),
+    ("/docs/reference/quotas.html", &["namespace"]),
+    ("/docs/guides/investigate-a-run.html#see-who-changed-something", &["audit"]),
+    ("/docs/operations/install.html", &["init"]),
+    ("/docs/reference/configuration.html", &["config"]),
+    ("/docs/operations/security.html#encrypt-the-traffic", &["cert"]),
+    ("/docs/operations/troubleshooting.html#replace-add-or-remove-a-node", &["cluster"]),
+    ("/docs/operations/monitoring.html#health-checks", &["health"]),
+    ("/docs/operations/backup.html", &["backup", "restore"]),
+    ("/docs/guides/investigate-a-run.html#verify-that-no-run-is-missing", &["verify"]),
+    ("/docs/guides/investigate-a-run.html#export-the-history", &["ledger"]),
+    ("/docs/reference/cli.html#campanile-completions", &["completions"]),
 ];
 
 const EXIT_CODES: &str = "0 success, 1 failed, 2 usage, 3 not found, 4 conflict, 5 not allowed, 6 no node reachable or \
@@ -38,40 +81,48 @@ const MAX_GROUP_EXAMPLES: usize = 4;
 /// Indentation of a description that moves below its flag, because the terminal is too narrow for both.
 const DESCRIPTION_INDENT: usize = 10;
 
-/// Returns the command line with its help. Only for printing help: it hides the global options, and with
-/// `is_short` (`-h`) also rare flags.
-pub(super) fn add_to(root: Command, is_short: bool) -> Command {
-    let first = main_help(&root);
+/// Returns the command line with the help that `args` ask for. Only for printing help: it hides the global options, and with
+/// `-h` also rare flags.
+pub(super) fn add_to(root: Command, args: &[OsString]) -> Command {
+    let is_short = args.iter().any(|arg| arg == "-h");
+    let first = main_help(&root, args.iter().any(|arg| arg == "--help-all"));
     root.override_help(first)
         .mut_args(hide_global)
         .mut_subcommands(|command| with_examples(command, "", is_short))
 }
 
-fn main_help(root: &Command) -> StyledStr {
+fn main_help(root: &Command, shows_all: bool) -> StyledStr {
     let about = |command: &Command| command.get_about().map(ToString::to_string).unwrap_or_default();
     let mut text = format!("{}\n\n{HEADING}Usage:{HEADING:#} campanile <COMMAND> [OPTIONS]\n", about(root));
     for (task, names) in GROUPS {
-        text += &format!("\n{HEADING}{task}:{HEADING:#}\n");
-        for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
+        let shown: Vec<_> = names.iter().filter(|name| shows_all || COMMON.contains(name)).collect();
+        if !shown.is_empty() {
+            text += &format!("\n{HEADING}{task}:{HEADING:#}\n");
+        }
+        for command in shown.into_iter().filter_map(|name| root.find_subcommand(name)) {
             // Details follow a semicolon. The help of the command has them.
             let (name, about) = (command.get_name(), about(command));
             let summary = about.split("; ").next().unwrap_or_default();
             text += &format!("  {LITERAL}{name:<11}{LITERAL:#}  {summary}\n");
         }
     }
+    if !shows_all {
+        text += "\n`campanile --help-all` also lists the commands for timers, pauses, tokens, backups and more.\n";
+    }
     text += &format!("\n{}\n", global_options(root).ansi().to_string().trim_end());
     text += &format!("\n{}\n", listed(MAIN_EXAMPLES));
     text += &format!("\n{HEADING}Exit codes:{HEADING:#}\n  {EXIT_CODES}\n");
     text += &format!(
         "\n{HEADING}Learn more:{HEADING:#}\n  `campanile help COMMAND` has the flags and examples of a command.\n  \
-         `campanile --version` prints the version.\n  The manual starts at docs/README.md in the source of Campanile.\n"
+         `campanile --version` prints the version.\n  Every node serves the manual, as at http://localhost:7700/docs/.\n"
     );
     text.into()
 }
 
 fn global_options(root: &Command) -> StyledStr {
     let options = Output::augment_args(Connect::augment_args(Command::new("campanile")));
-    let options = options.args(root.get_arguments().cloned()).disable_help_flag(true);
+    let options = options.args(root.get_arguments().filter(|it| it.is_global_set()).cloned());
+    let options = options.disable_help_flag(true);
     let heading = "Global options, after a command that calls a cluster";
     let options = options.mut_args(|option| option.hide_env_values(true).help_heading(heading));
     options.help_template("{all-args}").render_help()
@@ -100,10 +151,13 @@ fn with_examples(command: Command, parent: &str, is_short: bool) -> Command {
     }
     let is_shortened = is_short && SHORTENED.contains(&path.as_str());
     let command = if is_shortened { command.mut_args(hide_rare) } else { command };
+    let top_level = path.split(' ').next().unwrap_or_default();
+    let section = SECTIONS.iter().find(|(_, commands)| commands.contains(&top_level));
     let parts = [
         (!examples.is_empty()).then(|| listed(&examples)),
         command.get_after_help().map(ToString::to_string),
         is_shortened.then(|| format!("All flags: `campanile {path}--help`")),
+        section.map(|(section, _)| format!("Manual, on any node: {section}")),
         Some("Global options and exit codes: `campanile --help`".to_owned()),
     ];
     let after = parts.into_iter().flatten().collect::<Vec<_>>().join("\n\n");

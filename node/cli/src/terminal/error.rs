@@ -3,6 +3,7 @@
 use std::io;
 use std::process::ExitCode;
 
+use campanile_api::problem::Code;
 use campanile_api::released_texts::STALE_READ_HINT;
 use campanile_client::{Error, FieldError, ProblemResponse, TryOutcome};
 
@@ -150,7 +151,7 @@ fn exit_of(problem: &ProblemResponse) -> ExitStatus {
 fn print_api_error(io: &mut Io<'_>, error: &Error, endpoint_hint: &str) {
     match error {
         Error::Problem(problem) => {
-            let hint = hint_line(hint_for(&problem.code));
+            let hint = hint_line(hint_for(&problem.code)).into_iter().chain(manual_line(&problem.code));
             match problem.errors.as_slice() {
                 [] => print_error(io, error.to_string().trim_end_matches(STALE_READ_HINT), hint),
                 // The detail of the problem repeats the first error, so print only the error.
@@ -226,6 +227,11 @@ fn print_error(io: &mut Io<'_>, detail: &str, more: impl IntoIterator<Item = Str
 
 fn hint_line(hint: &str) -> Option<String> {
     (!hint.is_empty()).then(|| format!("hint: {}", escape_control(hint)))
+}
+
+fn manual_line(code: &str) -> Option<String> {
+    let section = Code::ALL.iter().find(|known| known.as_str() == code)?.manual()?;
+    Some(format!("manual, on any node: {section}"))
 }
 
 fn tried_lines(tried: &[TryOutcome]) -> impl Iterator<Item = String> {

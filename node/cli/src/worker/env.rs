@@ -75,8 +75,8 @@ pub const ENV_VARIABLES: [EnvVariable; 18] = [
     },
     EnvVariable {
         name: "CAMPANILE_KIND",
-        description: "Why the firing was created: `scheduled`, `catch_up`, `manual`, `backfill`, `rerun`, `follow_up` \
-                      or `timer`.",
+        description: "Why the firing was created: `scheduled`, `catch_up`, `manual`, `backfill`, `rerun`, `timer`, \
+                      `follow_up` or `notification`.",
         value: |leased| Some(leased.kind.clone()),
     },
     EnvVariable {

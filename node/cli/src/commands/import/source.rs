@@ -77,6 +77,8 @@ impl ImportSource {
         for (source, (common, gone)) in counts {
             let replaced = gone.min(lines.saturating_sub(common));
             if common > replaced || self.is_piped && common > 0 {
+                // It is the same file if at most one line in five was replaced. Lines that were only added or removed
+                // do not count.
                 if self.is_forced || common >= 4 * replaced { &mut own.same } else { &mut own.similar }
                     .insert(source);
             }
