@@ -13,6 +13,18 @@ from pathlib import Path
 
 SDKS = Path(__file__).resolve().parents[2]
 LANGUAGES = ["python", "typescript", "go", "rust"]
+ADAPTERS = ["spring-boot3", "spring-boot4"]
+"""They run the methods of a framework, and have none of the `CAPABILITIES`."""
+CAPABILITIES = {
+    "timers": "an API for timers",
+    "schedules": "an API for schedules",
+    "tasks": "functions without times, which a deployment retires, renames or creates on demand",
+    "checkpoints": "checkpoints",
+    "outcomes": "errors with which a function chooses its outcome",
+    "batches": "reports that also ask for leases",
+    "defaults": "the default policies of a function",
+}
+"""The parts of an SDK that a case can name in the mark `needs`."""
 LIMIT = 90
 """Seconds for each wait. It outlasts a lease whose answer was lost."""
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("CAMPANILE_")}
@@ -48,6 +60,14 @@ def driver_command(language, folder):
             raise Missing("install Go")
         subprocess.run(["go", "build", "-o", folder / "driver", "./internal/driver"], cwd=SDKS / "go", check=True)
         return [folder / "driver"]
+    if language in ADAPTERS:
+        built = SDKS / "spring/target"
+        libraries = built / f"{language.removeprefix('spring-')}.classpath"
+        if not (shutil.which("java") and libraries.exists()):
+            raise Missing("run deploy/sdk/spring/test.sh")
+        path = [built / "classes", built / "test-classes", libraries.read_text()]
+        quick_start = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+        return ["java", *quick_start, "-cp", os.pathsep.join(map(str, path)), "campanile.spring.Driver"]
     program = Path(os.environ.get("CAMPANILE_RUST_DRIVER", SDKS.parents[1] / "target/debug/examples/driver"))
     if not program.exists():
         raise Missing("run `cargo build -p campanile-client --example driver`, or set CAMPANILE_RUST_DRIVER")

@@ -8,6 +8,8 @@ from case import SHORT_TTL
 from drivers import LIMIT
 from lab import wait_for
 
+pytestmark = pytest.mark.needs("checkpoints")
+
 PROGRESS = {"page": 7, "after": "é <b>"}
 
 

@@ -9,6 +9,7 @@ from drivers import LIMIT
 from lab import wait_for
 from proxy import use_proxy
 
+with_outcomes = pytest.mark.needs("outcomes")
 YEARLY = {"cron": "0 7 1 1 *"}
 COMMAND = {**TASK, "preset": "cron"}
 DEFAULTS = {
@@ -19,6 +20,7 @@ DEFAULTS = {
 }
 
 
+@pytest.mark.needs("defaults")
 def test_the_same_short_declaration_stores_the_same_policies(case):
     app = case.stored(jobs=[{"name": "job", **YEARLY}, {"name": "command", **YEARLY, "preset": "cron"}])
     app.put(name="created", task="remind", **YEARLY)
@@ -31,6 +33,7 @@ def test_the_same_short_declaration_stores_the_same_policies(case):
     }
 
 
+@pytest.mark.needs("defaults")
 def test_a_short_declaration_sends_no_policy(case):
     proxy = use_proxy(case)
     case.stored(jobs=[{"name": "job", **YEARLY}]).put(name="created", task="remind", **YEARLY)
@@ -44,8 +47,12 @@ def test_a_short_declaration_sends_no_policy(case):
     ("task", "end", "expected"),
     [
         pytest.param(COMMAND, {"end": "error"}, ("failed", 1), id="error"),
-        pytest.param(COMMAND, {"end": "retry", "after": 0}, ("succeeded", 2), id="asks without a wait"),
-        pytest.param(COMMAND, {"end": "retry", "after": SECOND}, ("succeeded", 2), id="asks with a wait"),
+        pytest.param(
+            COMMAND, {"end": "retry", "after": 0}, ("succeeded", 2), id="asks without a wait", marks=with_outcomes
+        ),
+        pytest.param(
+            COMMAND, {"end": "retry", "after": SECOND}, ("succeeded", 2), id="asks with a wait", marks=with_outcomes
+        ),
         pytest.param({**COMMAND, "max_attempts": 2}, {"end": "error"}, ("succeeded", 2), id="declares retries"),
     ],
 )

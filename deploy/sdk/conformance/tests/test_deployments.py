@@ -20,9 +20,10 @@ def start(case, release, *tasks, **options):
 
 
 def stored_release(case):
-    return int(case.schedules()["release"]["specs"][0]["cron"].split()[0])
+    return int(case.schedules()["release"]["specs"][0]["cron"].split()[-5])
 
 
+@pytest.mark.needs("tasks")
 def test_a_removed_task_stays_while_it_is_in_use(case):
     old = start(case, 1, REMIND, REPORT, {"name": "waits"}, {"name": "scheduled"}, concurrency=2)
     old.later(task="waits", key="ada", delay=DAY)
@@ -84,6 +85,7 @@ def test_a_job_can_have_a_fixed_delay(case):
     assert case.schedules()["poll"]["specs"] == [{"fixed_delay": "10m"}]
 
 
+@pytest.mark.needs("tasks")
 def test_a_rename_carries_timers_and_schedules_over(case):
     old = start(case, 1, REMIND, concurrency=2)
     for key in ("ada", "bob"):
@@ -109,6 +111,7 @@ def test_a_rename_carries_timers_and_schedules_over(case):
 
 
 @pytest.mark.parametrize("overlaps", [True, False], ids=["rolling", "stop first"])
+@pytest.mark.needs("tasks")
 def test_a_rollback_takes_effect_within_seconds(case, overlaps):
     """Release 2 renames a task, removes one and adds one."""
     start(case, 1, REMIND, REPORT).stop()
@@ -133,6 +136,20 @@ def test_a_rollback_takes_effect_within_seconds(case, overlaps):
     assert case.schedules().keys() == {"release", "remind", "report"}
 
 
+@pytest.mark.parametrize("overlaps", [True, False], ids=["rolling", "stop first"])
+def test_a_rollback_restores_the_jobs_of_the_old_release(case, overlaps):
+    start(case, 1).stop()
+    new = start(case, 2)
+    if not overlaps:
+        new.stop()
+    start(case, 1)
+    if overlaps:
+        assert stored_release(case) == 2, "the old replica has undone the new deployment"
+        new.stop()
+    wait_for("the rollback", lambda: stored_release(case) == 1, SOON)
+
+
+@pytest.mark.needs("tasks")
 def test_an_old_replica_that_restarts_works_and_undoes_nothing(case):
     old = start(case, 1, REPORT, WELCOME)
     new = start(case, 2, REPORT, REMIND, concurrency=2)
@@ -161,6 +178,7 @@ def test_staging_neither_deletes_nor_runs_the_work_of_production(case):
     assert waiting not in [job["timer"] for job in staging.jobs]
 
 
+@pytest.mark.needs("schedules")
 def test_each_environment_runs_the_schedules_that_it_has_created_in_a_shared_namespace(case):
     ada, bob = (f"{case.name}-customers/{name}" for name in ("ada", "bob"))
     production = case.stored()

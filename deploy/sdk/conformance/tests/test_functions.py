@@ -17,7 +17,14 @@ def fire_and_survive(case, payload):
 
 
 @pytest.mark.test_mode
-@pytest.mark.parametrize(("end", "outcome"), [("return", "succeeded"), ("error", "retry"), ("permanent", "failed")])
+@pytest.mark.parametrize(
+    ("end", "outcome"),
+    [
+        ("return", "succeeded"),
+        ("error", "retry"),
+        pytest.param("permanent", "failed", marks=pytest.mark.needs("outcomes")),
+    ],
+)
 def test_the_report_has_the_outcome_the_text_and_the_log(case, end, outcome):
     attempt = fire_and_survive(case, {"log": "step é", "end": end, "text": "the text"})
     assert attempt.outcome == outcome
@@ -37,6 +44,7 @@ def test_a_panic_is_reported(case, end):
 @pytest.mark.parametrize(
     ("end", "outcome"), [("empty_permanent", "failed"), ("empty_retry", "retry"), ("broken_result", "succeeded")]
 )
+@pytest.mark.needs("outcomes")
 def test_an_odd_value_does_not_change_the_outcome(case, end, outcome):
     # In Go, a wrapped nil is no error.
     assert fire_and_survive(case, {"end": end}).outcome == ("succeeded" if case.language == "go" else outcome)
@@ -53,6 +61,7 @@ def test_an_odd_value_does_not_change_the_outcome(case, end, outcome):
     ],
     ids=str,
 )
+@pytest.mark.needs("outcomes")
 def test_a_retry_waits_for_its_delay_up_to_one_hour(case, after, wait):
     attempt = case.fire(case.worker(), {"end": "retry", "text": "busy", "after": after})
     assert (attempt.outcome, "busy" in attempt.error) == ("retry", True), attempt
@@ -67,12 +76,14 @@ def test_a_retry_waits_for_its_delay_up_to_one_hour(case, after, wait):
         pytest.param(-MINUTE, marks=pytest.mark.only("python", "typescript", "go")),
     ],
 )
+@pytest.mark.needs("outcomes")
 def test_a_retry_with_a_wrong_delay_is_still_a_retry(case, after):
     attempt = fire_and_survive(case, {"end": "retry", "text": "busy", "after": after})
     assert (attempt.outcome, bool(attempt.error)) == ("retry", True), attempt
 
 
 @pytest.mark.test_mode
+@pytest.mark.needs("outcomes")
 def test_a_huge_output_and_a_huge_error_are_shortened(case):
     payload = {"log": "é" * 20_000, "repeat": 30, "end": "permanent", "text": "e" * 20_000}
     attempt = case.fire(case.worker(), payload)
@@ -82,6 +93,7 @@ def test_a_huge_output_and_a_huge_error_are_shortened(case):
 
 
 @pytest.mark.test_mode
+@pytest.mark.needs("outcomes")
 def test_text_that_is_not_utf8_is_reported(case):
     attempt = fire_and_survive(case, {"end": "not_utf8"})
     assert attempt.outcome == "failed"

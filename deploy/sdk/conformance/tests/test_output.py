@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from campanile import Client
-from drivers import LIMIT
+from drivers import ADAPTERS, LIMIT
 from lab import Lab, Node, wait_for
 
 KEPT = 64 * 1024
@@ -20,7 +20,7 @@ def shortened(text):
 
 
 # The Rust driver does not repeat the text of `return`.
-@pytest.mark.only("python", "typescript", "go")
+@pytest.mark.only("python", "typescript", "go", *ADAPTERS)
 def test_output_is_readable_while_the_job_runs_and_moves_to_another_node(case):
     node = Node(case.enter_context(Lab()), "--dev")
     node.wait_until_ready()

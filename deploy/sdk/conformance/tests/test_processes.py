@@ -63,6 +63,7 @@ def test_two_thousand_tasks_start_and_get_only_their_firings(case):
     assert case.admin.request("GET", f"/v1/firings/{firing}")["attempts"] == []
 
 
+@pytest.mark.needs("tasks")
 def test_a_process_that_never_runs_stores_its_missing_task(case):
     case.stored({"name": "report"})
     web = case.open(TASK)
@@ -72,6 +73,7 @@ def test_a_process_that_never_runs_stores_its_missing_task(case):
     assert case.schedules().keys() == {"remind", "report"}
 
 
+@pytest.mark.needs("schedules")
 def test_a_lasting_limit_is_raised_at_once_with_its_reason(case):
     app = case.stored()
     case.admin.request("PUT", f"/v1/namespaces/{case.name}/limits", {"schedules": 1, "timers": 1})

@@ -9,6 +9,8 @@ from case import DAY, HOUR, MINUTE, SOON, TASK, milliseconds
 from drivers import Refused
 from lab import wait_for
 
+pytestmark = pytest.mark.needs("schedules")
+
 DAILY = {"cron": "0 7 * * *"}
 WRONG_TIMES = [
     pytest.param({}, id="no time"),

@@ -91,7 +91,7 @@ def test_a_lease_that_nobody_has_collected_does_not_block_an_exclusive_job(case)
     wait_for("the start of two firings", lambda: len({job["firing"] for job in app.jobs}) > 1, LIMIT)
 
 
-@pytest.mark.parametrize("action", ["lease", "settle"])
+@pytest.mark.parametrize("action", ["lease", pytest.param("settle", marks=pytest.mark.needs("batches"))])
 def test_a_job_starts_although_a_node_reads_an_abandoned_request_late(case, action):
     proxy, held = use_proxy(case), []
     has_moved_on, is_granted = threading.Event(), threading.Event()

@@ -4,7 +4,7 @@ import pytest
 
 from case import DAY, HOUR, MINUTE, SECOND, now
 
-pytestmark = pytest.mark.test_mode
+pytestmark = [pytest.mark.test_mode, pytest.mark.needs("timers")]
 with_texts = pytest.mark.only("python", "typescript")
 CENTURY = 36_525 * DAY
 FUTURE = 4_102_444_800_123

@@ -130,7 +130,7 @@ final class Session {
     }
 
     /** Returns the leases to requeue, and bars them from the open request. */
-    synchronized List<String> overdue(Listing listing, boolean isLast) {
+    private synchronized List<String> overdue(Listing listing, boolean isLast) {
         long now = LeaseClock.now();
         var listed = new HashSet<>(listing.leases().stream().map(Listed::lease).toList());
         received.entrySet().removeIf(it -> it.getValue() <= listing.completeThrough() && !listed.contains(it.getKey()));

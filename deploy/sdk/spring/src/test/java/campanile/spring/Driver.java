@@ -123,7 +123,7 @@ public final class Driver {
                 var status = Stream.ofNullable(scheduling).flatMap(it -> it.status().stream());
                 return status.map(it -> it.state().name().toLowerCase(Locale.ROOT))
                         .findAny()
-                        .orElse("starting");
+                        .orElse("stopped");
             }
             case "later" -> {
                 return setTimers(call, List.of(Json.read(line, Timer.class))).get(0);
@@ -166,12 +166,16 @@ public final class Driver {
         application.setBannerMode(Banner.Mode.OFF);
         application.setRegisterShutdownHook(false);
         application.setDefaultProperties(properties());
-        JobSource source = (registrar, identity) -> jobs(identity.get());
-        application.addInitializers(created -> created.getBeanFactory().registerSingleton("jobs", source));
-        try (ConfigurableApplicationContext running = application.run()) {
-            scheduling = running.getBean(ClusterScheduling.class);
-            terminated.await();
-        }
+        application.addInitializers(context -> {
+            JobSource source = (registrar, identity) -> {
+                scheduling = context.getBean(ClusterScheduling.class);
+                return jobs(identity.get());
+            };
+            context.getBeanFactory().registerSingleton("jobs", source);
+        });
+        ConfigurableApplicationContext running = application.run();
+        terminated.await();
+        running.close();
     }
 
     private Map<String, Object> properties() {

@@ -22,10 +22,12 @@ import org.springframework.boot.autoconfigure.task.TaskSchedulingAutoConfigurati
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.boot.test.system.OutputCaptureExtension;
+import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.context.annotation.Scope;
 import org.springframework.scheduling.annotation.Async;
+import org.springframework.scheduling.annotation.EnableAsync;
 import org.springframework.scheduling.annotation.EnableScheduling;
 import org.springframework.scheduling.annotation.Scheduled;
 
@@ -177,6 +179,28 @@ class ScheduledMethodsTest {
                                 "overlab",
                                 "Inexpressible.twin: Inexpressible.misspelt also has the name",
                                 "Prototype.run: Spring would schedule it again"));
+    }
+
+    @EnableAsync
+    static class BehindAnInterface {
+        static class Export implements Runnable {
+            @Override
+            @Async
+            @Scheduled(cron = "@daily")
+            @OncePerCluster
+            public void run() {}
+        }
+
+        @Bean
+        Runnable export() {
+            return new Export();
+        }
+    }
+
+    @Test
+    void anAsyncMethodIsAlsoFoundBehindAProxyOfItsInterface() {
+        runner.withUserConfiguration(BehindAnInterface.class)
+                .run(context -> assertThat(context).getFailure().hasMessageContaining("Export.run: with @Async"));
     }
 
     static class Reports {
