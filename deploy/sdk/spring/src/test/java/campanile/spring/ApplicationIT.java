@@ -316,8 +316,9 @@ class ApplicationIT {
             try {
                 released.await();
             } catch (InterruptedException e) {
-                events.add("interrupted, cancelled: "
-                        + Run.current().map(Run::isCancelled).orElse(null));
+                events.add(
+                        "interrupted, cancelled: " + Run.current().orElseThrow().isCancelled());
+                Thread.currentThread().interrupt();
             }
         }
 
@@ -418,7 +419,8 @@ class ApplicationIT {
         assertThat(bean.thread).startsWith("reports-");
 
         String waiting = trigger("shared");
-        await().during(Duration.ofSeconds(2)).until(() -> state(waiting).equals("queued"));
+        // A request from before the local method began can still get the lease, which then goes back.
+        await().during(Duration.ofSeconds(2)).until(() -> state(waiting).matches("queued|waiting"));
         bean.released.countDown();
         awaitState(waiting, "succeeded");
     }
