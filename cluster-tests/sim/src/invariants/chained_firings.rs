@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use campanile_core::machine::command::Operation;
 use campanile_core::model::definition::{Action, Definition, ScheduleName};
 use campanile_core::model::event::{AfterAttempt, Event};
 use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
@@ -11,7 +12,7 @@ use campanile_core::model::follow_up::{FollowUp, FollowUpAction};
 use campanile_core::model::schedule::Schedule;
 use campanile_core::primitives::format::Since;
 
-use super::{Findings, Invariant, definition_of, is_for_further_worker, lost_its_only_worker};
+use super::{Findings, Invariant, definition_of, expects_ping, is_for_further_worker, lost_its_only_worker};
 use crate::history::{CommittedEntry, FinalState};
 
 /// The firing that has ended, and the schedule that follows it; `None` for a notification.
@@ -92,7 +93,14 @@ impl Invariant for ChainedFirings {
                     // It has no follow-ups, and neither has a firing whose ephemeral worker leaves before its start.
                     let is_absence = report.is_none()
                         && (step.before.firing(*firing).is_none() || lost_its_only_worker(step, *firing));
-                    if let Some(definition) = definition_of(step, *firing).filter(|_| !is_absence) {
+                    // A success without a ping is that of an early run, which has had the follow-ups. `at_least_once`
+                    // checks that there was one.
+                    let is_early_run = *state == FiringResult::Succeeded
+                        && expects_ping(step, *firing)
+                        && !matches!(step.command.body, Operation::RecordPing(_));
+                    if let Some(definition) =
+                        definition_of(step, *firing).filter(|_| !is_absence && !is_early_run)
+                    {
                         self.expect(step, *firing, definition, *state);
                     }
                     continue;

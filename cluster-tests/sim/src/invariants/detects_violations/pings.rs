@@ -76,3 +76,14 @@ fn a_list_of_follow_ups_that_runs_in_part_is_found() {
     entry.rows.remove(position);
     builder.assert_found("chained firings run once", "has not been followed");
 }
+
+#[test]
+fn a_success_that_a_ping_reports_and_nothing_follows_is_found() {
+    let mut builder = watched();
+    for _ in 0..2 {
+        let (entry, position) =
+            builder.find(|event| matches!(event, Event::Fired { kind, .. } if kind.cause().is_some()));
+        entry.rows.remove(position);
+    }
+    builder.assert_found("chained firings run once", "has not been followed");
+}
