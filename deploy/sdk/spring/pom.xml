@@ -252,7 +252,7 @@
       </build>
     </profile>
     <profile><id>boot3</id></profile>
-    <!-- Tests the classes that were compiled for Boot 3 with Boot 4, a newer ShedLock, and Log4j in place of Logback. -->
+    <!-- Tests the classes of the default build with Boot 4, a newer ShedLock, and Log4j in place of Logback. -->
     <profile>
       <id>boot4</id>
       <properties>

@@ -26,7 +26,7 @@ record BeanMethod(Class<?> type, Method method) {
         return new BeanMethod(type, AopUtils.getMostSpecificMethod(runnable.getMethod(), type));
     }
 
-    /** Returns true if an annotation asks for one run in the cluster. ShedLock also locks methods without a schedule. */
+    /** Returns true if an annotation asks for one run in the cluster. ShedLock can also lock unscheduled methods. */
     boolean isMarked() {
         return oncePerCluster().isPresent() || (lockName().isPresent() && isScheduled());
     }

@@ -23,7 +23,7 @@ import org.springframework.boot.convert.DurationUnit;
  * @param namespace Namespace of the schedules. Give each environment its own.
  * @param lease Time for which the next run waits if a replica dies in a method. For a method that has already run for
  *     longer, the lease grows with its age, up to a minute.
- * @param keepShedlock Whether runs also take their real ShedLock lock. Set it while some replicas run without Campanile.
+ * @param keepShedlock Whether runs also take their real ShedLock lock. Set it while some replicas lack Campanile.
  * @param local Methods that Spring keeps scheduling despite their annotation, as Class.method.
  * @param schedules Policies by the name of the schedule.
  */

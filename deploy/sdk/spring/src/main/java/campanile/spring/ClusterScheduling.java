@@ -90,10 +90,9 @@ final class ClusterScheduling implements SchedulingConfigurer, SmartLifecycle, D
             return;
         }
         if (properties.endpoint().isEmpty()) {
-            throw new IllegalStateException(
-                    "campanile.endpoint is not set, so these methods would run in every replica: "
-                            + jobs.stream().map(Job::label).toList()
-                            + "; set it to the addresses of the nodes, or set campanile.enabled=false for tests and laptops");
+            List<String> methods = jobs.stream().map(Job::label).toList();
+            throw new IllegalStateException("campanile.endpoint is not set, so " + methods
+                    + " would run in every replica; set it, or set campanile.enabled=false for tests and laptops");
         }
         jobs.forEach(job -> log.info(job.label() + " runs once in the cluster, as " + job.selector()));
         // A scheduler can wait for its tasks when it is destroyed, and their leases must last until then.

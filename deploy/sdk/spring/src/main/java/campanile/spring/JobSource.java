@@ -4,7 +4,7 @@ import java.util.List;
 import java.util.function.Supplier;
 import org.springframework.scheduling.config.ScheduledTaskRegistrar;
 
-/** Finds the jobs of the application. The conformance suite has its own source, because it declares jobs at run time. */
+/** Finds the jobs of the application. The conformance suite has its own source, which needs no annotations. */
 interface JobSource {
     /**
      * Returns the jobs, and removes their tasks from the registrar, so that Spring does not schedule them too.

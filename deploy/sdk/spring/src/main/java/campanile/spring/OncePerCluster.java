@@ -22,7 +22,7 @@ import java.lang.annotation.Target;
 @Retention(RetentionPolicy.RUNTIME)
 @Target({ElementType.METHOD, ElementType.ANNOTATION_TYPE})
 public @interface OncePerCluster {
-    /** The name of the schedule. The default is the name of the method's ShedLock lock, or else {@code Class.method}. */
+    /** The name of the schedule. The default is that of the method's ShedLock lock, or else {@code Class.method}. */
     String name() default "";
 
     /** Up to 8 earlier names. The schedule keeps their history, and does not run under two names during a rollout. */

@@ -5,7 +5,7 @@ import java.util.Map;
 import org.springframework.boot.context.properties.bind.Name;
 
 /**
- * The policies of one schedule, with the names and values that they have in a schedule file. All are optional. Durations
+ * The policies of one schedule, with the names and values of a schedule file. All are optional. Durations
  * are written as {@code 90s} or {@code 1h30m}, and timestamps as {@code 2026-12-01T01:30:00Z}.
  *
  * @param formerly Earlier names of the schedule, whose history it keeps.

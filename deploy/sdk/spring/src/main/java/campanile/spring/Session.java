@@ -44,7 +44,7 @@ final class Session {
 
     private final Client client;
     private final String queuePath;
-    /** The fencing token of each lease. It stays after its run, because the cluster lists it until it has the report. */
+    /** The fencing token of each lease. It outlasts the run, because the cluster lists it until it has the report. */
     private final Map<String, Long> received = new HashMap<>();
     /** When each listed lease was first not in {@code received}. */
     private final Map<String, Long> missingSince = new HashMap<>();

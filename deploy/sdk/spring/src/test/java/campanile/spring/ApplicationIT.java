@@ -160,12 +160,13 @@ class ApplicationIT {
     void theClusterAcceptsEveryPolicy() {
         String policies = """
                 formerly=tock display-name=Tick description=Ticks labels.team=a overlap=queue_all queue-limit=3
-                concurrency-key=k delivery=at_least_once retry.max-attempts=3 retry.initial=2s retry.factor=3 retry.max=1m
-                retry.jitter=false retry.until-next=false catch-up.mode=all catch-up.window=1h catch-up.in-queue=true
+                concurrency-key=k delivery=at_least_once retry.max-attempts=3 retry.initial=2s retry.factor=3
+                retry.max=1m retry.jitter=false retry.until-next=false
+                catch-up.mode=all catch-up.window=1h catch-up.in-queue=true
                 deadline=1h jitter=1s priority=5 paused=true pause-after-failures=4 start-at=2020-01-01T00:00:00Z
                 end-at=2090-01-01T00:00:00Z max-firings=99 exclude[0].dates=2030-12-25 exclude[0].time-zone=UTC
-                if-excluded=drop expect-duration=1m expect-success-within=1d notify.on=failed,slow notify.after-failures=2
-                notify.inherit=true on-success.queue.name=next on-failure.queue.name=alerts""";
+                if-excluded=drop expect-duration=1m expect-success-within=1d notify.on=failed,slow
+                notify.after-failures=2 notify.inherit=true on-success.queue.name=next on-failure.queue.name=alerts""";
         start(
                 Ticks.class,
                 Stream.of(policies.split("\\s+"))

@@ -21,7 +21,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.springframework.scheduling.support.CronExpression;
 
-/** Compares the times of Spring's {@link CronExpression} with a node's preview of the translation. SEED repeats a run. */
+/** Compares Spring's {@link CronExpression} with a node's preview of the translation. SEED repeats a run. */
 class CronDifferentialIT {
     private static final int EXPRESSIONS = Integer.getInteger("expressions", 1_000);
     private static final int TIMES = 40;
@@ -98,7 +98,7 @@ class CronDifferentialIT {
         return starts;
     }
 
-    /** If a month begins on a Saturday, Spring runs 1W on Monday, but not in an application that starts on the Sunday. */
+    /** If a month begins on a Saturday, Spring runs 1W on Monday, unless the application starts on the Sunday. */
     private static boolean isForgottenBySpring(String expression, ZonedDateTime start) {
         return expression.contains(" 1W") && start.getDayOfMonth() == 2 && start.getDayOfWeek() == DayOfWeek.SUNDAY;
     }
