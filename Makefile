@@ -13,7 +13,7 @@
 SHELL       := bash -euo pipefail
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui manual check fix test test-all sdks adapters spring compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers growth sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
+.PHONY: help demo ui manual check fix test test-all sdks adapters spring compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers bench-spring growth sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
 .PHONY: check-macos test-gate test-nightly test-short test-failover test-dashboard test-dashboard-long test-new-seeds test-computing test-long test-slow
 .PHONY: test-smoke test-docs test-recipes test-real-clock test-waiting test-portable test-binaries program optimized
 # Prerequisites run in their order. Cargo uses all cores by itself.
@@ -262,6 +262,17 @@ bench-peers:
 	@npm --silent --prefix deploy/sdk/typescript ci && npm --silent --prefix deploy/sdk/typescript run build
 	PYTHONPATH=$(abspath deploy/sdk/python/src) go -C cluster-tests/peers run . $(if $(CLIENTS),-clients $(CLIENTS)) \
 		-campanile "$(abspath $(or $(BINARY),target/release/campanile))" -nats "$(abspath $(NATS))" $(LOADS)
+
+# Installs the starter into the local Maven repository. ROWS="cron Campanile" measures only the rows with all these words.
+bench-spring:
+	@.ci/setup python3 javac mvn initdb
+	@$(if $(BINARY),,echo "Building the release binary (some minutes the first time) ..."; \
+		$(CARGO) build --release --locked -p campanile --bin campanile)
+	@mvn --batch-mode --quiet --file deploy/sdk/spring install -DskipTests
+	@mvn --batch-mode --quiet --file cluster-tests/spring-peers clean package \
+		-Dcampanile.version=$$(sed -n 's|^  <version>\(.*\)</version>|\1|p' deploy/sdk/spring/pom.xml)
+	CAMPANILE_BINARY=$(abspath $(or $(BINARY),target/release/campanile)) PYTHONPATH=deploy/tests \
+		python3 -B cluster-tests/spring-peers/run.py $(ROWS)
 
 # DIMENSIONS="workers bursts" measures only these. cluster-tests/growth/sites.py has the names.
 growth: test-setup ui
