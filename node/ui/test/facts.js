@@ -56,14 +56,17 @@ test("on a phone a whole row opens its firing, and the list has the next run", L
 
 // Other tests delete their schedules, and the page of such a firing causes errors in the console. Those of billing stay.
 test("Back returns to the filter and the place in the list", LIMIT, () =>
-  withPage({ path: "firings?namespace=billing&state=succeeded", viewport: { width: 1440, height: 500 } }, async (page) => {
-    await find(page, "link", "Succeeded").waitFor();
-    await page.evaluate(() => scrollTo(0, 400));
-    await page.mouse.click(100, 300);
-    await find(page, "link", "Back").click();
-    await page.waitForURL(/state=succeeded$/);
-    await waitFor("the old position", () => page.evaluate(() => scrollY === 400));
-  }),
+  withPage(
+    { path: "firings?namespace=billing&state=succeeded", viewport: { width: 1440, height: 500 } },
+    async (page) => {
+      await find(page, "link", "Succeeded").waitFor();
+      await page.evaluate(() => scrollTo(0, 400));
+      await page.mouse.click(100, 300);
+      await find(page, "link", "Back").click();
+      await page.waitForURL(/state=succeeded$/);
+      await waitFor("the old position", () => page.evaluate(() => scrollY === 400));
+    },
+  ),
 );
 
 test("the incident of an outage leads to the missed runs", LIMIT, () =>

@@ -15,7 +15,10 @@ const GUESSES: &[(&[&str], &str)] = &[
     (&["edit", "update"], "to change a schedule, run `campanile schedule edit NAME`"),
     (&["apply"], "to apply schedule files, run `campanile schedule apply -f FILE`"),
     (&["rm", "delete", "remove"], "to delete a schedule, run `campanile schedule rm NAME`"),
-    (&["pause", "suspend", "disable"], "to pause a schedule, run `campanile schedule pause NAME`"),
+    (
+        &["pause", "suspend", "disable"],
+        "to pause a schedule, run `campanile schedule pause NAME`; `campanile freeze` pauses all of them",
+    ),
     (&["resume", "enable"], "to resume a schedule, run `campanile schedule resume NAME`"),
     (
         &["run", "runs"],
