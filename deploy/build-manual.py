@@ -17,7 +17,9 @@ ROOT = Path(__file__).resolve().parents[1]
 INDEX = "docs/README.md"
 CHAPTER = re.compile(r" *- \[(?P<title>[^]]+)\]\((?P<target>[^)]+)\)")
 # Code comes first, so that nothing in it counts as a link.
-CODE_OR_LINK = re.compile(r"```.*?```|`[^`\n]*`|\[(?P<text>[^][]*)\]\((?P<target>[^):#]+)(?P<anchor>#[^)]*)?\)", re.DOTALL)
+CODE_OR_LINK = re.compile(
+    r"```.*?```|`[^`\n]*`|\[(?P<text>[^][]*)\]\((?P<target>[^):#]+)(?P<anchor>#[^)]*)?\)", re.DOTALL
+)
 INLINE_SCRIPT = re.compile(r"<script>(.*?)</script>", re.DOTALL)
 
 
