@@ -18,6 +18,9 @@ fn a_test_node_with_a_worker_runs_commands_and_stops_them_when_it_ends() {
     let command = format!("echo $$ >> {}; exec sleep 600", pids.display());
     let created = wait_for(|| {
         let mut create = binary();
+        // Only on Linux can a node tell who connects. Elsewhere it writes a token.
+        let token = data.join("admin.token");
+        create.envs(token.exists().then_some(("CAMPANILE_TOKEN_FILE", &token)));
         create.args(["schedule", "create", "job", "--every", "1s", "--overlap", "skip"]);
         let output = create.args(["--command", &command, "--endpoint", &address]).output().unwrap();
         // 4: an earlier request created it, although its response was lost.
