@@ -63,13 +63,13 @@ use campanile_api::webhook_host::WebhookHost;
 use campanile_core::machine::command::RequestOrigin;
 use campanile_core::primitives::id::NodeId;
 use futures_util::future::BoxFuture;
-use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
+use utoipa_axum::router::OpenApiRouter;
 
 use crate::auth::Authenticator;
 use crate::auth::oidc::SignIn;
 use crate::metrics;
 use crate::service::Service;
-use route::routes;
+use route::{BuildRoute, routes};
 
 pub use backup::BackupServices;
 pub use forward_server::ForwardHandler;
@@ -177,7 +177,12 @@ pub fn forwarded_request_handler(app: &App) -> ForwardHandler {
 /// Built once per process, because creating the OpenAPI document is most of the cost of a router, and tests run many
 /// nodes in one process.
 static ROUTES: LazyLock<(Router<App>, operations::Writes)> = LazyLock::new(|| {
-    let (router, document) = documented_routes().split_for_parts();
+    let without_schemas = operations()
+        .into_iter()
+        .map(|build| build())
+        .map(|(_, paths, handlers)| (Vec::new(), paths, handlers));
+    let (router, document) =
+        without_schemas.fold(OpenApiRouter::new(), OpenApiRouter::routes).split_for_parts();
     (router, operations::Writes::new(document.paths))
 });
 
@@ -193,13 +198,8 @@ fn handlers(app: &App) -> Router {
         .with_state(app.clone())
 }
 
-/// Returns the routes with their OpenAPI document.
-fn documented_routes() -> OpenApiRouter<App> {
-    operations().into_iter().fold(OpenApiRouter::with_openapi(openapi::skeleton()), OpenApiRouter::routes)
-}
-
 /// Returns all routes that are in the OpenAPI document.
-fn operations() -> Vec<UtoipaMethodRouter<App>> {
+fn operations() -> Vec<BuildRoute> {
     vec![
         routes!(schedules: list),
         routes!(schedules: get, put, patch, delete),

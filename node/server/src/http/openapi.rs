@@ -18,6 +18,7 @@ use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 use utoipa::openapi::path::{Operation, Parameter, ParameterBuilder, ParameterIn, Paths};
 use utoipa::openapi::{ObjectBuilder, RefOr, Type};
+use utoipa_axum::router::OpenApiRouter;
 
 use super::{access, audit};
 
@@ -58,14 +59,11 @@ const SCHEMA_PREFIX: &str = "#/components/schemas/";
 )]
 struct Skeleton;
 
-/// Returns the document without paths.
-pub(crate) fn skeleton() -> utoipa::openapi::OpenApi {
-    Skeleton::openapi()
-}
-
 /// Returns the complete document.
 pub fn document() -> Value {
-    let (_, mut document) = super::documented_routes().split_for_parts();
+    let routes = super::operations().into_iter().map(|build| build());
+    let mut document =
+        routes.fold(OpenApiRouter::with_openapi(Skeleton::openapi()), OpenApiRouter::routes).into_openapi();
     add_to_writes(&mut document.paths);
     // Serialization cannot fail: all map keys are texts.
     let mut document = serde_json::to_value(document).unwrap_or_default();
@@ -301,7 +299,7 @@ mod tests {
     #[test]
     fn a_schema_name_belongs_to_one_type() {
         let mut schemas = BTreeMap::new();
-        for (name, schema) in operations().into_iter().flat_map(|(schemas, _, _)| schemas) {
+        for (name, schema) in operations().into_iter().flat_map(|build| build().0) {
             let known = schemas.entry(name.clone()).or_insert_with(|| schema.clone());
             assert!(*known == schema, "two types with a schema are called {name}: rename one");
         }

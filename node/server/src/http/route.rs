@@ -7,6 +7,7 @@ use axum::extract::Request;
 use axum::handler::Handler;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
+use utoipa_axum::router::UtoipaMethodRouter;
 
 use super::App;
 
@@ -22,9 +23,13 @@ impl Handler<(), App> for ErasedHandler {
     }
 }
 
-/// Like [`utoipa_axum::routes!`], for the handlers of one path: `routes!(schedules: get, put)`.
+/// Builds the handlers of one path with their documentation. Each path has its own copy of every schema that it uses, so
+/// all of them at once would take 30 MB.
+pub(super) type BuildRoute = fn() -> UtoipaMethodRouter<App>;
+
+/// Like [`utoipa_axum::routes!`], but returns a [`BuildRoute`]: `routes!(schedules: get, put)`.
 macro_rules! routes {
-    ($($module:ident)::+ : $($handler:ident),+) => {{
+    ($($module:ident)::+ : $($handler:ident),+) => {|| {
         // Also imports the types that `#[utoipa::path]` generates, which utoipa finds by the name of the handler.
         use $($module)::+::*;
         $(let $handler = $crate::http::route::ErasedHandler(|request, app| {
