@@ -59,7 +59,6 @@ type lease struct {
 	Job
 	ID        string    `json:"lease"`
 	StartedAt time.Time `json:"started_at"`
-	Until     time.Time `json:"until"`
 	// MayOutlive is true if the job continues while no node extends the lease.
 	MayOutlive bool `json:"may_outlive_lease"`
 

@@ -96,7 +96,7 @@ def test_a_report_takes_the_next_lease_unless_the_worker_stops(fake_node: StartN
     app.task(name="last")(app.stop)
     with running(app):
         wait_until(lambda: len(node.bodies("reports")) == 2)
-    report = {"outcome": "succeeded", "output": "", "error": ""}
+    report = {"outcome": "succeeded"}
     assert node.bodies("reports") == [
         {"reports": [{"lease": "lse_1", **report}], "lease": {"worker": ANY, "max": 1, "ttl": "60s"}},
         {"reports": [{"lease": "lse_2", **report}]},

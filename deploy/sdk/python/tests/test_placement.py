@@ -64,5 +64,5 @@ def test_a_refusal_is_reported_alone(fake_node: StartNode) -> None:
     with running(application(node)):
         wait_until(lambda: node.bodies("settle"))
     error = "this worker has no function for default/new"
-    retry = {"outcome": "retry", "output": "", "error": error, "retry_after": "30s"}
+    retry = {"outcome": "retry", "error": error, "retry_after": "30s"}
     assert (node.bodies("settle"), node.bodies("reports")) == ([{**retry, "refused": True}], [])

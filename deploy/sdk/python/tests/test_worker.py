@@ -43,7 +43,7 @@ def test_a_result_is_reported_with_the_output(fake_node: StartNode) -> None:
     run_once(work, node)
     assert node.bodies("lease")[0] == {"worker": ANY, "max": 1, "ttl": "30s", "wait": "10s"}
     output = "started\ndid {'n': 1} for 2026-01-01 with token 7\n"
-    assert node.bodies("settle") == [{"outcome": "succeeded", "output": output, "error": ""}]
+    assert node.bodies("settle") == [{"outcome": "succeeded", "output": output}]
 
 
 def test_a_job_is_told_its_period(fake_node: StartNode) -> None:
@@ -99,7 +99,7 @@ def test_an_exception_decides_about_a_retry(
     node = fake_node()
     run_once(function, node)
     report = node.bodies("settle")[0]
-    assert (report["outcome"], report["error"], report.get("retry_after")) == (outcome, error, delay)
+    assert (report["outcome"], report.get("error", ""), report.get("retry_after")) == (outcome, error, delay)
 
 
 @pytest.mark.parametrize("code", [0, None])
@@ -114,7 +114,7 @@ def test_an_exit_without_an_error_is_a_success(fake_node: StartNode, code: int |
     node = fake_node()
     run_once(work_in_loop if is_async else work, node)
     report = node.bodies("settle")[0]
-    assert (report["outcome"], report["error"], report["output"]) == ("succeeded", "", "")
+    assert report == {"outcome": "succeeded"}
 
 
 def test_a_cancelled_function_stops_and_its_result_is_cancelled(fake_node: StartNode) -> None:
@@ -129,10 +129,10 @@ def test_a_cancelled_function_stops_and_its_result_is_cancelled(fake_node: Start
             await asyncio.sleep(0)
             job.log("cleaned up")
 
-    for function, output in [(work, ""), (work_in_loop, "cleaned up\n")]:
+    for function, output in [(work, {}), (work_in_loop, {"output": "cleaned up\n"})]:
         node = fake_node(heartbeat=[STOP])
         run_once(function, node, ttl=TTL)
-        assert node.bodies("settle") == [{"outcome": "cancelled", "output": output, "error": ""}]
+        assert node.bodies("settle") == [{"outcome": "cancelled", **output}]
 
 
 def wait_for_stop(job: Job) -> None:
@@ -149,7 +149,7 @@ def test_a_job_that_may_outlive_its_lease_stops_before_its_deadline(fake_node: S
     leased = {**LEASED, "may_outlive_lease": True, "deadline": "2026-01-01T00:00:01.500Z"}
     node = fake_node(lease=[(200, [leased]), (200, [])], heartbeat=[UNAVAILABLE])
     run_once(wait_for_stop, node, ttl=1)
-    assert node.bodies("settle") == [{"outcome": "timed_out", "output": "", "error": "the deadline is about to pass"}]
+    assert node.bodies("settle") == [{"outcome": "timed_out", "error": "the deadline is about to pass"}]
 
 
 def test_a_short_job_does_not_wait_for_a_cancellation(fake_node: StartNode, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -183,7 +183,7 @@ def test_a_lease_ends_if_no_node_answers_a_heartbeat(fake_node: StartNode) -> No
 def test_heartbeats_keep_a_lease_beyond_its_ttl(fake_node: StartNode) -> None:
     node = fake_node()
     run_once(lambda job: job.cancelled.wait(1.2 * TTL), node, ttl=TTL)
-    assert node.bodies("settle")[0] == {"outcome": "succeeded", "output": "False\n", "error": ""}
+    assert node.bodies("settle")[0] == {"outcome": "succeeded", "output": "False\n"}
 
 
 def test_the_next_node_gets_the_same_idempotency_key(fake_node: StartNode) -> None:

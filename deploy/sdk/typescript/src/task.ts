@@ -22,9 +22,10 @@ export interface TimerOptions<Payload = unknown> {
   readonly ifAbsent?: boolean;
 }
 
+type When = { readonly delay: Duration } | { readonly at: Date };
+
 /** An item of `laterMany`. */
-export type NewTimer<Payload = unknown> = TimerOptions<Payload> &
-  ({ readonly delay: Duration } | { readonly at: Date });
+export type NewTimer<Payload = unknown> = TimerOptions<Payload> & When;
 
 /** A timer that waits. */
 export interface Timer<Payload = unknown> {
@@ -57,17 +58,17 @@ export class Task<Payload = unknown> {
 
   /** Runs the function once after a delay. Returns the key of the timer. */
   later(delay: Duration, options: TimerOptions<Payload> & WaitOptions = {}): Promise<string> {
-    return this.#set({ ...options, delay });
+    return this.#set({ delay }, options);
   }
 
   /** Runs the function once at a time, or now if it has passed. Returns the key of the timer. */
   at(time: Date, options: TimerOptions<Payload> & WaitOptions = {}): Promise<string> {
-    return this.#set({ ...options, at: time });
+    return this.#set({ at: time }, options);
   }
 
   /** Sets up to 10,000 timers with different keys, all or none. Returns their keys. */
   async laterMany(timers: Iterable<NewTimer<Payload>>): Promise<string[]> {
-    const changes = Array.from(timers, changeOf);
+    const changes = Array.from(timers, (timer) => changeOf(timer, timer));
     if (changes.length > MAX_TIMERS)
       throw new RangeError("laterMany sets at most 10,000 timers; call it for each part");
     if (changes.length > 0) await this.#batcher.changeAll(changes);
@@ -91,9 +92,9 @@ export class Task<Payload = unknown> {
     return this.#list(prefix ? { prefix } : {});
   }
 
-  async #set(timer: NewTimer<Payload> & WaitOptions): Promise<string> {
-    const change = changeOf(timer);
-    const limit = Limit.of(timer);
+  async #set(when: When, options: TimerOptions<Payload> & WaitOptions): Promise<string> {
+    const change = changeOf(when, options);
+    const limit = Limit.of(options);
     await (limit ? this.#batcher.changeWithin(change, limit) : this.#batcher.change(change));
     return change.key;
   }
@@ -105,10 +106,9 @@ export class Task<Payload = unknown> {
 }
 
 /** Checks a timer, so that it does not fail the request that it shares with others. */
-function changeOf(timer: NewTimer): Change {
-  const { key = randomUUID(), payload, ifAbsent } = timer;
-  const when = "delay" in timer ? { delay: durationText(timer.delay) } : { at: timer.at.toISOString() };
-  const json = JSON.stringify({ key: checkKey(key), ...when, payload, if_absent: ifAbsent || undefined });
+function changeOf(when: When, { key = randomUUID(), payload, ifAbsent }: TimerOptions): Change {
+  const [delay, at] = "delay" in when ? [durationText(when.delay)] : [undefined, when.at.toISOString()];
+  const json = JSON.stringify({ key: checkKey(key), delay, at, payload, if_absent: ifAbsent || undefined });
   const size = Buffer.byteLength(json) > MAX_PAYLOAD ? Buffer.byteLength(JSON.stringify(payload)) : 0;
   if (size > MAX_PAYLOAD) throw new RangeError(`a payload has at most ${MAX_PAYLOAD} bytes, not ${size}; send an id`);
   return { key, list: "set", json, traceparent: currentTraceparent() };

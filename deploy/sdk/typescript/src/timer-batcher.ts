@@ -45,7 +45,8 @@ export class TimerBatcher {
     const since = performance.now();
     const enqueue = () =>
       new Promise<boolean>((resolve, reject) => {
-        if (this.#waiting.push({ ...change, since, resolve, reject }) === 1) queueMicrotask(() => this.#flush());
+        // V8 is slow to add fields to an object that begins with a spread.
+        if (this.#waiting.push({ since, resolve, reject, ...change }) === 1) queueMicrotask(() => this.#flush());
       });
     return this.#inOrder([change], enqueue);
   }

@@ -111,7 +111,8 @@ class Lease:
         """Most jobs are short and print little, and need none."""
         self._upload_lock = threading.Lock()
         self._stop = stop
-        self._closed = threading.Event()
+        self._is_closed = False
+        self._closed_events: list[threading.Event] = []
         self._alarms = alarms
         self._reports = reports or ReportSender(client)
         self._watch_call: Call | None = None
@@ -124,6 +125,21 @@ class Lease:
         self._lost: str | None = None
         self._expired = False
         """True if the timer ended the lease. The cluster may not have ended it yet."""
+
+    @property
+    def _closed(self) -> threading.Event:
+        """Is set when the job has ended, or the lease is lost. Most jobs end before anything needs this event."""
+        # A race appends two, which is harmless. With a lock, the child of a fork could wait for ever.
+        if not self._closed_events:
+            self._closed_events.append(threading.Event())
+        if self._is_closed:
+            self._close()
+        return self._closed_events[0]
+
+    def _close(self) -> None:
+        self._is_closed = True
+        for event in self._closed_events:
+            event.set()
 
     def may_start(self, shutdown: threading.Event, *, can_requeue: bool) -> bool:
         """Confirms the lease if a heartbeat is due, as after a long wait for work. Returns false to drop the job."""
@@ -181,7 +197,7 @@ class Lease:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._closed.set()
+        self._close()
         self._alarms.cancel(self._start_keeping)
         # The job refers to its lease. With this circular reference, only the garbage collector could free them.
         self._stop = lambda: None
@@ -192,13 +208,13 @@ class Lease:
         threading.Thread(target=self._keep, daemon=True).start()
 
     def _keep(self) -> None:
-        if self._closed.is_set():
+        if self._is_closed:
             return
         for work in (self._expire, self._watch):
             threading.Thread(target=work, daemon=True).start()
         with self._upload_lock:
             # After the end of the job, only `finish` uploads.
-            if not self._closed.is_set():
+            if not self._is_closed:
                 self._upload = OutputUpload(self._client, self._path, self._output)
                 self._upload.start()
         self._renew()
@@ -220,7 +236,7 @@ class Lease:
         """Stops the job as soon as a node knows that it must stop, without waiting for the next heartbeat."""
         call = Call("GET", f"{self._path}?wait={WATCH_WAIT}s", timeout=WATCH_WAIT + RESPONSE_TIMEOUT)
         self._watch_call = call
-        while not self._closed.is_set():
+        while not self._is_closed:
             try:
                 response = self._client.send(call, math.inf)
             except CampanileError as error:
@@ -228,7 +244,7 @@ class Lease:
                 if isinstance(error, ApiError) and error.code == "lease_lost":
                     self._lose(str(error))
                 return
-            if response["stop"] and not self._closed.is_set():
+            if response["stop"] and not self._is_closed:
                 self._stop()
                 return
             self._closed.wait(WATCH_DELAY)
@@ -244,7 +260,7 @@ class Lease:
             if is_lease_lost(error):
                 self._lose(str(error))
             raise
-        if must_stop and not self._closed.is_set():
+        if must_stop and not self._is_closed:
             self._stop()
         return must_stop
 
@@ -281,7 +297,7 @@ class Lease:
         try:
             self._extend({"checkpoint": checkpoint}, until, self._closed)
         except CampanileError:
-            if self._closed.is_set():
+            if self._is_closed:
                 return False
             raise
         return True
@@ -315,9 +331,9 @@ class Lease:
         return True
 
     def _lose(self, reason: str) -> None:
-        if not self._closed.is_set():
+        if not self._is_closed:
             self._lost = reason
-            self._closed.set()
+            self._close()
             logger.warning("%s: the lease is lost, stopping the job: %s", self.name, reason)
             self._stop()
 
@@ -337,7 +353,11 @@ class Lease:
         # A function has succeeded only if it ended before it was asked to stop.
         if self._lost and outcome != "succeeded":
             outcome, error, delay = "timed_out" if self._expired else "cancelled", error or self._lost, None
-        report = {"outcome": outcome, "output": self._output.report(), "error": error}
+        report = {"outcome": outcome}
+        if not self._output.is_empty():
+            report["output"] = self._output.report()
+        if error:
+            report["error"] = error
         # Even a delay of zero asks for another attempt of a job that otherwise starts at most once.
         if delay is not None:
             report["retry_after"] = duration_text(delay)

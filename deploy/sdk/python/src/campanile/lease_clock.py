@@ -28,6 +28,9 @@ class LeaseClock:
     def suspended(self) -> float:
         """Returns the seconds for which the machine was suspended so far."""
         offset, total = self._state
+        # Each job asks several times, and nearly always nothing has changed.
+        if abs(continuous_time() - time.monotonic() - offset) < THRESHOLD:
+            return total
         lowest, highest = _offset_bounds()
         if lowest > offset + THRESHOLD:
             total += lowest - offset

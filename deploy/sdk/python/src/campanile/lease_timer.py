@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime
+from functools import lru_cache
 from typing import Any, Literal
 
 from .client import REQUEST_TIMEOUT
@@ -27,8 +28,9 @@ MAX_NOTICE = 11.0
 DEADLINE_REASON = "the deadline is about to pass"
 
 
+@lru_cache(maxsize=64)
 def parse_time(text: str) -> datetime:
-    """Reads a time of the API, such as `2026-12-01T01:30:00Z`."""
+    """Reads a time of the API, such as `2026-12-01T01:30:00Z`. The leases of one response share most of theirs."""
     return datetime.fromisoformat(text.replace("Z", "+00:00"))
 
 
@@ -49,9 +51,9 @@ class LeaseTimer:
         self._has_auto_ttl = ttl == "auto"
         self._received = received
         self.may_outlive = bool(leased.get("may_outlive_lease"))
-        left = parse_time(leased["deadline"]) - parse_time(leased["started_at"])
-        self._deadline = received + left.total_seconds()
-        self._notice = min(MAX_NOTICE, left.total_seconds() / 10)
+        left = (parse_time(leased["deadline"]) - parse_time(leased["started_at"])).total_seconds()
+        self._deadline = received + left
+        self._notice = min(MAX_NOTICE, left / 10)
         self._cutoff = self._deadline - self._notice
         self.renew(sent)
 

@@ -77,6 +77,10 @@ class JobOutput:
         end = end.partition(b"\n")[2] or end
         return f"[{total - len(end):,} bytes left out]\n{end.decode()}"
 
+    def is_empty(self) -> bool:
+        """Returns true if the job has written nothing."""
+        return self._total == 0
+
     def is_short(self) -> bool:
         """Returns true if a report has the whole output."""
         return self._total <= MAX_REPORT

@@ -14,6 +14,9 @@ from .client import UnavailableError
 
 Result = TypeVar("Result")
 
+_limits: dict[tuple[asyncio.AbstractEventLoop, float], tuple[asyncio.TimerHandle, set[asyncio.Future[None]]]] = {}
+"""The calls of a loop that give up in one tenth of a second share a timer, which costs a fifth of a call."""
+
 
 class Pending(Generic[Result]):
     """One call of a thread, or of a task on the given loop."""
@@ -40,14 +43,23 @@ class Pending(Generic[Result]):
         return self._result()
 
     async def wait_async(self, until: float) -> Result:
-        """Is `wait` for the loop of the call."""
+        """Is `wait` for the loop of the call. It can give up a tenth of a second earlier or later."""
         assert self._future
-        limit = self._future.get_loop().call_later(_left(until), _resolve, [self._future])
+        loop = self._future.get_loop()
+        key = loop, round(until, 1)
+        if key not in _limits:
+            waiting: set[asyncio.Future[None]] = set()
+            _limits[key] = loop.call_later(_left(until), _resolve, waiting), waiting
+        timer, waiting = _limits[key]
+        waiting.add(self._future)
         try:
             await self._future
         finally:
             self.is_wanted = False
-            limit.cancel()
+            waiting.remove(self._future)
+            if not waiting:
+                timer.cancel()
+                del _limits[key]
         return self._result()
 
     def _result(self) -> Result:
@@ -72,7 +84,7 @@ def wake(calls: Iterable[Pending[Any]]) -> None:
             loop.call_soon_threadsafe(_resolve, waiting)
 
 
-def _resolve(futures: list[asyncio.Future[None]]) -> None:
+def _resolve(futures: Iterable[asyncio.Future[None]]) -> None:
     for future in futures:
         if not future.done():
             future.set_result(None)

@@ -9,7 +9,7 @@ import logging
 import threading
 import traceback
 from collections.abc import Callable, Coroutine, Sequence
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, ExitStack, closing, suppress
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, closing, suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
@@ -121,9 +121,15 @@ class JobRun:
         return Outcome("cancelled" if self._job.cancelled.is_set() else "succeeded")
 
     def _call_within_hooks(self) -> object:
-        with consumer_span(self._job), ExitStack() as stack:
-            for hook in [*PROCESS_HOOKS.in_thread, *self._hooks.in_thread]:
-                stack.enter_context(hook(self._job))
+        with consumer_span(self._job):
+            return self._call_within(PROCESS_HOOKS.in_thread + self._hooks.in_thread)
+
+    def _call_within(self, hooks: Sequence[Callable[[Job], AbstractContextManager[object]]]) -> object:
+        """Is recursive, because an `ExitStack` would cost as much as a short job."""
+        if hooks:
+            with hooks[0](self._job):
+                return self._call_within(hooks[1:])
+        else:
             with _ExitAsReturn(), ExitInChild():
                 returned = self._function(self._job)
                 return self._await(returned) if inspect.iscoroutine(returned) else returned

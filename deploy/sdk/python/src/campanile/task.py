@@ -8,7 +8,7 @@ import logging
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 from urllib.parse import quote
@@ -80,7 +80,7 @@ class Task:
             if_absent: keeps a timer that waits under this key.
             timeout: seconds after which the call gives up. The default is `request_timeout` of the application.
         """
-        with self._failure_logged("setting", key):
+        with _FailureLog(self, "setting", key):
             key, body = _encode(NewTimer(delay=delay, key=key, payload=payload, if_absent=if_absent))
             self._call(key, body, timeout)
         return key
@@ -95,19 +95,19 @@ class Task:
         timeout: float | None = None,
     ) -> str:
         """Is like `later`, for a time with a time zone. A past time means now."""
-        with self._failure_logged("setting", key):
+        with _FailureLog(self, "setting", key):
             key, body = _encode(NewTimer(at=time, key=key, payload=payload, if_absent=if_absent))
             self._call(key, body, timeout)
         return key
 
     def cancel(self, key: str, *, timeout: float | None = None) -> bool:
         """Cancels a timer. Returns false if none waits under this key, for example because it has fired."""
-        with self._failure_logged("cancelling", key):
+        with _FailureLog(self, "cancelling", key):
             return self._call(key, encode_key(key), timeout)
 
     def later_many(self, timers: Iterable[NewTimer], *, timeout: float | None = None) -> list[str]:
         """Sets up to 10,000 timers with different keys, all or none. Returns their keys."""
-        with self._failure_logged("setting", None, "timers"):
+        with _FailureLog(self, "setting", None, "timers"):
             encoded = [_encode(timer) for timer in timers]
             keys = [key for key, _ in encoded]
             if len(keys) > MAX_MANY:
@@ -139,7 +139,7 @@ class Task:
         timeout: float | None = None,
     ) -> str:
         """Is `later` for an event loop."""
-        with self._failure_logged("setting", key):
+        with _FailureLog(self, "setting", key):
             key, body = _encode(NewTimer(delay=delay, key=key, payload=payload, if_absent=if_absent))
             await self._call_async(key, body, timeout)
         return key
@@ -154,29 +154,19 @@ class Task:
         timeout: float | None = None,
     ) -> str:
         """Is `at` for an event loop."""
-        with self._failure_logged("setting", key):
+        with _FailureLog(self, "setting", key):
             key, body = _encode(NewTimer(at=time, key=key, payload=payload, if_absent=if_absent))
             await self._call_async(key, body, timeout)
         return key
 
     async def cancel_async(self, key: str, *, timeout: float | None = None) -> bool:
         """Is `cancel` for an event loop."""
-        with self._failure_logged("cancelling", key):
+        with _FailureLog(self, "cancelling", key):
             return await self._call_async(key, encode_key(key), timeout)
 
     later_many_async = awaitable(later_many)
     get_async = awaitable(get)
     timers_async = async_iterable(timers)
-
-    @contextmanager
-    def _failure_logged(self, action: str, key: str | None, without_key: str = "a timer") -> Iterator[None]:
-        try:
-            yield
-        except BaseException as error:  # gunicorn ends a request that takes too long with `SystemExit`.
-            if self._logs_failures:
-                subject = without_key if key is None else f"the timer {key!r}"
-                logger.warning("%s: %s %s has failed: %s: %s", self.name, action, subject, type(error).__name__, error)
-            raise
 
     def _call(self, key: str, body: bytes, timeout: float | None) -> bool:
         """Sends a timer to set, or a key to cancel. Returns true if a timer waited under the key."""
@@ -236,6 +226,26 @@ class Task:
             except CampanileError as error:
                 raise ApiError(missing.status, missing.code, f"{missing.detail} ({error})") from error
             is_repeat = True
+
+
+@dataclass(slots=True)
+class _FailureLog:
+    """Logs the exception of its block. Each call has one, and `contextmanager` costs several times as much."""
+
+    task: Task
+    action: str
+    key: str | None
+    without_key: str = "a timer"
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _: object, error: BaseException | None, trace: object) -> None:
+        # Any exception counts: gunicorn ends a request that takes too long with `SystemExit`.
+        if error is not None and self.task._logs_failures:
+            subject = self.without_key if self.key is None else f"the timer {self.key!r}"
+            kind = type(error).__name__
+            logger.warning("%s: %s %s has failed: %s: %s", self.task.name, self.action, subject, kind, error)
 
 
 def _encode(timer: NewTimer) -> tuple[str, bytes]:

@@ -373,7 +373,7 @@ class QueueWorker:
         if isinstance(state, Exception):
             logger.warning("%s: the result %r does not count: %s", lease.name, report["outcome"], state)
         else:
-            logger.info("%s: %s%s", lease.name, state, f": {report['error']}" if report["error"] else "")
+            logger.info("%s: %s%s", lease.name, state, f": {report['error']}" if "error" in report else "")
 
     def _function_of(self, job: Job, handler: str | None) -> Callable[[Job], object]:
         # A notification has the name of the schedule that it reports about. It must not run that schedule again.
