@@ -188,7 +188,9 @@ def requests(site):
     add("DELETE /v1/tokens/{name}", before=new_token)
     add("POST /v1/tokens/{name}/rotate", {}, new_token)
     add("POST /v1/session", {"token": TOKEN})
-    for route in ["DELETE /v1/session", "GET /v1/whoami", "GET /v1/ledger/stream"]:
+    # From the oldest row, a part of the work on the first pages would be measured too.
+    add("GET /v1/ledger/stream", query="?after=now")
+    for route in ["DELETE /v1/session", "GET /v1/whoami"]:
         add(route)
     return table
 

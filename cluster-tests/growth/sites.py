@@ -75,7 +75,7 @@ class Site:
 
     def send(self, method, path, body=None):
         headers = {"authorization": f"Bearer {TOKEN}", "content-type": "application/json"}
-        if path.endswith("/stream"):
+        if path.startswith("/v1/ledger/stream"):
             with connect(self.lab.url) as connection:
                 connection.request(method, path, headers=headers)
                 return connection.getresponse().status, b""
