@@ -99,7 +99,7 @@ def test_an_exception_decides_about_a_retry(
     node = fake_node()
     run_once(function, node)
     report = node.bodies("settle")[0]
-    assert (report["outcome"], report.get("error", ""), report.get("retry_after")) == (outcome, error, delay)
+    assert (report["outcome"], report.get("error"), report.get("retry_after")) == (outcome, error or None, delay)
 
 
 @pytest.mark.parametrize("code", [0, None])

@@ -15,7 +15,7 @@ from .client import UnavailableError
 Result = TypeVar("Result")
 
 _limits: dict[tuple[asyncio.AbstractEventLoop, float], tuple[asyncio.TimerHandle, set[asyncio.Future[None]]]] = {}
-"""The calls of a loop that give up in one tenth of a second share a timer, which costs a fifth of a call."""
+"""Calls on one loop share a timer if their time limits end in the same tenth of a second. One for each is slow."""
 
 
 class Pending(Generic[Result]):

@@ -105,7 +105,8 @@ class JobRun:
 
     def _call(self) -> Outcome:
         try:
-            result = self._call_within_hooks()
+            with consumer_span(self._job):
+                result = self._call_within(PROCESS_HOOKS.in_thread + self._hooks.in_thread)
             if result is not None:
                 self._log_result(result)
         except Detached:
@@ -120,12 +121,8 @@ class JobRun:
         # A function that returns after a cancellation may have done only a part of its work.
         return Outcome("cancelled" if self._job.cancelled.is_set() else "succeeded")
 
-    def _call_within_hooks(self) -> object:
-        with consumer_span(self._job):
-            return self._call_within(PROCESS_HOOKS.in_thread + self._hooks.in_thread)
-
     def _call_within(self, hooks: Sequence[Callable[[Job], AbstractContextManager[object]]]) -> object:
-        """Is recursive, because an `ExitStack` would cost as much as a short job."""
+        """Calls the function inside these hooks. With an `ExitStack`, a job without hooks would pay for them too."""
         if hooks:
             with hooks[0](self._job):
                 return self._call_within(hooks[1:])
