@@ -103,6 +103,27 @@ fn a_merge_within_the_grace_is_found() {
     (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
 }
 
+/// The run of 12:00:02 is merged into that of 12:00:14. The one between them is never merged, and starts first.
+const MERGE_AROUND_A_RUN: &str = "settings grace=10s; clock 12:00:00; put a/y every=2s queue=q catch-up=latest in-queue; \
+    clock 12:00:02; tick; put a/y every=12s queue=q priority=1; clock 12:00:12; tick; \
+    put a/y every=2s queue=q catch-up=latest in-queue; clock 12:00:14; tick; take q max=1";
+
+#[test]
+fn a_merged_run_waits_until_its_replacement_starts() {
+    let script = format!("{MERGE_AROUND_A_RUN}; clock 12:00:16; tick");
+    (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
+}
+
+/// The time is 12:00:16.
+#[test]
+#[should_panic = "@1767268816000ms"]
+fn a_merge_within_the_grace_is_found_after_the_replacement_has_started() {
+    let script = format!(
+        "start-at-version 7; {MERGE_AROUND_A_RUN}; take q max=1; clock 12:00:16; tick; clock 12:00:18; tick"
+    );
+    (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
+}
+
 #[test]
 fn the_runs_behind_one_that_has_caught_up_get_the_whole_grace() {
     let script = "clock 12:00:00; put b/y every=2s overlap=auto catch-up=latest in-queue; clock 12:00:16.001; tick; \

@@ -1,7 +1,7 @@
 //! The promise of `latest` with `in_queue`: runs are replaced if and only if the schedule is further behind than the
 //! failover grace.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::model::attempt::AttemptResult;
 use campanile_core::model::definition::CatchUpMode;
@@ -17,6 +17,8 @@ use campanile_core::recurrence::spec::Spec;
 pub struct Latest {
     /// The firings that wait for their first attempt, or have ended without one since their schedule last started any.
     unserved: BTreeSet<FiringId>,
+    /// For each of them that `catch_up` has cancelled, the run that has taken its position, as soon as there is one.
+    replacements: BTreeMap<FiringId, Option<FiringId>>,
 }
 
 impl Latest {
@@ -28,10 +30,14 @@ impl Latest {
                     self.unserved.insert(*firing);
                     if *kind == FiringKind::Scheduled {
                         leaves_no_backlog(entry, *firing, grace);
+                        for (_, by) in self.replacements.iter_mut().filter(|(id, _)| id.uid == firing.uid) {
+                            by.get_or_insert(*firing);
+                        }
                     }
                 }
                 Event::AttemptStarted { firing, lease } => {
                     // A missed run is made up for by a later one, and not by an earlier one, a trigger, a timer or a retry.
+                    // Once it has a replacement, a run from before that one does not count either.
                     let is_new_run = lease.attempt.0 == 1
                         && entry.before.firing(*firing).is_none_or(|it| it.kind.is_scheduled());
                     let is_made_up = |id: &FiringId| {
@@ -39,8 +45,10 @@ impl Latest {
                             && id.uid == firing.uid
                             && id < firing
                             && entry.before.firing(*id).is_none()
+                            && self.replacements.get(id).is_none_or(|by| *by <= Some(*firing))
                     };
                     self.unserved.retain(|id| id != firing && !is_made_up(id));
+                    self.replacements.retain(|id, _| self.unserved.contains(id));
                 }
                 // Nothing has run, so the firing waits for its first attempt again.
                 Event::AttemptEnded { firing, attempt, report: Some(report), .. }
@@ -57,6 +65,7 @@ impl Latest {
                     let mut own = self.unserved.iter().filter(|id| id.uid == firing.uid).chain([firing]);
                     let is_behind = own.any(|id| row.at.since(id.scheduled_at) >= limit);
                     assert!(is_behind, "a failover could have replaced {firing:?}");
+                    self.replacements.insert(*firing, None);
                 }
                 _ => {}
             }
