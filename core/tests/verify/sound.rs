@@ -1,7 +1,7 @@
 //! Random worlds: the verifier finds no violation in their ledgers, and finds a decision that is removed, doubled or
 //! moved.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::model::event::{Event, EventRow, SkipReason};
 use campanile_core::model::firing::FiringKind;
@@ -41,7 +41,13 @@ fn assert_clean(seed: u64, report: &Report) {
 fn the_verifier_accepts_valid_ledgers_and_detects_changed_rows() {
     let mut reasons = BTreeMap::new();
     let (mut tried, mut undetected) = (0, 0);
-    for seed in seeds(60) {
+    let mut seeds = BTreeSet::from_iter(seeds(60));
+    let is_long = seeds.len() >= 20;
+    if is_long {
+        // These reach every reason for a skip. New seeds can miss a rare one by chance.
+        seeds.extend(1..=60);
+    }
+    for seed in seeds {
         println!("SEED={seed}");
         let ledger = random_ledger(seed);
         let report = verify(&ledger);
@@ -60,7 +66,7 @@ fn the_verifier_accepts_valid_ledgers_and_detects_changed_rows() {
         }
     }
     println!("{reasons:?}; {undetected} of {tried} cannot be detected from the ledger");
-    assert!(reasons.len() == 7 || seeds(60).len() < 20, "only {reasons:?} were skipped");
+    assert!(reasons.len() == 7 || !is_long, "only {reasons:?} were skipped");
     assert!(undetected * 20 <= tried, "{undetected} of {tried} changes cannot be detected");
 }
 
