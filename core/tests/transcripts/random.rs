@@ -114,9 +114,9 @@ fn a_merged_run_waits_until_its_replacement_starts() {
     (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
 }
 
-/// The time is 12:00:16.
+/// The message names the run of 12:00:16, so the earlier merge has passed.
 #[test]
-#[should_panic = "@1767268816000ms"]
+#[should_panic = "a failover could have replaced 1@1767268816000ms"]
 fn a_merge_within_the_grace_is_found_after_the_replacement_has_started() {
     let script = format!(
         "start-at-version 7; {MERGE_AROUND_A_RUN}; take q max=1; clock 12:00:16; tick; clock 12:00:18; tick"

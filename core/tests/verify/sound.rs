@@ -1,7 +1,7 @@
 //! Random worlds: the verifier finds no violation in their ledgers, and finds a decision that is removed, doubled or
 //! moved.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use campanile_core::model::event::{Event, EventRow, SkipReason};
 use campanile_core::model::firing::FiringKind;
@@ -41,13 +41,7 @@ fn assert_clean(seed: u64, report: &Report) {
 fn the_verifier_accepts_valid_ledgers_and_detects_changed_rows() {
     let mut reasons = BTreeMap::new();
     let (mut tried, mut undetected) = (0, 0);
-    let mut seeds = BTreeSet::from_iter(seeds(60));
-    let is_long = seeds.len() >= 20;
-    if is_long {
-        // These reach every reason for a skip. New seeds can miss a rare one by chance.
-        seeds.extend(1..=60);
-    }
-    for seed in seeds {
+    for seed in seeds(60) {
         println!("SEED={seed}");
         let ledger = random_ledger(seed);
         let report = verify(&ledger);
@@ -66,7 +60,17 @@ fn the_verifier_accepts_valid_ledgers_and_detects_changed_rows() {
         }
     }
     println!("{reasons:?}; {undetected} of {tried} cannot be detected from the ledger");
-    assert!(reasons.len() == 7 || !is_long, "only {reasons:?} were skipped");
+    if seeds(60).len() >= 20 {
+        // New seeds can miss a rare reason by chance, so fixed ones follow until each has been verified.
+        for seed in 1..=60 {
+            if reasons.len() < 7 {
+                let report = verify(&random_ledger(seed));
+                assert_clean(seed, &report);
+                reasons.extend(report.counts.skipped);
+            }
+        }
+        assert_eq!(reasons.len(), 7, "only {reasons:?} were skipped");
+    }
     assert!(undetected * 20 <= tried, "{undetected} of {tried} changes cannot be detected");
 }
 

@@ -45,7 +45,7 @@ impl Latest {
                             && id.uid == firing.uid
                             && id < firing
                             && entry.before.firing(*id).is_none()
-                            && self.replacements.get(id).is_none_or(|by| *by <= Some(*firing))
+                            && self.replacements.get(id).copied().flatten().is_none_or(|by| by <= *firing)
                     };
                     self.unserved.retain(|id| id != firing && !is_made_up(id));
                     self.replacements.retain(|id, _| self.unserved.contains(id));
