@@ -25,7 +25,7 @@ import (
 
 const (
 	// userAgent has the version of this package.
-	userAgent = "campanile-go/0.5.0"
+	userAgent = "campanile-go/0.6.0"
 	// defaultEndpoint is the address of `campanile serve --dev`.
 	defaultEndpoint = "http://127.0.0.1:7700"
 	// defaultTimeout limits a request with its retries, unless its context has a deadline.

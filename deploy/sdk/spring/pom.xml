@@ -4,7 +4,7 @@
 
   <groupId>campanile</groupId>
   <artifactId>campanile-spring-boot-starter</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
   <name>Campanile for Spring Boot</name>
   <description>Runs @Scheduled methods once in the cluster, with history, alerts and catch-up.</description>
   <url>https://HOST/REPO</url>

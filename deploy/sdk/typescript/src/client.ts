@@ -21,7 +21,7 @@ const FIRST_DELAY = 100;
 /** Maximum milliseconds between two rounds over all nodes. After an outage, a lease has only 10 seconds left. */
 export const MAX_DELAY = 2_000;
 /** Has the version of this package. */
-const USER_AGENT = "campanile-typescript/0.5.0";
+const USER_AGENT = "campanile-typescript/0.6.0";
 /** Codes of errors that pass, for example during an election. */
 const TEMPORARY = ["no_quorum", "not_ready", "unknown_outcome", "rate_limited"];
 /** The statuses with which a proxy refuses a body, a URL or headers that are too long. */

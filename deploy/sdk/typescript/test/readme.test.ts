@@ -59,7 +59,7 @@ test("the programs of the documentation work and end after SIGTERM, and both mod
   writeFileSync(join(folder, "package.json"), "{}");
   // The tests have already built the package.
   execFileSync("npm", ["pack", "--ignore-scripts", "--silent", "--pack-destination", folder], { cwd: PACKAGE });
-  execFileSync("npm", ["install", "--offline", "--silent", "./campanile-0.5.0.tgz"], { cwd: folder });
+  execFileSync("npm", ["install", "--offline", "--silent", "./campanile-0.6.0.tgz"], { cwd: folder });
   for (const { page, heading = "", name } of PROGRAMS) {
     const text = readFileSync(join(PACKAGE, page), "utf8");
     const program = /```[jt]s\n(import .*?)```/s.exec(text.slice(text.indexOf(heading)))?.[1];

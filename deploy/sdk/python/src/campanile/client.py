@@ -25,7 +25,7 @@ from .health_check import PROBE_TIMEOUT, Alternative, UnhealthyError, find_repla
 from .payload import dumps
 from .pool import Pool, Response, exchange
 
-VERSION = "0.5.0"
+VERSION = "0.6.0"
 REQUEST_TIMEOUT = 60.0
 """Seconds for a request with its retries."""
 RESPONSE_TIMEOUT = 10.0
