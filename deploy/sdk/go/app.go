@@ -280,7 +280,6 @@ func (a *App) work(ctx context.Context, stop func(), queues []string, signOffs *
 			w.finish()
 			results <- err
 			stopReconciling()
-			go w.keepContact()
 			w.signOff()
 		}()
 	}

@@ -255,11 +255,8 @@ func (w *worker) confirm(working, jobCtx context.Context, l *lease, cancelJob co
 		switch {
 		case isLeaseLost(err):
 			return err
-		case jobCtx.Err() != nil && w.session.isRecorded.Load():
-			return context.Cause(jobCtx)
 		case jobCtx.Err() != nil:
-			// Without a session, nothing requeues the lease. The node gets a report, without a call of the function.
-			return nil
+			return context.Cause(jobCtx)
 		case err == nil && now.Before(l.timer.latestStart):
 			return nil
 		case err == nil && l.timer.end.Equal(l.timer.deadline), !now.Before(l.timer.cutoff):

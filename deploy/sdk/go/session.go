@@ -164,9 +164,6 @@ func (r *openRequest) bar(leaseIDs []string) {
 }
 
 // keepReconciling requeues missing leases until ctx is done. Its errors neither stop the worker nor change its health.
-//
-// Each list also shows the cluster that the worker is alive. After about five seconds without one, its jobs no longer hold
-// up their next runs, so the lists continue while all slots are full, during a drain, and after any error.
 func (w *worker) keepReconciling(ctx context.Context) {
 	for pause := reconcileInterval; ; {
 		sleep(ctx, pause)
@@ -176,13 +173,6 @@ func (w *worker) keepReconciling(ctx context.Context) {
 		_, grace := w.session.current()
 		pause = w.reconcile(ctx, grace)
 	}
-}
-
-// keepContact continues the rounds for as long as jobs outlast the drain, because these keep their leases.
-func (w *worker) keepContact() {
-	stop := startAfter(context.Background(), 0, w.keepReconciling)
-	w.jobs.Wait()
-	stop()
 }
 
 // reconcile requeues the leases that have been missing for the grace period, and returns the time until the next round.
@@ -219,9 +209,6 @@ func (w *worker) reconcile(ctx context.Context, grace time.Duration) time.Durati
 // giveBack returns a lease whose job will never start. If the request fails, the reconciliation repeats it.
 func (w *worker) giveBack(l *lease) {
 	w.session.forget(l.ID)
-	if !w.session.isRecorded.Load() {
-		return
-	}
 	ctx, cancel := context.WithTimeout(w.drained, signOffTime)
 	defer cancel()
 	_ = w.requeue(ctx, l.ID)

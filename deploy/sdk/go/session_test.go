@@ -148,7 +148,7 @@ func TestFullWorkerRequeuesOnlyTheLeaseThatHasNotArrived(t *testing.T) {
 	}
 }
 
-func TestJobThatOutlastsTheDrainKeepsItsWorkerInContactAndAsksForNoRetry(t *testing.T) {
+func TestJobThatOutlastsTheDrainAsksForNoRetry(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -167,8 +167,6 @@ func TestJobThatOutlastsTheDrainKeepsItsWorkerInContactAndAsksForNoRetry(t *test
 	if err := app.Work(ctx); err != nil {
 		t.Error(err)
 	}
-	before := len(node.seen("/sessions/"))
-	Eventually(t, "a list after the end of Work", func() bool { return len(node.seen("/sessions/")) > before })
 	close(mayEnd)
 	Eventually(t, "the report", func() bool { return node.report.Load() != nil })
 	if report := *node.report.Load(); !strings.Contains(report, `"retry"`) || strings.Contains(report, "retry_after") {
@@ -221,7 +219,7 @@ func TestLateLeaseStartsOnlyAfterItsConfirmationAndIsOtherwiseGivenBack(t *testi
 		{name: "long outage", takes: 2 * time.Hour, wantRun: true, wantHeartbeats: 2, want: settled},
 		{name: "lost", status: 409, body: `{"code": "lease_lost"}`, wantHeartbeats: 1, want: requeued},
 		{name: "replaced", status: 200, body: `{"stop": true}`, wantHeartbeats: 1, want: requeued},
-		{name: "replaced without a session", status: 200, body: `{"stop": true}`, isUnrecorded: true, wantHeartbeats: 1, want: settled},
+		{name: "replaced without a session", status: 200, body: `{"stop": true}`, isUnrecorded: true, wantHeartbeats: 1, want: requeued},
 		{name: "near the deadline", status: 200, takes: 9 * time.Minute, deadline: 10 * time.Minute, wantHeartbeats: 1, want: requeued},
 		{name: "shutdown", takes: time.Minute, isStopping: true, wantHeartbeats: 1, want: requeued},
 	} {

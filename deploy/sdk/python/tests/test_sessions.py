@@ -134,10 +134,7 @@ def test_a_worker_that_stops_requeues_what_is_missing_if_the_cluster_records_ses
     assert ("requeued the lease lse_1" in caplog.text) == is_recorded
 
 
-def test_a_job_that_outlasts_the_drain_keeps_its_worker_in_contact_and_asks_for_no_retry(
-    fake_node: StartNode, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("campanile.session.INTERVAL", 0.05)
+def test_a_job_that_outlasts_the_drain_asks_for_no_retry(fake_node: StartNode) -> None:
     node = fake_node(lease=[(200, [LEASED]), IDLE], leases=[listing("lse_1")])
     node.lease_headers = [RECORDED]
     app = Campanile("app", [node.url], drain_within=0.1)
@@ -148,13 +145,8 @@ def test_a_job_that_outlasts_the_drain_keeps_its_worker_in_contact_and_asks_for_
         end.wait(TEST_TIMEOUT)
         raise Retry("the connection is closed", "1m")
 
-    def lists() -> int:
-        return sum("/sessions/" in path for path in node.paths)
-
     with running(app):
         wait_until(lambda: app.health().running == 1)
-    before = lists()
-    wait_until(lambda: lists() > before + 2)
     end.set()
     wait_until(lambda: node.bodies("settle"))
     assert [(report["outcome"], report.get("retry_after")) for report in node.bodies("settle")] == [("retry", None)]
@@ -183,8 +175,9 @@ def test_a_job_waits_until_its_lease_is_confirmed(late_node: FakeNode, monkeypat
     assert requeued(late_node) == []
 
 
-@pytest.mark.parametrize("answer", [LEASE_LOST, STOP])
-def test_a_job_that_must_not_start_is_given_back(late_node: FakeNode, answer: Answer) -> None:
+@pytest.mark.parametrize(("answer", "is_recorded"), [(LEASE_LOST, True), (STOP, True), (STOP, False)])
+def test_a_job_that_must_not_start_is_given_back(late_node: FakeNode, answer: Answer, is_recorded: bool) -> None:
+    late_node.lease_headers = [RECORDED] if is_recorded else []
     late_node.answers["heartbeat"] = [answer]
     starts: list[str] = []
     with running(application(late_node, starts)):
@@ -208,14 +201,6 @@ def test_a_job_that_is_not_confirmed_within_the_shutdown_is_given_back(late_node
     with running(application(late_node, starts, drain_within=0.1)):
         assert late_node.is_hanging.wait(TEST_TIMEOUT)
     assert (starts, set(requeued(late_node))) == ([], {"lse_1"})
-
-
-def test_without_a_session_a_job_that_is_stopped_before_its_start_is_reported(late_node: FakeNode) -> None:
-    late_node.lease_headers = []
-    late_node.answers["heartbeat"] = [STOP]
-    with running(application(late_node, [])):
-        wait_until(lambda: late_node.bodies("settle"))
-    assert (late_node.bodies("settle")[0]["outcome"], requeued(late_node)) == ("cancelled", [])
 
 
 def test_a_report_gets_twice_the_time_that_the_last_one_took(fake_node: StartNode) -> None:

@@ -104,7 +104,7 @@ export class Attempt {
       await upload.finish(this.#uploadTime);
       await this.#settle(report, shutdown);
     } catch (error) {
-      if (!hasStarted) this.session?.giveBack(this.leased.lease);
+      if (!hasStarted) await this.session?.giveBack(this.leased.lease);
       if (this.#lost === undefined) this.logger.warn(`${this.#name}: the attempt does not count: ${messageOf(error)}`);
     }
   }
@@ -158,9 +158,7 @@ export class Attempt {
         if (isLeaseLost(error)) throw error;
         if (!(error instanceof UnavailableError)) await sleep(REJECTED_DELAY, undefined, { signal }).catch(() => {});
       }
-      if (signal.aborted && this.session?.isRecorded) throw signal.reason;
-      // Without a session, nothing requeues the lease. The node gets a report, without a call of the function.
-      if (signal.aborted) return;
+      signal.throwIfAborted();
       const now = leaseNow();
       if (isExtended && now < timer.latestStart) return;
       const isLast = isExtended && timer.end === timer.deadline;

@@ -48,9 +48,6 @@ interface LeaseList {
  *
  * A lease whose job has started, or may still start, is never requeued: in one synchronous step, a lease either enters
  * `#received` or is barred from every response that can still bring it.
- *
- * Each list also shows the cluster that the worker is alive. After about five seconds without one, its jobs no longer
- * hold up their next runs, so the lists continue while all slots are full, during a drain, and after any error.
  */
 export class LeaseSession {
   /** True after a node has said that the cluster records sessions. */
@@ -103,10 +100,10 @@ export class LeaseSession {
     if (headers["campanile-session"] === "true") this.isRecorded = true;
   };
 
-  /** Returns a lease whose job will never start. If the request fails, a later round repeats it. */
-  giveBack(lease: string): void {
+  /** Returns a lease whose job will never start. If the request fails, a later round repeats it. Never rejects. */
+  async giveBack(lease: string): Promise<void> {
     this.#received.delete(lease);
-    if (this.isRecorded) this.#requeue(lease, this.#closed.signal, DEFAULT_TIMEOUT).catch(() => {});
+    await this.#requeue(lease, undefined, shutdownTimeout(this.client)).catch(() => {});
   }
 
   /** Requeues missing leases until `close`. Never rejects, and does not change the health of the worker. */

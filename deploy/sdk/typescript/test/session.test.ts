@@ -156,7 +156,7 @@ const CONFIRMATIONS = [
     name: "is replaced without a session",
     first: { stop: true },
     isUnrecorded: true,
-    expected: ["starting", "cancelled"],
+    expected: ["starting", "requeue"],
   },
   { name: "nears its deadline", first: {}, minutes: 9, deadline: "03:10", expected: ["starting", "requeue"] },
   { name: "meets an outage at a shutdown", first: OUTAGE, isStopping: true, expected: ["starting", "requeue"] },

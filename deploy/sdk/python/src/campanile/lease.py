@@ -141,11 +141,11 @@ class Lease:
         for event in self._closed_events:
             event.set()
 
-    def may_start(self, shutdown: threading.Event, *, can_requeue: bool) -> bool:
+    def may_start(self, shutdown: threading.Event) -> bool:
         """Confirms the lease if a heartbeat is due, as after a long wait for work. Returns false to drop the job."""
         if not self.is_renewal_due():
             return True
-        obstacle = self._confirm(shutdown, can_requeue)
+        obstacle = self._confirm(shutdown)
         if obstacle:
             logger.warning("%s: not started: %s", self.name, obstacle)
         return not obstacle
@@ -158,7 +158,7 @@ class Lease:
         if self._confirmation:
             self._confirmation.abort()
 
-    def _confirm(self, shutdown: threading.Event, can_requeue: bool) -> str | None:
+    def _confirm(self, shutdown: threading.Event) -> str | None:
         """Sends heartbeats until one leaves enough of the lease. Returns why the job must not start, if so."""
         aborted = self._confirmation_aborted = threading.Event()
         if self._must_abort_confirmation:
@@ -176,11 +176,8 @@ class Lease:
                     return str(error)
                 aborted.wait(self._timer.next_heartbeat - time.monotonic())
             else:
-                if must_stop and can_requeue:
-                    return "the cluster has asked the job to stop"
                 if must_stop:
-                    # Without a session, only the report of a job ends its attempt before the lease does.
-                    self._stop()
+                    return "the cluster has asked the job to stop"
                 if self._timer.can_start(CLOCK.now()):
                     return None
             if shutdown.is_set():

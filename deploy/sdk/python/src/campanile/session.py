@@ -5,24 +5,29 @@ the worker lists the leases of its session, as a kubelet lists its pods, and com
 
 A lease whose job has started, or may still start, is never requeued. A lease can only arrive in the response to an open
 request, and one lock decides whether that response or the requeue comes first.
-
-Each list also shows the cluster that the worker is alive. After about five seconds without one, its jobs no longer hold
-up their next runs, so the lists continue while all slots are full, during a drain, and after any error.
 """
 
 from __future__ import annotations
 
 import logging
-import math
 import threading
 import time
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from .client import RESPONSE_TIMEOUT, ApiError, Call, Client, UnavailableError, is_lease_lost, path_segment
+from .client import (
+    RESPONSE_TIMEOUT,
+    ApiError,
+    Call,
+    CampanileError,
+    Client,
+    UnavailableError,
+    is_lease_lost,
+    path_segment,
+)
 from .fork import reset_after_fork
 
 logger = logging.getLogger("campanile")
@@ -32,7 +37,7 @@ INTERVAL, MISSING_INTERVAL = 2.0, 1.0
 FIRST_GRACE, LONGEST_GRACE = 1.0, 60.0
 """Seconds for which a lease can be missing before it is requeued, because its response may be on its way."""
 LAST_ROUND_TIMEOUT = 2.0
-"""Seconds for the list, and again for all requeues, when the worker stops."""
+"""Seconds for the list, and again for all requeues, when the worker stops. Also for a lease that it gives back."""
 CONCURRENT_REQUEUES = 16
 MAX_RECEIVED = 100_000
 """Leases above which a new session starts. Only a list removes leases, and a session that is not recorded has none."""
@@ -108,11 +113,11 @@ class Session:
         return accepted
 
     def give_back(self, lease: str) -> None:
-        """Lets the next round requeue a lease, without a grace period. The caller must never start its job."""
+        """Requeues a lease whose job will never start. If the request fails, a later round repeats it."""
         with self._lock:
             self._received.pop(lease, None)
-            if self.is_recorded:
-                self._missing_since[lease] = -math.inf
+        with suppress(CampanileError):
+            self._requeue(lease, time.monotonic() + LAST_ROUND_TIMEOUT, None)
 
     def run(self) -> None:
         """Requeues missing leases until `close`."""
@@ -124,12 +129,6 @@ class Session:
         """Ends `run`, and requeues all leases that are missing now. The worker must send no more requests for work."""
         self._closed.set()
         self._round(0, LAST_ROUND_TIMEOUT, None)
-
-    def keep_contact(self, jobs: threading.Thread) -> None:
-        """Continues the rounds after `close` until the thread ends, because jobs that still run keep their leases."""
-        while jobs.is_alive():
-            self._round(self._grace, RESPONSE_TIMEOUT, None)
-            jobs.join(INTERVAL)
 
     def _round(self, grace: float, timeout: float, aborted: threading.Event | None) -> float:
         """Returns the seconds until the next round. Raises nothing, because jobs can run without these requests."""

@@ -137,7 +137,6 @@ class QueueWorker:
             drain.join(INTERRUPT_GRACE)
         if drain.is_alive():
             logger.warning("queue %s: %d jobs have not ended within `drain_within`", self.queue, self.running())
-            threading.Thread(target=self._session.keep_contact, args=(drain,), daemon=True).start()
         self._session.close()
         # A worker that does not sign off leaves the list later.
         with suppress(CampanileError):
@@ -336,13 +335,12 @@ class QueueWorker:
         return lease, report
 
     def _may_start(self, lease: Lease) -> bool:
-        can_requeue = self._session.is_recorded
         self._starting.add(lease)
         try:
             # A job that starts after `drain_within` would be asked to stop immediately, and use up an attempt.
-            if self._lacks_threads or (self._is_interrupted and can_requeue):
+            if self._lacks_threads or self._is_interrupted:
                 return False
-            return lease.may_start(self.stop, can_requeue=can_requeue)
+            return lease.may_start(self.stop)
         finally:
             self._starting.remove(lease)
 

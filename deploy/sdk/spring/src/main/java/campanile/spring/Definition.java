@@ -54,9 +54,9 @@ record Definition(
     }
 
     /**
-     * Returns the defaults of a command, with one exception. Under a command's {@code overlap: auto}, the next run
-     * starts beside that of a replica that has been silent for five seconds. Under {@code queue_all} it waits for the
-     * whole lease. That policy changes three other defaults, which are restored here.
+     * Returns the defaults of a command, with one exception. Under {@code queue_all}, the next run waits for the whole
+     * lease of the one before, which nodes of 0.5.0 do not promise for {@code overlap: auto}. That policy changes three
+     * other defaults, which are restored here.
      */
     private Map<String, Object> defaults() {
         var defaults = new HashMap<String, Object>(Map.of("preset", "cron"));

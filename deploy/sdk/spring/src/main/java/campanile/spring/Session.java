@@ -33,7 +33,7 @@ final class Session {
 
     private static final Log log = LogFactory.getLog(Session.class);
 
-    /** Milliseconds between two lists. Each also shows the cluster that the worker is alive. */
+    /** Milliseconds between two lists. */
     private static final long INTERVAL = 2_000;
     /** Milliseconds for which a missing lease may still be on its way, at first and at most. */
     private static final long MIN_GRACE = 1_000;
