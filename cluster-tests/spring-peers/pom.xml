@@ -15,7 +15,7 @@
 
   <properties>
     <!-- `make bench-spring` passes the version that it has installed. -->
-    <campanile.version>0.5.0</campanile.version>
+    <campanile.version>0.6.0</campanile.version>
     <shedlock.version>7.9.0</shedlock.version>
   </properties>
 

@@ -40,7 +40,7 @@ spec:
       terminationGracePeriodSeconds: 3600
       containers:
         - name: worker
-          image: registry.example/campanile-worker:0.5.0
+          image: registry.example/campanile-worker:0.6.0
           # Each pod has another name, so one that is gone is not reported as away. A run that is stopped needs the
           # grace period to delete its Job and print the last logs.
           args: [--queue, kubernetes, --concurrency, "20", --ephemeral, --grace, 45s]

@@ -81,10 +81,10 @@ def check_package_pages(lab, address):
 
 
 def tag_go_module(lab, address):
-    command = ["deploy/tag-go-module.sh", address, "v0.5.0"]
+    command = ["deploy/tag-go-module.sh", address, "v0.6.0"]
     for _ in ["first", "repeated"]:
-        assert lab.run(*command) == "deploy/sdk/go/v0.5.0\n"
-    refuses(lab, "release a new one", command[0], "github.com/a/b", "v0.5.0")
+        assert lab.run(*command) == "deploy/sdk/go/v0.6.0\n"
+    refuses(lab, "release a new one", command[0], "github.com/a/b", "v0.6.0")
 
 
 def build_go(way, env, program, *edit):

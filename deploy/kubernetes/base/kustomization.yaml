@@ -14,4 +14,4 @@ configMapGenerator:
 images:
   - name: campanile
     newName: registry.example/campanile
-    newTag: 0.5.0
+    newTag: 0.6.0
