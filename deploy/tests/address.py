@@ -16,7 +16,7 @@ from lab import ROOT, Lab
 OLD_MODULE = "example.com/campanile"
 PLACEHOLDERS = r"HOST/REPO|registry\.example/(campanile|charts)|campanile@localhost|until published|<!-- downloads"
 # It also imports campaniletest, which imports the module by its name.
-PROGRAM = (ROOT / "cluster-tests/compat/v10/programs/program.go").read_text()
+PROGRAM = (ROOT / "cluster-tests/compat/v11/programs/program.go").read_text()
 
 
 def commit(lab):

@@ -31,12 +31,13 @@ pub(crate) const VERSION_7: Release = Release { version: 7, commands: 54, replie
 pub(crate) const VERSION_8: Release = Release { version: 8, commands: 56, replies: 25, events: 55 };
 pub(crate) const VERSION_9: Release = Release { version: 9, commands: 59, replies: 25, events: 55 };
 pub(crate) const VERSION_10: Release = Release { version: 10, commands: 59, replies: 25, events: 55 };
+pub(crate) const VERSION_11: Release = Release { version: 11, commands: 60, replies: 25, events: 55 };
 /// The only release whose lists of interfaces and programs are kept.
-pub(crate) const PREVIOUS: Release = VERSION_10;
+pub(crate) const PREVIOUS: Release = VERSION_11;
 
 /// Returns all releases. Prints each as it is taken, so that a failure names it.
 pub(crate) fn releases() -> impl Iterator<Item = Release> {
-    [VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9, VERSION_10]
+    [VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9, VERSION_10, VERSION_11]
         .into_iter()
         .inspect(|release| println!("the release of format version {}", release.version))
 }

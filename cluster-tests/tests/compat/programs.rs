@@ -4,7 +4,7 @@
 
 #[rustfmt::skip]
 #[allow(dead_code, deprecated, clippy::all, reason = "the file is frozen")]
-#[path = "../../compat/v10/programs/program.rs"]
+#[path = "../../compat/v11/programs/program.rs"]
 mod rust_program;
 
 use std::path::Path;

@@ -6,6 +6,7 @@
 mod killed_cluster;
 mod switch;
 mod version_10;
+mod version_11;
 mod version_5;
 mod version_6;
 mod version_7;
@@ -300,6 +301,9 @@ impl Node {
         if self.release.version >= 10 {
             version_10::continue_work(self).await;
         }
+        if self.release.version >= 11 {
+            version_11::continue_work(self).await;
+        }
         if self.release.version >= 5 {
             version_5::continue_work(self).await;
         }
@@ -308,6 +312,9 @@ impl Node {
         }
         if self.release.version >= 7 {
             version_7::continue_work(self).await;
+        }
+        if self.release.version >= 11 {
+            version_11::continue_on_the_next_day(self).await;
         }
         self.assert_verifies().await;
     }

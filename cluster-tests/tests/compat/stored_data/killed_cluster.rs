@@ -22,10 +22,13 @@ use tempfile::TempDir;
 
 use super::switch::{assert_switches_first, last_index};
 use super::{WITHIN, receive_alerts};
-use crate::compat::frozen::{self, VERSION_10};
+use crate::compat::frozen::{self, Release, VERSION_10, VERSION_11};
 
-const AT_VERSION_10: &str = "killed";
+/// The cluster that writes the newest format version of its release.
+const AT_NEWEST: &str = "killed";
+/// The clusters of the releases of versions 10 and 11 that write an older version, because a member has not reported.
 const AT_VERSION_4: &str = "killed-at-4";
+const AT_VERSION_10: &str = "killed-at-10";
 /// How long other tests may use the peer addresses, including their wait for a permit to start a cluster.
 const ADDRESSES_WITHIN: Duration = Duration::from_secs(1800);
 
@@ -38,11 +41,20 @@ struct Killed {
 }
 
 #[tokio::test]
-async fn any_two_nodes_have_everything_and_the_third_catches_up() {
-    for name in [AT_VERSION_10, AT_VERSION_4] {
+async fn any_two_nodes_of_version_10_have_everything_and_the_third_catches_up() {
+    start_each_pair(VERSION_10, [AT_NEWEST, AT_VERSION_4]).await;
+}
+
+#[tokio::test]
+async fn any_two_nodes_of_version_11_have_everything_and_the_third_catches_up() {
+    start_each_pair(VERSION_11, [AT_NEWEST, AT_VERSION_10]).await;
+}
+
+async fn start_each_pair(release: Release, names: [&str; 2]) {
+    for name in names {
         for absent in 1..=3 {
             println!("{name} without node {absent}");
-            let mut killed = Killed::prepare(name).await;
+            let mut killed = Killed::prepare(release, name).await;
             let present = killed.start_without(absent).await;
             let api = killed.cluster.api(present[0]);
             killed.assert_acknowledged(&api).await;
@@ -54,21 +66,23 @@ async fn any_two_nodes_have_everything_and_the_third_catches_up() {
 
 #[tokio::test]
 async fn two_nodes_with_older_data_switch_directly_after_the_epoch_without_the_third() {
-    let mut killed = Killed::prepare(AT_VERSION_4).await;
-    // The node with the longer log wins the election.
-    let frozen_end = last_index(killed.cluster.data(1)).max(last_index(killed.cluster.data(3)));
-    for node in killed.start_without(2).await {
-        assert_eq!(killed.cluster.wait_status(node).await["format_version"], FormatVersion::PREVIOUS.0);
+    for (release, name) in [(VERSION_10, AT_VERSION_4), (VERSION_11, AT_VERSION_10)] {
+        let mut killed = Killed::prepare(release, name).await;
+        // The node with the longer log wins the election.
+        let frozen_end = last_index(killed.cluster.data(1)).max(last_index(killed.cluster.data(3)));
+        for node in killed.start_without(2).await {
+            assert_eq!(killed.cluster.wait_status(node).await["format_version"], FormatVersion::PREVIOUS.0);
+        }
+        killed.cluster.kill_all();
+        assert_switches_first(killed.cluster.data(1), frozen_end);
     }
-    killed.cluster.kill_all();
-    assert_switches_first(killed.cluster.data(1), frozen_end);
 }
 
 #[tokio::test]
 async fn one_node_with_older_data_is_not_ready_but_its_backup_restores() {
     let folder = TempDir::new().unwrap();
     let [backup, export] = ["backup", "export"].map(|name| folder.path().join(name));
-    let mut killed = Killed::prepare(AT_VERSION_4).await;
+    let mut killed = Killed::prepare(VERSION_10, AT_VERSION_4).await;
     killed.cluster.spawn(1);
     assert_eq!(killed.cluster.wait_status(1).await["format_version"], 4);
     let api = killed.cluster.api(1);
@@ -93,14 +107,14 @@ async fn one_node_with_older_data_is_not_ready_but_its_backup_restores() {
 }
 
 impl Killed {
-    async fn prepare(name: &str) -> Self {
-        let recorded = VERSION_10.json(&format!("{name}.json.xz"));
+    async fn prepare(release: Release, name: &str) -> Self {
+        let recorded = release.json(&format!("{name}.json.xz"));
         let peers = &recorded["peers"];
         let first = peers[0].as_str().unwrap();
         let lock =
             wait_for("the peer addresses", ADDRESSES_WITHIN, async || UdpSocket::bind(first).ok()).await;
         let cluster = prepare_cluster(3, &recorded).await;
-        let files = VERSION_10.unpack(&format!("{name}.tar.xz"));
+        let files = release.unpack(&format!("{name}.tar.xz"));
         for node in cluster.node_numbers() {
             fs::rename(files.path().join(format!("node-{node}")), cluster.data(node)).unwrap();
             let own = &peers[node - 1];

@@ -9,10 +9,10 @@ use super::version_6::continue_after_release;
 use super::{Node, PARTS, WITHIN};
 use crate::compat::frozen::VERSION_10;
 
-/// The directory with a snapshot of version 9, and a log in which the version changes.
-const SWITCHED: &str = "switched";
+/// The directory with a snapshot of the version before that of its release, and a log in which the version changes.
+pub(super) const SWITCHED: &str = "switched";
 const SESSION: &str = "0123456789abcdef0123456789abcdef";
-const DAY_MILLIS: i64 = 86_400_000;
+pub(super) const DAY_MILLIS: i64 = 86_400_000;
 
 #[tokio::test]
 async fn a_directory_without_a_snapshot_since_its_switch_opens_and_its_work_continues() {
