@@ -6,9 +6,9 @@
 # instead, or OLDER_BINARY. SEED repeats a run. docs/development/formats.md explains CHECKS and LANGUAGES.
 # Needs git and Python 3.10. The checks `cluster` and `applications` also need venv, Go 1.22 and Node.js 20.8.
 set -euo pipefail
-previous_version=10
-previous_commit=8357c89c37f0b2af3559842b219cb2a8c7a03d04
-older_commit=77a1fa84344040e64001808be66278cb43c343eb
+previous_version=11
+previous_commit=3833605d04ba1ed8a939aec353092040bae67f9a
+older_commit=8357c89c37f0b2af3559842b219cb2a8c7a03d04
 
 read -r -a languages <<<"${LANGUAGES:-python go typescript rust}"
 read -r -a checks <<<"${CHECKS:-cluster commands applications}"

@@ -29,8 +29,6 @@ TIMEOUT_SECONDS = 60
 VARYING_FIELDS = {"uid", "revision", "created_at", "updated_at", "status"}
 MAPS = {"labels", "worker_labels", "env", "secret_env", "headers", "secret_headers", "payload"}
 """The fields whose keys the user chooses. A new key in them is a difference, whereas a new field elsewhere is not."""
-ADDED_LABELS = {"campanile.source"}
-"""The labels that today's binary may add, because they only record where a schedule comes from."""
 ABSENT = "(absent)"
 
 
@@ -121,7 +119,7 @@ def changed_fields(old: Any, new: Any, pointer: str = "") -> Iterator[tuple[str,
     if isinstance(old, dict) and isinstance(new, dict):
         keys = set(old)
         if MAPS.intersection(pointer.split("/")):
-            keys |= new.keys() - (ADDED_LABELS if pointer == "/labels" else set())
+            keys |= new.keys()
         for key in sorted(keys):
             yield from changed_fields(old.get(key, ABSENT), new.get(key, ABSENT), f"{pointer}/{key}")
     elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):

@@ -60,9 +60,10 @@ impl Load {
         });
         let body = json!({ "specs": [{ "every": "1s" }], "target": { "queue": { "name": "load" } } });
         let queued = (0..QUEUED).map(|n| Schedule { name: format!("load/queued-{n}"), body: body.clone() });
-        schedule_fixtures::create_all(&cluster.api(1), &webhooks.chain(queued).collect::<Vec<_>>())
-            .await
-            .unwrap();
+        // Every second must run, whereas the default would merge the runs that wait through a slow restart.
+        let every_run = json!({ "catch_up": { "mode": "all" } });
+        let schedules: Vec<_> = webhooks.chain(queued).map(|schedule| schedule.with(&every_run)).collect();
+        schedule_fixtures::create_all(&cluster.api(1), &schedules).await.unwrap();
 
         let folder = TempDir::new().unwrap();
         let options = WorkerOptions {
