@@ -61,10 +61,40 @@ type lease struct {
 	StartedAt time.Time `json:"started_at"`
 	// MayOutlive is true if the job continues while no node extends the lease.
 	MayOutlive bool `json:"may_outlive_lease"`
+	// Exclusive is true if the job must not start beside another exclusive one of its schedule.
+	Exclusive bool `json:"exclusive"`
 
 	timer leaseTimer
 	// hasPassedSlot is true if the request with the report has taken over the slot of this job.
 	hasPassedSlot bool
+}
+
+// An observedContext records whether a function can have noticed that it must stop.
+type observedContext struct {
+	context.Context
+	isObserved atomic.Bool
+}
+
+func (c *observedContext) Done() <-chan struct{} {
+	c.isObserved.Store(true)
+	return c.Context.Done()
+}
+
+func (c *observedContext) Err() error {
+	err := c.Context.Err()
+	if err != nil {
+		c.isObserved.Store(true)
+	}
+	return err
+}
+
+func (c *observedContext) Value(key any) any {
+	value := c.Context.Value(key)
+	// This is how [context.Cause] finds the reason.
+	if _, isContext := value.(context.Context); isContext {
+		c.isObserved.Store(true)
+	}
+	return value
 }
 
 type settleRequest struct {
@@ -90,6 +120,8 @@ func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 	jobCtx, cancelJob := context.WithCancelCause(held)
 	defer cancelJob(nil)
 	defer context.AfterFunc(w.drained, func() { cancelJob(ErrShutdown) })()
+	own, running := claimSchedule(jobCtx, l)
+	defer own.finish()
 	if err := w.confirm(working, jobCtx, l, cancelJob); err != nil {
 		w.log(slog.LevelWarn, "job not started", l, "error", err)
 		w.giveBack(l)
@@ -101,14 +133,27 @@ func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 		w.keep(ctx, l, cancelJob, lose)
 	})
 	stopWatching := startAfter(held, watchDelay, func(ctx context.Context) { w.watch(ctx, l, cancelJob, lose) })
+	if running != nil {
+		hung := running.waitForEnd(working, jobCtx)
+		stopHeartbeats()
+		stopWatching()
+		w.passOn(working, l, hung)
+		return
+	}
+	observed := &observedContext{Context: jobCtx}
 	var checkpointsSent atomic.Uint32
 	l.store = func(ctx context.Context, checkpoint json.RawMessage) error {
-		return w.storeCheckpoint(ctx, l, checkpoint, checkpointsSent.Add(1))
+		err := w.storeCheckpoint(ctx, l, checkpoint, checkpointsSent.Add(1))
+		if err != nil {
+			observed.isObserved.Store(true)
+		}
+		return err
 	}
 	finishUpload := w.startUpload(ctx, l)
 	isRefused := w.handlers.of(&l.Job) == nil || errors.Is(context.Cause(jobCtx), ErrShutdown)
 	started := time.Now()
-	err := call(jobCtx, w.handler(&l.Job), &l.Job)
+	err := call(observed, w.handler(&l.Job), &l.Job)
+	own.release()
 	took := time.Since(started)
 	// What happens to the lease after this moment has not stopped the job.
 	stopped := context.Cause(jobCtx)
@@ -125,8 +170,9 @@ func (w *worker) handle(working context.Context, l *lease, sent time.Time) {
 		}
 	}
 	isInterrupted := errors.Is(stopped, ErrShutdown)
-	if isInterrupted {
-		// The cluster has not asked for the stop, so the result counts like any other.
+	// The cluster has not asked for an interruption, so that result counts like any other. A function that cannot have
+	// noticed a stop has done all its work, so its success counts even without the lease.
+	if isInterrupted || err == nil && !observed.isObserved.Load() {
 		stopped = nil
 	}
 	report := newReport(&l.Job, err, stopped)
