@@ -53,7 +53,7 @@ def test_a_worker_that_cannot_start_threads_gives_its_leases_back(
     app.job(every="1m", name="work")(lambda: None)
     with pytest.raises(RuntimeError, match="can't start"):
         app.work()
-    assert (sorted(requeued(node)), node.bodies("settle")) == (["lse_0", "lse_1"], [])
+    assert (set(requeued(node)), node.bodies("settle")) == ({"lse_0", "lse_1"}, [])
 
 
 def test_a_job_is_freed_without_the_garbage_collector(fake_node: StartNode) -> None:

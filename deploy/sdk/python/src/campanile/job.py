@@ -48,6 +48,23 @@ class Detached(Exception):  # noqa: N818
         self.owner = owner
 
 
+class StopEvent(threading.Event):
+    """Remembers whether anyone has seen it set. Otherwise a function that returns cannot have ended early."""
+
+    was_noticed = False
+
+    def is_set(self) -> bool:
+        """Returns true if the job must stop."""
+        is_set = super().is_set()
+        if is_set:
+            self.was_noticed = True
+        return is_set
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Waits until the job must stop, and returns false after the timeout."""
+        return super().wait(timeout) and self.is_set()
+
+
 @dataclass(frozen=True)
 class Job:
     """One attempt of a run. To test a function, call it with `Job(payload=...)`."""
@@ -74,7 +91,7 @@ class Job:
     labels: Mapping[str, str] = field(default_factory=dict)
     traceparent: str = ""
     """The W3C trace context of the attempt."""
-    cancelled: threading.Event = field(default_factory=threading.Event, repr=False, compare=False)
+    cancelled: StopEvent = field(default_factory=StopEvent, repr=False, compare=False)
     """Set when the job must stop: the firing was cancelled, its deadline is near, or another worker may have it."""
     output: JobOutput = field(default_factory=JobOutput, repr=False, compare=False)
     timer: str | None = None
@@ -116,6 +133,7 @@ class Job:
         """
         checkpoint = as_checkpoint(value)
         if self._lease and not self._lease.save_checkpoint(checkpoint):
+            self.cancelled.was_noticed = True
             raise Cancelled("the checkpoint was not saved, because the lease is lost")
         object.__setattr__(self, "checkpoint", checkpoint)
 

@@ -103,8 +103,9 @@ class Lease:
     ) -> None:
         """Takes a granted lease. `sent` is the `CLOCK` time of its request. `stop` asks the job to stop."""
         self.name = f"{leased['schedule']} {leased['firing']}, attempt {leased['attempt']}"
+        self.id: str = leased["lease"]
         self._client = client
-        self._path = f"/v1/leases/{leased['lease']}"
+        self._path = f"/v1/leases/{self.id}"
         self._timer = LeaseTimer(leased, ttl, sent, CLOCK.now())
         self._output = output
         self._upload: OutputUpload | None = None
@@ -347,7 +348,7 @@ class Lease:
             upload = self._upload
         if upload or not self._output.is_short():
             (upload or OutputUpload(self._client, self._path, self._output)).finish(min(left, LAST_UPLOAD))
-        # A function has succeeded only if it ended before it was asked to stop.
+        # The cluster also accepts a success after the end of the lease.
         if self._lost and outcome != "succeeded":
             outcome, error, delay = "timed_out" if self._expired else "cancelled", error or self._lost, None
         report = {"outcome": outcome}

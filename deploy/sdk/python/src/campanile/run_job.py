@@ -6,7 +6,9 @@ import asyncio
 import concurrent.futures
 import inspect
 import logging
+import math
 import threading
+import time
 import traceback
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, closing, suppress
@@ -73,8 +75,10 @@ class JobRun:
     """One call of a function."""
 
     def __init__(self, function: Callable[[Job], object], job: Job, event_loop: EventLoop, hooks: Hooks) -> None:
+        self.stopped_at = math.inf
+        """The time of `time.monotonic` at which the function was first asked to stop."""
         self._hooks = hooks
-        self._function = function
+        self.function = function
         self._job = job
         self._loop = event_loop.loop
         # Only the thread of the event loop uses these two.
@@ -118,8 +122,10 @@ class JobRun:
             except BaseException as broken:  # The text and the delay of an exception come from the application.
                 text = f"{type(error).__name__}, whose text or delay raised {type(broken).__name__}"
                 return Outcome("failed" if isinstance(error, Failed) else "retry", error_text(text))
-        # A function that returns after a cancellation may have done only a part of its work.
-        return Outcome("cancelled" if self._job.cancelled.is_set() else "succeeded")
+        # A function that has noticed the stop may have done only a part of its work. Any other one has succeeded, which
+        # the cluster also accepts after the end of the lease.
+        is_cut_short = self._is_interrupted or self._job.cancelled.was_noticed
+        return Outcome("cancelled" if is_cut_short else "succeeded")
 
     def _call_within(self, hooks: Sequence[Callable[[Job], AbstractContextManager[object]]]) -> object:
         """Calls the function inside these hooks. With an `ExitStack`, a job without hooks would pay for them too."""
@@ -128,7 +134,7 @@ class JobRun:
                 return self._call_within(hooks[1:])
         else:
             with _ExitAsReturn(), ExitInChild():
-                returned = self._function(self._job)
+                returned = self.function(self._job)
                 return self._await(returned) if inspect.iscoroutine(returned) else returned
         return None  # The function has exited, or a hook has suppressed an exception.
 
@@ -170,6 +176,7 @@ class JobRun:
 
     def stop(self) -> None:
         """Asks the function to stop. An async function is cancelled as an asyncio task."""
+        self.stopped_at = min(self.stopped_at, time.monotonic())
         self._job.cancelled.set()
         # A function that outlasts the shutdown also outlasts the loop.
         with suppress(RuntimeError):
@@ -198,6 +205,7 @@ class JobRun:
         # A second cancellation would interrupt the clean-up of the function.
         if self._task and not self._is_task_cancelled:
             self._is_task_cancelled = True
+            self._job.cancelled.was_noticed = True
             self._task.cancel()
 
 

@@ -21,6 +21,7 @@ from urllib.parse import urlencode
 
 from .alarms import Alarms
 from .client import RESPONSE_TIMEOUT, ApiError, Call, CampanileError, Client, Json, UnavailableError, path_segment
+from .exclusive import Execution
 from .hooks import Hooks
 from .job import Detached, Failed, Job, Retry, read_job
 from .lease import WATCH_DELAY, Lease, ReportSender, duration_text
@@ -289,32 +290,40 @@ class QueueWorker:
 
     def _use_slot(self, leased: Mapping[str, Any], sent: float) -> None:
         """Runs a job. Its report keeps the slot, but needs no thread while it waits for the answer."""
+        execution = None
         try:
-            if ended := Context().run(self._run_job, leased, sent):
-                self._report(leased["lease"], *ended)
+            job = read_job(leased)
+            run = JobRun(self._function_of(job, leased.get("handler")), job, self.event_loop, self.hooks)
+            lease = Lease(
+                self.client,
+                leased,
+                self.ttl,
+                sent,
+                output=job.output,
+                stop=run.stop,
+                alarms=self._alarms,
+                reports=self._report_sender,
+            )
+            execution = Execution(job, run) if leased.get("exclusive") else None
+            earlier = execution.claim() if execution else None
+            if not self._may_start(lease):
+                self._session.give_back(lease.id)
+                report = None
+            elif earlier:
+                report = self._wait_for(earlier, job, lease)
+            else:
+                report = Context().run(self._run_job, run, job, lease, execution)
+            if report:
+                self._report(lease, report, execution)
                 return
         except Exception:
             logger.exception("%s: the result was not reported", leased.get("firing"))
+        if execution:
+            execution.finish()
         self._free_slots(1)
 
-    def _run_job(self, leased: Mapping[str, Any], sent: float) -> tuple[Lease, dict[str, Any]] | None:
-        """Returns the lease and its report, unless the job has not started or is detached."""
-        job = read_job(leased)
-        function = self._function_of(job, leased.get("handler"))
-        run = JobRun(function, job, self.event_loop, self.hooks)
-        lease = Lease(
-            self.client,
-            leased,
-            self.ttl,
-            sent,
-            output=job.output,
-            stop=run.stop,
-            alarms=self._alarms,
-            reports=self._report_sender,
-        )
-        if not self._may_start(lease):
-            self._session.give_back(leased["lease"])
-            return None
+    def _run_job(self, run: JobRun, job: Job, lease: Lease, execution: Execution | None) -> dict[str, Any] | None:
+        """Returns the report, unless the job is detached."""
         job._attach(lease)
         self._runs.add(run)
         try:
@@ -328,11 +337,22 @@ class QueueWorker:
             return None
         finally:
             self._runs.remove(run)
+            if execution:
+                execution.release()
         report = lease.finish(outcome.name, outcome.error, outcome.delay)
-        if function is _reject_unknown and report["outcome"] == "retry":
+        if run.function is _reject_unknown and report["outcome"] == "retry":
             # Nothing has started, so another worker can get the firing without the loss of an attempt.
             report["refused"] = True
-        return lease, report
+        return report
+
+    def _wait_for(self, earlier: Execution, job: Job, lease: Lease) -> dict[str, Any] | None:
+        """Keeps a lease until an earlier function has ended, and gives it back. Returns a refusal if that one hangs."""
+        with lease:
+            error = earlier.wait_for_end(job.cancelled, self.stop)
+        if error:
+            return {"outcome": "retry", "error": error, "refused": True}
+        self._session.give_back(lease.id)
+        return None
 
     def _may_start(self, lease: Lease) -> bool:
         self._starting.add(lease)
@@ -344,19 +364,22 @@ class QueueWorker:
         finally:
             self._starting.remove(lease)
 
-    def _report(self, lease_id: str, lease: Lease, report: dict[str, Any]) -> None:
+    def _report(self, lease: Lease, report: dict[str, Any], execution: Execution | None) -> None:
+        pass_slot = partial(self._pass_slot, lease, report, execution)
         # A batch has no field for a refusal.
         if "refused" in report:
-            self._pass_slot(lease, report, Reported())
+            pass_slot(Reported())
         else:
-            self._reports.send(lease_id, report, lease.report_until(), partial(self._pass_slot, lease, report))
+            self._reports.send(lease.id, report, lease.report_until(), pass_slot)
 
-    def _pass_slot(self, lease: Lease, report: dict[str, Any], answer: Reported) -> None:
+    def _pass_slot(self, lease: Lease, report: dict[str, Any], execution: Execution | None, answer: Reported) -> None:
         """Concludes a report. Then runs the lease that has come with its answer, or frees the slot."""
         try:
             self._conclude(lease, report, answer.state)
         except Exception:
             logger.exception("%s: the result was not reported", lease.name)
+        if execution:
+            execution.finish()
         if answer.next:
             self._use_slot(*answer.next)
         else:
