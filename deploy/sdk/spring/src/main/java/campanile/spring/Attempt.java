@@ -6,6 +6,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.RejectedExecutionException;
@@ -19,7 +20,7 @@ import org.apache.commons.logging.LogFactory;
  * output each have a thread, so that none delays another.
  */
 final class Attempt {
-    private record Report(Outcome outcome, String error, String output) {}
+    private record Report(Outcome outcome, String error, String output, Boolean refused) {}
 
     record Settled(String state) {
         Settled {
@@ -47,6 +48,9 @@ final class Attempt {
     private final LeaseTimer timer;
     private final Job job;
     private final Run run;
+    private final Execution execution;
+    /** The method that occupied the schedule when the lease arrived. If there is one, this attempt never starts. */
+    private final Optional<Execution> earlier;
     /** True once the method starts, or false once it never will. Whoever completes it first decides. */
     private final CompletableFuture<Boolean> start = new CompletableFuture<>();
 
@@ -58,15 +62,20 @@ final class Attempt {
         this.timer = timer;
         this.job = job;
         this.run = new Run(lease);
+        this.execution = new Execution(lease);
+        this.earlier = execution.claim();
     }
 
-    /** Runs the method and reports its result. Returns false if it has not started, so that the lease must go back. */
+    /** Runs the method and reports its result. Returns false if there is no report, so that the lease must go back. */
     boolean execute(Executor scheduler) throws InterruptedException {
         var upload = new OutputUpload(client, lease, run.output());
         var uploader = new Background("output", upload::keepUploading);
         var helpers = List.of(new Background("heartbeat", this::keepLease), new Background("watch", this::watch));
         try {
             helpers.forEach(Thread::start);
+            if (earlier.isPresent()) {
+                return waitFor(earlier.get());
+            }
             if (!startOn(scheduler)) {
                 return false;
             }
@@ -81,7 +90,14 @@ final class Attempt {
         } finally {
             uploader.interrupt();
             helpers.forEach(Thread::interrupt);
+            withdraw();
+            execution.markReported();
         }
+    }
+
+    /** Returns true if it only keeps its lease until an earlier method has ended. */
+    boolean isWaiting() {
+        return earlier.isPresent();
     }
 
     /** Returns true as soon as the method has started or never will, and false after {@code millis}. */
@@ -92,6 +108,9 @@ final class Attempt {
     /** Keeps the method from starting, unless it already has. */
     void withdraw() {
         start.complete(false);
+        if (!start.join()) {
+            execution.release();
+        }
     }
 
     /** Withdraws the attempt, or interrupts its method. */
@@ -102,7 +121,31 @@ final class Attempt {
         }
         boolean isFirst = run.stop(reason);
         if (isFirst) {
+            execution.markStopped(LeaseClock.now());
             log.warn(lease + ": interrupting the method, because " + reason.error());
+        }
+    }
+
+    /** Waits until a method has ended, or this attempt is withdrawn. Returns true if it has refused the lease instead. */
+    private boolean waitFor(Execution other) throws InterruptedException {
+        while (!other.hasEnded() && !awaitStart(TICK)) {
+            stopIfTimeIsUp();
+            Optional<String> error = other.refusal(LeaseClock.now());
+            if (error.isPresent()) {
+                return refuse(error.get());
+            }
+        }
+        return false;
+    }
+
+    /** Returns false if the cluster rejects the refusal. */
+    private boolean refuse(String error) throws InterruptedException {
+        log.warn(lease + ": " + error);
+        try {
+            settle(new Report(Outcome.RETRY, error, null, true));
+            return true;
+        } catch (RejectedException e) {
+            return false;
         }
     }
 
@@ -127,8 +170,7 @@ final class Attempt {
             return;
         }
         try {
-            LogCapture.install();
-            result.complete(run.call(job.method()));
+            result.complete(callMethod());
         } catch (Throwable thrown) {
             // Spring wraps checked exceptions.
             Throwable error = thrown instanceof UndeclaredThrowableException ? thrown.getCause() : thrown;
@@ -137,6 +179,16 @@ final class Attempt {
             throw thrown;
         } finally {
             result.complete(Result.UNPRINTABLE);
+        }
+    }
+
+    /** Frees the schedule before the report, in response to which the next lease can arrive. */
+    private Result callMethod() {
+        try {
+            LogCapture.install();
+            return run.call(job.method());
+        } finally {
+            execution.release();
         }
     }
 
@@ -214,13 +266,13 @@ final class Attempt {
     private void report(Result ended) throws InterruptedException {
         try {
             try {
-                settle(new Report(ended.outcome(), ended.error(), run.output().forReport()));
+                settle(new Report(ended.outcome(), ended.error(), run.output().forReport(), null));
             } catch (RejectedException e) {
                 if (e.isLeaseLost()) {
                     throw e;
                 }
                 // A firewall may dislike the text of the output.
-                settle(new Report(ended.outcome(), null, null));
+                settle(new Report(ended.outcome(), null, null, null));
             }
         } catch (RejectedException e) {
             log.warn(lease + ": the result does not count: " + e.getMessage());

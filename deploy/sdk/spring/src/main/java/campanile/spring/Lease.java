@@ -11,6 +11,7 @@ import java.time.Instant;
  * @param lease the id of the lease
  * @param deadline the time beyond which heartbeats cannot extend it
  * @param mayOutliveLease whether the method continues while no node extends the lease
+ * @param exclusive whether the method must not start beside another exclusive lease of its schedule
  */
 record Lease(
         String lease,
@@ -27,7 +28,8 @@ record Lease(
         String timeZone,
         String timer,
         JsonElement payload,
-        boolean mayOutliveLease) {
+        boolean mayOutliveLease,
+        boolean exclusive) {
 
     /** Rejects the JSON of anything else, such as a server at a wrong address. */
     Lease {

@@ -82,7 +82,7 @@ final class Worker {
         poller.interrupt();
         poller.join();
         for (Attempt attempt : attempts.keySet()) {
-            attempt.awaitStart(START_TIMEOUT);
+            attempt.awaitStart(attempt.isWaiting() ? 0 : START_TIMEOUT);
             attempt.withdraw();
         }
     }
@@ -230,6 +230,9 @@ final class Worker {
         permits.acquireUninterruptibly();
         attempts.put(attempt, supervisor);
         supervisor.start();
+        if (attempt.isWaiting()) {
+            return;
+        }
         // A local method can have taken the thread since the request, and another replica may be free.
         if (attempt.awaitStart(startTimeout)) {
             startTimeout = Math.max(startTimeout / 2, START_TIMEOUT);
@@ -241,12 +244,11 @@ final class Worker {
 
     private void supervise(Attempt attempt, Lease lease) throws InterruptedException {
         try {
-            boolean hasStarted = attempt.execute(scheduler);
-            if (!hasStarted) {
+            boolean isReported = attempt.execute(scheduler);
+            if (!isReported) {
                 session.giveBack(lease);
             }
         } finally {
-            attempt.withdraw();
             attempts.remove(attempt);
             permits.release();
         }
