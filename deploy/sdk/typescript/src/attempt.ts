@@ -4,6 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { COMMAND_TIMEOUT, DEFAULT_TIMEOUT, type Requester, shutdownTimeout, TRY_LIMIT } from "./client.js";
 import { ApiError, isLeaseLost, messageOf, UnavailableError } from "./errors.js";
+import { Execution } from "./exclusive.js";
 import { execute, type JobHandler, type Report } from "./execute.js";
 import { JobStopped, type Logger, type StopReason } from "./job.js";
 import { LazyAbort } from "./lazy-abort.js";
@@ -13,6 +14,7 @@ import { errorText, JobOutput, OutputUpload } from "./output.js";
 import { reportLimit, type Settle, settleAlone } from "./reporter.js";
 import type { LeaseSession } from "./session.js";
 import type { TryLimit } from "./try-limit.js";
+import type { Watchdog } from "./watchdog.js";
 
 /** Minimum milliseconds for one request that reports a result. A worker that stops sends no further one. */
 const MIN_REPORT_TIME = 10_000;
@@ -40,6 +42,8 @@ export class Attempt {
   readonly #stop = new LazyAbort();
   /** Aborts when the job has ended or the lease is lost, so that the heartbeats end. */
   readonly #ended = new LazyAbort();
+  /** Only an exclusive lease has one. */
+  readonly #execution: Execution | undefined;
   readonly #output = new JobOutput();
   /** Set if the result does not count. */
   #lost: JobStopped | undefined;
@@ -69,6 +73,7 @@ export class Attempt {
     private readonly isUninterruptible = false,
     private readonly logsSuccess = true,
     private readonly session?: LeaseSession,
+    private readonly watchdog?: Watchdog,
   ) {
     this.#timer = new LeaseTimer(
       isUninterruptible ? { ...leased, may_outlive_lease: true } : leased,
@@ -76,36 +81,47 @@ export class Attempt {
       sent,
       leaseNow(),
     );
+    this.#execution = leased.exclusive ? new Execution(leased, this.#stop) : undefined;
+    watchdog?.add(leased.lease, this.#timer);
   }
 
   /** Runs the job while renewing the lease, and reports its result. Never rejects. */
   async run(handler: JobHandler, shutdown: AbortSignal): Promise<void> {
+    const earlier = this.#execution?.claim();
     let hasStarted = false;
     try {
       // After a long poll, check that the lease still exists before the job starts.
       if (leaseNow() >= this.#timer.nextHeartbeat) await this.#confirm(shutdown);
-      hasStarted = true;
+      hasStarted = !earlier;
       // Most jobs end before these are due. To clear a timer is much cheaper than to abort a sleep.
       const keeping = setTimeout(() => this.#keepLease(), this.#untilCheck);
       const watching = setTimeout(() => this.#watch(), WATCH_DELAY);
       const upload = new OutputUpload(this.client, this.#path("output"), this.#output, this.logger);
       const report = await new Promise<Report | undefined>((resolve) => {
         this.#leave = () => resolve(undefined);
-        void this.#execute(handler).then(resolve);
+        const ended = earlier?.waitForEnd(() => this.#stop.aborted || shutdown.aborted) ?? this.#execute(handler);
+        void ended.then(resolve);
       });
       clearTimeout(keeping);
       clearTimeout(watching);
       this.#ended.abort(ENDED);
       if (report === undefined) {
         this.#isAbandoned = true;
-        return await upload.finish(0);
+        await upload.finish(0);
+        if (earlier) await this.session?.giveBack(this.leased.lease);
+        return;
       }
       if (report.refused) hasStarted = false;
+      this.watchdog?.updateTimers();
       await upload.finish(this.#uploadTime);
       await this.#settle(report, shutdown);
     } catch (error) {
+      if (!hasStarted) this.#execution?.release();
       if (!hasStarted) await this.session?.giveBack(this.leased.lease);
       if (this.#lost === undefined) this.logger.warn(`${this.#name}: the attempt does not count: ${messageOf(error)}`);
+    } finally {
+      if (this.#execution) this.#execution.isReported = true;
+      this.watchdog?.delete(this.leased.lease);
     }
   }
 
@@ -183,12 +199,13 @@ export class Attempt {
     const report = await execute(observed, this.leased, this.#stop, this.#output, this.logger, store).catch(
       (): Report => ({ outcome: "retry", error: "the error of the job cannot be printed" }),
     );
-    if (!(this.isUninterruptible && hasReturned)) return report;
+    const hasSucceeded = this.isUninterruptible && hasReturned;
     const success = { outcome: "succeeded" } as const;
-    // The cluster accepts a late success until another attempt starts.
-    if (this.#isAbandoned)
+    // The cluster accepts a late success.
+    if (hasSucceeded && this.#isAbandoned)
       await settleAlone(this.client, this.leased.lease, success, shutdownTimeout(this.client)).catch(() => {});
-    return success;
+    this.#execution?.release();
+    return hasSucceeded ? success : report;
   }
 
   /** Sends heartbeats until the job has ended. If the lease is lost, stops the job. Never rejects. */
@@ -215,6 +232,7 @@ export class Attempt {
   }
 
   #stopIfOver(now: number): void {
+    this.watchdog?.updateTimers();
     if (now < this.#timer.stopAt) return;
     if (this.#timer.stopsForDeadline()) this.#lose("deadline", "the deadline is about to pass");
     else this.#lose("expired", "no heartbeat succeeded before the lease ended");
@@ -241,6 +259,7 @@ export class Attempt {
     try {
       await this.#heartbeat(leaseNow() + DEFAULT_TIMEOUT, { checkpoint, prefer: `sequence=${++this.#sequence}` });
     } catch (error) {
+      this.#stop.isObserved = true;
       if (isLeaseLost(error)) this.#lose("lease_lost", messageOf(error));
       if (this.#ended.aborted) throw this.#lost ?? new TypeError("the job has ended; await saveCheckpoint in it");
       throw error;
@@ -276,7 +295,8 @@ export class Attempt {
 
   /** Reports the result until a node responds, or the worker stops. */
   async #settle(report: Report, shutdown: AbortSignal): Promise<void> {
-    const isFinal = this.isUninterruptible && report.outcome === "succeeded";
+    // A function that cannot have noticed a stop has done all its work, so its success counts even without the lease.
+    const isFinal = report.outcome === "succeeded" && (this.isUninterruptible || !this.#stop.isObserved);
     if (this.#lost !== undefined && !isFinal) {
       // The report stores the output, and tells readers that it is complete.
       report = { outcome: this.#lost.reason === "lease_lost" ? "cancelled" : "timed_out", error: this.#lost.message };

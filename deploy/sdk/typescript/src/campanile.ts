@@ -156,7 +156,7 @@ export class Campanile {
     // Each worker listens.
     setMaxListeners(0, stop.signal);
     const limits = limitsOf(options);
-    const watchdog = framework && new Watchdog(this.client, limits.ttl, this.#logger);
+    const watchdog = new Watchdog(this.client, limits.ttl, this.#logger);
     const handlers = this.#handlers((name) => framework?.takes(name, deployment?.hasOthers ?? false) ?? true);
     const workers = this.#workers(client, options, { ...limits, handlers, framework, watchdog }, stop);
     const session: Session = { stop: stop.signal, deployment, workers, hasEnded: false };
@@ -182,7 +182,7 @@ export class Campanile {
       session.error = messageOf(error);
       throw error;
     } finally {
-      await Promise.all([...signOffs, deployment?.release(), watchdog?.close()]);
+      await Promise.all([...signOffs, deployment?.release(), watchdog.close()]);
       session.hasEnded = true;
       disconnect();
     }

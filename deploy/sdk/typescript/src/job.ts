@@ -65,7 +65,7 @@ export class Refusal extends RetryError {}
  * - `deadline`: the deadline of the run is about to pass.
  * - `shutdown`: the worker stops, and its `drainWithin` has passed.
  *
- * Except after `cancelled`, the result of the job does not count.
+ * Except after `cancelled`, the result of a function that has used its signal does not count.
  */
 export type StopReason = "cancelled" | "lease_lost" | "expired" | "deadline" | "shutdown";
 
@@ -138,6 +138,7 @@ export class Job<Payload = unknown> {
 
   /** Aborts when the job must stop, with a `JobStopped` as its reason. Pass it to `fetch` and other functions. */
   get signal(): AbortSignal {
+    this.stop.isObserved = true;
     return this.stop.signal;
   }
 

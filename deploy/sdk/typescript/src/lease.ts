@@ -35,6 +35,8 @@ export interface LeasedFiring {
   readonly time_zone?: string | null;
   /** True if the job continues while no node extends the lease. */
   readonly may_outlive_lease?: boolean;
+  /** True if the job must not start beside another exclusive one of its schedule. */
+  readonly exclusive?: boolean;
   /** The last checkpoint that an earlier attempt of the firing has stored. */
   readonly checkpoint?: unknown;
   /** True if `traceparent` is that of the request that has set the timer or triggered the firing. */
@@ -63,7 +65,7 @@ export function ttlRange(ttl: Ttl): { readonly min: number; readonly max: number
  */
 export class LeaseTimer {
   /** When the lease ends without another heartbeat. */
-  end = 0;
+  end = Number.NEGATIVE_INFINITY;
   /** When the job must stop: at the cutoff, or at an earlier end of a lease that it may not outlive. */
   stopAt = 0;
   nextHeartbeat = 0;
@@ -82,7 +84,7 @@ export class LeaseTimer {
     private readonly leased: Pick<LeasedFiring, "started_at" | "deadline" | "may_outlive_lease">,
     private readonly setting: Ttl,
     sent: number,
-    private readonly received: number,
+    readonly received: number,
   ) {
     const left = Date.parse(leased.deadline) - Date.parse(leased.started_at);
     this.deadline = received + left;
@@ -108,10 +110,15 @@ export class LeaseTimer {
   /** Extends the lease after a heartbeat from the time `sent`, whose successful try began `delay` later. */
   renew(sent: number, delay = 0): void {
     this.ttl = this.ttlAt(sent);
-    this.end = Math.min(sent + delay + this.ttl, this.deadline);
-    this.stopAt = this.leased.may_outlive_lease ? this.cutoff : Math.min(this.end, this.cutoff);
+    this.extendTo(sent + delay + this.ttl);
     this.latestStart = Math.min(this.end - (this.end - sent - delay) / 4, this.cutoff);
     this.nextHeartbeat = sent + delay + this.ttl / (this.setting === "auto" ? 6 : 3);
+  }
+
+  /** Moves the end of the lease. It never moves back, because the watchdog's heartbeats can overtake the worker's. */
+  extendTo(end: number): void {
+    this.end = Math.min(Math.max(this.end, end), this.deadline);
+    this.stopAt = this.leased.may_outlive_lease ? this.cutoff : Math.min(this.end, this.cutoff);
   }
 
   /** Returns true if `stopAt` is the cutoff before the deadline, which heartbeats cannot move. */

@@ -56,7 +56,7 @@ export interface WorkerOptions {
   readonly drainWithin: number | undefined;
   readonly logger: Logger;
   readonly framework: Framework | undefined;
-  readonly watchdog: Watchdog | undefined;
+  readonly watchdog: Watchdog;
 }
 
 /** A worker for one queue. */
@@ -221,7 +221,10 @@ export class Worker {
       onHeaders: this.#session.noteSupport,
       fill: (leases) => {
         this.#reserved -= reserved;
-        for (const leased of this.#session.end(open, leases)) void this.#start(leased, sent);
+        const attempts = this.#session.end(open, leases).map((leased) => this.#accept(leased, sent));
+        // The first job can block the event loop immediately, and the others then need their leases too.
+        this.options.watchdog.protectAdded();
+        for (const attempt of attempts) void this.#run(attempt);
         this.#wake();
       },
     };
@@ -290,7 +293,7 @@ export class Worker {
     );
   }
 
-  async #start(leased: LeasedFiring, sent: number): Promise<void> {
+  #accept(leased: LeasedFiring, sent: number): Attempt {
     const { ttl, logger, framework, watchdog } = this.options;
     const isUninterruptible = framework?.isUninterruptible(leased.schedule);
     const { settle } = this.#reporter;
@@ -305,11 +308,14 @@ export class Worker {
       isUninterruptible,
       !framework,
       this.#session,
+      watchdog,
     );
     this.#attempts.add(attempt);
-    const unprotect = watchdog?.protect(leased.lease);
+    return attempt;
+  }
+
+  async #run(attempt: Attempt): Promise<void> {
     await attempt.run(this.handler, this.stop.signal);
-    unprotect?.();
     this.#attempts.delete(attempt);
     this.#wake();
   }

@@ -12,6 +12,8 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 
 import { Client } from "../src/index.js";
+import { LeaseTimer } from "../src/lease.js";
+import { leaseNow } from "../src/lease-clock.js";
 import { Watchdog } from "../src/watchdog.js";
 import { BINARY } from "./node.js";
 
@@ -99,7 +101,9 @@ test("the thread for a blocked event loop asks each address", OPTIONS, async (t)
   t.mock.timers.enable({ apis: ["setInterval"] });
   const watchdog = new Watchdog(client, 1_000, console);
   t.after(() => watchdog.close());
-  watchdog.protect("lse_1");
+  const leased = { started_at: "2026-12-01T03:00:00Z", deadline: "2026-12-02T03:00:00Z" };
+  watchdog.add("lse_1", new LeaseTimer(leased, 1_000, leaseNow(), leaseNow()));
+  watchdog.protectAdded();
   const [request] = await once(nodes[2].server, "request");
   assert.deepEqual([request.url, request.socket.servername], ["/v1/leases/lse_1/heartbeat", NAME]);
 });

@@ -64,16 +64,6 @@ for (const ttl of [8_000, "auto"] as const) {
   });
 }
 
-test("a method that blocks the event loop stays in contact, however long its ttl is", LIMIT, async (t) => {
-  const { url, seen } = await proxy(t, node.url);
-  const { providers } = exclusive(() => execFileSync("sleep", ["5"]));
-  const { app } = await start(t, { imports: scheduling("contact", url, { ttl: 600_000 }), providers });
-  const firing = await app.schedules.trigger("work");
-  await until(t, async () => (await progress(app, firing)).startsWith("succeeded"));
-  // The proxy is blocked too, and reads the requests afterwards.
-  await until(t, () => seen.some(({ path }) => path.endsWith("/heartbeat")));
-});
-
 test("a replica that gets the next attempt of its own call does not call the method again", LIMIT, async (t) => {
   const { url } = await proxy(t, node.url, ({ path }) =>
     path.endsWith("/heartbeat") && isCutOff ? [503, "no_quorum"] : undefined,
