@@ -5,6 +5,7 @@ import pytest
 from case import DAY, HOUR, MINUTE, SHORT_TTL, TASK
 from drivers import LIMIT
 from lab import wait_for
+from proxy import use_proxy
 
 with_texts = pytest.mark.only("python", "typescript")
 
@@ -116,6 +117,35 @@ def test_a_cancelled_firing_stops_its_function(case):
     # The next timer needs the only place.
     case.wait_for_success(app, app.later(task="remind", delay=0))
     assert case.admin.request("GET", path)["state"] == "cancelled"
+
+
+def test_an_exclusive_job_does_not_start_beside_a_function_that_ignores_its_cancellation(case):
+    proxy = use_proxy(case)
+
+    def mark_exclusive(_path, forward):
+        """Nodes of 0.5.0 do not send the field."""
+        status, headers, body = forward()
+        if b'"lse_' in body and b'"exclusive"' not in body:
+            body = body.replace(b'"fencing_token"', b'"exclusive":true,"fencing_token"')
+        return status, headers, body
+
+    proxy.respond = mark_exclusive
+    app = case.start()
+    schedule = case.put_schedule(specs=[], overlap="skip", payload={"hold": "deaf"})
+    first = case.admin.request("POST", f"{schedule}/trigger", {})["id"]
+    wait_for("the first start", lambda: app.jobs, LIMIT)
+    case.admin.request("POST", f"/v1/firings/{first}/cancel", {})
+    second = case.admin.request("POST", f"{schedule}/trigger", {})["id"]
+
+    def outcomes():
+        return [attempt.get("outcome") for attempt in case.admin.request("GET", f"/v1/firings/{second}")["attempts"]]
+
+    wait_for("the second lease", outcomes, LIMIT)
+    wait_for("a request that keeps it", lambda: any(second[4:] in path for path in proxy.paths), LIMIT)
+    assert len(app.jobs) == 1
+    app.release()
+    wait_for("the second run", lambda: outcomes()[-1] == "succeeded", LIMIT)
+    assert (outcomes()[0], [job["firing"] for job in app.jobs]) == ("not_sent", [first, second])
 
 
 def test_a_job_that_its_deadline_stops_is_timed_out_although_it_runs_at_most_once(case):
